@@ -15,7 +15,7 @@
 /*
  * The most changes in one response (a page). The changes of a page are listed
  * at once; only their values are read in steps. So a page has fewer changes if
- * little of the event loop iteration's allowance is left.
+ * little of the event loop iteration's work budget is left.
  */
 #define PAGE_CHANGES_MAX 100
 /* The units of work (task.h) for one change, without the copies of its key and

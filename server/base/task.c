@@ -5,10 +5,10 @@
 
 #include "proto/base/base.h"
 
-void tasks_init(struct tasks *ts, size_t allowance)
+void tasks_init(struct tasks *ts, size_t work_budget)
 {
-    ASSERT(allowance > 0);
-    *ts = (struct tasks){.allowance = allowance};
+    ASSERT(work_budget > 0);
+    *ts = (struct tasks){.work_budget = work_budget};
     TAILQ_INIT(&ts->ready);
 }
 
@@ -43,13 +43,13 @@ void tasks_spend(struct tasks *ts, size_t work)
 
 size_t tasks_work_left(const struct tasks *ts)
 {
-    return ts->spent < ts->allowance ? ts->allowance - ts->spent : 0;
+    return ts->spent < ts->work_budget ? ts->work_budget - ts->spent : 0;
 }
 
 void tasks_run(struct tasks *ts)
 {
-    size_t applied = ts->allowance - tasks_work_left(ts);
-    size_t end = ts->spent + 1 + ts->allowance / 16 + applied;
+    size_t applied = ts->work_budget - tasks_work_left(ts);
+    size_t end = ts->spent + 1 + ts->work_budget / 16 + applied;
     struct task *t;
 
     while (ts->spent < end && (t = TAILQ_FIRST(&ts->ready)) != NULL) {

@@ -1,17 +1,17 @@
 /*
  * task.h - long work on the main thread is done in steps, and each event loop
- * iteration has one allowance for all work.
+ * iteration has one work budget for all work.
  *
  * Work is counted, not timed, so the simulator and the tests see the iterations
  * that pawld has. One unit is a key or an entry that is visited, or a KiB that
  * is copied: about a microsecond.
  *
- * An iteration first applies entries, until the allowance is spent. Then the
- * tasks that are ready take turns. They get a sixteenth of the allowance,
+ * An iteration first applies entries, until the work budget is spent. Then the
+ * tasks that are ready take turns. They get a sixteenth of the work budget,
  * because a small request waits for them in each of its iterations; and as much
  * again as the entries have cost, so that they keep up with many writes. Last,
  * the waiters and observers of locks that have changed get up to one more
- * allowance.
+ * work budget.
  *
  *      task_wake()          its turn
  *   idle -------> ready -----------------> idle, and step() runs
@@ -43,14 +43,14 @@ struct task {
 };
 
 struct tasks {
-    size_t allowance; /* units of work that one iteration may do */
-    size_t spent;     /* units spent in this iteration */
+    size_t work_budget; /* units of work that one iteration may do */
+    size_t spent;       /* units spent in this iteration */
     /* The most units spent in any iteration so far; the owner may lower it. */
     size_t spent_max;
     TAILQ_HEAD(, task) ready;
 };
 
-void tasks_init(struct tasks *ts, size_t allowance);
+void tasks_init(struct tasks *ts, size_t work_budget);
 
 /* Does nothing if t is ready already. t is borrowed while it is ready. */
 void task_wake(struct tasks *ts, struct task *t);
@@ -60,7 +60,7 @@ void task_stop(struct task *t);
 void tasks_begin_iteration(struct tasks *ts);
 /* Count work of this iteration that is not a step of a task. */
 void tasks_spend(struct tasks *ts, size_t work);
-/* What is left of the allowance of this iteration. */
+/* What is left of the work budget of this iteration. */
 size_t tasks_work_left(const struct tasks *ts);
 /* Let the ready tasks take their turns for this iteration. */
 void tasks_run(struct tasks *ts);

@@ -549,7 +549,7 @@ bool subscriptions_iteration(struct subscriptions *subs)
     if (!read_is_settled(subs->service)) {
         return false;
     }
-    while (work < tasks->allowance && !TAILQ_EMPTY(&subs->ready)) {
+    while (work < tasks->work_budget && !TAILQ_EMPTY(&subs->ready)) {
         work += take_turn(TAILQ_FIRST(&subs->ready));
     }
     tasks_spend(tasks, work);
@@ -560,7 +560,7 @@ bool subscriptions_iteration(struct subscriptions *subs)
  * many as one iteration can serve. */
 void subscriptions_tick(struct subscriptions *subs)
 {
-    size_t retries_max = node_tasks(subs->service->node)->allowance;
+    size_t retries_max = node_tasks(subs->service->node)->work_budget;
 
     subs->tick++;
     while (!TAILQ_EMPTY(&subs->gathering)) {

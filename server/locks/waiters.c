@@ -81,11 +81,11 @@
  * unit of work. */
 #define SEARCHED_UNIT_BYTES 64
 /*
- * If that search costs more than this many allowances of work (task.h) for one
+ * If that search costs more than this many work budgets (task.h) for one
  * batch of changed keys, the search is given up, and all queues are checked
  * instead.
  */
-#define SEARCH_ALLOWANCES_MAX 4
+#define SEARCH_BUDGETS_MAX 4
 
 enum waiter_state { PROPOSED, WAITING, CONFIRMING, LEAVING };
 
@@ -623,7 +623,7 @@ static size_t check_queue(struct waiters *ws, struct lock_queue *q)
 
 /*
  * The checks are not a task, because a grant must not wait for the turns of
- * bulk work. They get one allowance of work per event loop iteration, as do the
+ * bulk work. They get one work budget per event loop iteration, as do the
  * Raft entries that cause them.
  */
 bool waiters_iteration(struct waiters *ws)
@@ -634,7 +634,7 @@ bool waiters_iteration(struct waiters *ws)
     if (!read_is_settled(ws->service)) {
         return false;
     }
-    while (work < tasks->allowance && !TAILQ_EMPTY(&ws->changed)) {
+    while (work < tasks->work_budget && !TAILQ_EMPTY(&ws->changed)) {
         work += check_queue(ws, TAILQ_FIRST(&ws->changed));
     }
     tasks_spend(tasks, work);
@@ -709,7 +709,7 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
     if (ws->queues == NULL) {
         return;
     }
-    while (i < n && work < SEARCH_ALLOWANCES_MAX * tasks->allowance) {
+    while (i < n && work < SEARCH_BUDGETS_MAX * tasks->work_budget) {
         work += notice_change(ws, &changes[i++]);
     }
     if (n == 0 || i < n) {

@@ -158,10 +158,10 @@ static void complete_entry(struct node *n, const struct node_apply *a,
 
 /*
  * Apply one step of e, and return true if it was the last step. A step may use
- * the whole work allowance of an iteration, so an entry that fits in one
- * allowance is never divided. After any step of a divided entry, even the last,
- * the iteration applies nothing more. So the reads that waited for that entry
- * are served before the next divided entry begins.
+ * the whole work budget of an iteration, so an entry that fits in one
+ * work budget is never divided. After any step of a divided entry, even the
+ * last, the iteration applies nothing more. So the reads that waited for that
+ * entry are served before the next divided entry begins.
  */
 static bool apply_step(struct node *n, const struct raft_entry *e)
 {
@@ -175,8 +175,8 @@ static bool apply_step(struct node *n, const struct raft_entry *e)
         a->started_ms = node_now_ms(n);
         arena_reset(&a->arena);
     }
-    is_last =
-        applier_step(n->applier, e, n->tasks.allowance, &a->arena, &a->result);
+    is_last = applier_step(n->applier, e, n->tasks.work_budget, &a->arena,
+                           &a->result);
     if (!node_on_cluster_level(n, a->result.level)) {
         return false;
     }

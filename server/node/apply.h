@@ -1,5 +1,5 @@
 /*
- * apply.h - applies committed entries within the work allowance (task.h) of an
+ * apply.h - applies committed entries within the work budget (task.h) of an
  * event loop iteration, completes their proposals, and calls the listeners.
  * Main thread.
  */

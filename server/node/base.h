@@ -109,7 +109,7 @@ struct node_config {
     unsigned disk_stall_elections;
     /* A leader hands over to a healthy voter with a higher priority. */
     unsigned leader_priority;
-    size_t iteration_work_max; /* the allowance of work: see task.h */
+    size_t iteration_work_max; /* the work budget: see task.h */
     /*
      * Further bulk proposals (see struct node_proposal) stay QUEUED while the
      * bulk proposals in progress have this size.
@@ -172,7 +172,7 @@ struct node_stats node_stats(const struct node *n);
 struct raft *node_raft(struct node *n);
 struct applier *node_applier(struct node *n);
 /*
- * The work allowance of each event loop iteration, and the tasks that
+ * The work budget of each event loop iteration, and the tasks that
  * node_iteration() runs. All tasks must be stopped before node_free().
  */
 struct tasks *node_tasks(struct node *n);

@@ -165,11 +165,11 @@ static void complete_query(struct node_lease_query *q, int64_t ttl_s,
 }
 
 /* Inspect unapplied entries for the leases that they may end, for at most the
- * work allowance of one iteration. */
+ * work budget of one iteration. */
 static void foresee(struct node *n)
 {
     while (applier_foreseen(n->applier) < n->leases->foresee_to &&
-           n->leases->foresee_work < n->tasks.allowance) {
+           n->leases->foresee_work < n->tasks.work_budget) {
         const struct raft_entry *e =
             raft_entry_at(n->raft, applier_foreseen(n->applier) + 1);
 

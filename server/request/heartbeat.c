@@ -153,7 +153,7 @@ bool heartbeats_iteration(struct heartbeats *hs)
         return false;
     }
     now_ms = node_now_ms(hs->service->node);
-    while (first->due_ms <= now_ms && work < tasks->allowance) {
+    while (first->due_ms <= now_ms && work < tasks->work_budget) {
         work += take_turn((struct heartbeat_client *)first, now_ms);
         first = schedule_first(hs->schedule);
     }

@@ -3,9 +3,9 @@
  * member is in sync (server/node/read.h).
  *
  * Heartbeats are work like any other (task.h). An event loop iteration sends as
- * many as its allowance permits, and clients take turns. So a client that asks
- * for too many delays only its own. A client is a user, or else an address.
- * Main thread.
+ * many as its work budget permits, and clients take turns. So a client that
+ * asks for too many delays only its own. A client is a user, or else an
+ * address. Main thread.
  */
 #ifndef PAWL_REQUEST_HEARTBEAT_H
 #define PAWL_REQUEST_HEARTBEAT_H

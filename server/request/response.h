@@ -41,7 +41,7 @@ void response_count_parts(struct rpc_call *c);
 
 /*
  * A read that is served at once, without a cursor, still uses up the event loop
- * iteration's allowance of work (task.h). The first function returns how much
+ * iteration's work budget (task.h). The first function returns how much
  * work such a read may do; a larger one needs a cursor. The second one counts
  * the work that was done. A small get is always served at once, and is not
  * counted.
@@ -52,7 +52,7 @@ void response_count_work(const struct service *s, size_t work);
 /*
  * For the handler of a read whose response is one item of the given size.
  * Returns true if the handler may send the response now, and counts that work.
- * Returns false if too little of the iteration's allowance is left. Then
+ * Returns false if too little of the iteration's work budget is left. Then
  * serve() is called again later, by read_in_turn(), and this function returns
  * true.
  */

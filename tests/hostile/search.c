@@ -21,7 +21,7 @@
 #include "tests/hostile/refusal.h"
 
 /*
- * The limits of the oracles. An iteration has an allowance of 2,000 units, but
+ * The limits of the oracles. An iteration has a work budget of 2,000 units, but
  * always completes an item or entry. It also serves its input: 256 KiB, and the
  * reads of the iteration before. A request can be as small as five bytes.
  */

@@ -212,7 +212,7 @@ TEST(large_responses_of_a_connection_are_built_one_after_the_other)
 
 /* Each read is small enough for one event loop iteration, but all of them
  * together are not. */
-TEST(reads_beyond_the_allowance_of_an_iteration_wait_for_the_next, .runs = 2)
+TEST(reads_beyond_the_work_budget_of_an_iteration_wait_for_the_next, .runs = 2)
 {
     Etcdserverpb__RangeRequest rq = put_large_values(2);
     struct tasks *tasks = node_tasks(one_node.node);
@@ -235,8 +235,8 @@ TEST(reads_beyond_the_allowance_of_an_iteration_wait_for_the_next, .runs = 2)
         ck_assert_int_eq(q[i].range->count, 2 - _i);
     }
     ck_assert(has_waited);
-    ck_assert_uint_gt(tasks->spent_max, tasks->allowance / 2);
-    ck_assert_uint_lt(tasks->spent_max, 2 * tasks->allowance);
+    ck_assert_uint_gt(tasks->spent_max, tasks->work_budget / 2);
+    ck_assert_uint_lt(tasks->spent_max, 2 * tasks->work_budget);
 }
 
 TEST(canceled_reads_are_dropped)

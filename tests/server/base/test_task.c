@@ -5,8 +5,8 @@
 #include "server/base/task.h"
 #include "tests/suite.h"
 
-#define ALLOWANCE 1600
-#define SHARE (1 + ALLOWANCE / 16) /* of tasks, if nothing was applied */
+#define WORK_BUDGET 1600
+#define SHARE (1 + WORK_BUDGET / 16) /* of tasks, if nothing was applied */
 
 static struct tasks tasks;
 
@@ -45,7 +45,7 @@ TEST(small_task_waits_for_one_step_of_a_large_one)
 {
     struct counter large, small;
 
-    tasks_init(&tasks, ALLOWANCE);
+    tasks_init(&tasks, WORK_BUDGET);
     start(&large, 1000000);
     start(&small, 5);
     iterate_after(0);
@@ -56,24 +56,24 @@ TEST(small_task_waits_for_one_step_of_a_large_one)
     ck_assert(tasks_are_ready(&tasks));
 }
 
-TEST(task_budget_grows_by_the_cost_of_entries_up_to_the_allowance)
+TEST(task_budget_grows_by_the_cost_of_entries_up_to_the_work_budget)
 {
     struct counter c;
 
-    tasks_init(&tasks, ALLOWANCE);
+    tasks_init(&tasks, WORK_BUDGET);
     start(&c, 1000000);
     iterate_after(300);
     ck_assert_uint_eq(c.left, 1000000 - SHARE - 300);
     c.left = 1000000;
-    iterate_after(100 * ALLOWANCE);
-    ck_assert_uint_eq(c.left, 1000000 - SHARE - ALLOWANCE);
+    iterate_after(100 * WORK_BUDGET);
+    ck_assert_uint_eq(c.left, 1000000 - SHARE - WORK_BUDGET);
 }
 
 TEST(task_runs_one_step_for_several_wakes_and_no_step_after_a_stop)
 {
     struct counter woken, stopped;
 
-    tasks_init(&tasks, ALLOWANCE);
+    tasks_init(&tasks, WORK_BUDGET);
     start(&woken, 0);
     start(&stopped, 5);
     task_wake(&tasks, &woken.task);

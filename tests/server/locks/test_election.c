@@ -304,7 +304,7 @@ TEST(J5_observers_get_their_turns_in_several_iterations)
         start_observe(&observers[i], "job");
         one_node_until(observers[i].n_messages == 1);
     }
-    node_tasks(one_node.node)->allowance = 100;
+    node_tasks(one_node.node)->work_budget = 100;
     one_node_put("job/1", "host2", 0);
     ck_assert(waiters_iteration(one_node.api->waiters)); /* some are left */
     one_node_until(last->n_messages == 2);

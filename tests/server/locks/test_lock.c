@@ -644,7 +644,7 @@ TEST(waiter_gets_no_lock_between_the_steps_of_a_delete)
     one_node_until(holder.closed);
     start_acquire(&waiter, "job", 2);
     one_node_until(one_node_get("job/2").version > 0);
-    node_tasks(one_node.node)->allowance = 1;
+    node_tasks(one_node.node)->work_budget = 1;
     one_node.in_steps = true;
     one_node_propose(&x,
                      DELETE_COMMAND(.key = ZERO_BYTE, .range_end = ZERO_BYTE));

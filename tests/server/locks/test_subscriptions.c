@@ -144,7 +144,7 @@ TEST(delete_of_a_queue_grants_nothing, .runs = 2)
     for (int i = 0; i < 5; i++) {
         join("job", i, "");
     }
-    node_tasks(one_node.node)->allowance = _i == 0 ? 1 : 2000;
+    node_tasks(one_node.node)->work_budget = _i == 0 ? 1 : 2000;
     one_node.in_steps = true;
     delete_all();
     wait_until(seen.states[4] == ENDED, one_node_pass_ms(50));
@@ -183,7 +183,7 @@ TEST(client_that_follows_the_protocol_reaches_the_real_state, .runs = 4)
     unsigned seed = (unsigned)_i;
     const int n = 600;
 
-    node_tasks(one_node.node)->allowance = 16;
+    node_tasks(one_node.node)->work_budget = 16;
     one_node.in_steps = true;
     for (int i = 0; i < n; i++) {
         int other = rand_r(&seed) % (i + 1);
@@ -263,7 +263,7 @@ TEST(work_of_an_iteration_does_not_grow_with_the_queue)
     join_all();
     one_node_settle();
     one_node.in_steps = true;
-    tasks->allowance = 100;
+    tasks->work_budget = 100;
     tasks->spent_max = 0;
     subscribe_as(NULL);
     ck_assert_int_eq(seen.states[KEYS - 1], WAITS);

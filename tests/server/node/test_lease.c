@@ -518,7 +518,7 @@ static struct three_nodes *three_nodes_with_large_lease(int64_t id)
             ST_OK);
     }
     for (int i = 0; i < THREE_NODES; i++) {
-        node_tasks(w->members[i].node)->allowance = 2;
+        node_tasks(w->members[i].node)->work_budget = 2;
     }
     return w;
 }
@@ -628,7 +628,7 @@ TEST(keepalive_waits_for_a_committed_grant_or_revoke_of_its_lease)
     struct fake_write writes[4];
     struct fake_renewal revoked, granted;
 
-    node_tasks(w->members[fast - 1].node)->allowance = 2000;
+    node_tasks(w->members[fast - 1].node)->work_budget = 2000;
     three_nodes_start_grant(w, fast, &writes[0], 8, 60);
     three_nodes_settle(w);
     three_nodes_propose(w, fast, &writes[1], REVOKE_COMMAND(.id = 7));
@@ -736,7 +736,7 @@ TEST(ttl_query_behind_a_long_backlog_sees_an_acknowledged_keepalive)
     for (int i = 0; i < 100; i++) {
         ck_assert_int_eq(three_nodes_put_at(w, at), ST_OK);
     }
-    node_tasks(w->members[leader - 1].node)->allowance = 2;
+    node_tasks(w->members[leader - 1].node)->work_budget = 2;
     node_lease_query(w->members[at - 1].node, &ttl.query);
     for (int i = 0; i < 100; i++) {
         (void)three_nodes_step(w);

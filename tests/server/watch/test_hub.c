@@ -374,11 +374,11 @@ static void teardown(void)
     one_node_teardown();
 }
 
-static void run(uint64_t seed, size_t allowance)
+static void run(uint64_t seed, size_t work_budget)
 {
     rng_init(&rng, seed);
-    node_tasks(one_node.node)->allowance = allowance;
-    one_node.in_steps = allowance < 10;
+    node_tasks(one_node.node)->work_budget = work_budget;
+    one_node.in_steps = work_budget < 10;
     for (unsigned i = 0; i < 6000; i++) {
         change_a_key();
         if (below(3) == 0) {
