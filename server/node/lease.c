@@ -59,8 +59,9 @@ struct node_leases {
     struct query_list queries;
     struct node_lease_query *by_request;
     uint64_t last_request;
-    raft_index foresee_to; /* the highest index that a query has waited for */
-    size_t foresee_work;   /* done by foresee() in this event loop iteration */
+    raft_index lookahead_to; /* the highest index that a query has waited for */
+    size_t
+        lookahead_work; /* done by look_ahead() in this event loop iteration */
 
     struct own_entry expiry; /* the newest revoke of an expired lease */
 
@@ -166,16 +167,16 @@ static void complete_query(struct node_lease_query *q, int64_t ttl_s,
 
 /* Inspect unapplied entries for the leases that they may end, for at most the
  * work budget of one iteration. */
-static void foresee(struct node *n)
+static void look_ahead(struct node *n)
 {
-    while (applier_foreseen(n->applier) < n->leases->foresee_to &&
-           n->leases->foresee_work < n->tasks.work_budget) {
+    while (applier_lookahead_index(n->applier) < n->leases->lookahead_to &&
+           n->leases->lookahead_work < n->tasks.work_budget) {
         const struct raft_entry *e =
-            raft_entry_at(n->raft, applier_foreseen(n->applier) + 1);
+            raft_entry_at(n->raft, applier_lookahead_index(n->applier) + 1);
 
-        applier_foresee(n->applier, e);
-        n->leases->foresee_work += 1 + e->size / WORK_UNIT_BYTES;
-        if (applier_foreseen(n->applier) < e->index) {
+        applier_look_ahead(n->applier, e);
+        n->leases->lookahead_work += 1 + e->size / WORK_UNIT_BYTES;
+        if (applier_lookahead_index(n->applier) < e->index) {
             return; /* the effect of e is known only when it is applied */
         }
     }
@@ -185,8 +186,8 @@ static void foresee(struct node *n)
  * index. */
 static bool keeps_lease(struct node *n, int64_t id, raft_index index)
 {
-    n->leases->foresee_to = MAX(n->leases->foresee_to, index);
-    foresee(n);
+    n->leases->lookahead_to = MAX(n->leases->lookahead_to, index);
+    look_ahead(n);
     return applier_keeps_lease(n->applier, id, index);
 }
 
@@ -556,8 +557,8 @@ void node_leases_tick(struct node *n, uint64_t now_ms)
 
 void node_leases_begin_iteration(struct node *n)
 {
-    n->leases->foresee_work = 0;
-    foresee(n); /* in each iteration, so that it gets ahead of applying */
+    n->leases->lookahead_work = 0;
+    look_ahead(n); /* in each iteration, so that it gets ahead of applying */
 }
 
 void node_leases_continue(struct node *n)

@@ -283,9 +283,9 @@ bool applier_is_settled(const struct applier *a)
 
 /* ---- committed entries that are not applied yet -------------------------- */
 
-raft_index applier_foreseen(const struct applier *a)
+raft_index applier_lookahead_index(const struct applier *a)
 {
-    return a->foreseen > a->index ? a->foreseen : a->index;
+    return a->lookahead_index > a->index ? a->lookahead_index : a->index;
 }
 
 /*
@@ -293,34 +293,33 @@ raft_index applier_foreseen(const struct applier *a)
  * Keepalives wait even for a command that will be rejected, which only delays
  * them.
  */
-static bool foresee_command(struct applier *a, const command *c,
-                            raft_index index)
+static bool look_ahead_at(struct applier *a, const command *c, raft_index index)
 {
     const struct command_kind *kind = command_kind_of(c);
 
     if (c->level > a->level_max) {
         return false; /* its effect is unknown */
     }
-    return kind->foresee == NULL || kind->foresee(a->leases, c, index);
+    return kind->lookahead == NULL || kind->lookahead(a->leases, c, index);
 }
 
-void applier_foresee(struct applier *a, const struct raft_entry *e)
+void applier_look_ahead(struct applier *a, const struct raft_entry *e)
 {
     const command *c;
     struct arena arena;
 
-    ASSERT(e->index == applier_foreseen(a) + 1);
+    ASSERT(e->index == applier_lookahead_index(a) + 1);
     arena_init(&arena);
     c = decode(e, &arena);
-    if (c == NULL || foresee_command(a, c, e->index)) {
-        a->foreseen = e->index;
+    if (c == NULL || look_ahead_at(a, c, e->index)) {
+        a->lookahead_index = e->index;
     }
     arena_release(&arena);
 }
 
 bool applier_keeps_lease(const struct applier *a, int64_t id, raft_index index)
 {
-    return applier_foreseen(a) >= index && lease_exists(a->leases, id) &&
+    return applier_lookahead_index(a) >= index && lease_exists(a->leases, id) &&
            lease_expected_revoke(a->leases, id) <= a->index;
 }
 

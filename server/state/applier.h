@@ -252,11 +252,11 @@ void applier_apply(struct applier *a, const struct raft_entry *e,
 /*
  * Inspect a committed entry that is not applied yet, to find which lease it may
  * end. Keepalives of other leases then need not wait for the entry. This
- * changes no replicated state. Pass the entry after applier_foreseen(), which
- * is at least applier_index().
+ * changes no replicated state. Pass the entry after applier_lookahead_index(),
+ * which is at least applier_index().
  */
-void applier_foresee(struct applier *a, const struct raft_entry *e);
-raft_index applier_foreseen(const struct applier *a);
+void applier_look_ahead(struct applier *a, const struct raft_entry *e);
+raft_index applier_lookahead_index(const struct applier *a);
 /* True if the lease exists, and it is certain that no entry up to index ends
  * it. */
 bool applier_keeps_lease(const struct applier *a, int64_t id, raft_index index);

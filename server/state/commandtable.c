@@ -113,7 +113,7 @@ static const struct command_kind put_row = ROW(
     .changes_data = true,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 static const struct command_kind delete_range_row = ROW(
     .level = first_level,
@@ -129,7 +129,7 @@ static const struct command_kind delete_range_row = ROW(
     .changes_data = true,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 static const struct command_kind txn_row = ROW(
     .level = first_level,
@@ -145,7 +145,7 @@ static const struct command_kind txn_row = ROW(
     .changes_data = true,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 static const struct command_kind compact_row = ROW(
     .level = first_level,
@@ -161,7 +161,7 @@ static const struct command_kind compact_row = ROW(
     .changes_data = true,
     .is_proposed_again = true,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 static const struct command_kind skip_revisions_row = ROW(
     .level = first_level,
@@ -177,7 +177,7 @@ static const struct command_kind skip_revisions_row = ROW(
     .changes_data = false,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = command_foresee_orphans);
+    .lookahead = command_lookahead_orphans);
 
 static const struct command_kind lease_grant_row = ROW(
     .level = first_level,
@@ -193,7 +193,7 @@ static const struct command_kind lease_grant_row = ROW(
     .changes_data = true,
     .is_proposed_again = false,
     .lease_to_grant = lease_of_grant,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 /* command_lease_revoke() itself rejects an expiry during the alarm CORRUPT. */
 static const struct command_kind lease_revoke_row = ROW(
@@ -210,7 +210,7 @@ static const struct command_kind lease_revoke_row = ROW(
     .changes_data = true,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = command_foresee_revoke);
+    .lookahead = command_lookahead_revoke);
 
 static const struct command_kind lease_checkpoint_row = ROW(
     .level = first_level,
@@ -226,7 +226,7 @@ static const struct command_kind lease_checkpoint_row = ROW(
     .changes_data = false,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 /* A LockAcquire is never replayed, because admit.c refuses its sequence. */
 static const struct command_kind lock_acquire_row = ROW(
@@ -243,7 +243,7 @@ static const struct command_kind lock_acquire_row = ROW(
     .changes_data = true,
     .is_proposed_again = false,
     .lease_to_grant = lease_of_acquire,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 static const struct command_kind lock_release_row = ROW(
     .level = first_level,
@@ -259,7 +259,7 @@ static const struct command_kind lock_release_row = ROW(
     .changes_data = true,
     .is_proposed_again = true,
     .lease_to_grant = NULL,
-    .foresee = command_foresee_release);
+    .lookahead = command_lookahead_release);
 
 static const struct command_kind guard_row = ROW(
     .level = first_level,
@@ -275,7 +275,7 @@ static const struct command_kind guard_row = ROW(
     .changes_data = false,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 static const struct command_kind member_publish_row = ROW(
     .level = first_level,
@@ -291,7 +291,7 @@ static const struct command_kind member_publish_row = ROW(
     .changes_data = false,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 /* auth_apply() checks the permission. */
 static const struct command_kind auth_row = ROW(
@@ -308,7 +308,7 @@ static const struct command_kind auth_row = ROW(
     .changes_data = false,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 static const struct command_kind login_row = ROW(
     .level = first_level,
@@ -324,7 +324,7 @@ static const struct command_kind login_row = ROW(
     .changes_data = false,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 /* Tokens must stay valid, and must expire, even while the disk is full. */
 static const struct command_kind login_renewal_row = ROW(
@@ -341,7 +341,7 @@ static const struct command_kind login_renewal_row = ROW(
     .changes_data = false,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 static const struct command_kind alarm_row = ROW(
     .level = first_level,
@@ -357,7 +357,7 @@ static const struct command_kind alarm_row = ROW(
     .changes_data = false,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 
 /* A command without a change, or with one that only a newer release has. */
 static const struct command_kind unknown_row = ROW(
@@ -374,7 +374,7 @@ static const struct command_kind unknown_row = ROW(
     .changes_data = false,
     .is_proposed_again = false,
     .lease_to_grant = NULL,
-    .foresee = NULL);
+    .lookahead = NULL);
 /* clang-format on */
 
 #define CHANGE(name) PAWL__COMMAND__V1__COMMAND__CHANGE_##name

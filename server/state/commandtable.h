@@ -38,8 +38,8 @@ typedef enum status command_replay_fn(const struct replay *r,
                                       struct applied *out);
 typedef size_t command_want_values_fn(struct kv *kv, const command *c);
 typedef void command_want_previous_fn(struct kv *kv, const command *c);
-typedef bool command_foresee_fn(struct leases *leases, const command *c,
-                                raft_index index);
+typedef bool command_lookahead_fn(struct leases *leases, const command *c,
+                                  raft_index index);
 
 /* One row. A function may be NULL only where its comment permits that. A new
  * column also needs a parameter of ROW() in commandtable.c. */
@@ -85,9 +85,9 @@ struct command_kind {
     /* See command_lease_to_grant(). NULL if the command never grants one. */
     int64_t (*lease_to_grant)(const command *c);
     /* Marks the lease that the entry at index may end, so that its keepalives
-     * wait (applier_foresee()). Returns false if those of all leases must wait.
-     * NULL if the command ends no lease. */
-    command_foresee_fn *foresee;
+     * wait (applier_look_ahead()). Returns false if those of all leases must
+     * wait. NULL if the command ends no lease. */
+    command_lookahead_fn *lookahead;
 };
 
 /* Never NULL. A kind that only a newer release has is decoded as a command

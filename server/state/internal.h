@@ -61,7 +61,7 @@ struct applier {
     int64_t revoking;       /* a lease with keys left to delete */
     /* The command in progress, if its outcome is to be recorded; or NULL. */
     const Pawl__Command__V1__Command *sequenced;
-    raft_index foreseen; /* see applier_foresee() */
+    raft_index lookahead_index; /* see applier_look_ahead() */
     /* The rows that compaction has removed since the start: how many were added
      * to changesets, taken with them, and deleted from state.db. */
     uint64_t n_removals, n_removals_taken, n_removals_persisted;
@@ -125,8 +125,8 @@ command_apply_fn command_lease_grant, command_lease_revoke,
     command_lease_checkpoint, command_lock_acquire, command_lock_release;
 command_summarize_fn command_summarize_grant, command_summarize_release;
 command_replay_fn command_replay_grant, command_replay_release;
-command_foresee_fn command_foresee_revoke, command_foresee_release,
-    command_foresee_orphans;
+command_lookahead_fn command_lookahead_revoke, command_lookahead_release,
+    command_lookahead_orphans;
 /* Delete keys of a->revoking until the step is full. The lease ends with its
  * last key. */
 void command_continue_revoke(struct applier *a);

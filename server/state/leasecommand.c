@@ -35,9 +35,9 @@ static enum status grant(struct applier *a, int64_t id, int64_t ttl_s,
         lease_set_owner(a->leases, id, owner);
         note_lease(a, CHANGESET_LEASE_GRANTED, id);
         a->stats.leases_granted++;
-        /* applier_foresee() must inspect the waiting entries again: it could
+        /* applier_look_ahead() must inspect the waiting entries again: it could
          * not mark a lease that did not exist yet. */
-        a->foreseen = 0;
+        a->lookahead_index = 0;
     }
     return st;
 }
@@ -462,15 +462,15 @@ enum status command_replay_release(const struct replay *r, struct applied *out)
 
 /* ---- committed entries that are not applied yet -------------------------- */
 
-bool command_foresee_revoke(struct leases *leases, const command *c,
-                            raft_index index)
+bool command_lookahead_revoke(struct leases *leases, const command *c,
+                              raft_index index)
 {
     lease_expect_revoke(leases, c->lease_revoke->id, index);
     return true;
 }
 
-bool command_foresee_release(struct leases *leases, const command *c,
-                             raft_index index)
+bool command_lookahead_release(struct leases *leases, const command *c,
+                               raft_index index)
 {
     const Pawl__Command__V1__LockRelease *rq = c->lock_release;
 
@@ -482,8 +482,8 @@ bool command_foresee_release(struct leases *leases, const command *c,
 }
 
 /* A command that orphans the leases concerns all of them. */
-bool command_foresee_orphans(struct leases *leases, const command *c,
-                             raft_index index)
+bool command_lookahead_orphans(struct leases *leases, const command *c,
+                               raft_index index)
 {
     (void)leases;
     (void)c;

@@ -92,8 +92,8 @@ TEST(J9_member_that_was_rolled_back_stops_before_the_new_entry)
 
     /* The entry may end any lease, so none is renewed past it. */
     e = raft_entry_at(node_raft(w->members[leader - 1].node), before + 1);
-    applier_foresee(applier_of(other), e);
-    ck_assert_uint_eq(applier_foreseen(applier_of(other)), before);
+    applier_look_ahead(applier_of(other), e);
+    ck_assert_uint_eq(applier_lookahead_index(applier_of(other)), before);
 
     restart(other, true);
     ck_assert_uint_eq(applier_digest(applier_of(other)),
