@@ -457,7 +457,7 @@ static void on_refused(void *context, struct watcher *watcher, size_t bytes)
  * not start at a later one. */
 static bool is_in_sync(const struct watch *w, int64_t revision)
 {
-    return !w->is_compacted && w->watcher.state == WATCHER_CURRENT &&
+    return !w->is_compacted && w->watcher.state == WATCHER_SYNCED &&
            w->start <= revision;
 }
 
@@ -626,7 +626,7 @@ static size_t send_heartbeat(struct heartbeat *h)
         return 0;
     }
     for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
-        bool is_behind = w->watcher.state != WATCHER_CURRENT;
+        bool is_unsynced = w->watcher.state != WATCHER_SYNCED;
 
         if (w->is_compacted) {
             continue; /* A client of the JSON API may be unable to cancel it. */
@@ -634,7 +634,7 @@ static size_t send_heartbeat(struct heartbeat *h)
         if (w->start > now + 1) {
             return work;
         }
-        if (is_behind) {
+        if (is_unsynced) {
             revision = MIN(revision, w->watcher.next - 1);
         }
     }
@@ -753,7 +753,7 @@ struct watch_stats watch_streams_stats(const struct watch_streams *ws)
         f.streams++;
         for (const struct watch *w = st->watches; w != NULL; w = w->hh.next) {
             f.watches += !w->is_compacted;
-            f.behind += !w->is_compacted && w->watcher.state != WATCHER_CURRENT;
+            f.behind += !w->is_compacted && w->watcher.state != WATCHER_SYNCED;
         }
     }
     return f;

@@ -4,25 +4,26 @@
  * Watchers with equal keys share a struct watch_range. Each watcher also
  * belongs to the struct hub_stream of its client. Events take one of two paths:
  *
- * CURRENT watchers: the node calls on_changes() for each applied entry. That
+ * SYNCED watchers: the node calls on_changes() for each applied entry. That
  * finds the ranges that contain the changed keys (struct match), encodes the
  * events once for each range and set of options, and sends them at once. A
- * watcher that cannot get the events at once falls behind. If the revision was
- * written in several steps, or a snapshot was installed, the changes only mark
- * their ranges, whose watchers fall behind when the revision is complete.
+ * watcher that cannot get the events at once becomes unsynced. If the revision
+ * was written in several steps, or a snapshot was installed, the changes only
+ * mark their ranges, whose watchers become unsynced when the revision is
+ * complete.
  *
- * BEHIND watchers: the task of the stream, catch_up(), reads the missed events
- * from the history in batches (struct reading), starting at the watcher's next
- * revision. A watcher becomes current when its range has no change from that
- * revision on. The check and the change of state are in the same step, so no
- * event is lost or duplicated between the two paths.
+ * UNSYNCED watchers: the task of the stream, catch_up(), reads the missed
+ * events from the history in batches (struct reading), starting at the
+ * watcher's next revision. A watcher becomes synced when its range has no
+ * change from that revision on. The check and the change of state are in the
+ * same step, so no event is lost or duplicated between the two paths.
  *
  * Invariants, which hub_check() asserts: The hub has seen no revision that the
  * store lacks, and at most one revision is in progress. Every range has a
  * watcher, and no range has changed after the newest revision. Only a watcher
- * that is behind is pinned. The task of a stream is ready only while one of its
- * watchers is behind, and its reading is for the first of these. The memory of
- * a reading counts for only one of its streams, the payer.
+ * that is unsynced is pinned. The task of a stream is ready only while one of
+ * its watchers is unsynced, and its reading is for the first of these. The
+ * memory of a reading counts for only one of its streams, the payer.
  */
 #include "server/watch/hub.h"
 
@@ -41,7 +42,8 @@
  * because gRPC clients reject more than 4 MiB by default. */
 #define JOINED_BYTES_MAX ((size_t)1 << 20)
 /* The most matches (a change that falls into a range) that are handled at once.
- * If a revision has more, all watchers fall behind, and read it in steps. */
+ * If a revision has more, all watchers become unsynced, and read it in steps.
+ */
 #define MATCHED_MAX 250000
 /* Comparing a long key with the ends of ranges takes longer, so every
  * MATCH_KEY_BYTES of a key count as one more match. */
@@ -67,8 +69,8 @@ struct watch_range {
 
 /*
  * A reading builds the next batch of events that a watcher has missed.
- * Thousands of watchers of one key may fall behind together, so watchers that
- * miss the same events share a reading, within a stream and among streams.
+ * Thousands of watchers of one key may become unsynced together, so watchers
+ * that miss the same events share a reading, within a stream and among streams.
  * Whichever of these streams has its turn takes the next step. The memory of
  * the reading counts for only one stream, the payer: the stream that took the
  * last step, or another stream if that one has left. The last stream to leave
@@ -170,15 +172,15 @@ static void leave_reading(struct hub_stream *s)
 
 void hub_resume(struct hub_stream *s)
 {
-    if (!TAILQ_EMPTY(&s->behind)) {
+    if (!TAILQ_EMPTY(&s->unsynced)) {
         task_wake(node_tasks(s->hub->config.node), &s->task);
     }
 }
 
 /*
- * Pin or unpin a watcher. A watcher that falls behind only because a previous
- * value is cold is not slow, so a compaction must not cancel it. It keeps a pin
- * until it is current again, or turns out to be slow.
+ * Pin or unpin a watcher. A watcher that becomes unsynced only because a
+ * previous value is cold is not slow, so a compaction must not cancel it. It
+ * keeps a pin until it is synced again, or turns out to be slow.
  */
 static void set_pinned(struct watcher *w, bool is_pinned)
 {
@@ -196,8 +198,8 @@ static void set_pinned(struct watcher *w, bool is_pinned)
  * must have called leave_reading(). */
 static void unpin_stream(struct hub_stream *s)
 {
-    for (struct watcher *w = TAILQ_FIRST(&s->behind); s->n_pinned > 0;
-         w = TAILQ_NEXT(w, behind_link)) {
+    for (struct watcher *w = TAILQ_FIRST(&s->unsynced); s->n_pinned > 0;
+         w = TAILQ_NEXT(w, unsynced_link)) {
         set_pinned(w, false);
     }
 }
@@ -221,46 +223,46 @@ static void update_pin(struct watcher *w)
 }
 
 /*
- * Change the state of a watcher. A watcher that is set to BEHIND goes to the
- * end of its stream's queue, so setting BEHIND again lets the next watcher take
- * a turn. The stream leaves a reading that does not fit its new first watcher,
- * and its task stops if no watcher is behind.
+ * Change the state of a watcher. A watcher that is set to UNSYNCED goes to the
+ * end of its stream's queue, so setting UNSYNCED again lets the next watcher
+ * take a turn. The stream leaves a reading that does not fit its new first
+ * watcher, and its task stops if no watcher is unsynced.
  */
 static void set_state(struct watcher *w, enum watcher_state state)
 {
     struct hub_stream *s = w->stream;
 
-    if (w->state == WATCHER_BEHIND) {
-        TAILQ_REMOVE(&s->behind, w, behind_link);
+    if (w->state == WATCHER_UNSYNCED) {
+        TAILQ_REMOVE(&s->unsynced, w, unsynced_link);
     }
     w->state = state;
-    if (state == WATCHER_BEHIND) {
-        TAILQ_INSERT_TAIL(&s->behind, w, behind_link);
+    if (state == WATCHER_UNSYNCED) {
+        TAILQ_INSERT_TAIL(&s->unsynced, w, unsynced_link);
     } else {
         set_pinned(w, false);
     }
     if (s->reading != NULL &&
-        !is_reading_for(s->reading, TAILQ_FIRST(&s->behind))) {
+        !is_reading_for(s->reading, TAILQ_FIRST(&s->unsynced))) {
         leave_reading(s);
     }
-    if (TAILQ_EMPTY(&s->behind)) {
+    if (TAILQ_EMPTY(&s->unsynced)) {
         task_stop(&s->task);
     }
 }
 
-/* Make w a watcher that is behind. It has received all events up to
+/* Make w a watcher that is unsynced. It has received all events up to
  * revision. */
-static void fall_behind(struct watcher *w, int64_t revision)
+static void mark_unsynced(struct watcher *w, int64_t revision)
 {
-    ASSERT(w->state == WATCHER_CURRENT);
+    ASSERT(w->state == WATCHER_SYNCED);
     if (w->next <= revision) {
         w->next = revision + 1;
     }
-    set_state(w, WATCHER_BEHIND);
+    set_state(w, WATCHER_UNSYNCED);
     hub_resume(w->stream);
 }
 
-/* ---- current watchers ---------------------------------------------------- */
+/* ---- synced watchers ----------------------------------------------------- */
 
 static void add_match(void *context, struct interval_node *node)
 {
@@ -396,11 +398,11 @@ static void send_match(struct hub *h, struct match *m, struct watcher *w,
         return; /* the watcher starts at a later revision */
     }
     if (!can_send(h, m, w)) {
-        fall_behind(w, revision - 1);
+        mark_unsynced(w, revision - 1);
         return;
     }
     if (w->options.prev_kv && m->has_cold_previous) {
-        fall_behind(w, revision - 1);
+        mark_unsynced(w, revision - 1);
         set_pinned(w, true);
         return;
     }
@@ -443,7 +445,7 @@ static void send_matches(struct hub *h, int64_t revision)
         TAILQ_FOREACH(w, &m->range->watchers, range_link)
         {
             n_visits++;
-            if (w->state == WATCHER_CURRENT) {
+            if (w->state == WATCHER_SYNCED) {
                 send_match(h, m, w, revision);
             }
         }
@@ -463,7 +465,7 @@ static void mark_changed(void *context, struct interval_node *node)
     ((struct watch_range *)node)->changed = h->newest;
 }
 
-static void fall_behind_if_changed(void *context, struct interval_node *node)
+static void mark_unsynced_if_changed(void *context, struct interval_node *node)
 {
     const struct hub *h = context;
     struct watch_range *range = (struct watch_range *)node;
@@ -474,8 +476,8 @@ static void fall_behind_if_changed(void *context, struct interval_node *node)
     }
     TAILQ_FOREACH(w, &range->watchers, range_link)
     {
-        if (w->state == WATCHER_CURRENT) {
-            fall_behind(w, h->seen);
+        if (w->state == WATCHER_SYNCED) {
+            mark_unsynced(w, h->seen);
         }
     }
 }
@@ -484,7 +486,7 @@ static void fall_behind_if_changed(void *context, struct interval_node *node)
  * The node calls this after each step of an entry, and with n = 0 if any key
  * may have changed. The changes are sent at once only if they are the whole
  * next revision. Otherwise they only mark their ranges. When the revision is
- * complete, the watchers of these ranges fall behind, and read it from the
+ * complete, the watchers of these ranges become unsynced, and read it from the
  * history.
  */
 static void on_changes(void *context, const struct kv_change *changes, size_t n)
@@ -501,12 +503,12 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
     if (is_whole) {
         send_matches(h, complete);
     } else if (complete > h->seen) {
-        intervals_visit_all(&h->intervals, fall_behind_if_changed, h);
+        intervals_visit_all(&h->intervals, mark_unsynced_if_changed, h);
     }
     h->seen = complete;
 }
 
-/* ---- watchers that are behind -------------------------------------------- */
+/* ---- unsynced watchers --------------------------------------------------- */
 
 static void join_reading(struct hub_stream *s, const struct watcher *w)
 {
@@ -535,7 +537,7 @@ static void join_reading(struct hub_stream *s, const struct watcher *w)
 static bool hold_reading(struct hub_stream *s)
 {
     const struct hub_config *c = &s->hub->config;
-    struct watcher *w = TAILQ_FIRST(&s->behind);
+    struct watcher *w = TAILQ_FIRST(&s->unsynced);
     struct reading *r = s->reading;
     size_t bytes;
 
@@ -550,7 +552,7 @@ static bool hold_reading(struct hub_stream *s)
     }
     leave_reading(s);
     unpin_stream(s);
-    set_state(w, WATCHER_BEHIND);
+    set_state(w, WATCHER_UNSYNCED);
     c->on_refused(c->context, w, bytes);
     return false;
 }
@@ -631,12 +633,12 @@ static size_t send_batch(const struct hub *h, struct watcher *w)
     }
     w->next = r->batch.revision + 1;
     r->is_shared =
-        r->is_shared || is_reading_for(r, TAILQ_NEXT(w, behind_link));
+        r->is_shared || is_reading_for(r, TAILQ_NEXT(w, unsynced_link));
     if (has_all_events(h, w)) {
-        set_state(w, WATCHER_CURRENT);
+        set_state(w, WATCHER_SYNCED);
     } else if (r->is_shared || catchup_is_done(r->catchup) ||
                !c->has_space(c->context, w->stream, 0)) {
-        set_state(w, WATCHER_BEHIND);
+        set_state(w, WATCHER_UNSYNCED);
     } else {
         r->state = BUILDING;
         r->first = w->next;
@@ -645,7 +647,7 @@ static size_t send_batch(const struct hub *h, struct watcher *w)
 }
 
 /*
- * The task of a stream: one step for its first watcher that is behind. Over
+ * The task of a stream: one step for its first watcher that is unsynced. Over
  * several steps the watcher joins a reading, builds the batch, and sends it. If
  * the stream must wait for space, memory or a fetch, the task stays idle until
  * hub_resume().
@@ -653,13 +655,13 @@ static size_t send_batch(const struct hub *h, struct watcher *w)
 static size_t catch_up(struct task *t, size_t work_max)
 {
     struct hub_stream *s = CONTAINER_OF(t, struct hub_stream, task);
-    struct watcher *w = TAILQ_FIRST(&s->behind);
+    struct watcher *w = TAILQ_FIRST(&s->unsynced);
     const struct hub *h = s->hub;
     int64_t compacted = kv_compacted(the_kv(h));
     size_t work = 1;
 
     (void)work_max;
-    ASSERT(w != NULL && w->state == WATCHER_BEHIND);
+    ASSERT(w != NULL && w->state == WATCHER_UNSYNCED);
     ASSERT(s->reading == NULL || is_reading_for(s->reading, w));
     if (w->is_pinned) {
         update_pin(w);
@@ -670,7 +672,7 @@ static size_t catch_up(struct task *t, size_t work_max)
         return work;
     }
     if (has_all_events(h, w)) {
-        set_state(w, WATCHER_CURRENT);
+        set_state(w, WATCHER_SYNCED);
     } else if (!h->config.has_space(h->config.context, s, 0)) {
         /* A client that does not read must not hold memory or pins. */
         leave_reading(s);
@@ -725,7 +727,7 @@ static struct watch_range *range_new(struct hub *h, const struct watcher *w)
 void hub_stream_init(struct hub *h, struct hub_stream *s, struct budget *memory)
 {
     *s = (struct hub_stream){.hub = h, .memory = memory, .task.step = catch_up};
-    TAILQ_INIT(&s->behind);
+    TAILQ_INIT(&s->unsynced);
 }
 
 void hub_add(struct hub_stream *s, struct watcher *w)
@@ -738,12 +740,12 @@ void hub_add(struct hub_stream *s, struct watcher *w)
     w->from = w->range->node.from;
     w->to = w->range->node.to;
     TAILQ_INSERT_TAIL(&w->range->watchers, w, range_link);
-    w->state = WATCHER_CURRENT;
+    w->state = WATCHER_SYNCED;
     if (w->options.prev_kv) {
         kv_count_previous_watcher(the_kv(h), 1);
     }
     if (w->next <= kv_revision(the_kv(h))) {
-        fall_behind(w, w->next - 1);
+        mark_unsynced(w, w->next - 1);
     }
 }
 
@@ -751,7 +753,7 @@ void hub_remove(struct watcher *w)
 {
     struct watch_range *range = w->range;
 
-    set_state(w, WATCHER_CURRENT);
+    set_state(w, WATCHER_SYNCED);
     /*
      * Resume the stream: its next watcher may be able to continue, even if w
      * had to wait.
@@ -813,11 +815,11 @@ static void check_range(void *context, struct interval_node *node)
     TAILQ_FOREACH(w, &range->watchers, range_link)
     {
         const struct hub_stream *s = w->stream;
-        const struct watcher *first = TAILQ_FIRST(&s->behind);
+        const struct watcher *first = TAILQ_FIRST(&s->unsynced);
 
         ASSERT(w->range == range);
-        ASSERT(w->state == WATCHER_BEHIND ? first != NULL : !w->is_pinned);
-        ASSERT(first != NULL ? first->state == WATCHER_BEHIND
+        ASSERT(w->state == WATCHER_UNSYNCED ? first != NULL : !w->is_pinned);
+        ASSERT(first != NULL ? first->state == WATCHER_UNSYNCED
                              : s->task.ready_in == NULL);
         ASSERT(s->reading == NULL || is_reading_for(s->reading, first));
         ASSERT(s->counted == 0 ||

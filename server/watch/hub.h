@@ -3,15 +3,15 @@
  * order of revisions, and all events of a revision together.
  *
  * The hub keeps one number for a watcher: the next revision to send. A watcher
- * is CURRENT (in etcd: synced) or BEHIND (in etcd: unsynced):
+ * is SYNCED or UNSYNCED, as in etcd:
  *
- *     CURRENT  it has all events, and receives new ones when they are applied
- *     BEHIND   catchup.h reads the events that it missed
+ *     SYNCED    it has all events, and receives new ones when they are applied
+ *     UNSYNCED  catchup.h reads the events that it missed
  *
  *          start in the past                            start now, or later
  *                 |                                              |
  *                 v        all events up to now were sent        v
- *              BEHIND --------------------------------------> CURRENT
+ *            UNSYNCED --------------------------------------> SYNCED
  *                    <--------------------------------------
  *                      no space to send; large events; a revision that was
  *                      written in steps; a snapshot was installed
@@ -33,7 +33,7 @@ struct hub;
 
 /*
  * A stream is the set of watchers whose events go to one client through one
- * queue. Its watchers that are behind take turns: the stream's task reads a
+ * queue. Its unsynced watchers take turns: the stream's task reads a
  * batch of missed events for the first one, sends it, and moves that watcher to
  * the end. So a stream needs memory for one batch however many watchers it has,
  * and a client that does not read delays no other client. The task is idle
@@ -45,10 +45,10 @@ struct hub;
 struct hub_stream {
     struct hub *hub;
     struct task task;
-    TAILQ_HEAD(, watcher) behind;
+    TAILQ_HEAD(, watcher) unsynced;
 
     /*
-     * The next batch of missed events for the first watcher in `behind`, or
+     * The next batch of missed events for the first watcher in `unsynced`, or
      * NULL. See struct reading in hub.c.
      */
     struct reading *reading;
@@ -70,30 +70,30 @@ struct watcher {
      * slices with its own copies. */
     struct slice from, to;
     /* The next revision to send. The hub does not advance it while the watcher
-     * is CURRENT. */
+     * is SYNCED. */
     int64_t next;
     struct event_options options;
 
     /* Only the hub changes these. */
-    enum watcher_state { WATCHER_CURRENT, WATCHER_BEHIND } state;
+    enum watcher_state { WATCHER_SYNCED, WATCHER_UNSYNCED } state;
     /*
-     * True if the watcher is behind only because a previous value was not in
+     * True if the watcher is unsynced only because a previous value was not in
      * memory (cold). Then `pin` protects its revisions from compaction.
      */
     bool is_pinned;
     struct kv_pin pin;
     struct hub_stream *stream;
     struct watch_range *range;
-    TAILQ_ENTRY(watcher) range_link, behind_link;
+    TAILQ_ENTRY(watcher) range_link, unsynced_link;
 };
 
 struct hub_config {
     struct node *node;         /* borrowed */
     struct kvhistory *history; /* borrowed */
     void *context;
-    /* The most bytes of events that are encoded at once for current watchers.
-     * Watchers beyond that fall behind, and their events are encoded in steps.
-     * 0 means 4 MiB. */
+    /* The most bytes of events that are encoded at once for synced watchers.
+     * Watchers beyond that become unsynced, and their events are encoded in
+     * steps. 0 means 4 MiB. */
     size_t packed_bytes_max;
     /* Returns true if the stream can queue a batch that needs size bytes of
      * memory. After false, the owner must call hub_resume() when there is

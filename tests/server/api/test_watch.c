@@ -633,7 +633,7 @@ TEST(revision_that_a_connection_cannot_queue_cancels_only_its_watch)
 
 /* ---- progress ------------------------------------------------------------ */
 
-TEST(WAT25_H7_progress_response_needs_all_watches_to_be_current)
+TEST(WAT25_H7_progress_response_needs_all_watches_to_be_synced)
 {
     struct stream s;
 
@@ -750,7 +750,7 @@ TEST(stream_with_progress_metadata_reports_what_its_watch_has_received)
     close_stream(&s);
 }
 
-/* Input, output and heartbeats, but no task: a watch that is behind stays so.
+/* Input, output and heartbeats, but no task: an unsynced watch stays so.
  */
 static void iterate_without_tasks(void)
 {
@@ -777,7 +777,7 @@ TEST(reported_progress_stays_below_the_unsent_events_of_a_watch)
     one_node_put("b", "3", 0);
     open_reporting_stream(&s);
     watch_from(&s, "a", "", 3);
-    watch_from(&s, "b", "", 0); /* it is current */
+    watch_from(&s, "b", "", 0); /* it is synced */
     wait_until(s.n_responses == 2, iterate_without_tasks());
     one_node.now_ms += 100;
     wait_until(s.n_responses == 3, iterate_without_tasks());

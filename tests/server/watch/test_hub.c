@@ -297,7 +297,7 @@ static void change_a_key(void)
 static bool all_are_current(void)
 {
     for (size_t i = 0; i < WATCHERS; i++) {
-        if (subjects[i].is_in && subjects[i].watcher.state != WATCHER_CURRENT) {
+        if (subjects[i].is_in && subjects[i].watcher.state != WATCHER_SYNCED) {
             return false;
         }
     }
@@ -409,7 +409,7 @@ TEST(H5_H8_events_are_complete_if_deletes_take_several_steps)
     run(2, 2);
 }
 
-/* ---- watchers that are behind -------------------------------------------- */
+/* ---- unsynced watchers --------------------------------------------------- */
 
 static void write_history(int n_writes)
 {
@@ -437,7 +437,7 @@ TEST(H5_watcher_of_compacted_revisions_is_removed)
     watch_all(&clients[0], s, 5);
     watch_all(&clients[0], &subjects[1], 30);
     one_node_iteration();
-    ck_assert_int_eq(s->watcher.state, WATCHER_BEHIND);
+    ck_assert_int_eq(s->watcher.state, WATCHER_UNSYNCED);
     kv_load_compacted(applier_kv(one_node.applier), 20);
     clients[0].is_full = false;
     hub_resume(&clients[0].stream);
@@ -766,11 +766,11 @@ TEST(events_for_very_many_watchers_take_several_iterations)
     one_node_until(n == MANY * PUTS);
 }
 
-/* A watcher that is behind reads in steps. */
+/* An unsynced watcher reads in steps. */
 static void count_missed_events(void *n, struct watcher *w,
                                 const struct event_batch *batch)
 {
-    ck_assert(w->state != WATCHER_CURRENT || !w->options.prev_kv);
+    ck_assert(w->state != WATCHER_SYNCED || !w->options.prev_kv);
     count_events(n, w, batch);
 }
 
