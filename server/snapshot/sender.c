@@ -67,9 +67,9 @@ struct transfer {
     struct snapshots *owner;
     enum transfer_state state; /* changed only by set_state() */
     raft_id to;
-    /* A member has requested a snapshot of this entry or of a later one. 0: the
-     * Raft core of this leader has requested the snapshot. */
-    raft_index wanted;
+    /* The snapshot must include this entry. It is 0 if the Raft core has
+     * requested the transfer: see is_requested_by_raft(). */
+    raft_index min_index;
     raft_term term; /* the term in which the transfer began */
     /*
      * The log index of the snapshot; 0 while WAITING. While DELEGATED, the
@@ -110,6 +110,13 @@ static bool has_ended(const struct transfer *t)
     return t->state == INSTALLED || t->state == FAILED;
 }
 
+/* Has the Raft core of this leader requested the transfer? Otherwise another
+ * member has: the receiver, or a leader that has delegated its transfer. */
+static bool is_requested_by_raft(const struct transfer *t)
+{
+    return t->min_index == 0;
+}
+
 static void set_state(struct transfer *t, enum transfer_state next)
 {
     static const unsigned allowed_from[] = {
@@ -121,7 +128,7 @@ static void set_state(struct transfer *t, enum transfer_state next)
     };
 
     ASSERT((allowed_from[next] & 1u << t->state) != 0);
-    ASSERT(next != DELEGATED || (t->wanted == 0 && t->copy == NULL));
+    ASSERT(next != DELEGATED || (is_requested_by_raft(t) && t->copy == NULL));
     ASSERT((next != OPENING && next != SENDING) || t->copy != NULL);
     t->state = next;
 }
@@ -145,21 +152,28 @@ static void report_installed(const struct transfer *t)
     }
 }
 
-/* outcome is INSTALLED or FAILED. */
+/* Finish the transfer, and tell whoever has requested it. outcome is INSTALLED
+ * or FAILED. */
 static void end(struct transfer *t, enum transfer_state outcome)
 {
     struct snapshots *s = t->owner;
-    bool ok = outcome == INSTALLED;
+    bool is_installed = outcome == INSTALLED;
+    bool was_sending = t->state == SENDING;
 
-    s->request_failed |= t->wanted != 0 && !ok && t->state != SENDING;
-    s->stats.sent += ok && t->state != DELEGATED;
-    set_state(t, outcome);
-    if (t->wanted != 0 && ok) {
-        report_installed(t);
+    if (is_installed && t->state != DELEGATED) {
+        s->stats.sent++;
     }
-    if (t->wanted == 0 &&
-        raft_current_term(node_raft(s->parts.node)) == t->term) {
-        node_snapshot_sent(s->parts.node, t->to, t->index, ok);
+    set_state(t, outcome);
+    if (is_requested_by_raft(t)) {
+        if (raft_current_term(node_raft(s->parts.node)) == t->term) {
+            node_snapshot_sent(s->parts.node, t->to, t->index, is_installed);
+        }
+    } else if (is_installed) {
+        report_installed(t);
+    } else if (!was_sending) {
+        /* This member could not even begin, so it declines the next request.
+         * An interrupted transfer can be resumed instead. */
+        s->request_failed = true;
     }
 }
 
@@ -446,7 +460,7 @@ static void find_copy(struct transfer *t)
     bool failed;
 
     t->received_ms = clock_ms();
-    if (t->wanted == 0 && !peers_is_linked(s->parts.peers, t->to)) {
+    if (is_requested_by_raft(t) && !peers_is_linked(s->parts.peers, t->to)) {
         /* No copy is made for a member that is not connected, because it would
          * be too old when the member returns. Raft may request the snapshot
          * before it knows that the member is down. A member that has just
@@ -457,11 +471,11 @@ static void find_copy(struct transfer *t)
         }
         return;
     }
-    t->copy = snapshot_copy_acquire(s, t->wanted, COPY_FOR_MEMBERS, &failed);
+    t->copy = snapshot_copy_acquire(s, t->min_index, COPY_FOR_MEMBERS, &failed);
     if (t->copy != NULL) {
         t->index = t->copy->header.index;
         open_stream(t);
-    } else if (failed && t->wanted == 0 && !s->copy->is_damaged) {
+    } else if (failed && is_requested_by_raft(t) && !s->copy->is_damaged) {
         delegate_to_next(t);
     } else if (failed) {
         end(t, FAILED); /* copy.c has logged the failure */
@@ -475,7 +489,8 @@ static void transfer_tick(struct transfer *t, bool leading)
     if (has_ended(t)) {
         return;
     }
-    if (t->wanted == 0 && (!leading || raft_current_term(r) != t->term)) {
+    if (is_requested_by_raft(t) &&
+        (!leading || raft_current_term(r) != t->term)) {
         fail_transfer(t, "this member is no longer the leader");
     } else if (t->state == DELEGATED) {
         delegated_tick(t);
@@ -490,13 +505,14 @@ static void transfer_tick(struct transfer *t, bool leading)
     }
 }
 
-static void transfer_begin(struct snapshots *s, raft_id to, raft_index wanted)
+static void transfer_begin(struct snapshots *s, raft_id to,
+                           raft_index min_index)
 {
     struct transfer *t = mem_alloc(1, sizeof(*t));
 
     t->owner = s;
     t->to = to;
-    t->wanted = wanted;
+    t->min_index = min_index;
     t->term = raft_current_term(node_raft(s->parts.node));
     t->started_ms = t->received_ms = clock_ms();
     LIST_INSERT_HEAD(&s->transfers, t, link);
@@ -539,7 +555,17 @@ bool snapshots_send_requested(void *context, raft_id to, raft_index from)
     return true;
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- log retention, tick and shutdown ------------------------------------ */
+
+static bool find_progress(struct raft *r, raft_id id, struct raft_progress *p)
+{
+    for (size_t i = 0; raft_progress_at(r, i, p); i++) {
+        if (p->id == id) {
+            return true;
+        }
+    }
+    return false;
+}
 
 /* Returns the match index of a member that has installed the snapshot and is
  * still catching up. Returns 0 if it has caught up, is down, or has not
@@ -552,16 +578,12 @@ static raft_index catch_up_index(const struct transfer *t)
     if (t->state != INSTALLED || raft_current_term(r) != t->term) {
         return 0;
     }
-    for (size_t i = 0; raft_progress_at(r, i, &p); i++) {
-        if (p.id == t->to) {
-            return p.recently_active && p.state != RAFT_PROGRESS_SNAPSHOT &&
-                           !node_is_nearly_caught_up(t->owner->parts.node,
-                                                     p.match_index)
-                       ? (p.match_index > 0 ? p.match_index : t->index)
-                       : 0;
-        }
+    if (!find_progress(r, t->to, &p) || !p.recently_active ||
+        p.state == RAFT_PROGRESS_SNAPSHOT ||
+        node_is_nearly_caught_up(t->owner->parts.node, p.match_index)) {
+        return 0;
     }
-    return 0;
+    return p.match_index > 0 ? p.match_index : t->index;
 }
 
 raft_index snapshot_sender_needed_index(const struct snapshots *s)
