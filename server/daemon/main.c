@@ -812,7 +812,7 @@ static void shut_down(struct pawld *p)
     }
     addressfile_free(p->addresses);
     if (p->exit_status == EXIT_REMOVED) {
-        start_note_removal(p->start);
+        start_record_removal(p->start);
     }
     readahead_free(p->readahead);
     start_free(p->start);

@@ -1,10 +1,19 @@
 /*
- * start.c - the steps of a start.
+ * start.c - starts a member. The sections follow the order of a start:
+ *
+ * 1. Inspect the data directory. If it has data, continue with step 3.
+ * 2. At the first start, ask the other servers whether to join their cluster or
+ *    to bootstrap a new one. The answer is the cluster id and the member id.
+ * 3. Create the log if this is the first start, and load the data directory.
+ * 4. If the log is corrupt, fetch the missing entries from the other members,
+ *    and load the data directory again.
+ *
+ * start_step(), at the end of the file, runs the step that is due. A helper
+ * that returns char * returns NULL, or an error message from malloc.
  */
 #include "server/daemon/start.h"
 
 #include <inttypes.h>
-#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -52,7 +61,7 @@ void start_free(struct start *s)
     space_free(s->space);
     join_result_release(&s->joined);
     restored_release(&s->restored);
-    members_release(&s->asked);
+    members_release(&s->servers_to_ask);
     if (s->dir_fd >= 0) {
         close(s->dir_fd);
     }
@@ -62,99 +71,6 @@ void start_free(struct start *s)
 const char *start_error(const struct start *s)
 {
     return s->error;
-}
-
-__attribute__((format(printf, 2, 3))) static enum start_status
-fail(struct start *s, const char *format, ...)
-{
-    va_list args;
-
-    va_start(args, format);
-    (void)vsnprintf(s->error, sizeof(s->error), format, args);
-    va_end(args);
-    return START_FAILED;
-}
-
-/* Returns true if error is NULL. Otherwise error, which is from malloc, becomes
- * the error of the start, and is freed. */
-static bool succeeds(struct start *s, char *error)
-{
-    if (error != NULL) {
-        (void)fail(s, "%s", error);
-        free(error);
-        return false;
-    }
-    return true;
-}
-
-void start_note_removal(struct start *s)
-{
-    if (raft_store_set_removed(s->dir.store) != RAFT_STORE_OK) {
-        log_line(LOG_ERROR, "%s", raft_store_error(s->dir.store));
-    }
-}
-
-static bool lock_dir(struct start *s, bool create)
-{
-    const char *path = s->config.options->member_dir;
-
-    return succeeds(s, claim_lock(path, create, &s->dir_fd)) &&
-           succeeds(s, claim_check_writable(path, s->dir_fd));
-}
-
-/* ---- the member id ------------------------------------------------------- */
-
-/* Is this the first start after --restore-from? */
-static bool was_restored(const struct start *s)
-{
-    return s->marker.revision != 0;
-}
-
-/* Check again which files the data directory has. */
-static bool look(struct start *s)
-{
-    datadir_release(&s->dir);
-    return datadir_look(&s->dir, s->config.options->member_dir, NULL) ==
-               DATADIR_OK ||
-           succeeds(s, mem_strdup(s->dir.error));
-}
-
-static bool save_key(struct start *s)
-{
-    const char *member_dir = s->config.options->member_dir;
-    int error = peer_key_save(s->config.key, member_dir);
-
-    return error == 0 ||
-           succeeds(s, mem_printf("cannot write this member's key to %s: %s",
-                                  member_dir, strerror(error)));
-}
-
-/*
- * A member must not start with the name of another member. It would publish
- * that name, and an operator who removes a member by its name could then remove
- * the wrong one. Only a replacement may have the name of the member that it
- * replaces.
- */
-static bool has_own_name(struct start *s, const struct members *ms, raft_id id)
-{
-    const struct member *self = members_find(ms, id);
-    const char *name = s->config.options->name;
-
-    if (self == NULL || strcmp(self->name, name) == 0) {
-        return true;
-    }
-    for (size_t i = 0; i < ms->n; i++) {
-        const struct member *m = &ms->list[i];
-
-        if (strcmp(m->name, name) == 0 && m->id != self->replaces) {
-            (void)fail(s,
-                       "--name %s is the name of member %" PRIx64
-                       ", but this is member %s: check --name and --data-dir",
-                       name, m->id, members_label(ms, id).text);
-            return false;
-        }
-    }
-    return true;
 }
 
 struct member start_describe_self(const struct start *s)
@@ -168,7 +84,175 @@ struct member start_describe_self(const struct start *s)
     return self;
 }
 
-static char *plan_from_flags(const struct start *s, struct join_config *c)
+void start_record_removal(struct start *s)
+{
+    if (raft_store_set_removed(s->dir.store) != RAFT_STORE_OK) {
+        log_line(LOG_ERROR, "%s", raft_store_error(s->dir.store));
+    }
+}
+
+/* ---- shared by all steps ------------------------------------------------- */
+
+/* start.h has the diagram of the states. */
+static void set_state(struct start *s, enum start_state next)
+{
+    static const unsigned allowed_from[] = {
+        [STATE_INSPECTING] = 1u << STATE_JOINING, /* SRV records have changed */
+        [STATE_JOINING] = 1u << STATE_INSPECTING,
+        [STATE_IDENTIFIED] = 1u << STATE_INSPECTING | 1u << STATE_JOINING |
+                             1u << STATE_REPAIRING,
+        [STATE_REPAIRING] = 1u << STATE_IDENTIFIED,
+        [STATE_READY] = 1u << STATE_IDENTIFIED,
+    };
+
+    ASSERT((allowed_from[next] & 1u << s->state) != 0);
+    ASSERT((s->joiner != NULL) == (next == STATE_JOINING));
+    s->state = next;
+}
+
+/* Store the message for start_error(), and free it. */
+static void set_error(struct start *s, char *error)
+{
+    ASSERT(error != NULL);
+    (void)snprintf(s->error, sizeof(s->error), "%s", error); /* may truncate */
+    free(error);
+}
+
+static enum start_status fail(struct start *s, char *error)
+{
+    set_error(s, error);
+    return START_FAILED;
+}
+
+/* Is this the first start after --restore-from? */
+static bool was_restored(const struct start *s)
+{
+    return s->marker.revision != 0;
+}
+
+/* Lock the data directory against other processes, unless it is locked. */
+static char *lock_directory(struct start *s, bool create)
+{
+    const char *path = s->config.options->member_dir;
+    char *error;
+
+    if (s->dir_fd >= 0) {
+        return NULL;
+    }
+    error = claim_lock(path, create, &s->dir_fd);
+    return error != NULL ? error : claim_check_writable(path, s->dir_fd);
+}
+
+/* Find out which files the data directory has now. This closes them. */
+static char *list_files(struct start *s)
+{
+    datadir_release(&s->dir);
+    if (datadir_look(&s->dir, s->config.options->member_dir, NULL) !=
+        DATADIR_OK) {
+        return mem_strdup(s->dir.error);
+    }
+    return NULL;
+}
+
+static char *save_member_key(struct start *s)
+{
+    const char *member_dir = s->config.options->member_dir;
+    int error = peer_key_save(s->config.key, member_dir);
+
+    if (error != 0) {
+        return mem_printf("cannot write this member's key to %s: %s",
+                          member_dir, strerror(error));
+    }
+    return NULL;
+}
+
+/*
+ * A member must not start with the name of another member. It would publish
+ * that name, and an operator who removes a member by its name could then remove
+ * the wrong one. Only a replacement may have the name of the member that it
+ * replaces.
+ */
+static char *check_name(const struct start *s, const struct members *ms,
+                        raft_id id)
+{
+    const struct member *self = members_find(ms, id);
+    const char *name = s->config.options->name;
+
+    if (self == NULL || strcmp(self->name, name) == 0) {
+        return NULL;
+    }
+    for (size_t i = 0; i < ms->n; i++) {
+        const struct member *m = &ms->list[i];
+
+        if (strcmp(m->name, name) == 0 && m->id != self->replaces) {
+            return mem_printf(
+                "--name %s is the name of member %" PRIx64
+                ", but this is member %s: check --name and --data-dir",
+                name, m->id, members_label(ms, id).text);
+        }
+    }
+    return NULL;
+}
+
+/* ---- 1. inspect the data directory --------------------------------------- */
+
+static enum start_status begin_join(struct start *s);
+
+/* A state.db without a raft.db belongs to a member that has lost its log,
+ * unless a restore has just written it. */
+static bool has_run_before(const struct start *s)
+{
+    return s->dir.has_log || (s->dir.has_state && !was_restored(s));
+}
+
+static enum start_status inspect_directory(struct start *s)
+{
+    const struct options *o = s->config.options;
+    unsigned level = s->config.release->level;
+    char *error = claim_check_data_dir(o->data_dir, o->member_dir);
+
+    if (error == NULL && files_exist(o->member_dir)) {
+        error = lock_directory(s, false);
+    }
+    if (error != NULL) {
+        return fail(s, error);
+    }
+
+    /* The marker files are checked before any step that may change a file. */
+    if (markers_have_level(o->member_dir, level + 1)) {
+        set_error(s, mem_printf(DATADIR_TOO_NEW_FORMAT, o->member_dir, level));
+        return START_TOO_OLD;
+    }
+    if (markers_have(o->member_dir, MARKER_REJECTED)) {
+        return START_REJECTED;
+    }
+
+    /* This reads the marker "bootstrap", and completes a --force-new-cluster
+     * that a crash has interrupted. */
+    error = force_finish(o->member_dir, &s->marker);
+    if (error == NULL) {
+        error = list_files(s);
+    }
+    if (error != NULL) {
+        return fail(s, error);
+    }
+
+    if (has_run_before(s)) {
+        set_state(s, STATE_IDENTIFIED);
+        return START_IDENTIFIED;
+    }
+    if (o->force && !was_restored(s)) {
+        return fail(s, mem_printf("--force-new-cluster: the data directory %s "
+                                  "contains no data",
+                                  o->data_dir));
+    }
+    return begin_join(s);
+}
+
+/* ---- 2. the first start: join or bootstrap a cluster --------------------- */
+
+/* Configure the joiner with the members of --initial-cluster. */
+static char *configure_from_flags(const struct start *s, struct join_config *c)
 {
     const struct options *o = s->config.options;
 
@@ -183,10 +267,11 @@ static char *plan_from_flags(const struct start *s, struct join_config *c)
                           "the same; check --name too",
                           o->name, o->initial_advertise_peer_urls);
     }
-    return o->join_existing && o->n_initial_members == 1
-               ? mem_strdup("--initial-cluster-state existing needs an "
-                            "--initial-cluster that names the members to join")
-               : NULL;
+    if (o->join_existing && o->n_initial_members == 1) {
+        return mem_strdup("--initial-cluster-state existing needs an "
+                          "--initial-cluster that names the members to join");
+    }
+    return NULL;
 }
 
 /* Does the list have a member with the name or the peer URL of this server? */
@@ -209,23 +294,23 @@ static void list_servers_to_ask(struct start *s)
     const struct options *o = s->config.options;
     const struct members *initial_members = &s->restored.initial_members;
 
-    members_release(&s->asked);
+    members_release(&s->servers_to_ask);
     for (size_t i = 0; i < initial_members->n; i++) {
-        members_put(&s->asked, &initial_members->list[i]);
+        members_put(&s->servers_to_ask, &initial_members->list[i]);
     }
     for (size_t i = 0; i < o->n_initial_members && !o->force; i++) {
         const struct member *server = &o->initial_members[i];
 
         if (server->id != o->member_id &&
             !lists_server(initial_members, server)) {
-            members_put(&s->asked, server);
+            members_put(&s->servers_to_ask, server);
         }
     }
 }
 
 /* After a restore, the initial members are those that the restore has stored
  * in state.db, not those of this start's flags. */
-static char *plan_from_restore(struct start *s, struct join_config *c)
+static char *configure_from_restore(struct start *s, struct join_config *c)
 {
     const struct options *o = s->config.options;
     const struct members *initial_members = &s->restored.initial_members;
@@ -234,8 +319,8 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
     if (error != NULL) {
         return error;
     }
-    /* Refuse the flag: this member would leave the other initial members at
-     * once. */
+    /* With this flag, the member would immediately split off from the other
+     * initial members. */
     if (initial_members->n > 1 && o->force) {
         return mem_printf("--force-new-cluster: %s was restored as one of %zu "
                           "members, and this member would cause a split "
@@ -243,8 +328,8 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
                           o->data_dir, initial_members->n);
     }
     list_servers_to_ask(s);
-    c->servers = s->asked.list;
-    c->n_servers = s->asked.n;
+    c->servers = s->servers_to_ask.list;
+    c->n_servers = s->servers_to_ask.n;
     c->initial_members = initial_members->list;
     c->n_initial_members = initial_members->n;
     c->self = *members_find(initial_members, s->restored.member_id);
@@ -254,6 +339,44 @@ static char *plan_from_restore(struct start *s, struct join_config *c)
         advertise_warn_unless_listening(o, &c->self);
     }
     return NULL;
+}
+
+/* Make the data directory that of a member in its first start. The member key
+ * is saved before any other server can learn it. */
+static char *prepare_directory(struct start *s)
+{
+    char *error = lock_directory(s, true);
+
+    if (error == NULL) {
+        error =
+            markers_write_bootstrap(s->config.options->member_dir, s->marker);
+    }
+    return error != NULL ? error : save_member_key(s);
+}
+
+static enum start_status continue_join(struct start *s);
+
+static enum start_status begin_join(struct start *s)
+{
+    struct join_config c = {.identify = &s->identify, .restored = s->marker};
+    char *error;
+
+    ASSERT(!s->dir.has_log);
+    s->marker.step = BOOTSTRAP_FIRST_START;
+    error = was_restored(s) ? configure_from_restore(s, &c)
+                            : configure_from_flags(s, &c);
+    if (error == NULL) {
+        error = prepare_directory(s);
+    }
+    if (error != NULL) {
+        return fail(s, error);
+    }
+    s->joiner = joiner_new(&c);
+    if (s->config.options->cluster_is_from_dns && s->discovery == NULL) {
+        s->discovery = discovery_new(s->config.options);
+    }
+    set_state(s, STATE_JOINING);
+    return continue_join(s);
 }
 
 /* Has the operator asked this server for a new cluster? `pawld --init` can do
@@ -266,9 +389,10 @@ static bool is_bootstrap_requested(const struct start *s)
     return has_state_new || was_restored(s) || markers_have_init(o->member_dir);
 }
 
-static enum start_status continue_asking(struct start *s)
+static enum start_status continue_join(struct start *s)
 {
     enum join_outcome outcome;
+    char *error;
 
     s->identify.is_requested = is_bootstrap_requested(s);
     outcome = joiner_step(s->joiner, &s->joined);
@@ -279,141 +403,93 @@ static enum start_status continue_asking(struct start *s)
     s->joiner = NULL;
     discovery_free(s->discovery);
     s->discovery = NULL;
-    if (outcome != JOIN_DONE) {
-        return outcome == JOIN_REMOVED ? START_REMOVED
-                                       : fail(s, "%s", s->joined.text);
+    if (outcome == JOIN_REMOVED) {
+        return START_REMOVED;
     }
-    if (!has_own_name(s, &s->joined.members, s->joined.member_id)) {
-        return START_FAILED;
+    if (outcome != JOIN_DONE) {
+        return fail(s, mem_strdup(s->joined.text));
+    }
+    error = check_name(s, &s->joined.members, s->joined.member_id);
+    if (error != NULL) {
+        return fail(s, error);
     }
     s->config.options->cluster_id = s->joined.cluster_id;
     s->config.options->member_id = s->joined.member_id;
-    s->state = STATE_IDENTIFIED;
+    set_state(s, STATE_IDENTIFIED);
     return START_IDENTIFIED;
 }
 
-static enum start_status begin_asking(struct start *s)
+/* The SRV records have changed, so the start begins again with the new list of
+ * members. cluster is from malloc, and is given to the options. */
+static enum start_status restart_join(struct start *s, char *cluster)
 {
-    struct join_config c = {.identify = &s->identify, .restored = s->marker};
-
-    s->marker.step = BOOTSTRAP_FIRST_START;
-    if (!succeeds(s, was_restored(s) ? plan_from_restore(s, &c)
-                                     : plan_from_flags(s, &c)) ||
-        (s->dir_fd < 0 && !lock_dir(s, true)) ||
-        !succeeds(s, markers_write_bootstrap(s->config.options->member_dir,
-                                             s->marker)) ||
-        !save_key(s)) {
-        return START_FAILED;
-    }
-    s->joiner = joiner_new(&c);
-    if (s->config.options->cluster_is_from_dns && s->discovery == NULL) {
-        s->discovery = discovery_new(s->config.options);
-    }
-    s->state = STATE_ASKING;
-    return continue_asking(s);
-}
-
-static enum start_status inspect_directory(struct start *s)
-{
-    struct options *o = s->config.options;
-
-    if (!succeeds(s, claim_check_data_dir(o->data_dir, o->member_dir))) {
-        return START_FAILED;
-    }
-    if (s->dir_fd < 0 && files_exist(o->member_dir) && !lock_dir(s, false)) {
-        return START_FAILED;
-    }
-    /*
-     * The marker files of earlier processes (markers.h) are checked before any
-     * step that may change a file.
-     */
-    if (markers_have_level(o->member_dir, s->config.release->level + 1)) {
-        (void)fail(s, DATADIR_TOO_NEW_FORMAT, o->member_dir,
-                   s->config.release->level);
-        return START_TOO_OLD;
-    }
-    if (markers_have(o->member_dir, MARKER_REJECTED)) {
-        return START_REJECTED;
-    }
-    if (!succeeds(s, force_finish(o->member_dir, &s->marker)) || !look(s)) {
-        return START_FAILED;
-    }
-    /* A state.db without a raft.db belongs to a member that has lost its log,
-     * unless a restore has just written it. */
-    if (s->dir.has_log || (s->dir.has_state && !was_restored(s))) {
-        s->state = STATE_IDENTIFIED;
-        return START_IDENTIFIED;
-    }
-    if (o->force && !was_restored(s)) {
+    log_line(LOG_INFO, "the SRV records have changed; the members are now %s",
+             cluster);
+    joiner_free(s->joiner);
+    s->joiner = NULL;
+    set_state(s, STATE_INSPECTING);
+    if (!initialcluster_replace(s->config.options, cluster)) {
         return fail(
-            s, "--force-new-cluster: the data directory %s contains no data",
-            o->data_dir);
+            s, mem_strdup("the SRV records of --discovery-srv are not valid"));
     }
-    return begin_asking(s);
+    return inspect_directory(s);
 }
 
-static bool create_log(struct start *s)
+/* ---- 3. load the data directory ------------------------------------------ */
+
+/* Write the first raft.db of a member, with the ids that step 2 has found. */
+static char *create_log(struct start *s)
 {
     const char *member_dir = s->config.options->member_dir;
     struct raft_store_options options = {.cluster_id = s->joined.cluster_id,
                                          .member_id = s->joined.member_id};
-    bool had_state = s->dir.has_state;
+    bool has_restored_state = s->dir.has_state;
+    /* The wait for the other members may have taken hours, so the files may
+     * have changed. */
+    char *error = list_files(s);
 
-    /*
-     * Look at the files again, because the wait for the other members may have
-     * taken hours.
-     */
-    if (!look(s)) {
-        return false;
+    if (error != NULL) {
+        return error;
     }
-    if (s->dir.has_log || s->dir.has_state != had_state) {
-        return succeeds(s, mem_printf("the data directory %s was empty when "
-                                      "this member started, but contains data "
-                                      "now: start it again",
-                                      member_dir));
+    if (s->dir.has_log || s->dir.has_state != has_restored_state) {
+        return mem_printf("the data directory %s was empty when this member "
+                          "started, but contains data now: start it again",
+                          member_dir);
     }
-    if (had_state && /* a restore wrote state.db */
-        !succeeds(s, bootstrap_set_cluster(member_dir, options.cluster_id))) {
-        return false;
+    if (has_restored_state) {
+        error = bootstrap_set_cluster(member_dir, options.cluster_id);
     }
-    options.path = s->dir.raft_path;
-    return succeeds(s, bootstrap_create_log(options, &s->restored.log,
-                                            &s->joined.bootstrap)) &&
-           look(s);
+    if (error == NULL) {
+        options.path = s->dir.raft_path;
+        error = bootstrap_create_log(options, &s->restored.log,
+                                     &s->joined.bootstrap);
+    }
+    return error != NULL ? error : list_files(s);
 }
 
-/* ---- the data directory -------------------------------------------------- */
-
-static enum start_status fail_directory(struct start *s,
-                                        enum datadir_status status)
+/*
+ * Remove the markers "init" and "bootstrap". The second one stays if
+ * --force-new-cluster has taken effect and is still set, and then makes this
+ * start ignore the flag. Otherwise a service manager that keeps the flag would,
+ * at each restart, exclude the members that have joined since.
+ */
+static char *remove_markers(struct start *s)
 {
-    (void)fail(s, "%s", s->dir.error);
-    return status == DATADIR_TOO_NEW         ? START_TOO_OLD
-           : status == DATADIR_BEYOND_REPAIR ? START_BEYOND_REPAIR
-                                             : START_FAILED;
-}
+    struct options *o = s->config.options;
+    char *error = markers_remove_init(o->member_dir);
 
-static enum start_status begin_repair(struct start *s)
-{
-    struct repair_config config = {
-        .salvage = &s->dir.salvage,
-        .others = &s->dir.others,
-        .hello = PAWL__PEER__V1__HELLO__INIT,
-        .trust = s->config.trust,
-        .election_ms = s->config.options->election_ms,
-    };
-    enum datadir_status status = datadir_repair_begin(&s->dir);
-
-    if (status != DATADIR_OK) {
-        return fail_directory(s, status);
+    if (error != NULL) {
+        return error;
     }
-    config.hello.version = PEERS_PROTOCOL_VERSION;
-    config.hello.cluster = s->dir.cluster_id;
-    config.hello.from = s->dir.member_id;
-    config.hello.key = bytes_of(trust_own_key(s->config.trust));
-    repair_begin(s->repair, &config);
-    s->state = STATE_REPAIRING;
-    return START_WAITING;
+    if (s->marker.step != BOOTSTRAP_FORCED || !o->force) {
+        return markers_remove_bootstrap(o->member_dir);
+    }
+    log_line(LOG_WARN,
+             "--force-new-cluster is ignored: an earlier start has created "
+             "the new cluster. Remove the flag; if a quorum is lost again, "
+             "start once without the flag before you use it");
+    o->force = false;
+    return NULL;
 }
 
 /* Returns the size of a WAL, in pages. Unless it is configured, it is chosen so
@@ -448,23 +524,6 @@ static enum datadir_status load_directory(struct start *s)
     return status;
 }
 
-/* Carry out --force-new-cluster. This closes the data directory, so it must be
- * loaded again. */
-static bool force_new_cluster(struct start *s)
-{
-    struct options *o = s->config.options;
-    char *error = force_prepare(&s->dir, start_describe_self(s));
-
-    if (error != NULL) {
-        (void)fail(s, "--force-new-cluster: %s", error);
-        free(error);
-        return false;
-    }
-    o->force = false;
-    datadir_release(&s->dir);
-    return succeeds(s, force_finish(o->member_dir, &s->marker)) && look(s);
-}
-
 /* Put the members of the newest configuration in the log into ms. */
 static void read_logged_members(const struct raft_store_content *log,
                                 struct members *ms)
@@ -484,34 +543,68 @@ static void read_logged_members(const struct raft_store_content *log,
     }
 }
 
-/* After a crash in its first seconds, a member has its list only in the log. */
-static bool directory_has_own_name(struct start *s)
+/* Check --name against the loaded member list. After a crash in its first
+ * seconds, a member has that list only in the log. */
+static char *check_stored_name(const struct start *s)
 {
     const struct members *applied = applier_member_set(s->dir.applier);
     struct members logged = {0};
-    bool is_own;
+    char *error;
 
     if (applied->n > 0) {
-        return has_own_name(s, applied, s->dir.member_id);
+        return check_name(s, applied, s->dir.member_id);
     }
     read_logged_members(&s->dir.log, &logged);
-    is_own = has_own_name(s, &logged, s->dir.member_id);
+    error = check_name(s, &logged, s->dir.member_id);
     members_release(&logged);
-    return is_own;
+    return error;
 }
 
-/* Continue after an attempt to load the data directory. */
-static enum start_status use_directory(struct start *s,
-                                       enum datadir_status status)
+/* Carry out --force-new-cluster. This closes the data directory, so it must be
+ * loaded again. */
+static char *force_new_cluster(struct start *s)
+{
+    struct options *o = s->config.options;
+    char *cause = force_prepare(&s->dir, start_describe_self(s));
+    char *error;
+
+    if (cause != NULL) {
+        error = mem_printf("--force-new-cluster: %s", cause);
+        free(cause);
+        return error;
+    }
+    o->force = false;
+    datadir_release(&s->dir);
+    error = force_finish(o->member_dir, &s->marker);
+    return error != NULL ? error : list_files(s);
+}
+
+static enum start_status fail_directory(struct start *s,
+                                        enum datadir_status status)
+{
+    set_error(s, mem_strdup(s->dir.error));
+    return status == DATADIR_TOO_NEW         ? START_TOO_OLD
+           : status == DATADIR_BEYOND_REPAIR ? START_BEYOND_REPAIR
+                                             : START_FAILED;
+}
+
+static enum start_status begin_repair(struct start *s);
+
+/* Act on the result of loading the data directory, in step 3 or 4. */
+static enum start_status finish_load(struct start *s,
+                                     enum datadir_status status)
 {
     /* The name is checked before --force-new-cluster, which cannot be
      * undone. */
-    if (status == DATADIR_OK && !directory_has_own_name(s)) {
-        return START_FAILED;
+    char *error = status == DATADIR_OK ? check_stored_name(s) : NULL;
+
+    if (error != NULL) {
+        return fail(s, error);
     }
     if (status == DATADIR_OK && s->config.options->force) {
-        if (!force_new_cluster(s)) {
-            return START_FAILED;
+        error = force_new_cluster(s);
+        if (error != NULL) {
+            return fail(s, error);
         }
         status = load_directory(s);
     }
@@ -519,7 +612,7 @@ static enum start_status use_directory(struct start *s,
     switch (status) {
     case DATADIR_OK:
         break;
-    case DATADIR_DAMAGED: /* the start waits until it is repaired */
+    case DATADIR_DAMAGED:
         return begin_repair(s);
     case DATADIR_REMOVED:
         return START_REMOVED;
@@ -528,47 +621,57 @@ static enum start_status use_directory(struct start *s,
     case DATADIR_TOO_NEW:
         return fail_directory(s, status);
     }
-    s->state = STATE_READY;
+    ASSERT(s->dir.store != NULL);
+    ASSERT(s->dir.applier != NULL);
+    set_state(s, STATE_READY);
     return START_READY;
-}
-
-/*
- * Remove the marker "bootstrap", unless --force-new-cluster has taken effect
- * and is still set. The marker then makes this start ignore the flag. Otherwise
- * a service manager that keeps the flag would, at each restart, exclude the
- * members that have joined since.
- */
-static bool end_bootstrap(struct start *s)
-{
-    struct options *o = s->config.options;
-
-    if (s->marker.step != BOOTSTRAP_FORCED || !o->force) {
-        return succeeds(s, markers_remove_bootstrap(o->member_dir));
-    }
-    log_line(LOG_WARN,
-             "--force-new-cluster is ignored: an earlier start has created "
-             "the new cluster. Remove the flag; if a quorum is lost again, "
-             "start once without the flag before you use it");
-    o->force = false;
-    return true;
 }
 
 static enum start_status open_directory(struct start *s)
 {
     struct options *o = s->config.options;
+    bool is_first_start = s->joined.member_id != 0;
+    char *error;
 
+    ASSERT(s->space == NULL);
     /* The Identify service must no longer report "no data". */
     ASSERT(s->identify.initial_member == NULL);
-    if (s->joined.member_id != 0 && !create_log(s)) {
-        return START_FAILED;
+    error = is_first_start ? create_log(s) : NULL;
+    if (error != NULL) {
+        return fail(s, error);
     }
     s->space = space_new(o->member_dir, o->disk_reserve_bytes);
     snapshots_clean(o->member_dir, space_is_low(s->space));
-    if (!succeeds(s, markers_remove_init(o->member_dir)) || !end_bootstrap(s) ||
-        !save_key(s)) {
-        return START_FAILED;
+    error = remove_markers(s);
+    if (error == NULL) {
+        error = save_member_key(s);
     }
-    return use_directory(s, load_directory(s));
+    return error != NULL ? fail(s, error) : finish_load(s, load_directory(s));
+}
+
+/* ---- 4. repair a corrupt log --------------------------------------------- */
+
+static enum start_status begin_repair(struct start *s)
+{
+    struct repair_config config = {
+        .salvage = &s->dir.salvage,
+        .others = &s->dir.others,
+        .hello = PAWL__PEER__V1__HELLO__INIT,
+        .trust = s->config.trust,
+        .election_ms = s->config.options->election_ms,
+    };
+    enum datadir_status status = datadir_repair_begin(&s->dir);
+
+    if (status != DATADIR_OK) {
+        return fail_directory(s, status);
+    }
+    config.hello.version = PEERS_PROTOCOL_VERSION;
+    config.hello.cluster = s->dir.cluster_id;
+    config.hello.from = s->dir.member_id;
+    config.hello.key = bytes_of(trust_own_key(s->config.trust));
+    repair_begin(s->repair, &config);
+    set_state(s, STATE_REPAIRING);
+    return START_WAITING;
 }
 
 static enum start_status continue_repair(struct start *s)
@@ -582,36 +685,22 @@ static enum start_status continue_repair(struct start *s)
         break;
     }
     repair_end(s->repair);
-    s->state = STATE_IDENTIFIED;
-    return use_directory(s, datadir_repair_end(&s->dir));
+    set_state(s, STATE_IDENTIFIED);
+    return finish_load(s, datadir_repair_end(&s->dir));
 }
 
-/* The SRV records have changed, so the start begins again with the new list of
- * members. */
-static enum start_status ask_other_members(struct start *s, char *cluster)
-{
-    log_line(LOG_INFO, "the SRV records have changed; the members are now %s",
-             cluster);
-    joiner_free(s->joiner);
-    s->joiner = NULL;
-    s->state = STATE_LOOKING;
-    return initialcluster_replace(s->config.options, cluster)
-               ? inspect_directory(s)
-               : fail(s, "the SRV records of --discovery-srv are not valid");
-}
+/* ---- the next step ------------------------------------------------------- */
 
 enum start_status start_step(struct start *s)
 {
-    char *cluster = discovery_take_change(s->discovery);
+    char *cluster;
 
-    if (cluster != NULL) {
-        return ask_other_members(s, cluster);
-    }
     switch (s->state) {
-    case STATE_LOOKING:
+    case STATE_INSPECTING:
         return inspect_directory(s);
-    case STATE_ASKING:
-        return continue_asking(s);
+    case STATE_JOINING:
+        cluster = discovery_take_change(s->discovery);
+        return cluster != NULL ? restart_join(s, cluster) : continue_join(s);
     case STATE_IDENTIFIED:
         return open_directory(s);
     case STATE_REPAIRING:

@@ -11,9 +11,10 @@
  *         anything else             the start has failed: start_error()
  *     start_free()              after daemon_free()
  *
- *     LOOKING ── has data ──────► IDENTIFIED ── loaded ──► READY
- *        │                         ▲      │                 ▲
- *        └─ no data ──► ASKING ────┘      └─ damaged ──► REPAIRING
+ *     INSPECTING ── has data ─────────► IDENTIFIED ── loaded ──► READY
+ *         │                              ▲  │   ▲
+ *         └─ no data ──► JOINING ────────┘  │   └─────────────┐
+ *                                           └─ corrupt ──► REPAIRING
  *
  * No function here ends the process or waits for anything but a disk, so the
  * simulator starts its members with the same code. Main thread.
@@ -58,8 +59,8 @@ struct start_config {
 };
 
 enum start_state {
-    STATE_LOOKING,
-    STATE_ASKING,
+    STATE_INSPECTING,
+    STATE_JOINING,
     STATE_IDENTIFIED,
     STATE_REPAIRING,
     STATE_READY,
@@ -86,9 +87,9 @@ struct start {
     struct bootstrap_marker marker;
     /* These fields are used only in the first start of a member. */
     struct restored restored;
-    struct members asked;        /* the servers that a restored member asks */
-    struct joiner *joiner;       /* while ASKING */
-    struct discovery *discovery; /* while ASKING, with --discovery-srv */
+    struct members servers_to_ask; /* after a restore */
+    struct joiner *joiner;         /* while JOINING */
+    struct discovery *discovery;   /* while JOINING, with --discovery-srv */
     struct join_result joined;
 };
 
@@ -105,6 +106,6 @@ struct member start_describe_self(const struct start *s);
 
 /* Record in raft.db that the member was removed, so that no later start uses
  * this data directory. The log thread must not be running. */
-void start_note_removal(struct start *s);
+void start_record_removal(struct start *s);
 
 #endif

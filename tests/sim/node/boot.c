@@ -610,7 +610,7 @@ bool boot_is_repairing(const struct process *p)
 
 bool boot_is_asking(const struct process *p)
 {
-    return p->start != NULL && p->start->state == STATE_ASKING;
+    return p->start != NULL && p->start->state == STATE_JOINING;
 }
 
 bool boot_takes(const struct process *p, const struct event *e)

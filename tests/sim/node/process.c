@@ -553,7 +553,7 @@ static void stop(struct process *p, bool removed)
         return;
     }
     if (removed) {
-        start_note_removal(p->start);
+        start_record_removal(p->start);
     }
     free_parts(p);
     clear(p);

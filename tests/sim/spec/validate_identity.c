@@ -155,7 +155,7 @@ static num find_member(const struct identity_validator *v, num k, raft_id real)
 
 static bool is_asking(const struct process *p)
 {
-    return p->start != NULL && p->start->state == STATE_ASKING;
+    return p->start != NULL && p->start->state == STATE_JOINING;
 }
 
 /* Returns the machines of these initial members, and records their ids. */
