@@ -29,6 +29,7 @@
 #include "server/base/ram.h"
 #include "server/base/slowlog.h"
 #include "server/base/sqlitehooks.h"
+#include "server/base/version.h"
 #include "server/base/worker.h"
 #include "server/daemon/connections.h"
 #include "server/daemon/daemon.h"
@@ -70,7 +71,7 @@
 /*
  * Exit statuses for problems that need the operator, so that scripts and units
  * can distinguish them. A member that diverged repairs itself at the next
- * start. The help in options/options.c lists them.
+ * start. The help in options/flags.c lists them.
  */
 enum {
     EXIT_REMOVED = 3,
@@ -1015,6 +1016,8 @@ int main(int argc, char **argv)
     if (p.options.is_init) {
         return request_init(&p.options);
     }
+    log_line(LOG_INFO, "starting pawld %s (etcd API %s)", PAWL_VERSION,
+             ETCD_VERSION);
     signal(SIGPIPE, SIG_IGN);
     raise_file_limit();
     /* Large blocks get pages of their own, which return to the system when they
