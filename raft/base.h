@@ -15,7 +15,10 @@
 
 #include "raft/raft.h"
 
-/* An invariant of the code. Never for input from a peer or client. */
+/*
+ * ASSERT states an invariant of the code. Never use it to validate input from a
+ * peer or client.
+ */
 #define ASSERT(claim) assert(claim)
 
 /* Like ASSERT, for expensive checks: enabled in test builds only. */
@@ -26,10 +29,10 @@
 #endif
 
 /*
- * Zeroed memory for n elements, never NULL; free it with raft_mem_free(). Out
- * of memory aborts the process. That is as safe as any crash, since nothing is
- * acknowledged before it is on disk. raft_mem_realloc() does not zero new
- * memory.
+ * Returns zeroed memory for n elements, never NULL. Free it with
+ * raft_mem_free(). Running out of memory aborts the process. That is as safe as
+ * any crash, since nothing is acknowledged before it is on disk.
+ * raft_mem_realloc() does not zero new memory.
  */
 void *raft_mem_alloc(size_t n, size_t size);
 void *raft_mem_realloc(void *old, size_t n, size_t size);
@@ -41,6 +44,7 @@ struct rng {
 
 void rng_init(struct rng *g, uint64_t seed);
 uint64_t rng_next(struct rng *g);
-uint64_t rng_below(struct rng *g, uint64_t bound); /* [0, bound), bound > 0 */
+/* Returns a number in [0, bound). bound must be positive. */
+uint64_t rng_below(struct rng *g, uint64_t bound);
 
 #endif

@@ -12,7 +12,7 @@ static void check_past(const struct raft *r)
     ASSERT(r->commit_index >= past->commit_index);
     ASSERT(r->last_applied >= past->last_applied);
     if (r->current_term == past->current_term && past->voted_for != 0) {
-        ASSERT(r->voted_for == past->voted_for); /* one vote a term: 3.4 */
+        ASSERT(r->voted_for == past->voted_for); /* one vote per term: 3.4 */
     }
 }
 
@@ -60,8 +60,10 @@ static void check_restore(const struct raft *r)
     ASSERT(r->restore == NULL || r->role == RAFT_FOLLOWER);
 }
 
-/* The first configuration is as of the log's start, so there is one left after
- * any truncation (C2, C4). */
+/*
+ * The first configuration is the one in effect at the start of the log, so one
+ * remains after any truncation (C2, C4).
+ */
 static void check_configs(const struct raft *r)
 {
     const struct config_history *h = &r->configs;

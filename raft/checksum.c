@@ -1,5 +1,5 @@
 /*
- * checksum.c - the chain of checksums over the log. Pure.
+ * checksum.c - the chain of checksums over the log.
  */
 #include "raft/raft.h"
 

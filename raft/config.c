@@ -1,6 +1,6 @@
 /*
  * config.c - configurations: their encoding, quorums, membership changes, and
- * the configurations in the log. Pure.
+ * the configurations in the log.
  */
 #include "raft/internal.h"
 
@@ -9,7 +9,7 @@
 #include "raft/bytes.h"
 
 /*
- * A configuration as bytes, all numbers little-endian:
+ * The encoding of a configuration. All numbers are little-endian.
  *
  *     u8 version | u32 n_servers | n * { u64 id | u8 role }
  *     u32 extra_size | extra
@@ -122,8 +122,8 @@ size_t config_find(const struct raft_configuration *c, raft_id id)
 }
 
 /*
- * A joint configuration has two sets of voters, each with a majority of its own
- * (4.3); any other configuration has the same set twice.
+ * A joint configuration has two sets of voters, each of which needs a separate
+ * majority (4.3); any other configuration has the same set twice.
  */
 enum half { OLD_HALF, NEW_HALF };
 
@@ -331,8 +331,8 @@ static raft_id next_id(const struct raft_configuration *a, size_t i,
 }
 
 /*
- * Build the joint configuration: the members of now and of target, ascending by
- * id. A removed learner is left out at once.
+ * Build the joint configuration: the members of the current and the target
+ * configuration, ascending by id. A removed learner is left out immediately.
  */
 static void join(struct raft_configuration *joint,
                  const struct raft_configuration *now,

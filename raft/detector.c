@@ -1,28 +1,30 @@
 /*
- * detector.c - the failure detector: for how long a follower waits for an
- * unresponsive leader before it suspects that leader. Pure; election.c acts on
- * the result.
+ * detector.c - the failure detector: it computes the suspicion timeout (the
+ * field wait), after which a follower suspects an unresponsive leader. It does
+ * not use struct raft; election.c acts on the result.
  *
- * The wait is twice the longest recent idle time, at least suspect_ticks, and
- * at most an election timeout. But an idle time above suspect_ticks counts as
- * an outage, which must not slow down the next failover. Only if outages recur
- * does each add one tick, so that an overloaded cluster or a lossy link does
- * not cause elections forever. After an election, only the new leader gets a
+ * The idle time is the gap between two messages from the leader. The timeout is
+ * twice the longest recent idle time, at least suspect_ticks, and at most an
+ * election timeout. But an idle time above suspect_ticks counts as an outage,
+ * which must not slow down the next failover. If outages recur, each adds one
+ * tick to the timeout, so that an overloaded cluster or a lossy link does not
+ * cause elections forever. After an election, only the new leader gets a
  * message from the old one, so only that member counts the outage.
  *
  *     messages of the leader   |  |  |     |  |  |  |  |
  *     idle time in ticks         2  2   5    2  2  2  2 ...... the leader dies
  *     wait in ticks              6  6  10   10 10 10 10 ......... suspected
  *
- * The wait only decides when a member campaigns, so no value of it is unsafe.
+ * The timeout only decides when a member campaigns, so no value of it is
+ * unsafe.
  */
 #include "raft/internal.h"
 
 /*
- * The part of the wait above its minimum is halved after this number of
- * heartbeat intervals in which no idle time has confirmed it. So a link that
- * loses one heartbeat in a hundred keeps its longer wait, and a single pause is
- * forgotten after about a thousand heartbeats.
+ * The part of the timeout above its minimum is halved after this many heartbeat
+ * intervals in which no idle time needed it. So a link that loses one heartbeat
+ * in a hundred keeps its longer timeout, and a single pause is forgotten after
+ * about a thousand heartbeats.
  */
 #define MEMORY_HEARTBEATS 200
 
@@ -38,13 +40,13 @@ void detector_init(struct detector *d, const struct raft_options *o)
     d->wait = d->wait_min;
 }
 
-/* The watched member has returned after an idle time of this many ticks. */
+/* Adapt the timeout after the watched member was idle for this many ticks. */
 static void learn(struct detector *d, uint64_t idle_ticks, uint64_t now)
 {
     uint64_t wanted = 2 * idle_ticks;
 
     if (idle_ticks >= d->wait_max) {
-        return; /* no wait would have been long enough */
+        return; /* no timeout would have been long enough */
     }
     if (idle_ticks > d->wait_min) {
         uint64_t most = now < d->outage_recurs_until ? d->wait + 1 : 0;
@@ -52,7 +54,7 @@ static void learn(struct detector *d, uint64_t idle_ticks, uint64_t now)
         wanted = wanted < most ? wanted : most;
         d->outage_recurs_until = now + d->memory;
     }
-    /* An idle time that needs exactly the present wait confirms it. */
+    /* An idle time that needs exactly the current timeout renews it. */
     if (wanted >= d->wait) {
         d->wait = wanted < d->wait_max ? (unsigned)wanted : d->wait_max;
         d->confirmed_at = now;

@@ -69,9 +69,11 @@ static void set_leader(struct raft *r, raft_id leader)
     }
 }
 
-/* Campaign after at most half of the detector's shortest wait. The delay is
+/*
+ * Campaign after at most half of the minimum suspicion timeout. The delay is
  * random, so that members rarely split the vote. It is at least one tick, in
- * which the other members suspect the leader too. */
+ * which the other members suspect the leader too.
+ */
 static void campaign_soon(struct raft *r)
 {
     unsigned half = (r->detector.wait_min + 1) / 2;
@@ -135,7 +137,7 @@ void election_become_follower(struct raft *r, raft_term term, raft_id leader)
 
 /*
  * A member with an active leader ignores a term that is too far ahead. A member
- * without one raises its term by RAFT_TERMS_AHEAD_MAX. Several wrong messages
+ * without one raises its term by RAFT_TERMS_AHEAD_MAX. Several corrupt messages
  * may have driven the terms of members far apart, and they must converge again
  * to elect a leader.
  */
@@ -156,7 +158,7 @@ bool election_leader_is_active(const struct raft *r)
             r->election.elapsed < r->config.election_ticks);
 }
 
-/* ---- a member whose log lost its end ------------------------------------- */
+/* ---- a member that lost the tail of its log ------------------------------ */
 
 bool raft_abstains(const struct raft *r)
 {
@@ -218,7 +220,7 @@ static bool is_voter(const struct raft *r)
  * - it has not applied a committed configuration: its quorum may be old (A11)
  * - it needs a snapshot, or is restoring from one (A11, D9)
  * - its disk is stalled (F8)
- * - its log lost its end, even if the rest makes it the only voter (F2)
+ * - it lost the tail of its log, even if the rest makes it the sole voter (F2)
  * - its history conflicts with that of its cluster (F4)
  */
 bool election_may_campaign(const struct raft *r)
@@ -377,8 +379,9 @@ void election_stable(struct raft *r)
 
 /*
  * The followers of a lost leader campaign at almost the same time. If a round
- * trip is long, their pre-votes cross, both succeed, and the vote is split. So
- * a member that grants such a pre-vote to a lower id ends its own campaign.
+ * trip is long, their pre-vote requests cross in transit, both succeed, and the
+ * vote is split. So a member that grants such a pre-vote to a lower id abandons
+ * its own campaign.
  */
 static bool gives_way_to(const struct raft *r, raft_id rival)
 {
@@ -387,7 +390,7 @@ static bool gives_way_to(const struct raft *r, raft_id rival)
 }
 
 /*
- * Returns true while this member's part in an election waits for its disk. That
+ * Returns true while this member's vote in an election waits for its disk. That
  * election may still succeed, so the member neither starts nor supports the
  * next one. Otherwise slow disks would cause one election after another.
  */
@@ -437,7 +440,7 @@ void election_request_vote(struct raft *r, const struct raft_message *m)
         set_term(r, r->current_term, m->from);
         election_become_follower(r, r->current_term, r->leader_id);
     } else if (is_free && is_failing_over(r)) {
-        campaign_soon(r); /* our log is better than the candidate's */
+        campaign_soon(r); /* our log is more up-to-date */
     }
     raft_send(r,
               (struct raft_message){.type = RAFT_REQUEST_VOTE_RESPONSE,
@@ -474,9 +477,10 @@ static void begin_transfer(struct raft *r, const struct progress *p)
 }
 
 /*
- * A leader with a stalled disk still serves reads, so it hands over only if the
- * election can succeed (F8). That needs a quorum of working disks. An idle disk
- * may hang unnoticed, so the leader tests the disks with a no-op entry.
+ * A leader with a stalled disk still serves reads, so it transfers leadership
+ * only if the election can succeed (F8). That needs a quorum of working disks.
+ * An idle disk may hang unnoticed, so the leader tests the disks with a no-op
+ * entry.
  */
 static void hand_over_if_others_sync(struct raft *r)
 {
@@ -494,7 +498,7 @@ static void hand_over_if_others_sync(struct raft *r)
         p = replication_choose_transferee(r);
         if (p != NULL && !p->cannot_campaign &&
             p->match_index >= e->stall_probe) {
-            e->stall_probe = 0; /* another attempt needs a new test */
+            e->stall_probe = 0; /* another attempt needs a new probe */
             begin_transfer(r, p);
         }
     }
@@ -615,13 +619,19 @@ void raft_report_receiving(struct raft *r, raft_id id)
     bool is_heartbeat_due = r->election.elapsed >= r->config.heartbeat_ticks;
 
     ASSERT(!r->ready_pending);
-    /* The bytes stand in for a heartbeat, at most once in its interval. */
+    /*
+     * The received bytes count as a heartbeat, at most once per heartbeat
+     * interval.
+     */
     if (!is_follower_of(r, id) || !is_heartbeat_due) {
         return;
     }
     detector_received(&r->detector, id, true, r->now);
     election_reset_timer(r);
-    /* The response counts for check quorum. Its round 0 confirms no read. */
+    /*
+     * The response counts for check quorum. It has round 0, so it confirms no
+     * read.
+     */
     raft_send(r,
               (struct raft_message){.type = RAFT_HEARTBEAT_RESPONSE,
                                     .to = id,
@@ -678,7 +688,9 @@ bool raft_disk_is_stalled(const struct raft *r)
 {
     uint64_t submitted_at;
 
-    /* A sole voter goes on, because no other member could take over. */
+    /*
+     * A sole voter ignores the stall, because no other member could take over.
+     */
     if (r->election.is_stall_reported &&
         !config_is_sole_voter(raft_members(r), r->config.id)) {
         return true;

@@ -4,16 +4,16 @@
  * Raft assumes that no disk loses what it has synced. An operator who restores
  * old disk images breaks that assumption: a quorum may forget committed
  * entries, and commit others in their place. The core cannot prevent that, but
- * a member with another history must not take part in the cluster.
+ * a member with a different history must not take part in the cluster.
  *
- * So heartbeats, acknowledgements and read index requests each name a committed
- * entry that the receiver must have. If the receiver lacks that entry, it drops
- * the message. In two cases this proves a conflict, however late the message
- * is:
+ * So heartbeats, acknowledgements and read index requests each identify a
+ * committed entry that the receiver must have. If the receiver does not have
+ * that entry, it drops the message. In two cases this proves a conflict,
+ * however late the message is:
  *
- *   - A follower lacks the entry of a heartbeat. It has acknowledged that
+ *   - A follower is missing the entry in a heartbeat. It acknowledged that
  *     entry, and a committed entry is never truncated.
- *   - A leader lacks the entry of a follower, although it has committed an
+ *   - A leader is missing a follower's entry, although it has committed an
  *     entry of its own term. Such a leader has every entry of its term or an
  *     earlier one that will ever be committed.
  *
@@ -40,7 +40,9 @@ void history_add_entry(const struct raft *r, struct raft_message *m)
     m->checksum = raft_checksum_at(r, m->commit);
 }
 
-/* Is it certain that this log has never had the entry that m names? */
+/*
+ * Returns true if this log has certainly never had the entry that m identifies.
+ */
 static bool lacks_entry(const struct raft *r, const struct raft_message *m)
 {
     if (m->commit > log_last_index(&r->log)) {

@@ -1,7 +1,7 @@
 /*
  * internal.h - what the files of the core share.
  *
- *     raft.c         life cycle; received messages; work; the outbox
+ *     raft.c         life cycle; message dispatch; raft_ready; the outbox
  *     election.c     roles, terms, votes, timers, leadership transfer
  *     replication.c  appends, heartbeats, commit
  *     membership.c   membership changes
@@ -15,9 +15,9 @@
  *     checksum.c     the chain of checksums over the log (pure)
  *     check.c        invariants, checked after every call
  *
- * The pure files do not use struct raft. Of the others, only election.c changes
- * role, term and vote, and only replication.c changes commit_index. Functions
- * of all files belong to the thread of the struct raft.
+ * The files marked "pure" do not use struct raft. Of the others, only
+ * election.c changes role, term and vote, and only replication.c changes
+ * commit_index. Functions of all files belong to the thread of the struct raft.
  */
 #ifndef RAFT_INTERNAL_H
 #define RAFT_INTERNAL_H
@@ -38,7 +38,7 @@ struct log_batch {
      * when the log is truncated.
      */
     raft_index last_index;
-    uint64_t submitted_at;      /* tick at which raft_get_ready() returned it */
+    uint64_t submitted_at;      /* tick at which it was handed to the driver */
     struct raft_entry *entries; /* the batch's own copy of the entry structs */
 };
 
@@ -57,7 +57,7 @@ struct deferred_free {
  *                 |                | written      | submitted   |
  */
 struct log {
-    /* An array; its used part moves right with each compaction. */
+    /* The array of entries. Its used part moves right with each compaction. */
     struct raft_entry *slots;
     size_t capacity;
     size_t start; /* slots[start] is the entry at prev_index + 1 */
@@ -75,7 +75,8 @@ struct log {
      */
     raft_index truncate_from;
 
-    struct log_batch *batches; /* ring of unconfirmed batches, oldest first */
+    /* ring buffer of batches that are not stable, oldest first */
+    struct log_batch *batches;
     size_t batches_capacity;
     size_t batches_head;
     size_t n_batches;
@@ -95,7 +96,8 @@ void log_init(struct log *l, raft_index prev_index, raft_term prev_term,
               uint64_t prev_checksum);
 void log_release(struct log *l);
 
-raft_index log_first_index(const struct log *l); /* may be last + 1: empty */
+/* Returns the last index + 1 if the log is empty. */
+raft_index log_first_index(const struct log *l);
 raft_index log_last_index(const struct log *l);
 raft_term log_last_term(const struct log *l);
 /* The term or checksum of entry i, for prev_index <= i <= the last index. */
@@ -119,7 +121,10 @@ size_t log_fit(const struct log *l, raft_index from, raft_index to,
 
 /* Append an entry; its data is copied, and its checksum computed. */
 void log_append(struct log *l, const struct raft_entry *e);
-/* At start: all entries came from the disk, so they are stable. */
+/*
+ * Mark all entries as stable. Called at startup, when they were all just read
+ * from disk.
+ */
 void log_all_is_stable(struct log *l);
 /* Remove entries with an index >= from. */
 void log_truncate(struct log *l, raft_index from);
@@ -181,7 +186,7 @@ bool config_is_sane(const struct raft_configuration *c);
 bool config_is_equal(const struct raft_configuration *a,
                      const struct raft_configuration *b);
 /*
- * Compute the next configuration on the way to target: target itself or, if
+ * Compute the next configuration in a change to target: target itself or, if
  * more than one server gains or loses its vote, a joint one. The caller
  * releases next.
  */
@@ -198,8 +203,8 @@ uint64_t config_quorum_value(const struct raft_configuration *c,
 /* One configuration in the log. The history is truncated with the log. */
 struct config_at {
     /*
-     * Index of the configuration's entry, which may be compacted for the first
-     * item.
+     * Index of the configuration's entry. For the first item of the history,
+     * that entry may already be compacted.
      */
     raft_index index;
     struct raft_configuration configuration;
@@ -211,8 +216,9 @@ struct config_history {
     size_t capacity;
 };
 
+/* If c is NULL, the history starts with an empty configuration. */
 void config_history_init(struct config_history *h, raft_index index,
-                         const struct raft_configuration *c); /* NULL: empty */
+                         const struct raft_configuration *c);
 void config_history_release(struct config_history *h);
 /* h takes over the memory of c. */
 void config_history_push(struct config_history *h, raft_index index,
@@ -268,28 +274,34 @@ struct progress {
     bool probe_sent;        /* PROBE: an append has no response yet */
     bool nudge;             /* send an empty append, to detect a lost one */
     raft_index commit_sent; /* highest leader_commit sent in an append */
-    /* SNAPSHOT: tick at which the driver is next asked to send a snapshot. */
+    /*
+     * In the state SNAPSHOT: the tick at which the driver is next asked to send
+     * a snapshot.
+     */
     uint64_t retry_at;
-    bool has_responded; /* it has sent a message in this leader's term */
+    bool has_responded; /* the follower has responded in this leader's term */
     uint64_t active_at; /* tick of its last message, or of progress_init() */
     /*
-     * Tick of the last activity of appends: a response, a nudge, or an append
-     * sent into an empty window.
+     * Tick of the last append activity: a response, an empty append,
+     * or an append sent while none was in flight.
      */
     uint64_t moved_at;
     /*
-     * Its connection was lost while it lacked entries, and it has acknowledged
-     * none of them since. The next two fields are from the first such loss.
+     * The connection to the follower was lost while it was missing entries, and
+     * it has acknowledged none of them since. The next two fields were recorded
+     * at the first such loss.
      */
     bool is_interrupted;
     raft_index interrupted_match;
     uint64_t interrupted_at;
-    /* Newest round of heartbeats that it has confirmed (read.c). */
+    /*
+     * The newest heartbeat round that the follower has acknowledged (read.c).
+     */
     uint64_t round_acked;
-    bool cannot_campaign; /* from its last response to a heartbeat */
+    bool cannot_campaign; /* as reported in its last heartbeat response */
 
     struct inflight
-        *window; /* ring of appends without response, oldest first */
+        *window; /* ring buffer of appends in flight, oldest first */
     size_t window_capacity;
     size_t window_head;
     size_t window_n;
@@ -308,12 +320,12 @@ void progress_forget_match(struct progress *p, raft_index first);
 /* The connection to the follower was lost; last is the leader's last index. */
 void progress_interrupted(struct progress *p, raft_index last, uint64_t now);
 /*
- * The caller reports the follower to the driver. Later it calls
- * progress_become_probe(), or sets retry_at.
+ * Enter the state SNAPSHOT. The caller tells the driver that the follower needs
+ * a snapshot, and later calls progress_become_probe() or sets retry_at.
  */
 void progress_become_snapshot(struct progress *p);
 bool progress_may_send(const struct progress *p, size_t window_bytes_max);
-/* An append with n entries from next_index on was sent. */
+/* Record that an append with n entries from next_index on was sent. */
 void progress_sent(struct progress *p, size_t n, size_t bytes);
 /*
  * The follower has synced its log up to match. Returns true if match_index has
@@ -330,14 +342,18 @@ bool progress_rejected(struct progress *p, raft_index rejected,
 
 /* ---- detector.c ---------------------------------------------------------- */
 
-/* All times are in ticks. */
+/* The state of the failure detector. All times are in ticks. */
 struct detector {
-    /* A follower suspects its leader after an idle time of this length. */
+    /*
+     * The suspicion timeout: a follower suspects its leader after it has
+     * received nothing from it for this long.
+     */
     unsigned wait;
     unsigned wait_min, wait_max;
-    uint64_t confirmed_at; /* when wait last fell, or was last justified */
-    uint64_t memory;       /* wait falls after this time */
-    /* An outage that ends before this tick is not the first in a row. */
+    /* When the timeout was last lowered, or last needed by an idle time. */
+    uint64_t confirmed_at;
+    uint64_t memory; /* The timeout is lowered this long after confirmed_at. */
+    /* An outage that ends before this tick counts as a recurring one. */
     uint64_t outage_recurs_until;
     /*
      * The member whose idle time is being measured, or 0. It is the last
@@ -345,16 +361,25 @@ struct detector {
      * another leader does.
      */
     raft_id watched;
-    uint64_t received_at; /* its last message */
+    uint64_t received_at; /* when its last message arrived */
 };
 
 void detector_init(struct detector *d, const struct raft_options *o);
-/* A message has arrived. is_leader: this member now follows its sender. */
+/*
+ * Record a received message. is_leader is true if its sender is now this
+ * member's leader.
+ */
 void detector_received(struct detector *d, raft_id from, bool is_leader,
                        uint64_t now);
-/* The connection to id is lost, so its idle time says nothing of the link. */
+/*
+ * Stop measuring the idle time of id. Its connection is lost, so that time says
+ * nothing about the quality of the link.
+ */
 void detector_forget(struct detector *d, raft_id id);
-/* Has this leader, which may be 0, been unresponsive for the whole wait? */
+/*
+ * Returns true if leader, which may be 0, has been unresponsive for the whole
+ * suspicion timeout.
+ */
 bool detector_suspects(const struct detector *d, raft_id leader, uint64_t now);
 void detector_tick(struct detector *d, uint64_t now);
 
@@ -384,7 +409,8 @@ struct election {
      * except during a failover.
      */
     unsigned timeout;
-    uint64_t failover_until; /* a tick; see begin_failover() */
+    /* tick at which the failover ends; see begin_failover() */
+    uint64_t failover_until;
     /* For each server of the configuration: 1 if it granted its vote. */
     uint8_t *granted;
     /* For each server: 0 if it rejected the vote request. */
@@ -398,7 +424,10 @@ struct election {
     bool steps_down;         /* leader: step down if the transfer fails */
     uint64_t step_down_since; /* tick at which steps_down was set */
     bool is_stall_reported;   /* see raft_report_disk_stall() */
-    /* Stalled leader: the entry that tests the other disks; 0: none. */
+    /*
+     * On a leader with a stalled disk: the index of the no-op entry that tests
+     * whether the other members' disks work; 0: none.
+     */
     raft_index stall_probe;
 };
 
@@ -420,7 +449,10 @@ struct read_queue {
 struct reads {
     /* The newest round of heartbeats; never reset, even in a new term. */
     uint64_t round;
-    /* Leader: the waiting requests; the first n_in_round have a round. */
+    /*
+     * On a leader: the pending requests. The first n_in_round of them are
+     * assigned to a heartbeat round.
+     */
     struct read_queue requested;
     size_t n_in_round;
     struct read_queue forwarded; /* follower: requests sent to leader_id */
@@ -429,8 +461,10 @@ struct reads {
     size_t results_capacity;
 };
 
-/* A member that the newest configuration removes. The leader goes on
- * replicating to it for a while, so that it receives that configuration. */
+/*
+ * A member that the newest configuration removes. The leader continues to
+ * replicate to it for a while, so that it receives that configuration.
+ */
 struct removed {
     struct progress progress;
     raft_index index; /* index of the configuration that removes it */
@@ -441,7 +475,10 @@ struct removed {
     uint64_t until;
 };
 
-/* The state after the last call, for check.c. */
+/*
+ * The state after the previous call into the core, with which check.c compares
+ * the current state.
+ */
 struct past {
     raft_term current_term;
     raft_id voted_for;
@@ -466,7 +503,7 @@ struct raft {
     raft_id voted_for;
     bool hard_state_dirty;     /* term or vote differ from the last batch */
     uint64_t hard_state_batch; /* the batch that stores term and vote */
-    raft_term term_stored;     /* the last term submitted to the disk */
+    raft_term term_stored;     /* the last term submitted for writing */
     uint64_t term_batch;       /* the first batch that has term_stored */
     raft_index commit_stored;  /* the last submitted hard_state.commit */
 
@@ -475,7 +512,7 @@ struct raft {
     /* Index of the last configuration that membership_committed() handled. */
     raft_index config_checked;
     bool was_member; /* this member was in a committed configuration */
-    /* This member is missing from a later committed configuration. */
+    /* A later committed configuration does not include this member. */
     bool is_removed;
     raft_index commit_index;
     raft_index last_applied;
@@ -530,13 +567,15 @@ struct raft {
     struct past past;
 };
 
-/* Limits of work and memory that need no option. */
+/* Fixed limits on work and memory; they are not configurable. */
 enum {
     APPEND_ENTRIES_MAX = 16384,    /* entries in one message; see raft.h */
     COMMITTED_ENTRIES_MAX = 16384, /* in one struct raft_ready */
     COMMITTED_BYTES_MAX = 4 << 20, /* bytes of data in those entries */
-    /* Queued messages besides one response per append in flight; more are
-       dropped. */
+    /*
+     * The limit on queued messages, in addition to one response for each append
+     * in flight. Further messages are dropped.
+     */
     OUTBOX_MAX = 4096,
 };
 
@@ -561,17 +600,17 @@ struct raft_message *raft_out(struct raft *r, enum raft_message_type type,
                               raft_id to);
 /* Returns true if no working member can have reached this term or index. */
 bool raft_is_too_far(const struct raft *r, raft_term term, raft_index index);
-/* Append an entry to the log; a configuration is used at once. */
+/* Append an entry to the log. A configuration takes effect immediately. */
 void raft_append(struct raft *r, const struct raft_entry *e);
 
 /* ---- election.c ---------------------------------------------------------- */
 
 void election_reset_timer(struct raft *r);
-/* leader is 0 if it is not known. */
+/* Become a follower in that term. leader is 0 if it is not known. */
 void election_become_follower(struct raft *r, raft_term term, raft_id leader);
 /*
  * Handle a message whose term is too far ahead: a member without an active
- * leader raises its own term part of the way.
+ * leader raises its own term by a bounded step.
  */
 void election_approach(struct raft *r, raft_term term);
 /* Returns false if this member would ignore its timer and TimeoutNow. */
@@ -588,8 +627,10 @@ void election_pre_vote(struct raft *r, const struct raft_message *m);
 void election_request_vote(struct raft *r, const struct raft_message *m);
 void election_response(struct raft *r, const struct raft_message *m);
 void election_timeout_now(struct raft *r, const struct raft_message *m);
-/* match_index of p has risen: send TIMEOUT_NOW if p is the transferee and has
- * the whole log. */
+/*
+ * Called when the match_index of p has risen. Sends TIMEOUT_NOW if p is the
+ * transfer target and has the whole log.
+ */
 void election_transfer_caught_up(struct raft *r, const struct progress *p);
 /* Returns true during a leadership transfer, which rejects proposals. */
 bool election_is_transferring(const struct raft *r);
@@ -600,10 +641,11 @@ void election_step_down(struct raft *r);
 /* ---- replication.c ------------------------------------------------------- */
 
 void replication_begin(struct raft *r);     /* this member was elected */
-void replication_end(struct raft *r);       /* it does not lead any more */
+void replication_end(struct raft *r);       /* it has stopped leading */
 void replication_configure(struct raft *r); /* the configuration changed */
 /*
- * Returns NULL for an unknown id. Removed members keep a progress for a while.
+ * Returns NULL for an unknown id. The progress of a removed member is kept for
+ * a while.
  */
 struct progress *replication_progress(const struct raft *r, raft_id id);
 void replication_stable(struct raft *r);            /* a batch is stable */
@@ -614,7 +656,7 @@ void replication_send_appends(struct raft *r);
 bool replication_append_is_sane(const struct raft_message *m);
 /*
  * Returns false if a well-formed append contradicts a committed entry (B2), or
- * if our log would not have the leader's checksums after it.
+ * if our log would have different checksums than the leader's after the append.
  */
 bool replication_has_same_history(const struct raft *r,
                                   const struct raft_message *m);
@@ -634,7 +676,8 @@ bool replication_quorum_is_active(const struct raft *r);
 bool replication_is_recent(const struct raft *r, const struct progress *p);
 /*
  * Has a quorum of active members synced the entry at index? A member that waits
- * for a snapshot counts too: it can vote, and may need another leader's disk.
+ * for a snapshot counts too: it can vote, and it may need a leader with a
+ * working disk to get that snapshot.
  */
 bool replication_quorum_can_sync(const struct raft *r, raft_index index);
 /*
@@ -654,16 +697,18 @@ void replication_commit_to(struct raft *r, raft_index index);
 /* ---- membership.c -------------------------------------------------------- */
 
 void membership_committed(struct raft *r); /* commit_index has risen */
-/* Leader: append the next entry of a membership change, or step down after this
- * member was removed. Called by each raft_get_ready(). */
+/*
+ * On a leader: append the next entry of a membership change, or step down after
+ * this member was removed. Called by each raft_get_ready().
+ */
 void membership_continue_change(struct raft *r);
 /* Keep replicating for a while to a member that was removed. Takes over p. */
 void membership_add_removed(struct raft *r, struct progress *p);
 void membership_release_removed(struct raft *r);
 struct progress *membership_find_removed(const struct raft *r, raft_id id);
 /*
- * Another member reports that its committed configuration, at index, lacks this
- * member.
+ * Handle another member's report that its committed configuration, at index,
+ * does not include this member.
  */
 void membership_removal_reported(struct raft *r, raft_index index);
 
@@ -671,7 +716,7 @@ void membership_removal_reported(struct raft *r, raft_index index);
 
 /* Leader: that member needs a snapshot; list it in raft_ready.snapshots. */
 void snapshot_request(struct raft *r, struct progress *p);
-/* At start: redo a restore that a crash interrupted. */
+/* At startup, redo a restore that a crash interrupted. */
 void snapshot_start(struct raft *r, const struct raft_start *start);
 void snapshot_stable(struct raft *r); /* a batch is stable */
 void snapshot_release(struct raft *r);
@@ -684,7 +729,7 @@ void read_release(struct reads *reads);
 /* Leader: queue a request for a read index, its own or another member's. */
 void read_index_add(struct raft *r, raft_id from, uint64_t context);
 void read_forward(struct raft *r,
-                  uint64_t context); /* follower: to the leader */
+                  uint64_t context); /* follower: forward to the leader */
 void read_begin_round(struct raft *r);
 /* Leader: respond to the requests whose round a quorum has confirmed. */
 void read_confirm(struct raft *r);
@@ -695,12 +740,18 @@ void read_index_response(struct raft *r, const struct raft_message *m);
 
 /* ---- history.c ----------------------------------------------------------- */
 
-/* Name a committed entry in a message to be sent, if its type has one. */
+/*
+ * Add the index, term and checksum of a committed entry to an outgoing message,
+ * if its type carries them.
+ */
 void history_add_entry(const struct raft *r, struct raft_message *m);
-/* Returns false if the message shows another history, and must be dropped. If
- * that proves a conflict, this member stops, or tells the sender to stop. */
+/*
+ * Returns false if the message shows that the sender has a different committed
+ * history; the message must then be dropped. If it proves a conflict, this
+ * member stops, or tells the sender to stop.
+ */
 bool history_check(struct raft *r, const struct raft_message *m);
-/* This member stops taking part in the cluster. */
+/* Record a history conflict: this member stops taking part in the cluster. */
 void history_set_conflict(struct raft *r);
 
 /* ---- check.c ------------------------------------------------------------- */

@@ -1,5 +1,5 @@
 /*
- * log.c - the log in memory, and how much of it is on disk. Pure.
+ * log.c - the log in memory, and how much of it is on disk.
  *
  * Entries are in one array, so that messages and committed entries are pointers
  * into it. Log compaction moves the start to the right. When there is no space
@@ -107,7 +107,9 @@ raft_index log_find_term(const struct log *l, raft_index from, raft_term term)
         return from;
     }
     high = from < high ? from : high;
-    /* Terms never fall along a log: a binary search in [low, high]. */
+    /*
+     * Terms never decrease along a log, so use a binary search in [low, high].
+     */
     while (low < high) {
         raft_index middle = low + (high - low + 1) / 2;
 
@@ -287,7 +289,7 @@ static struct log_batch *new_batch(struct log *l)
     size_t old = l->batches_capacity;
 
     if (l->n_batches == old) {
-        /* Grow the ring, and move its wrapped part into the new half. */
+        /* Grow the ring buffer, and move its wrapped part into the new half. */
         l->batches_capacity = old > 0 ? 2 * old : BATCHES_MIN;
         l->batches = raft_mem_realloc(l->batches, l->batches_capacity,
                                       sizeof(*l->batches));

@@ -5,11 +5,11 @@
  * and this leader must have committed an entry of its own term. Otherwise two
  * leaders could each commit a change, with majorities that do not overlap (C1).
  * A change of one voter is one entry, since all majorities of the old and the
- * new voters overlap (4.2). Others use a joint configuration (4.3):
+ * new voters overlap (4.2). Other changes use a joint configuration (4.3):
  *
  *       old  ---- proposed ----> joint ---- committed ----> target
  *                                  |                          ^
- *                                  +-- by the present leader -+
+ *                                  +-- by the current leader -+
  *
  * A configuration is used as soon as it is in the log, and rolled back when the
  * log is truncated. The next step of a change is derived from the log alone, so

@@ -1,5 +1,6 @@
 /*
- * message.c - messages as bytes. raft.h describes the format. Pure.
+ * message.c - the encoding and decoding of messages. raft.h describes the
+ * format.
  */
 #include "raft/internal.h"
 
@@ -85,7 +86,9 @@ static bool decode_entries(struct reader *in, struct raft_message *m)
     size_t n = (size_t)reader_number(in, 4);
     struct raft_entry *entries;
 
-    /* A wrong number must not allocate more than the input can fill. */
+    /*
+     * A corrupt count must not allocate more entries than the input can hold.
+     */
     if (in->is_short || n > APPEND_ENTRIES_MAX ||
         n > in->left / ENTRY_HEAD_BYTES) {
         return false;

@@ -1,10 +1,10 @@
 /*
- * progress.c - what a leader knows of one follower: its match index, the next
- * entry to send, and the appends without a response. Pure.
+ * progress.c - a leader's view of one follower: its match index, the next entry
+ * to send, and the appends in flight.
  *
- * Only responses of this term come here. Within a term a follower does not lose
- * entries that it acknowledged, so a late response can be outdated but not
- * wrong. If the follower's disk may have lost entries, call
+ * These functions see only responses of the current term. Within a term a
+ * follower does not lose entries that it acknowledged, so a late response can
+ * be outdated but not wrong. If the follower's disk may have lost entries, call
  * progress_forget_match().
  */
 #include "raft/internal.h"
@@ -137,8 +137,10 @@ bool progress_matched(struct progress *p, raft_index match)
         return false; /* an outdated response */
     }
     p->match_index = match;
-    /* Any other index shows that appends get through. A lower one is progress
-     * too: the follower has lost entries, and is getting them again. */
+    /*
+     * A different match index shows that appends get through. A lower one is
+     * progress too: the follower has lost entries, and is getting them again.
+     */
     if (match != p->interrupted_match) {
         p->is_interrupted = false;
     }

@@ -1,8 +1,9 @@
 /*
  * raft.c - life cycle of a struct raft; passes received messages to their
  * handlers, and builds each raft_get_ready(). The rules of Raft are in
- * election.c, replication.c and read.c, except the one of 3.8, which is here:
- * no message is sent before the state that it depends on is on disk.
+ * election.c, replication.c and read.c, except the persistence rule of 3.8,
+ * which is here: no message is sent before the state that it depends on is on
+ * disk.
  */
 #include "raft/internal.h"
 
@@ -39,7 +40,7 @@ const char *raft_status_text(enum raft_status st)
     return "unknown status";
 }
 
-/* ---- start and end ------------------------------------------------------- */
+/* ---- creation and destruction -------------------------------------------- */
 
 void raft_options_defaults(struct raft_options *o)
 {
@@ -157,7 +158,9 @@ void raft_append(struct raft *r, const struct raft_entry *e)
     if (e->type != RAFT_ENTRY_CONFIG) {
         return;
     }
-    /* A member uses the latest configuration at once, committed or not (4.1).
+    /*
+     * A member uses the latest configuration immediately, committed or not
+     * (4.1).
      */
     ok = raft_configuration_decode(&c, e->data, e->size);
     ASSERT(ok); /* replication_append_is_sane() has checked the entry */
@@ -342,9 +345,9 @@ static void release_messages(struct raft *r)
 /* ---- ready, advance, stable ---------------------------------------------- */
 
 /*
- * A new commit index alone is not written, since the leader sends it again
- * after a restart. Together with other work it costs nothing, and then a
- * restarted member can apply entries before it has a leader.
+ * A change of the commit index alone is not written, since the leader sends it
+ * again after a restart. Writing it together with other changes costs nothing,
+ * and lets a restarted member apply entries before it has a leader.
  */
 static void gather_disk_work(struct raft *r, struct raft_ready *rd)
 {
@@ -387,9 +390,9 @@ static void gather_messages(struct raft *r, struct raft_ready *rd)
 
 /*
  * A committed entry is synced by a quorum, but perhaps not yet here. After a
- * crash, the state machine must not have the effect of an entry that the log
- * lacks (B8 in tests/hazards.txt). So the entry waits for the local sync,
- * unless the driver enforces that order itself.
+ * crash, the state machine must not have the effect of an entry that is missing
+ * from the log (B8 in tests/hazards.txt). So the entry waits for the local
+ * sync, unless the driver enforces that order itself.
  */
 static void gather_committed(struct raft *r, struct raft_ready *rd)
 {
@@ -499,12 +502,12 @@ static bool is_from_leader(const struct raft_message *m)
  * Is this type of message accepted from a server that is not in our
  * configuration?
  *
- * Vote requests and appends are, because the sender's configuration counts
- * (4.1). Ours may be older than the one that added the sender; if we rejected
- * its entries we could never catch up. A removed member cannot disturb us with
- * vote requests: its pre-vote fails while there is an active leader (4.2.3).
- * All other messages are responses that would be counted, or requests that
- * would be served, so they are accepted only from members.
+ * Vote requests and appends are, because the sender's configuration is the one
+ * that matters (4.1). Ours may be older than the one that added the sender; if
+ * we rejected its entries we could never catch up. A removed member cannot
+ * disturb us with vote requests: its pre-vote fails while there is an active
+ * leader (4.2.3). All other messages are responses that would be counted, or
+ * requests that would be served, so they are accepted only from members.
  */
 static bool may_come_from_non_member(const struct raft_message *m)
 {
@@ -609,7 +612,9 @@ static void respond_to_old_term(struct raft *r, const struct raft_message *m)
     raft_send(r, response, 0);
 }
 
-/* A pre-vote, and a response that grants it, have a term that may never start.
+/*
+ * A pre-vote request, and a response that grants it, carry a proposed term that
+ * may never start.
  */
 static bool has_started_term(const struct raft_message *m)
 {

@@ -22,16 +22,16 @@
  * before raft_advance().
  *
  * The log is in memory, from the last raft_compact() on. The library aborts the
- * process if it gets no memory, or if a caller breaks a rule of this header.
- * That is as safe as any crash, since nothing is acknowledged before it is on
- * disk. These checks do not depend on the caller's NDEBUG.
+ * process if it runs out of memory, or if a caller breaks a rule of this
+ * header. That is as safe as any crash, since nothing is acknowledged before it
+ * is on disk. These checks do not depend on the caller's NDEBUG.
  *
  * The library has version 0.x: each minor version may change this header,
  * store/store.h and store/salvage.h, and has its own soname. Set the fields of
  * structs by name, and start from zeros or from raft_options_defaults().
  *
- * Compile and link with `pkg-config --cflags --libs pawl-raft`.
- * Sections cited as "3.6" are those of Ongaro's dissertation.
+ * Compile and link with `pkg-config --cflags --libs pawl-raft`. Numbers such as
+ * "3.6" refer to sections of Ongaro's dissertation.
  */
 #ifndef RAFT_RAFT_H
 #define RAFT_RAFT_H
@@ -66,8 +66,8 @@ enum raft_status {
      */
     RAFT_BAD_MESSAGE,
     /*
-     * The message was dropped: no working member can have reached its term or
-     * index.
+     * The message was dropped: its term or index is so high that no correctly
+     * working member can have reached it.
      */
     RAFT_TOO_FAR_AHEAD,
     /*
@@ -87,24 +87,25 @@ enum raft_status {
 };
 
 /*
- * The largest data of one entry. An entry that a follower cannot receive would
- * block the log forever. So this is a constant, the same on every member, and
- * the driver must be able to transfer and store an entry of this size.
+ * The maximum size of an entry's data. An entry that a follower cannot receive
+ * would block the log forever. So this is a constant, the same on every member,
+ * and the driver must be able to transfer and store an entry of this size.
  */
 #define RAFT_ENTRY_BYTES_MAX ((size_t)33 << 20)
 
-/* A short text for logs; a constant. */
+/* Returns a short, constant description of the status, for logs. */
 const char *raft_status_text(enum raft_status st);
 
-/* Free memory that a function has given to its caller. NULL is fine. */
+/* Free memory that a library function has returned. p may be NULL. */
 void raft_mem_free(void *p);
 
 /*
- * How far a member can be ahead of another one that was offline for long. The
- * limits allow for an election every 50 ms for six years, and a million entries
- * per second for eight. The core refuses messages and snapshots that are
- * further ahead. Otherwise one wrong message could use up the numbers, and
- * there would be no next term.
+ * These limits bound how far a member's term and index can be ahead of those of
+ * a member that was offline for a long time. The limits allow for an election
+ * every 50 ms for six years, and a million entries per second for eight years.
+ * The core refuses messages and snapshots that are further ahead. Otherwise one
+ * corrupt message could exhaust the range of terms, and no further election
+ * would be possible.
  */
 #define RAFT_TERMS_AHEAD_MAX (UINT64_C(1) << 32)
 #define RAFT_ENTRIES_AHEAD_MAX (UINT64_C(1) << 48)
@@ -120,8 +121,9 @@ enum raft_election_role {
 
 enum raft_entry_type {
     RAFT_ENTRY_COMMAND = 1, /* for the state machine */
-    RAFT_ENTRY_NOOP = 2,    /* begins a term (6.4), or tests disks; no data */
-    RAFT_ENTRY_CONFIG = 3,  /* an encoded raft_configuration */
+    /* No data. It begins a term (6.4), or tests whether a quorum can sync. */
+    RAFT_ENTRY_NOOP = 2,
+    RAFT_ENTRY_CONFIG = 3, /* an encoded raft_configuration */
 };
 
 struct raft_entry {
@@ -150,8 +152,8 @@ struct raft_hard_state {
     raft_term term;
     raft_id voted_for; /* 0: no vote in this term */
     /*
-     * A lower bound of the commit index, so that a restart can apply entries.
-     * It never needs a sync of its own.
+     * A lower bound on the commit index, so that a restarted member can apply
+     * entries. A change of this field alone never requires a sync.
      */
     raft_index commit;
 };
@@ -160,8 +162,8 @@ struct raft_hard_state {
 
 /*
  * The last three roles occur in joint configurations only (4.3), which the core
- * enters and leaves by itself. They determine in which of the two majorities a
- * server counts.
+ * enters and leaves automatically. They determine in which of the two
+ * majorities a server counts.
  *
  *                         counts in the old   in the new   becomes
  *     RAFT_LEARNER              no                no       learner
@@ -186,7 +188,7 @@ struct raft_server {
 struct raft_configuration {
     struct raft_server *servers; /* ascending by id, no duplicates */
     size_t n_servers;
-    uint8_t *extra; /* the driver's bytes (names, addresses); opaque here */
+    uint8_t *extra; /* opaque driver data, such as names and addresses */
     size_t extra_size;
 };
 
@@ -226,7 +228,7 @@ struct raft_snapshot {
 /* ---- messages ------------------------------------------------------------ */
 
 /*
- * Which fields a type uses, beside from, to and term:
+ * The fields that each message type uses, in addition to from, to and term:
  *
  * PRE_VOTE, REQUEST_VOTE     log_index, log_term: the candidate's last synced
  *                            entry. The term of a PRE_VOTE is the one that the
@@ -250,12 +252,12 @@ struct raft_snapshot {
  *                            raft_min_match_index())
  * HEARTBEAT_RESPONSE         context: that of the heartbeat; reject: the sender
  *                            cannot campaign now, but the response counts
- * TIMEOUT_NOW                (leadership transfer: campaign at once, 3.10)
+ * TIMEOUT_NOW                (leadership transfer: campaign now, 3.10)
  * READ_INDEX                 context: chosen by the sender
  * READ_INDEX_RESPONSE        context: that of the request; log_index: the read
  *                            index; reject: not confirmed, send another request
- * HISTORY_CONFLICT           (the leader lacks an entry that the receiver has
- *                            committed: see raft_has_history_conflict())
+ * HISTORY_CONFLICT           (the leader is missing an entry that the receiver
+ *                            has committed: see raft_has_history_conflict())
  *
  * In HEARTBEAT_RESPONSE, READ_INDEX and a successful APPEND_ENTRIES_RESPONSE,
  * commit is the sender's commit index. In these and in HEARTBEAT, log_term and
@@ -292,7 +294,7 @@ struct raft_message {
 };
 
 /*
- * A message as bytes. All numbers are little-endian.
+ * The wire format of a message. All numbers are little-endian.
  *
  *     offset  bytes
  *        0      1    version of the format: 1
@@ -317,17 +319,17 @@ size_t raft_message_size(const struct raft_message *m);
 /* Write the raft_message_size(m) bytes of a message of the core to out. */
 void raft_message_encode(const struct raft_message *m, uint8_t *out);
 /*
- * Decode one message of exactly size bytes, which may be any bytes. On success
- * the caller releases *m; the data of its entries is not copied, and points
- * into data. Returns false, with *m empty, if data is malformed or has more
- * than 16,384 entries, which the core never sends. raft_step() checks the
+ * Decode one message of exactly size bytes, which may be untrusted input. On
+ * success the caller releases *m; the data of its entries is not copied, and
+ * points into data. Returns false, with *m empty, if data is malformed or has
+ * more than 16,384 entries, which the core never sends. raft_step() checks the
  * meaning of the fields.
  */
 bool raft_message_decode(struct raft_message *m, const uint8_t *data,
                          size_t size);
-void raft_message_release(struct raft_message *m); /* an empty one is fine */
+void raft_message_release(struct raft_message *m); /* m may be empty */
 
-/* ---- start and end ------------------------------------------------------- */
+/* ---- creation and destruction -------------------------------------------- */
 
 struct raft; /* opaque */
 
@@ -342,27 +344,29 @@ struct raft_options {
     unsigned heartbeat_ticks; /* < election_ticks */
     /*
      * A follower treats a leader that has been unresponsive for this many ticks
-     * as unreachable: see raft_report_unreachable(). The wait grows by itself
-     * on a link that has shown longer idle times, up to election_ticks. It must
-     * exceed heartbeat_ticks; three times that is a good value if the transport
-     * lets heartbeats overtake appends. 0 turns this off.
+     * as unreachable: see raft_report_unreachable(). This timeout grows
+     * automatically on a link that has shown longer idle times, up to
+     * election_ticks. It must exceed heartbeat_ticks; three times that is a
+     * good value if the transport lets heartbeats overtake appends. 0 turns
+     * this off.
      */
     unsigned suspect_ticks;
     /*
-     * The most bytes of entry data in one APPEND_ENTRIES; a larger entry is
+     * The maximum bytes of entry data in one APPEND_ENTRIES; a larger entry is
      * sent alone. The encoding adds to this: see raft_message_size().
      */
     size_t append_bytes_max;
-    /* The most appends without a response, for each follower. */
+    /* The maximum number of appends in flight to each follower. */
     size_t inflight_messages_max;
-    /* The most bytes of entry data in those appends. */
+    /* The maximum bytes of entry data in those appends. */
     size_t inflight_bytes_max;
     /* Above this many uncommitted bytes, proposals get RAFT_BUSY. */
     size_t uncommitted_bytes_max;
     /*
      * A leader whose disk has confirmed no write for this many ticks transfers
-     * leadership as soon as the disks of a quorum work; until then it stays. It
-     * does not campaign until the disk confirms again. 0 turns this off.
+     * leadership as soon as a quorum of members shows that it can sync entries;
+     * until then it remains the leader. It does not campaign until its disk
+     * confirms a write again. 0 turns this off.
      */
     unsigned disk_stall_ticks;
     /*
@@ -383,13 +387,13 @@ struct raft_options {
 void raft_options_defaults(struct raft_options *o);
 
 /*
- * The persistent state at the start. entries are contiguous and start at
- * first_prev_index + 1. All pointers are borrowed for the call.
+ * The persistent state with which a member starts. entries are contiguous and
+ * start at first_prev_index + 1. All pointers are borrowed for the call.
  *
  * An initial member starts with one entry: a RAFT_ENTRY_CONFIG at index 1 of
- * term 1, with the same bytes on all of them, and hard_state {1, 0, 1}. A
- * server that is added later starts with all fields zero, and gets that entry
- * or a snapshot from the leader.
+ * term 1, identical on all initial members, and hard_state {1, 0, 1}. A server
+ * that is added later starts with all fields zero, and gets that entry or a
+ * snapshot from the leader.
  */
 struct raft_start {
     struct raft_hard_state hard_state;
@@ -414,26 +418,29 @@ struct raft_start {
      */
     const struct raft_snapshot *snapshot;
     /*
-     * 0, or the term in which this member restarted after its log had lost its
-     * end. It is higher than any term in which the member had sent a message.
-     * The driver passes it at every later start. See raft_abstains().
+     * The term in which this member restarted after losing the tail of its log,
+     * or 0 if that never happened. It is higher than any term in which the
+     * member had sent a message. The driver passes it at every later start. See
+     * raft_abstains().
      */
     raft_term abstain_term;
 };
 
-/* Never NULL. options and start are copied. The member starts as a follower. A
- * sole voter does not wait for the election timer: it campaigns in
- * raft_get_ready() as soon as all entries that it knows to be committed are
- * applied. */
+/*
+ * Create a member; never returns NULL. options and start are copied. The member
+ * starts as a follower. A sole voter does not wait for the election timer: it
+ * campaigns in raft_get_ready() as soon as all entries that it knows to be
+ * committed are applied.
+ */
 struct raft *raft_new(const struct raft_options *options,
                       const struct raft_start *start);
-void raft_free(struct raft *r); /* NULL is fine */
+void raft_free(struct raft *r); /* r may be NULL */
 
-/* ---- in ------------------------------------------------------------------ */
+/* ---- input --------------------------------------------------------------- */
 
 /*
- * One unit of time has passed. The call may come late, and a
- * process that was stopped need not catch up on missed ticks.
+ * Advance the core's clock by one tick. The call may come late, and a process
+ * that was stopped need not catch up on missed ticks.
  */
 void raft_tick(struct raft *r);
 
@@ -479,31 +486,31 @@ enum raft_status raft_propose(struct raft *r, const void *data, size_t size,
 enum raft_status raft_read(struct raft *r, uint64_t context);
 
 /*
- * The connection to that member was lost.
+ * Report that the connection to a member was lost.
  *
  * If that member is this follower's leader, the follower campaigns after a
- * random part of half of suspect_ticks, or of half an election timeout
- * if that is off. This does not disturb a leader that is still active: the
- * pre-vote fails, since the other members receive its heartbeats. For one
- * election timeout, a campaign that the responses of a quorum have not
+ * random delay of up to half of suspect_ticks, or up to half an election
+ * timeout if suspect_ticks is 0. This does not disturb a leader that is still
+ * active: the pre-vote fails, since the other members receive its heartbeats.
+ * For one election timeout, a campaign that the responses of a quorum have not
  * decided, as after a split vote, is retried after the same short delay. A
  * later message of the leader cancels all this, so report the loss again after
  * its last message.
  *
  * On the leader: the member may have restarted with a disk that lost a
  * confirmed write. So match_index is forgotten, and the member is probed again.
- * If it lacks entries and acknowledges none in the next three election
+ * If it is missing entries and acknowledges none in the next three election
  * timeouts, its responses to heartbeats no longer count for check quorum.
  */
 void raft_report_unreachable(struct raft *r, raft_id id);
 /*
- * A part of a large message has arrived from that member. If it is the leader,
- * and its heartbeat is overdue, this has the effect of a heartbeat: a link that
- * entries saturate also loses packets of heartbeats.
+ * Report that part of a large message has arrived from a member. If that member
+ * is the leader and its heartbeat is overdue, this counts as a heartbeat,
+ * because a link that is saturated with entries also drops heartbeat packets.
  */
 void raft_report_receiving(struct raft *r, raft_id id);
 /*
- * Report the begin or the end of a stall that the core cannot see, such as a
+ * Report the start or the end of a stall that the core cannot see, such as a
  * read of the state machine that hangs. It has the effects that are described
  * at disk_stall_ticks. A sole voter ignores it, as no other member could lead.
  */
@@ -544,16 +551,17 @@ enum raft_status raft_propose_configuration(
     struct raft *r, const struct raft_configuration *target, raft_index *index);
 
 /*
- * That batch (raft_ready.batch) and all before it are written and synced. An
- * older number than before has no effect, and neither has 0.
+ * Report that this batch (raft_ready.batch) and all before it are written and
+ * synced. A batch number that is 0, or lower than one reported before, has no
+ * effect.
  */
 void raft_stable(struct raft *r, uint64_t batch);
 
 /*
- * Another member has reported that this entry is committed. If this member's
- * log has it, commit_index rises to it. This is for a member without a leader
- * that must apply these entries before another member can go on. No effect if
- * the log does not have the entry.
+ * Tell the core that, according to another member, this entry is committed. If
+ * this member's log has it, commit_index rises to it. This is for a member
+ * without a leader that must apply these entries before another member can
+ * continue. No effect if the log does not have the entry.
  */
 void raft_learn_committed(struct raft *r, raft_index index, raft_term term);
 
@@ -566,8 +574,8 @@ void raft_learn_committed(struct raft *r, raft_index index, raft_term term);
 void raft_compact(struct raft *r, raft_index index);
 
 /*
- * Leader: the result of sending a snapshot to a member of rd.snapshots. Call it
- * once for each time that the member was listed there.
+ * On a leader: report the result of sending a snapshot to a member of
+ * rd.snapshots. Call it once for each time that the member was listed there.
  *
  * If ok, the member gets the entries after index. The driver need not know that
  * the snapshot has arrived: if it has not, the member rejects these entries,
@@ -578,9 +586,10 @@ void raft_compact(struct raft *r, raft_index index);
 void raft_snapshot_sent(struct raft *r, raft_id to, raft_index index, bool ok);
 
 /*
- * Follower: the driver has received and verified snapshot s, and is going to
- * replace the state machine by it. Until raft_restore_end() no committed
- * entries are returned, and this member does not campaign (A11). s is copied.
+ * On a follower: report that the driver has received and verified snapshot s,
+ * and is going to replace the state machine with it. Until raft_restore_end()
+ * no committed entries are returned, and this member does not campaign (A11). s
+ * is copied.
  *
  * RAFT_STALE_SNAPSHOT  not raft_wants_snapshot(), or this member leads
  * RAFT_BAD_SNAPSHOT    s contradicts the log, or is malformed
@@ -590,15 +599,16 @@ void raft_snapshot_sent(struct raft *r, raft_id to, raft_index index, bool ok);
 enum raft_status raft_restore_begin(struct raft *r,
                                     const struct raft_snapshot *s);
 /*
- * If ok, the state machine is exactly s, and synced. The log restarts after
- * s.index, which counts as committed and applied; rd.restore makes the driver
- * do the same on disk. When that is stable, the leader gets an acknowledgement.
- * But a log that has that entry on disk stays as it is: then there is no
- * rd.restore and no acknowledgement. If not ok, the state machine is unchanged.
+ * Finish a restore. If ok, the state machine must be exactly the snapshot s of
+ * raft_restore_begin(), and synced. The log restarts after s.index, which
+ * counts as committed and applied; rd.restore makes the driver do the same on
+ * disk. When that is stable, the leader gets an acknowledgement. But a log that
+ * has that entry on disk stays as it is: then there is no rd.restore and no
+ * acknowledgement. If not ok, the state machine is unchanged.
  */
 void raft_restore_end(struct raft *r, bool ok);
 
-/* ---- out ----------------------------------------------------------------- */
+/* ---- output -------------------------------------------------------------- */
 
 struct raft_read_result {
     uint64_t context;
@@ -631,7 +641,7 @@ struct raft_ready {
     bool hard_state_changed; /* store hard_state */
     struct raft_hard_state hard_state;
 
-    /* Network: send at once. No message depends on this batch. */
+    /* Network: send these immediately. None of them depends on this batch. */
     const struct raft_message *messages;
     size_t n_messages;
 
@@ -652,12 +662,14 @@ struct raft_ready {
 };
 
 /*
- * Get the next work. Returns false, with *rd all zero, if there is none.
+ * Get the pending work. Returns false, with *rd all zero, if there is none.
  * Otherwise start all of it, and call raft_advance() before any other call.
  */
 bool raft_get_ready(struct raft *r, struct raft_ready *rd);
-/* Before raft_advance(): only the first n of rd.committed were applied. The
- * next raft_get_ready() returns the others again. */
+/*
+ * Call this before raft_advance() if only the first n of rd.committed were
+ * applied. The next raft_get_ready() returns the others again.
+ */
 void raft_applied_only(struct raft *r, size_t n);
 void raft_advance(struct raft *r);
 
@@ -679,8 +691,8 @@ raft_index raft_first_index(const struct raft *r);
 raft_index raft_last_index(const struct raft *r);
 raft_index raft_stable_index(const struct raft *r); /* the last synced entry */
 /*
- * Returns NULL if the log lacks entry i. The result is valid until the next
- * call that changes r.
+ * Returns NULL if the log does not contain entry i. The result is valid until
+ * the next call that changes r.
  */
 const struct raft_entry *raft_entry_at(const struct raft *r, raft_index i);
 /*
@@ -716,7 +728,7 @@ bool raft_is_removed(const struct raft *r);
  */
 bool raft_may_promote(const struct raft *r, raft_id id);
 /*
- * Returns true while the log may lack entries that this member has
+ * Returns true while the log may be missing entries that this member has
  * acknowledged. Then the member neither votes nor campaigns until an entry of
  * raft_start.abstain_term or a later term is committed in its log. The leader
  * of such a term was elected without this member, so its log has every
@@ -767,7 +779,7 @@ enum raft_progress_state {
     RAFT_PROGRESS_SNAPSHOT,  /* needs entries that were compacted */
 };
 
-/* What a leader knows of one member, for status pages and tests. */
+/* A leader's view of one member, for status pages and tests. */
 struct raft_progress {
     raft_id id;
     enum raft_progress_state state;

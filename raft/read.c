@@ -6,11 +6,11 @@
  * it still led when the request arrived, since a quorum has responded to a
  * heartbeat that was sent after that.
  *
- * Heartbeats have the number of the newest round. All reads between two calls
- * of raft_get_ready() share the next round. The numbers rise over all terms, so
- * a late response to an older round confirms no newer read (E2). A response to
- * round n confirms all rounds before it. When the leader changes, waiting reads
- * fail: no read is confirmed across terms (E3).
+ * Heartbeats carry the number of the newest round. All reads between two calls
+ * of raft_get_ready() share the next round. Round numbers keep increasing
+ * across terms, so a late response to an older round confirms no newer read
+ * (E2). A response to round n confirms all rounds before it. When the leader
+ * changes, waiting reads fail: no read is confirmed across terms (E3).
  */
 #include "raft/internal.h"
 
@@ -150,7 +150,8 @@ void read_begin_round(struct raft *r)
     }
     r->round_due = true;
     /*
-     * A sole voter confirms the round at once, since it is a quorum by itself.
+     * A sole voter confirms the round immediately, since it is a quorum by
+     * itself.
      */
     read_confirm(r);
 }
@@ -216,7 +217,7 @@ void read_index_response(struct raft *r, const struct raft_message *m)
     }
 }
 
-/* ---- both ---------------------------------------------------------------- */
+/* ---- leader and follower ------------------------------------------------- */
 
 static void fail_requested(struct raft *r)
 {

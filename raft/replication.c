@@ -9,7 +9,7 @@
  */
 #include "raft/internal.h"
 
-/* See appends_are_blocked(); in election timeouts. */
+/* The time after which appends_are_blocked() is true, in election timeouts. */
 #define BLOCKED_ELECTIONS 3
 
 /* ---- progress of the members --------------------------------------------- */
@@ -46,7 +46,7 @@ void replication_configure(struct raft *r)
         raft_id id = c->servers[i].id;
 
         old = replication_progress(r, id);
-        if (old != NULL) { /* a member, or one that was removed and is back */
+        if (old != NULL) { /* an existing or re-added member */
             fresh[i] = *old;
             *old = (struct progress){0};
         } else {
@@ -116,12 +116,13 @@ raft_index replication_min_match_index(const struct raft *r)
 }
 
 /*
- * Have no appends reached this follower since its connection was lost long ago?
- * A response to a heartbeat does not show that appends get through, because
- * heartbeats overtake them. A path that drops large packets, for example,
- * passes every heartbeat and breaks the connection of the appends again and
- * again. A leader that has only such followers could never commit. A link that
- * is merely slow breaks no connection, so it may take any time.
+ * Returns true if the connection to this follower was lost long ago, and no
+ * append has reached it since. A response to a heartbeat does not show that
+ * appends get through, because heartbeats overtake them. A path that drops
+ * large packets, for example, passes every heartbeat and breaks the connection
+ * of the appends again and again. A leader that has only such followers could
+ * never commit. A link that is merely slow breaks no connection, so it may take
+ * any time.
  */
 static bool appends_are_blocked(const struct raft *r, const struct progress *p)
 {
@@ -352,7 +353,7 @@ static void send_heartbeat(struct raft *r, const struct progress *p,
 
 /*
  * Send heartbeats to all members at each heartbeat interval, and to the voters
- * at once for a read round.
+ * immediately for a read round.
  */
 void replication_heartbeats(struct raft *r)
 {
@@ -421,7 +422,7 @@ void replication_append_response(struct raft *r, const struct raft_message *m)
  * append then, or replication would stop (B12). Wait for the full interval,
  * since reads cause heartbeats at any time.
  *
- * The append may also be still on its way, because heartbeats overtake appends.
+ * The append may also still be in transit, because heartbeats overtake appends.
  * So not even a probe is resent with its entries: on a slow link, the copies
  * would be queued faster than they are sent.
  */
@@ -535,7 +536,7 @@ static bool contradicts(const struct raft *r, const struct raft_message *m,
 /*
  * Raft compares logs by index and term, which is enough while no disk loses
  * what it has synced. The checksums also cover the content of all entries. They
- * show an entry that changed in transit, and a log with another history.
+ * detect an entry that changed in transit, and a log with a different history.
  *
  * An entry that this log has already is compared too: append_new_entries()
  * skips it, and would put the leader's next entries after a different one.

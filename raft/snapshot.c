@@ -112,7 +112,8 @@ static bool log_holds(const struct raft *r, const struct raft_snapshot *s)
 
 /*
  * A snapshot must not contradict committed entries, or entries that match the
- * log of this term's leader. An entry that both have has the same checksum.
+ * log of this term's leader. If our log has the snapshot's last entry, the
+ * checksums must be equal.
  */
 static bool fits_our_log(const struct raft *r, const struct raft_snapshot *s)
 {
@@ -204,9 +205,11 @@ void raft_restore_end(struct raft *r, bool ok)
         ASSERT(s->index > r->last_applied);
         ASSERT(fits_our_log(r, s));
         if (log_holds(r, s) && s->index <= r->log.stable_index) {
-            /* Keep the log. Only the state machine was missing, or the entries
-             * have arrived meanwhile. A restart of the log would write those
-             * after the snapshot again, which a full disk refuses. */
+            /*
+             * Keep the log. Only the state machine was missing, or the entries
+             * have arrived meanwhile. Restarting the log would rewrite the
+             * entries after the snapshot, which would fail on a full disk.
+             */
             replication_commit_to(r, s->index);
         } else {
             restore_log(r, s);
@@ -219,7 +222,7 @@ void raft_restore_end(struct raft *r, bool ok)
     check_all(r);
 }
 
-/* ---- both ---------------------------------------------------------------- */
+/* ---- leader and follower ------------------------------------------------- */
 
 void snapshot_start(struct raft *r, const struct raft_start *start)
 {

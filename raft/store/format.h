@@ -1,8 +1,8 @@
 /*
  * format.h - the checksums of raft.db. Used by the files of this folder only.
  *
- * These are the checksums of the tables with one row. The checksum of an entry
- * is raft_entry_checksum().
+ * These are the checksums of the single-row tables. The checksum of an entry is
+ * raft_entry_checksum().
  */
 #ifndef RAFT_STORE_FORMAT_H
 #define RAFT_STORE_FORMAT_H

@@ -91,7 +91,8 @@ struct raft_store {
     bool removed;
     unsigned wal_pages;  /* a checkpoint is due at this many frames */
     unsigned wal_frames; /* frames written since the last checkpoint */
-    bool postpones;      /* see raft_store_postpone_checkpoints() */
+    /* checkpoints are postponed; see raft_store_postpone_checkpoints() */
+    bool postpones;
     struct raft_hard_state hard_state;
     raft_term abstain_term; /* only raft_store_fill() sets it */
     struct compacted compacted;
@@ -102,13 +103,14 @@ struct raft_store {
     /* Entries appended in this transaction, and not yet written as a row. */
     struct store_run run;
     struct savepoint before; /* the state before the open transaction */
-    bool tail_is_left;       /* store_clear_wal_tail() is still to do */
+    bool tail_is_left;       /* store_clear_wal_tail() must still be called */
     /*
      * The salts in the WAL's header at the last checkpoint. SQLite changes them
      * whenever it restarts the WAL.
      */
     uint8_t moved_salts[STORE_WAL_SALTS_SIZE];
-    bool has_marker; /* the last transaction is raft_store_write_marker()'s */
+    /* The last transaction is the empty one of raft_store_write_marker(). */
+    bool has_marker;
     /*
      * The first fatal error. Once it is set, every call returns it, since a
      * failed fsync must not be retried.
@@ -141,8 +143,11 @@ uint64_t store_origin(const struct raft_store *s);
 
 /* ---- open.c -------------------------------------------------------------- */
 
-/* Open an existing file without recovery, and without a check of its content.
- * Nothing is written. *out is set after a failure too: close it. */
+/*
+ * Open an existing file without recovery, and without a check of its content.
+ * Nothing is written. *out is set even after a failure, and the caller must
+ * close it.
+ */
 enum raft_store_status
 store_open_unchecked(const struct raft_store_options *options,
                      struct raft_store **out);
@@ -180,19 +185,18 @@ enum raft_store_status store_prepare_statements(struct raft_store *s);
 /* Register a hook that updates wal_frames. */
 void store_watch_wal(struct raft_store *s);
 /*
- * Overwrite with zeros the frames that a rolled back transaction left after the
- * valid ones. Among the frames of a later transaction they would look like
- * damage. But after a checkpoint, frames are kept until SQLite writes a new WAL
- * header: if some of them were missing, recovery would restore old pages from
- * the others.
+ * Zero the frames that a rolled back transaction left after the valid ones.
+ * Among the frames of a later transaction they would look like damage. But
+ * after a checkpoint, frames are kept until SQLite writes a new WAL header: if
+ * some of them were missing, recovery would restore old pages from the others.
  */
 enum raft_store_status store_clear_wal_tail(struct raft_store *s);
 /* Checkpoint if the WAL has at least n_frames, unless that can be postponed. */
 enum raft_store_status store_checkpoint_at(struct raft_store *s,
                                            unsigned n_frames);
-/* Recovery at start: checkpoint, and remove an incomplete transaction. */
+/* Recover at startup: checkpoint, and remove an incomplete transaction. */
 enum raft_store_status store_settle_wal(struct raft_store *s);
-/* Return a WAL that has become much longer than usual to its usual size. */
+/* Truncate the WAL to its usual size if it has grown much larger. */
 enum raft_store_status store_shorten_wal(struct raft_store *s);
 /* Append zeros to the WAL until it has its full size, and sync. */
 enum raft_store_status store_grow_wal(struct raft_store *s);
@@ -215,7 +219,7 @@ enum raft_store_status store_get_first_row(struct raft_store *s);
 
 /* The position of a scan. */
 struct store_place {
-    struct store_row row; /* the present row of SQL_SCAN */
+    struct store_row row; /* the current row of SQL_SCAN */
     raft_index next;      /* skip entries before this one */
 };
 

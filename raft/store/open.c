@@ -10,11 +10,14 @@
 #include "raft/store/internal.h"
 #include "raft/store/sql/file.h"
 
-/* "pwlr": what file(1) and the sqlite3 shell see. Never changes. */
+/*
+ * The application id, "pwlr", which file(1) and the sqlite3 shell show. It must
+ * never change.
+ */
 #define APPLICATION_ID 0x70776c72
 #define SCHEMA_VERSION 4
 
-#define WAL_PAGES_DEFAULT 2000 /* 8 MB; a checkpoint of it takes some 10 ms */
+#define WAL_PAGES_DEFAULT 2000 /* 8 MB; checkpointing it takes about 10 ms */
 #define WAL_PAGES_MIN 16
 
 static const char SCHEMA[] =
@@ -73,9 +76,9 @@ static enum raft_store_status expect_text(struct raft_store *s, const char *sql,
 }
 
 /*
- * Settings of the connection that touch nothing in the file. EXCLUSIVE comes
- * before the first read: then the WAL's index lives in our memory and no second
- * process can open the file.
+ * Apply the connection settings that do not modify the file. EXCLUSIVE must be
+ * set before the first read: then the WAL index stays in our memory, and no
+ * second process can open the file.
  */
 static enum raft_store_status configure_connection(struct raft_store *s)
 {

@@ -1,5 +1,6 @@
 /*
- * read.c - entries out of raft.db: load at the start, scrub later.
+ * read.c - reads entries from raft.db: loads the log at startup, and scrubs
+ * (re-verifies) it later.
  */
 
 #include <inttypes.h>
@@ -260,7 +261,7 @@ struct raft_start raft_store_content_start(const struct raft_store_content *c)
 /* ---- scrubbing ----------------------------------------------------------- */
 
 /*
- * The most bytes that one raft_store_scrub() reads. The limit is low because
+ * The maximum bytes that one raft_store_scrub() reads. The limit is low because
  * writes wait for the scrub.
  */
 #define SCRUB_BYTES ((size_t)1 << 20)

@@ -2,9 +2,10 @@
  * row.h - the rows of raft.db's table entry: a row has one entry, or a run of
  * entries that were written together. Used by the files of this folder only.
  *
- * A row is expensive for SQLite, so entries that are written together share
- * one, as many as fit in a page. So a damaged page does not destroy more
- * entries than with a row for each. Each entry has its own checksum.
+ * Inserting a row is expensive, so entries that are written together share a
+ * row, called a run. A run fits in one page, so a damaged page destroys no more
+ * entries than it would with one row per entry. Each entry has its own
+ * checksum.
  *
  *     column     of one entry   of a run
  *     index      its own        the first one's; the others follow

@@ -109,7 +109,7 @@ void raft_store_salvage_give_up(struct raft_store_salvage *s)
 
 /*
  * Returns true if a read succeeded. After damage the store is made usable for
- * the next read; any other failure stays in file->failed.
+ * the next read; any other failure remains set in file->failed.
  */
 static bool is_intact(struct raft_store *file, enum raft_store_status st)
 {
@@ -144,7 +144,10 @@ static bool read_start(struct raft_store *file, struct raft_store_content *log)
     return true;
 }
 
-/* Each entry is looked up on its own, since a scan ends at a damaged page. */
+/*
+ * Each entry is looked up separately, since a scan would stop at a damaged
+ * page.
+ */
 static struct raft_entry read_entry(struct raft_store *file, raft_index index)
 {
     const struct raft_entry missing = {.index = index};

@@ -1,5 +1,5 @@
 /*
- * salvage.h - what is left of a damaged raft.db, in memory.
+ * salvage.h - recovers the log from a corrupt raft.db into memory.
  *
  *     raft_store_salvage_read()      reads and verifies as much as it can
  *     raft_store_salvage_offer()     takes missing entries from another member
@@ -10,13 +10,13 @@
  * verified if it and a candidate for the previous checksum together give its
  * known checksum. That confirms the previous checksum too. So the log is
  * verified from its end backwards, and the source of an entry need not be
- * trusted. (Verifying from the front would accept an outdated page, because its
- * entries fit those before them.)
+ * trusted. (Verifying from the start would accept an outdated page, because its
+ * entries are consistent with those before them.)
  *
  *     first_prev_index            wanted                  last
  *            |   not verified yet    |      verified       |
  *
- * The damaged file is never written. One thread.
+ * The damaged file is never written. Not thread-safe.
  */
 #ifndef RAFT_STORE_SALVAGE_H
 #define RAFT_STORE_SALVAGE_H
@@ -48,27 +48,28 @@ struct raft_store_salvage {
 };
 
 /*
- * Read the file of options, with its path, vfs and ids. Pass is_current if
- * nothing shows that the file's term and vote are outdated. On success the
- * caller releases out->log, which may be empty. Returns false if a read fails
- * for a reason other than damage; error, of error_size bytes, then gets the
- * reason.
+ * Read the file that options describes with its path, vfs and ids. Set
+ * is_current if nothing indicates that the file's term and vote are outdated.
+ * On success the caller releases out->log, which may be empty. Returns false if
+ * a read fails for a reason other than damage; error, of error_size bytes, then
+ * gets the reason.
  */
 bool raft_store_salvage_read(const struct raft_store_options *options,
                              bool is_current, struct raft_store_salvage *out,
                              char *error, size_t error_size);
 
 /*
- * Verify further with n consecutive entries of another log, and the checksums
- * that it has for them. They may be wrong or missing; those that fit are
- * copied. Returns true if s->wanted has fallen.
+ * Continue the verification with n consecutive entries from another member's
+ * log, and the checksums which that log has for them. They may be wrong or
+ * missing; only those that match the checksum chain are copied. Returns true if
+ * s->wanted has decreased.
  */
 bool raft_store_salvage_offer(struct raft_store_salvage *s,
                               const struct raft_entry *offered, size_t n);
 
 /*
- * Drop the first entry that does not fit the one before it, and all after it.
- * Afterwards has_end is false, and wanted is 0.
+ * Drop the first entry whose checksum does not follow from the previous entry,
+ * and all after it. Afterwards has_end is false, and wanted is 0.
  */
 void raft_store_salvage_give_up(struct raft_store_salvage *s);
 

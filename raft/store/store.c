@@ -14,8 +14,8 @@
  *     identity  one row: whether the member was removed
  *
  * The WAL is filled with zeros once and keeps its size, because a growing WAL
- * costs a file system transaction for each commit. SQLite restarts at its
- * beginning after each complete checkpoint; with one connection all are
+ * costs a file system journal commit for each transaction. SQLite restarts at
+ * its beginning after each complete checkpoint; with one connection all are
  * complete.
  */
 #include "raft/store/store.h"
@@ -51,8 +51,8 @@ const char *raft_store_status_text(enum raft_store_status st)
 /* ---- errors -------------------------------------------------------------- */
 
 /*
- * What the operator should do. There is no advice for damage, because only the
- * caller knows whether it can be repaired.
+ * Returns advice for the operator. There is no advice for damage, because only
+ * the caller knows whether it can be repaired.
  */
 static const char *advice(enum raft_store_status st)
 {

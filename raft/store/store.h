@@ -11,7 +11,7 @@
  * 3.51.3 can corrupt a WAL that two connections checkpoint), with WAL mode,
  * synchronous=FULL and locking_mode=EXCLUSIVE. The checksum of each entry
  * includes the checksum of the entry before it, so raft_store_load() detects
- * changed, exchanged and missing rows.
+ * modified, swapped and missing rows.
  *
  * A struct raft_store belongs to one thread at a time: for example, the main
  * thread opens and loads it, and then another thread writes to it.
@@ -20,8 +20,7 @@
  * that the file system had no space, before anything was synced. The store is
  * unchanged, and the call may be retried when there is space. After any other
  * error the content of the disk is unknown, and every call returns the same
- * error. Log raft_store_error() and end the process; recovery follows at the
- * next start.
+ * error. Log raft_store_error() and exit; recovery follows at the next start.
  */
 #ifndef RAFT_STORE_H
 #define RAFT_STORE_H
@@ -48,7 +47,7 @@ enum raft_store_status {
     RAFT_STORE_MISSING,  /* no such file, and options.create is not set */
 };
 
-/* A short text for logs; a constant. */
+/* Returns a short, constant description of the status, for logs. */
 const char *raft_store_status_text(enum raft_store_status st);
 
 #define RAFT_STORE_PAGE_SIZE 4096
@@ -81,7 +80,7 @@ enum raft_store_status raft_store_open(const struct raft_store_options *options,
                                        struct raft_store **out, char *error,
                                        size_t error_size);
 
-/* NULL is fine. */
+/* Close the store. s may be NULL. */
 void raft_store_close(struct raft_store *s);
 
 uint64_t raft_store_cluster_id(const struct raft_store *s);
@@ -90,7 +89,8 @@ uint64_t raft_store_member_id(const struct raft_store *s);
 /* Returns true if the cluster has removed this member. This is final. */
 bool raft_store_is_removed(const struct raft_store *s);
 enum raft_store_status
-raft_store_set_removed(struct raft_store *s); /* synced */
+/* Record the removal, and sync. */
+raft_store_set_removed(struct raft_store *s);
 
 /* Returns true if the store has no entry and no hard state. */
 bool raft_store_is_new(const struct raft_store *s);
@@ -128,8 +128,8 @@ void raft_store_content_append(struct raft_store_content *c,
                                const struct raft_entry *e);
 
 /*
- * The argument for raft_new(); it borrows from c. If the state machine does not
- * start empty, the caller then sets last_applied and snapshot.
+ * Returns the argument for raft_new(); it borrows from c. If the state machine
+ * does not start empty, the caller then sets last_applied and snapshot.
  */
 struct raft_start raft_store_content_start(const struct raft_store_content *c);
 
@@ -158,8 +158,8 @@ enum raft_store_status raft_store_write(struct raft_store *s,
                                         size_t n);
 
 /*
- * The same for the disk work of one raft_get_ready(), if it has any. This is
- * for a driver that writes in the thread of the core.
+ * Like raft_store_write(), for the disk work of one raft_get_ready(), if it has
+ * any. This is for a driver that writes in the thread of the core.
  */
 enum raft_store_status raft_store_write_ready(struct raft_store *s,
                                               const struct raft_ready *rd);
@@ -204,12 +204,12 @@ enum raft_store_status raft_store_shrink(struct raft_store *s, bool *more);
 enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force);
 
 /*
- * While this is on, the WAL may grow to RAFT_STORE_LONG_WAL times its size
- * before a checkpoint; it keeps that size until raft_store_shrink(). New
- * entries use the pages of compacted ones, and a checkpoint copies each page
- * once. So if the log is compacted often, most entries are written only to the
- * WAL. A checkpoint is not postponed if it would become slow, or would need
- * more disk space.
+ * While checkpoints are postponed, the WAL may grow to RAFT_STORE_LONG_WAL
+ * times its size before a checkpoint; it keeps that size until
+ * raft_store_shrink(). New entries reuse the pages of compacted ones, and a
+ * checkpoint copies each page once. So if the log is compacted often, most
+ * entries are written only to the WAL. A checkpoint is not postponed if it
+ * would become slow, or would need more disk space.
  */
 #define RAFT_STORE_LONG_WAL 12
 void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on);
@@ -221,7 +221,10 @@ void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on);
  */
 enum raft_store_status raft_store_scrub(struct raft_store *s, size_t n_max);
 
-/* One line about the last failure. Valid until the next call. */
+/*
+ * Returns a one-line description of the last failure, valid until the next
+ * call.
+ */
 const char *raft_store_error(const struct raft_store *s);
 
 /* Stats for status and metrics. */

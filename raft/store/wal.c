@@ -14,8 +14,10 @@
 #define WAL_FRAME_SIZE (WAL_FRAME_HEADER_SIZE + RAFT_STORE_PAGE_SIZE)
 /* Disks write at least this many bytes atomically. */
 #define SECTOR_SIZE 512
-/* Checkpoints are postponed only while the log is at most this many times as
- * large as the usual WAL. That bounds the time for which a write waits. */
+/*
+ * Checkpoints are postponed only while the log is at most this many times as
+ * large as the usual WAL. That bounds how long a write waits for a checkpoint.
+ */
 #define SHORT_LOG_WALS 4
 /* store_shorten_wal() truncates a WAL of this many times the usual size. */
 #define OVERSIZED_WALS 3
@@ -101,7 +103,9 @@ static uint32_t load_le32(const uint8_t *p)
            p[0];
 }
 
-/* SQLite's own check of the WAL's header; see its file format, section 4.2. */
+/*
+ * Validate the WAL header as SQLite does; see section 4.2 of its file format.
+ */
 static bool wal_header_is_valid(const uint8_t *header)
 {
     uint32_t magic = load_be32(header);
@@ -133,7 +137,10 @@ struct wal_tail {
     unsigned n_commits; /* how many of them end a transaction */
     bool ends_in_commit;
     bool is_several; /* the frames belong to more than one transaction */
-    /* The lowest page that the next frame can have in the same transaction. */
+    /*
+     * The lowest page number that the next frame can have if it belongs to the
+     * same transaction.
+     */
     uint32_t page;
     bool has_newer; /* there are frames with newer salts */
 };
@@ -161,8 +168,8 @@ static void look_at_frame(struct wal_tail *tail, const uint8_t *frame,
 /*
  * Returns true if the header of the frame at this offset is split by a sector
  * boundary. A frame header starts with 8 bytes for page and commit mark, then 8
- * bytes of salts. If a sector ends between them, an incomplete write may leave
- * the page of an older frame before the salts of this one.
+ * bytes of salts. If a sector ends between them, an incomplete write may
+ * combine the page number of an older frame with the salts of this one.
  */
 static bool is_split(sqlite3_int64 at)
 {
@@ -198,7 +205,10 @@ static int scan_wal_tail(sqlite3_file *file, sqlite3_int64 size,
     return SQLITE_OK;
 }
 
-/* The WAL's header is all zero. Set *unused if the rest of the file is too. */
+/*
+ * Called if the WAL header is all zero. Sets *unused if the rest of the file is
+ * zero too.
+ */
 static int scan_unused_wal(sqlite3_file *file, sqlite3_int64 size, bool *unused)
 {
     uint8_t bytes[16 * RAFT_STORE_PAGE_SIZE];
@@ -387,8 +397,10 @@ void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on)
     s->postpones = is_on;
 }
 
-/* Set *can if the next checkpoint has few pages to copy, and adds no more to
- * the file than a checkpoint that is not postponed. */
+/*
+ * Set *can if the next checkpoint has few pages to copy, and grows the database
+ * file no more than a checkpoint that is not postponed.
+ */
 static enum raft_store_status can_postpone(struct raft_store *s, bool *can)
 {
     struct raft_store_stats f;

@@ -123,9 +123,9 @@ static enum raft_store_status commit(struct raft_store *s)
 }
 
 /*
- * The file system has no space left. SQLite has rolled back the transaction, or
- * does so now. The WAL has no commit frame of it. So the file is as before the
- * transaction; this restores the fields in memory too.
+ * Roll back after the file system ran out of space. SQLite has rolled back the
+ * transaction, or does so now. The WAL has no commit frame of it. So the file
+ * is as before the transaction; this restores the fields in memory too.
  */
 static enum raft_store_status roll_back(struct raft_store *s)
 {

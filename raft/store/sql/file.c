@@ -9,8 +9,10 @@
 
 #include "raft/store/sql/sql.h"
 
-/* The header of a database has a "write version" at this offset. SQLite only
- * reads a file whose version is higher than that of the WAL mode. */
+/*
+ * The header of a database has a "write version" at this offset. SQLite treats
+ * the file as read-only if that version is higher than the one for WAL mode.
+ */
 #define WRITE_VERSION_OFFSET 18
 #define WRITE_VERSION_WAL 2
 
@@ -58,8 +60,10 @@ static int check_free_list(sqlite3 *db)
     return strcmp(verdict, "ok") == 0 ? SQLITE_OK : SQLITE_CORRUPT;
 }
 
-/* Damage must show twice, because the check also calls it damage if a read has
- * failed once. */
+/*
+ * Report damage only if the check fails twice, because the check also reports a
+ * single failed read as corruption.
+ */
 int sql_file_check_free_list(sqlite3 *db)
 {
     int rc = check_free_list(db);

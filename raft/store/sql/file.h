@@ -1,6 +1,7 @@
 /*
  * file.h - checks and repairs of SQLite files that SQLite does not do itself,
- * for raft.db, and for state.db in server/. One thread: that of the connection.
+ * for raft.db, and for state.db in server/. Call these functions on the
+ * connection's thread.
  */
 #ifndef PAWL_SQL_FILE_H
 #define PAWL_SQL_FILE_H
@@ -17,10 +18,10 @@
 bool sql_file_format_is_damaged(sqlite3 *db);
 
 /*
- * Check the list of free pages against the file's map of pages, which needs
- * auto_vacuum. SQLite trusts that list, so with one wrong bit in it a write
- * would overwrite a page that is in use. The time grows with the number of free
- * pages. Returns an SQLite result code, which is SQLITE_CORRUPT for damage.
+ * Check the freelist against the file's pointer map, which needs auto_vacuum.
+ * SQLite trusts that list, so with one wrong bit in it a write would overwrite
+ * a page that is in use. The time grows with the number of free pages. Returns
+ * an SQLite result code, which is SQLITE_CORRUPT for damage.
  */
 int sql_file_check_free_list(sqlite3 *db);
 

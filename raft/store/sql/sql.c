@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-/* ---- a statement that is kept -------------------------------------------- */
+/* ---- prepared statements ------------------------------------------------- */
 
 bool sql_prepare(sqlite3 *db, const char *sql, sqlite3_stmt **stmt)
 {
@@ -54,7 +54,7 @@ bool sql_run(sqlite3_stmt *stmt)
 {
     int code = sqlite3_step(stmt);
 
-    /* Reset returns a failed step's code again. */
+    /* sqlite3_reset() returns the error code of a failed step again. */
     return sqlite3_reset(stmt) == SQLITE_OK &&
            (code == SQLITE_DONE || code == SQLITE_ROW);
 }
@@ -83,7 +83,7 @@ bool sql_row_is_well_typed(sqlite3_stmt *stmt, unsigned blobs)
     return true;
 }
 
-/* ---- a statement that is run once ---------------------------------------- */
+/* ---- one-shot statements ------------------------------------------------- */
 
 bool sql_execute(sqlite3 *db, const char *sql)
 {

@@ -1,7 +1,7 @@
 /*
  * sql.h - helpers for SQLite statements: for raft.db, and for state.db in
- * server/. After a result of false, the connection has the reason:
- * sqlite3_errmsg(), sqlite3_extended_errcode().
+ * server/. If a function returns false, sqlite3_errmsg() and
+ * sqlite3_extended_errcode() give the reason.
  */
 #ifndef PAWL_SQL_H
 #define PAWL_SQL_H
@@ -12,7 +12,7 @@
 
 #include <sqlite3.h>
 
-/* ---- a statement that is kept -------------------------------------------- */
+/* ---- prepared statements ------------------------------------------------- */
 
 /* The caller finalizes *stmt; it is NULL after a failure. */
 bool sql_prepare(sqlite3 *db, const char *sql, sqlite3_stmt **stmt);
@@ -39,7 +39,7 @@ uint64_t sql_column_hex(sqlite3_stmt *stmt, int column);
  */
 bool sql_row_is_well_typed(sqlite3_stmt *stmt, unsigned blobs);
 
-/* ---- a statement that is run once ---------------------------------------- */
+/* ---- one-shot statements ------------------------------------------------- */
 
 bool sql_execute(sqlite3 *db, const char *sql);
 /*
@@ -50,7 +50,10 @@ bool sql_execute(sqlite3 *db, const char *sql);
 bool sql_first_row(sqlite3 *db, const char *sql, sqlite3_stmt **stmt);
 /* The first column of the first row; 0 if there is no row. */
 bool sql_get_int(sqlite3 *db, const char *sql, int64_t *out);
-/* The same as a text, truncated to size; "" if there is no row. */
+/*
+ * Like sql_get_int(), for a string, which is truncated to size. It is "" if
+ * there is no row.
+ */
 bool sql_get_text(sqlite3 *db, const char *sql, char *out, size_t size);
 
 #endif
