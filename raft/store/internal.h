@@ -108,7 +108,7 @@ struct raft_store {
      * The salts in the WAL's header at the last checkpoint. SQLite changes them
      * whenever it restarts the WAL.
      */
-    uint8_t moved_salts[STORE_WAL_SALTS_SIZE];
+    uint8_t checkpoint_salts[STORE_WAL_SALTS_SIZE];
     /* The last transaction is the empty one of raft_store_write_marker(). */
     bool has_marker;
     /*
@@ -195,7 +195,7 @@ enum raft_store_status store_clear_wal_tail(struct raft_store *s);
 enum raft_store_status store_checkpoint_at(struct raft_store *s,
                                            unsigned n_frames);
 /* Recover at startup: checkpoint, and remove an incomplete transaction. */
-enum raft_store_status store_settle_wal(struct raft_store *s);
+enum raft_store_status store_recover_wal(struct raft_store *s);
 /* Truncate the WAL to its usual size if it has grown much larger. */
 enum raft_store_status store_shorten_wal(struct raft_store *s);
 /* Append zeros to the WAL until it has its full size, and sync. */
@@ -218,7 +218,7 @@ enum raft_store_status store_get_first_row(struct raft_store *s);
 /* ---- entries: read.c ----------------------------------------------- */
 
 /* The position of a scan. */
-struct store_place {
+struct store_cursor {
     struct store_row row; /* the current row of SQL_SCAN */
     raft_index next;      /* skip entries before this one */
 };
@@ -231,10 +231,10 @@ enum raft_store_status store_find_row(struct raft_store *s, raft_index index,
                                       raft_index *row);
 /* Start a scan at first; store_finish_row(SQL_SCAN) ends it. */
 enum raft_store_status store_scan(struct raft_store *s, raft_index first,
-                                  struct store_place *place);
+                                  struct store_cursor *place);
 /* The next entry, its data borrowed until the next call. */
 enum raft_store_status store_scan_next(struct raft_store *s,
-                                       struct store_place *place,
+                                       struct store_cursor *place,
                                        struct raft_entry *e, uint64_t *checksum,
                                        bool *found);
 /* Replace e->data by a copy from raft_mem_alloc(). */

@@ -105,7 +105,7 @@ static enum raft_store_status configure_connection(struct raft_store *s)
         "PRAGMA synchronous=FULL; PRAGMA journal_size_limit=-1;"
         "PRAGMA cell_size_check=ON; PRAGMA secure_delete=OFF;"
         "PRAGMA temp_store=MEMORY; PRAGMA mmap_size=0;"
-        "PRAGMA cache_spill=OFF;", /* look_at_frame() in wal.c relies on this */
+        "PRAGMA cache_spill=OFF;", /* inspect_frame() in wal.c relies on this */
         "set up SQLite");
 }
 
@@ -221,7 +221,7 @@ static enum raft_store_status recover(struct raft_store *s)
         (st = expect_text(s, "PRAGMA journal_mode=WAL", "wal")) ||
         /* A read opens the WAL, also if the file had another journal mode. */
         (st = store_query_number(s, "PRAGMA user_version", &version)) ||
-        (st = store_settle_wal(s))) {
+        (st = store_recover_wal(s))) {
         return st;
     }
     return read_rows(s);

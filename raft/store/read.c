@@ -32,12 +32,12 @@ enum raft_store_status store_find_row(struct raft_store *s, raft_index index,
 }
 
 enum raft_store_status store_scan(struct raft_store *s, raft_index first,
-                                  struct store_place *place)
+                                  struct store_cursor *place)
 {
     raft_index row;
     enum raft_store_status st = store_find_row(s, first, &row);
 
-    *place = (struct store_place){.next = first};
+    *place = (struct store_cursor){.next = first};
     return st == RAFT_STORE_OK ? store_bind_numbers(s, SQL_SCAN, &row, 1) : st;
 }
 
@@ -49,7 +49,7 @@ static enum raft_store_status fail_damaged(struct raft_store *s,
 }
 
 enum raft_store_status store_scan_next(struct raft_store *s,
-                                       struct store_place *place,
+                                       struct store_cursor *place,
                                        struct raft_entry *e, uint64_t *checksum,
                                        bool *found)
 {
@@ -79,7 +79,7 @@ enum raft_store_status store_scan_next(struct raft_store *s,
 enum raft_store_status store_get_entry(struct raft_store *s, raft_index index,
                                        raft_term *term, uint64_t *checksum)
 {
-    struct store_place place;
+    struct store_cursor place;
     struct raft_entry e;
     bool found;
     enum raft_store_status st;
@@ -108,7 +108,7 @@ enum raft_store_status store_get_entry(struct raft_store *s, raft_index index,
  * checksum of the previous entry, and gets that of this entry.
  */
 static enum raft_store_status
-load_entry(struct raft_store *s, struct store_place *place, raft_index wanted,
+load_entry(struct raft_store *s, struct store_cursor *place, raft_index wanted,
            struct raft_entry *e, uint64_t *checksum)
 {
     uint64_t stored;
@@ -147,7 +147,7 @@ static enum raft_store_status load_entries(struct raft_store *s,
 {
     size_t n = (size_t)(s->last_index - s->compacted.index);
     uint64_t checksum = s->compacted.checksum, stored;
-    struct store_place place;
+    struct store_cursor place;
     struct raft_entry e;
     bool more;
     enum raft_store_status st = store_scan(s, s->compacted.index + 1, &place);
@@ -270,7 +270,7 @@ struct raft_start raft_store_content_start(const struct raft_store_content *c)
 static enum raft_store_status scrub_rows(struct raft_store *s, raft_index at,
                                          uint64_t checksum, size_t n)
 {
-    struct store_place place;
+    struct store_cursor place;
     struct raft_entry e;
     enum raft_store_status st = store_scan(s, at + 1, &place);
     size_t bytes = 0;

@@ -151,7 +151,7 @@ static bool read_start(struct raft_store *file, struct raft_store_content *log)
 static struct raft_entry read_entry(struct raft_store *file, raft_index index)
 {
     const struct raft_entry missing = {.index = index};
-    struct store_place place;
+    struct store_cursor place;
     struct raft_entry e;
     uint64_t checksum;
     bool found = false;

@@ -54,7 +54,7 @@ static enum raft_store_status wal_file(struct raft_store *s,
                            : store_fail_sqlite(s, rc, "open the WAL");
 }
 
-static enum raft_store_status note_moved(struct raft_store *s)
+static enum raft_store_status record_checkpoint(struct raft_store *s)
 {
     sqlite3_file *file;
     sqlite3_int64 size;
@@ -64,15 +64,15 @@ static enum raft_store_status note_moved(struct raft_store *s)
     if (st != RAFT_STORE_OK || size < WAL_HEADER_SIZE) {
         return st;
     }
-    rc = file->pMethods->xRead(file, s->moved_salts, sizeof s->moved_salts,
-                               WAL_HEADER_SALTS);
+    rc = file->pMethods->xRead(file, s->checkpoint_salts,
+                               sizeof s->checkpoint_salts, WAL_HEADER_SALTS);
     return rc == SQLITE_OK ? RAFT_STORE_OK
                            : store_fail_sqlite(s, rc, "read the WAL");
 }
 
 /* Checkpoint: copy all frames to the database. *n_frames gets their number. */
-static enum raft_store_status move_wal(struct raft_store *s, int mode,
-                                       int *n_frames)
+static enum raft_store_status checkpoint_wal(struct raft_store *s, int mode,
+                                             int *n_frames)
 {
     int n_moved = 0;
     int rc = sqlite3_wal_checkpoint_v2(s->db, "main", mode, n_frames, &n_moved);
@@ -88,7 +88,7 @@ static enum raft_store_status move_wal(struct raft_store *s, int mode,
     }
     s->wal_frames = 0;
     s->stats.checkpoints++;
-    return note_moved(s);
+    return record_checkpoint(s);
 }
 
 static uint32_t load_be32(const uint8_t *p)
@@ -149,7 +149,7 @@ struct wal_tail {
  * A transaction writes each page once, in ascending order (cache_spill is off).
  * So a frame with a lower page than tail->page belongs to the next transaction.
  */
-static void look_at_frame(struct wal_tail *tail, const uint8_t *frame,
+static void inspect_frame(struct wal_tail *tail, const uint8_t *frame,
                           bool is_split)
 {
     uint32_t page = load_be32(frame);
@@ -192,7 +192,7 @@ static int scan_wal_tail(sqlite3_file *file, sqlite3_int64 size,
         }
         tail->page++;
         if (memcmp(frame + 8, wal_header + 16, 8) == 0) {
-            look_at_frame(tail, frame, is_split(at));
+            inspect_frame(tail, frame, is_split(at));
         } else if (load_be32(frame + 8) == load_be32(wal_header + 16) + 1) {
             /* SQLite increments the first salt when it restarts the WAL. */
             tail->has_newer = true;
@@ -303,8 +303,8 @@ enum raft_store_status store_clear_wal_tail(struct raft_store *s)
     }
     rc = file->pMethods->xRead(file, header, sizeof header, 0);
     if (rc == SQLITE_OK && s->wal_frames == 0 &&
-        memcmp(header + WAL_HEADER_SALTS, s->moved_salts,
-               sizeof s->moved_salts) == 0) {
+        memcmp(header + WAL_HEADER_SALTS, s->checkpoint_salts,
+               sizeof s->checkpoint_salts) == 0) {
         s->tail_is_left = false;
         return RAFT_STORE_OK;
     }
@@ -327,7 +327,7 @@ enum raft_store_status store_clear_wal_tail(struct raft_store *s)
  * transaction are removed, so that they cannot be mistaken for part of a later
  * one.
  */
-enum raft_store_status store_settle_wal(struct raft_store *s)
+enum raft_store_status store_recover_wal(struct raft_store *s)
 {
     int n_valid = 0;
     bool torn = false;
@@ -337,11 +337,11 @@ enum raft_store_status store_settle_wal(struct raft_store *s)
     if (rc != SQLITE_OK) {
         return store_fail_sqlite(s, rc, "recover the WAL");
     }
-    if ((st = move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &n_valid)) ||
+    if ((st = checkpoint_wal(s, SQLITE_CHECKPOINT_PASSIVE, &n_valid)) ||
         (st = check_wal(s, n_valid, &torn))) {
         return st;
     }
-    return torn ? move_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &n_valid)
+    return torn ? checkpoint_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &n_valid)
                 : RAFT_STORE_OK;
 }
 
@@ -388,7 +388,7 @@ enum raft_store_status store_shorten_wal(struct raft_store *s)
         size / WAL_FRAME_SIZE < OVERSIZED_WALS * (sqlite3_int64)s->wal_pages) {
         return st;
     }
-    st = move_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &(int){0});
+    st = checkpoint_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &(int){0});
     return st == RAFT_STORE_OK ? store_grow_wal(s) : st;
 }
 
@@ -435,7 +435,7 @@ enum raft_store_status store_checkpoint_at(struct raft_store *s,
             return st;
         }
     }
-    return move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){0});
+    return checkpoint_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){0});
 }
 
 enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force)
@@ -443,6 +443,6 @@ enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force)
     if (s->failed != RAFT_STORE_OK || s->wal_frames == 0) {
         return s->failed;
     }
-    return force ? move_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){0})
+    return force ? checkpoint_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){0})
                  : store_checkpoint_at(s, s->wal_pages / 2);
 }

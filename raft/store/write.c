@@ -32,7 +32,7 @@ static enum raft_store_status flush_run(struct raft_store *s)
  */
 static enum raft_store_status shorten_row(struct raft_store *s, raft_index from)
 {
-    struct store_place place;
+    struct store_cursor place;
     struct raft_entry e;
     uint64_t checksum, numbers[2];
     bool found;
