@@ -48,7 +48,7 @@ static void check_progress(const struct raft *r, const struct progress *p)
     }
     if (p->state == RAFT_PROGRESS_SNAPSHOT) {
         ASSERT(p->next_index == p->match_index + 1);
-        ASSERT(!p->nudge && !p->probe_sent);
+        ASSERT(!p->empty_append_due && !p->probe_sent);
     }
 }
 

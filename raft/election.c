@@ -141,7 +141,7 @@ void election_become_follower(struct raft *r, raft_term term, raft_id leader)
  * may have driven the terms of members far apart, and they must converge again
  * to elect a leader.
  */
-void election_approach(struct raft *r, raft_term term)
+void election_converge_term(struct raft *r, raft_term term)
 {
     raft_term next = r->current_term + RAFT_TERMS_AHEAD_MAX;
 
@@ -383,7 +383,7 @@ void election_stable(struct raft *r)
  * vote is split. So a member that grants such a pre-vote to a lower id abandons
  * its own campaign.
  */
-static bool gives_way_to(const struct raft *r, raft_id rival)
+static bool yields_to(const struct raft *r, raft_id rival)
 {
     return r->role == RAFT_PRE_CANDIDATE && is_failing_over(r) &&
            rival < r->config.id;
@@ -423,7 +423,7 @@ void election_pre_vote(struct raft *r, const struct raft_message *m)
     if (response.term > 0) {
         raft_send(r, response, 0);
     }
-    if (grant && gives_way_to(r, m->from)) {
+    if (grant && yields_to(r, m->from)) {
         election_become_follower(r, r->current_term, 0);
     }
 }

@@ -272,7 +272,7 @@ struct progress {
     raft_index match_index;
     raft_index next_index;  /* > match_index */
     bool probe_sent;        /* PROBE: an append has no response yet */
-    bool nudge;             /* send an empty append, to detect a lost one */
+    bool empty_append_due;  /* send an empty append, to detect a lost one */
     raft_index commit_sent; /* highest leader_commit sent in an append */
     /*
      * In the state SNAPSHOT: the tick at which the driver is next asked to send
@@ -612,7 +612,7 @@ void election_become_follower(struct raft *r, raft_term term, raft_id leader);
  * Handle a message whose term is too far ahead: a member without an active
  * leader raises its own term by a bounded step.
  */
-void election_approach(struct raft *r, raft_term term);
+void election_converge_term(struct raft *r, raft_term term);
 /* Returns false if this member would ignore its timer and TimeoutNow. */
 bool election_may_campaign(const struct raft *r);
 void election_tick(struct raft *r);

@@ -60,7 +60,7 @@ void progress_become_probe(struct progress *p, raft_index next_index)
     ASSERT(next_index > p->match_index);
     p->state = RAFT_PROGRESS_PROBE;
     p->probe_sent = false;
-    p->nudge = false;
+    p->empty_append_due = false;
     p->next_index = next_index;
     window_clear(p);
 }
@@ -93,7 +93,7 @@ void progress_become_snapshot(struct progress *p)
     p->is_interrupted = false; /* a snapshot may take any time */
     p->state = RAFT_PROGRESS_SNAPSHOT;
     p->probe_sent = false;
-    p->nudge = false;
+    p->empty_append_due = false;
     p->next_index = p->match_index + 1;
     p->retry_at = UINT64_MAX;
     window_clear(p);

@@ -688,7 +688,7 @@ enum raft_status raft_step(struct raft *r, const struct raft_message *m)
     }
     if (raft_is_too_far(r, m->term, m->log_index)) {
         if (has_started_term(m)) {
-            election_approach(r, m->term);
+            election_converge_term(r, m->term);
         }
         return RAFT_TOO_FAR_AHEAD;
     }

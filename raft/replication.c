@@ -277,7 +277,7 @@ static void send_append(struct raft *r, struct progress *p, size_t n,
     if (p->state == RAFT_PROGRESS_REPLICATE) {
         p->commit_sent = r->commit_index;
     }
-    p->nudge = false;
+    p->empty_append_due = false;
     progress_sent(p, n, bytes);
 }
 
@@ -289,10 +289,10 @@ static void send_append(struct raft *r, struct progress *p, size_t n,
 static bool needs_empty_append(const struct raft *r, const struct progress *p)
 {
     if (p->state == RAFT_PROGRESS_PROBE) {
-        return !p->probe_sent || p->nudge;
+        return !p->probe_sent || p->empty_append_due;
     }
-    return p->nudge || (p->next_index > log_last_index(&r->log) &&
-                        p->commit_sent < r->commit_index);
+    return p->empty_append_due || (p->next_index > log_last_index(&r->log) &&
+                                   p->commit_sent < r->commit_index);
 }
 
 /* Send as many appends to the member as its window allows. */
@@ -433,7 +433,7 @@ static void detect_lost_append(struct raft *r, struct progress *p)
         return;
     }
     p->moved_at = r->now;
-    p->nudge =
+    p->empty_append_due =
         p->state == RAFT_PROGRESS_PROBE ? p->probe_sent : p->window_n > 0;
 }
 
