@@ -39,13 +39,13 @@ add_record(struct changed *c, enum auth_record_kind kind, const char *name)
     return r;
 }
 
-static void note_user(struct changed *c, const struct auth_user *u)
+static void record_user(struct changed *c, const struct auth_user *u)
 {
     add_record(c, AUTH_RECORD_USER, u->name)->data =
         auth_encode_user(u, c->arena);
 }
 
-static void note_role(struct changed *c, const struct auth_role *r)
+static void record_role(struct changed *c, const struct auth_role *r)
 {
     add_record(c, AUTH_RECORD_ROLE, r->name)->data =
         auth_encode_role(r, c->arena);
@@ -70,7 +70,7 @@ static enum status add_user(struct changed *c,
     if (!u->no_password) {
         auth_set_password(u, rq->hashedpassword);
     }
-    note_user(c, u);
+    record_user(c, u);
     return ST_OK;
 }
 
@@ -103,7 +103,7 @@ change_password(struct changed *c,
         auth_set_password(u, rq->hashedpassword);
     }
     u->since = c->auth->revision + 1;
-    note_user(c, u);
+    record_user(c, u);
     return ST_OK;
 }
 
@@ -125,7 +125,7 @@ static enum status grant_role(struct changed *c,
     }
     auth_user_add_role(u, rq->role);
     auth_update_ranges(c->auth, u);
-    note_user(c, u);
+    record_user(c, u);
     return ST_OK;
 }
 
@@ -133,7 +133,7 @@ static void take_role(struct changed *c, struct auth_user *u, const char *role)
 {
     auth_user_remove_role(u, role);
     auth_update_ranges(c->auth, u);
-    note_user(c, u);
+    record_user(c, u);
 }
 
 static enum status
@@ -167,7 +167,7 @@ static enum status add_role(struct changed *c,
     if (auth_role(c->auth, rq->name) != NULL) {
         return ST_ROLE_EXIST;
     }
-    note_role(c, auth_add_role(c->auth, rq->name));
+    record_role(c, auth_add_role(c->auth, rq->name));
     return ST_OK;
 }
 
@@ -229,7 +229,7 @@ grant_permission(struct changed *c,
         auth_role_add_permission(r, key, range_end, access);
     }
     auth_update_ranges_of_role(c->auth, r->name);
-    note_role(c, r);
+    record_role(c, r);
     return ST_OK;
 }
 
@@ -255,7 +255,7 @@ revoke_permission(struct changed *c,
         auth_role_remove_permission(c->auth, r, p);
         p = auth_permission(r, slice_of(rq->key), slice_of(rq->range_end));
     }
-    note_role(c, r);
+    record_role(c, r);
     return ST_OK;
 }
 

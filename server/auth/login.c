@@ -36,8 +36,8 @@ size_t auth_login_count(const struct auth *a)
     return a->n_logins;
 }
 
-static void note(const struct auth_login_change *c, const struct auth_login *l,
-                 bool is_deleted)
+static void emit_record(const struct auth_login_change *c,
+                        const struct auth_login *l, bool is_deleted)
 {
     Pawl__Command__V1__AuthLogin m = PAWL__COMMAND__V1__AUTH_LOGIN__INIT;
     struct auth_record r = {.kind = AUTH_RECORD_LOGIN,
@@ -61,7 +61,7 @@ static void remove_next_to_expire(struct auth *a,
             first = i;
         }
     }
-    note(c, &a->logins[first], true);
+    emit_record(c, &a->logins[first], true);
     ARRAY_REMOVE(a->logins, a->n_logins, first);
 }
 
@@ -74,7 +74,7 @@ void auth_add_login(struct auth *a, uint64_t index,
         remove_next_to_expire(a, c);
     }
     ARRAY_PUSH(a->logins, a->n_logins, a->logins_capacity, l);
-    note(c, &l, false);
+    emit_record(c, &l, false);
 }
 
 void auth_renew_login(struct auth *a, uint64_t index,
@@ -84,7 +84,7 @@ void auth_renew_login(struct auth *a, uint64_t index,
 
     if (l != NULL && l->expiry_s < c->uptime_s + c->ttl_s) {
         l->expiry_s = c->uptime_s + c->ttl_s;
-        note(c, l, false);
+        emit_record(c, l, false);
     }
 }
 
@@ -94,7 +94,7 @@ void auth_expire_logins(struct auth *a, const struct auth_login_change *c)
 
     for (size_t i = 0; i < a->n_logins; i++) {
         if (a->logins[i].expiry_s < c->uptime_s) {
-            note(c, &a->logins[i], true);
+            emit_record(c, &a->logins[i], true);
         } else {
             a->logins[n_kept++] = a->logins[i];
         }

@@ -87,7 +87,7 @@ void kv_load_compacted(struct kv *kv, int64_t revision)
     kv->compacted = revision;
 }
 
-static void note_next_trim(struct kv *kv, int64_t revision)
+static void update_next_trim(struct kv *kv, int64_t revision)
 {
     kv->next_trim = MIN(kv->next_trim, revision);
 }
@@ -100,7 +100,7 @@ void record_add_history(struct kv *kv, struct record *r)
     r->history->capacity = 1;
     kv->owned_bytes += history_bytes(r->history);
     ARRAY_PUSH(kv->compactable, kv->n_compactable, kv->compactable_capacity, r);
-    note_next_trim(kv, r->mod_revision + 1);
+    update_next_trim(kv, r->mod_revision + 1);
 }
 
 /* ---- one record ---------------------------------------------------------- */
@@ -192,7 +192,7 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
         kv->owned_bytes -= history_bytes(r->history);
         r->history = history_shrink(r->history);
         kv->owned_bytes += history_bytes(r->history);
-        note_next_trim(kv, next_trim_of(r));
+        update_next_trim(kv, next_trim_of(r));
     }
     return true;
 }

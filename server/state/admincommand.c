@@ -127,8 +127,8 @@ enum status command_replay_guard(const struct replay *r, struct applied *out)
 
 /* ---- members ------------------------------------------------------------- */
 
-static void note_member(struct applier *a, const struct member *m,
-                        struct arena *arena)
+static void record_member(struct applier *a, const struct member *m,
+                          struct arena *arena)
 {
     struct changeset_row row = {.kind = CHANGESET_MEMBER};
 
@@ -183,16 +183,16 @@ enum status command_member_publish(struct applier *a, const command *c,
     m.client_urls = rq->client_urls;
     m.n_client_urls = rq->n_client_urls;
     members_put(&a->members, &m);
-    note_member(a, members_find(&a->members, rq->id), arena);
+    record_member(a, members_find(&a->members, rq->id), arena);
     return ST_OK;
 }
 
-static void note_members(struct applier *a, struct arena *arena)
+static void record_members(struct applier *a, struct arena *arena)
 {
     applier_record(a,
                    &(struct changeset_row){.kind = CHANGESET_MEMBERS_CLEARED});
     for (size_t i = 0; i < a->members.n; i++) {
-        note_member(a, &a->members.list[i], arena);
+        record_member(a, &a->members.list[i], arena);
     }
     for (size_t i = 0; i < a->members.n_removed; i++) {
         struct changeset_row row = {.kind = CHANGESET_MEMBER_REMOVED};
@@ -223,7 +223,7 @@ void configuration_apply(struct applier *a, const struct raft_entry *e,
         &(struct changeset_row){.kind = CHANGESET_CONFIGURATION,
                                 .configuration = {e->data, e->size}},
         0);
-    note_members(a, arena);
+    record_members(a, arena);
     if (list != NULL && list->change != NULL) {
         out->member = list->change->member;
         out->incarnation = list->change->incarnation;

@@ -325,7 +325,7 @@ bool applier_keeps_lease(const struct applier *a, int64_t id, raft_index index)
 
 /* ---- background work ----------------------------------------------------- */
 
-static void note_removed_revmeta(void *context, int64_t revision)
+static void record_removed_revmeta(void *context, int64_t revision)
 {
     struct applier *a = context;
     const struct changeset_row row = {.kind = CHANGESET_REVMETA_REMOVED,
@@ -363,7 +363,7 @@ static bool trim(struct applier *a, size_t n_max)
     a->n_removals += n;
     return more || (kv_is_trimmed(a->kv) &&
                     revmeta_trim(a->revmeta, kv_compacted(a->kv), n_max,
-                                 note_removed_revmeta, a));
+                                 record_removed_revmeta, a));
 }
 
 bool applier_is_compacted(const struct applier *a)

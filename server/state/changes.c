@@ -34,7 +34,7 @@ void applier_set_revmeta(struct applier *a, const Pawl__Command__V1__Command *c)
     }
 }
 
-void applier_note_revision(struct applier *a, int64_t revision, size_t n)
+void applier_record_revision(struct applier *a, int64_t revision, size_t n)
 {
     a->current_revmeta.revision = revision;
     if (!revmeta_newest_is(a->revmeta, &a->current_revmeta)) {
@@ -50,8 +50,8 @@ void applier_record_keys(struct applier *a)
     const struct kv_change *changes = kv_changes(a->kv, &n);
 
     if (a->n_recorded < n) {
-        applier_note_revision(a, changes[n - 1].mod_revision,
-                              n - a->n_recorded);
+        applier_record_revision(a, changes[n - 1].mod_revision,
+                                n - a->n_recorded);
     }
     for (; a->n_recorded < n; a->n_recorded++) {
         const struct kv_change *c = &changes[a->n_recorded];

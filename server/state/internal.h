@@ -79,7 +79,7 @@ void applier_set_revmeta(struct applier *a,
                          const Pawl__Command__V1__Command *c);
 /* Record the current metadata for a revision, and count n more changes for
  * it. */
-void applier_note_revision(struct applier *a, int64_t revision, size_t n);
+void applier_record_revision(struct applier *a, int64_t revision, size_t n);
 /* Process the new changes of keys: add them to the changeset, and update the
  * keys of leases and the lock queues. */
 void applier_record_keys(struct applier *a);

@@ -148,7 +148,7 @@ enum status command_skip_revisions(struct applier *a, const command *c,
     kv_skip_to(a->kv, rq->revision > least ? rq->revision : least);
     /* The new revision gets a timestamp, so that a search by time finds all
      * earlier times compacted. The recovery may have lost their writes. */
-    applier_note_revision(a, kv_revision(a->kv), 0);
+    applier_record_revision(a, kv_revision(a->kv), 0);
     command_orphan_leases(a);
     return ST_OK;
 }

@@ -15,7 +15,8 @@
 
 /* ---- leases -------------------------------------------------------------- */
 
-static void note_lease(struct applier *a, enum changeset_kind kind, int64_t id)
+static void record_lease(struct applier *a, enum changeset_kind kind,
+                         int64_t id)
 {
     struct changeset_row row = {.kind = kind};
 
@@ -33,7 +34,7 @@ static enum status grant(struct applier *a, int64_t id, int64_t ttl_s,
 
     if (st == ST_OK) {
         lease_set_owner(a->leases, id, owner);
-        note_lease(a, CHANGESET_LEASE_GRANTED, id);
+        record_lease(a, CHANGESET_LEASE_GRANTED, id);
         a->stats.leases_granted++;
         /* applier_look_ahead() must inspect the waiting entries again: it could
          * not mark a lease that did not exist yet. */
@@ -42,7 +43,7 @@ static enum status grant(struct applier *a, int64_t id, int64_t ttl_s,
     return st;
 }
 
-static void note_lease_time(struct applier *a, int64_t id, uint64_t ms)
+static void record_lease_time(struct applier *a, int64_t id, uint64_t ms)
 {
     struct changeset_row row = {.kind = CHANGESET_LEASE_TIME};
 
@@ -57,12 +58,12 @@ static void record_end(struct applier *a, int64_t id, uint64_t end_ms)
 
     if (lease_record_end(a->leases, id, end_ms) &&
         (had_record || end_ms != 0)) {
-        note_lease_time(a, id, end_ms);
+        record_lease_time(a, id, end_ms);
     }
 }
 
 /* Add the removal of a lease's slots (session.c) to the changeset. */
-static void note_removed_slots(struct applier *a, int64_t lease)
+static void record_removed_slots(struct applier *a, int64_t lease)
 {
     struct changeset_row row = {.kind = CHANGESET_SLOT_REMOVED};
 
@@ -95,11 +96,11 @@ void command_continue_revoke(struct applier *a)
     } while (n > REVOKED_KEYS);
     applier_record_keys(a); /* detaches the keys from the lease */
     record_end(a, a->revoking, 0);
-    note_removed_slots(a, a->revoking);
+    record_removed_slots(a, a->revoking);
     st = lease_revoke(a->leases, a->revoking);
     ASSERT(st == ST_OK);
     a->stats.leases_revoked++;
-    note_lease(a, CHANGESET_LEASE_REVOKED, a->revoking);
+    record_lease(a, CHANGESET_LEASE_REVOKED, a->revoking);
     a->revoking = 0;
 }
 
@@ -182,7 +183,7 @@ enum status command_lease_checkpoint(struct applier *a, const command *c,
     if (rq->time > time_ms) {
         time_ms = rq->time;
         leases_set_time(a->leases, time_ms);
-        note_lease_time(a, 0, time_ms);
+        record_lease_time(a, 0, time_ms);
     }
     for (size_t i = 0; i < rq->n_ids; i++) {
         uint64_t left_ms = MIN(rq->remaining[i], LEASE_TIME_MAX_MS);
@@ -207,8 +208,8 @@ void command_orphan_leases(struct applier *a)
         /*
          * Replace the lease's row in state.db: delete it, and insert it again.
          */
-        note_lease(a, CHANGESET_LEASE_REVOKED, ids[i]);
-        note_lease(a, CHANGESET_LEASE_GRANTED, ids[i]);
+        record_lease(a, CHANGESET_LEASE_REVOKED, ids[i]);
+        record_lease(a, CHANGESET_LEASE_GRANTED, ids[i]);
     }
     free(ids);
 }

@@ -13,8 +13,8 @@
 
 struct member_lag {
     raft_id id;
-    raft_index noted_index; /* the last index of the log at noted_ms */
-    uint64_t noted_ms;
+    raft_index sampled_index; /* the last index of the log at sampled_ms */
+    uint64_t sampled_ms;
     uint64_t complete_ms; /* the member has all entries up to this time */
 };
 
@@ -53,9 +53,9 @@ void node_lags_iteration(struct node *n)
         if (ls->list[i].id != p.id) {
             ls->list[i] =
                 (struct member_lag){p.id, last, node_now_ms(n), node_now_ms(n)};
-        } else if (p.match_index >= ls->list[i].noted_index) {
+        } else if (p.match_index >= ls->list[i].sampled_index) {
             ls->list[i] = (struct member_lag){p.id, last, node_now_ms(n),
-                                              ls->list[i].noted_ms};
+                                              ls->list[i].sampled_ms};
         }
     }
 }

@@ -366,8 +366,8 @@ void validate_identity_exchange(struct process *p)
 
 /* ---- a running member ---------------------------------------------------- */
 
-static void note_member(struct identity_validator *v, struct process *p,
-                        const struct member *m)
+static void record_member(struct identity_validator *v, struct process *p,
+                          const struct member *m)
 {
     num k = v->spec.servers[p->place].cluster, id = find_member(v, k, m->id);
     const struct spec_cluster *c = &v->spec.clusters[k];
@@ -386,7 +386,7 @@ static void note_member(struct identity_validator *v, struct process *p,
     }
 }
 
-static void note_members(struct identity_validator *v, struct process *p)
+static void record_members(struct identity_validator *v, struct process *p)
 {
     const struct members *ms = applier_member_set(p->applier);
     raft_index applied = applier_index(p->applier);
@@ -404,7 +404,7 @@ static void note_members(struct identity_validator *v, struct process *p)
     }
     v->machines[p->place].applied = applied;
     for (size_t i = 0; i < ms->n; i++) {
-        note_member(v, p, &ms->list[i]);
+        record_member(v, p, &ms->list[i]);
     }
 }
 
@@ -433,7 +433,7 @@ void validate_identity_look(struct process *p)
     struct identity_validator *v = validator_of(p);
 
     if (v != NULL && p->daemon != NULL) {
-        note_members(v, p);
+        record_members(v, p);
         note_peer(v, p);
     }
 }
@@ -473,7 +473,7 @@ void validate_identity_send(struct process *p, const ProtobufCMessage *m,
     struct identity_validator *v = validator_of(p);
 
     if (v != NULL && p->daemon != NULL) {
-        note_members(v, p);
+        record_members(v, p);
     } else if (v != NULL && is_asking(p) && is_identify(m)) {
         note_request(v, p, (const Pawl__Peer__V1__IdentifyRequest *)m, context);
     }
