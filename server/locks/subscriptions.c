@@ -46,8 +46,8 @@
 #define FIELD_REPORTS 2    /* a field number in SubscribeResponse */
 
 /* A grant or an end that is not sent yet. */
-struct notice {
-    STAILQ_ENTRY(notice) link;
+struct notification {
+    STAILQ_ENTRY(notification) link;
     uint64_t lock_number; /* with token and lease, it identifies the key */
     int64_t token, lease;
     bool has_ended;
@@ -75,7 +75,7 @@ struct subscription {
     bool is_started;        /* it has succeeded, and item is in the index */
     int64_t start_revision; /* the revision of the store at the start */
     struct heartbeat heartbeat;
-    STAILQ_HEAD(, notice) notices;
+    STAILQ_HEAD(, notification) notifications;
     /* While is_listing, the list continues at this key of this lease. */
     bool is_listing;
     int64_t next_lease;
@@ -90,7 +90,7 @@ struct subscriptions {
     /* The started streams. Those of one block are neighbours, in no useful
      * order, because the key is in the byte order of the machine. */
     struct index *started;
-    struct subscription_queue ready, gathering, blocked;
+    struct subscription_queue ready, batching, blocked;
     uint64_t tick;        /* counts the ticks, from 1 */
     uint64_t last_number; /* the id.number of the newest stream */
 };
@@ -137,15 +137,15 @@ static void set_ready(struct subscription *sub)
 
 static bool has_more(const struct subscription *sub)
 {
-    return sub->is_listing || !STAILQ_EMPTY(&sub->notices);
+    return sub->is_listing || !STAILQ_EMPTY(&sub->notifications);
 }
 
-static void drop_first_notice(struct subscription *sub)
+static void drop_first_notification(struct subscription *sub)
 {
-    struct notice *n = STAILQ_FIRST(&sub->notices);
+    struct notification *n = STAILQ_FIRST(&sub->notifications);
 
     ASSERT(n != NULL);
-    STAILQ_REMOVE_HEAD(&sub->notices, link);
+    STAILQ_REMOVE_HEAD(&sub->notifications, link);
     rpc_call_drop(sub->call, sizeof(*n) + n->reason_size);
     free(n);
 }
@@ -158,8 +158,8 @@ static void release(struct subscription *sub)
     if (sub->is_reading) {
         node_read_cancel(&sub->read);
     }
-    while (!STAILQ_EMPTY(&sub->notices)) {
-        drop_first_notice(sub);
+    while (!STAILQ_EMPTY(&sub->notifications)) {
+        drop_first_notification(sub);
     }
     set_queue(sub, NULL);
     LIST_REMOVE(sub, link);
@@ -202,9 +202,10 @@ static void fail_soon(struct subscription *sub, enum status st)
     set_ready(sub);
 }
 
-static void add_notice(struct subscription *sub, const struct lock_event *e)
+static void queue_notification(struct subscription *sub,
+                               const struct lock_event *e)
 {
-    struct notice *n = mem_alloc(1, sizeof(*n) + e->reason.size);
+    struct notification *n = mem_alloc(1, sizeof(*n) + e->reason.size);
     /* Most ends are the client's own releases. Those that follow each other
      * closely wait for the next tick, and share one message. */
     bool is_plain_end = e->has_ended && e->reason.size == 0;
@@ -219,14 +220,14 @@ static void add_notice(struct subscription *sub, const struct lock_event *e)
     if (e->reason.size > 0) {
         memcpy(n->reason, e->reason.data, e->reason.size);
     }
-    STAILQ_INSERT_TAIL(&sub->notices, n, link);
+    STAILQ_INSERT_TAIL(&sub->notifications, n, link);
     if (!rpc_call_hold(sub->call, sizeof(*n) + n->reason_size)) {
         fail_soon(sub, ST_OVER_SHARE);
     }
     if (!can_wait) {
         set_ready(sub);
     } else if (sub->queue == NULL) {
-        set_queue(sub, &sub->owner->gathering);
+        set_queue(sub, &sub->owner->batching);
     }
     if (e->has_ended) {
         sub->end_tick = sub->owner->tick;
@@ -244,7 +245,7 @@ static void on_event(void *context, const struct lock_event *e)
         /* The permission for an end is checked now, while its key is known.
          * add_key() checks the permission for a grant. */
         if (sub->failure == ST_OK && (!e->has_ended || may_see(sub, &e->key))) {
-            add_notice(sub, e);
+            queue_notification(sub, e);
         }
     }
 }
@@ -291,10 +292,11 @@ static size_t add_key(const struct subscription *sub, const struct lock_key *k,
 
 /* A grant counts only if its key still exists. A delete of a whole queue
  * passes the lock to each waiter, and deletes that in the same revision. */
-static size_t add_first_notice(struct subscription *sub, struct buffer *out)
+static size_t add_first_notification(struct subscription *sub,
+                                     struct buffer *out)
 {
     const struct locks *locks = applier_locks(sub->owner->service->applier);
-    struct notice *n = STAILQ_FIRST(&sub->notices);
+    struct notification *n = STAILQ_FIRST(&sub->notifications);
     Pawl__V1__LockReport report = PAWL__V1__LOCK_REPORT__INIT;
     size_t work = 1 + n->reason_size / LOCK_SEARCH_UNIT_BYTES;
     struct lock_key k;
@@ -308,7 +310,7 @@ static size_t add_first_notice(struct subscription *sub, struct buffer *out)
     } else if (locks_find_key(locks, n->lock_number, n->token, n->lease, &k)) {
         work += add_key(sub, &k, out);
     }
-    drop_first_notice(sub);
+    drop_first_notification(sub);
     return work;
 }
 
@@ -386,8 +388,8 @@ static size_t take_turn(struct subscription *sub)
         set_queue(sub, &sub->owner->blocked);
         return work;
     }
-    while (work < TURN_WORK && !STAILQ_EMPTY(&sub->notices)) {
-        work += add_first_notice(sub, &out);
+    while (work < TURN_WORK && !STAILQ_EMPTY(&sub->notifications)) {
+        work += add_first_notification(sub, &out);
     }
     while (list_work < TURN_WORK && sub->is_listing) {
         list_work += list_next_key(sub, &out);
@@ -489,7 +491,7 @@ static void on_subscribe(struct rpc_call *c, const void *m)
     sub->call = c;
     sub->id.block = rq->block;
     sub->id.number = ++sub->owner->last_number;
-    STAILQ_INIT(&sub->notices);
+    STAILQ_INIT(&sub->notifications);
     buffer_count_in(&sub->next_key, rpc_call_memory(c));
     LIST_INSERT_HEAD(&sub->owner->all, sub, link);
     rpc_call_set_context(c, sub);
@@ -524,7 +526,7 @@ struct subscriptions *subscriptions_new(struct service *s)
     subs->started = index_new();
     subs->tick = 1;
     TAILQ_INIT(&subs->ready);
-    TAILQ_INIT(&subs->gathering);
+    TAILQ_INIT(&subs->batching);
     TAILQ_INIT(&subs->blocked);
     applier_listen_to_locks(
         s->applier, (struct lock_listener){on_event, on_replaced, subs});
@@ -563,8 +565,8 @@ void subscriptions_tick(struct subscriptions *subs)
     size_t retries_max = node_tasks(subs->service->node)->work_budget;
 
     subs->tick++;
-    while (!TAILQ_EMPTY(&subs->gathering)) {
-        set_ready(TAILQ_FIRST(&subs->gathering));
+    while (!TAILQ_EMPTY(&subs->batching)) {
+        set_ready(TAILQ_FIRST(&subs->batching));
     }
     for (size_t i = 0; i < retries_max && !TAILQ_EMPTY(&subs->blocked); i++) {
         set_ready(TAILQ_FIRST(&subs->blocked));

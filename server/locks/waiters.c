@@ -680,7 +680,7 @@ static bool is_relevant(const struct lock_queue *q,
 
 /* Finds the queues whose names are prefixes of the changed key, and schedules
  * their checks. Returns the units of work. */
-static size_t notice_change(struct waiters *ws, const struct kv_change *c)
+static size_t on_key_changed(struct waiters *ws, const struct kv_change *c)
 {
     unsigned hash = ws->seed;
     size_t work = 0, i;
@@ -710,7 +710,7 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
         return;
     }
     while (i < n && work < SEARCH_BUDGETS_MAX * tasks->work_budget) {
-        work += notice_change(ws, &changes[i++]);
+        work += on_key_changed(ws, &changes[i++]);
     }
     if (n == 0 || i < n) {
         check_all(ws);

@@ -86,10 +86,10 @@ struct node_leases *node_leases_new(uint64_t seed)
 /* ---- the lease clock ----------------------------------------------------- */
 
 /*
- * Returns true if this member leads and its lease clock runs. notice_settled()
- * in node.c starts the clock. That function gives the leases new time,
- * because no client could renew during the election. It is not enough that the
- * core has committed an entry of this term.
+ * Returns true if this member leads and its lease clock runs.
+ * check_leader_settled() in node.c starts the clock. That function gives the
+ * leases new time, because no client could renew during the election. It is not
+ * enough that the core has committed an entry of this term.
  */
 static bool has_lease_clock(const struct node *n)
 {
@@ -109,7 +109,7 @@ uint64_t node_lease_now_ms(const struct node *n)
  * that would be every lease, because the new cluster has the alarm until its
  * clients arrive (docs/migrating.md).
  */
-static void notice_freeze(struct node *n)
+static void update_freeze(struct node *n)
 {
     struct node_leases *l = n->leases;
     bool is_frozen =
@@ -548,7 +548,7 @@ void node_leases_tick(struct node *n, uint64_t now_ms)
             send_query(n, q);
         }
     }
-    notice_freeze(n);
+    update_freeze(n);
     propose_expiries(n);
     if (has_lease_clock(n) && !is_checkpoint_under_way(n)) {
         propose_checkpoint(n);

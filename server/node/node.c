@@ -60,7 +60,7 @@
 #define DIGEST_EVERY_ENTRIES 1000
 
 struct node_loop {
-    /* The state of the core, as of the last notice_role(). */
+    /* The state of the core, as of the last handle_role_change(). */
     enum raft_election_role role;
     raft_id leader;
     raft_term term;
@@ -217,7 +217,7 @@ void node_free(struct node *n)
 /* ---- role ---------------------------------------------------------------- */
 
 /* React if the role, the leader or the term has changed in the core. */
-static void notice_role(struct node *n)
+static void handle_role_change(struct node *n)
 {
     struct node_loop *r = n->loop;
     enum raft_election_role role = raft_role(n->raft);
@@ -260,7 +260,7 @@ static void notice_role(struct node *n)
  * own term. From then on no earlier leader renews leases, not even with a read
  * lease, and all remaining TTLs that earlier leaders recorded are applied.
  */
-static void notice_settled(struct node *n)
+static void check_leader_settled(struct node *n)
 {
     if (n->settled_term != n->loop->term && node_leads_and_has_applied(n)) {
         n->settled_term = n->loop->term;
@@ -357,13 +357,13 @@ bool node_iteration(struct node *n)
         handle_ready(n, &rd);
         n->in_ready = false;
         raft_advance(n->raft);
-        notice_role(n);
-        notice_settled(n);
+        handle_role_change(n);
+        check_leader_settled(n);
         if (!more) {
             start_work(n);
         }
     }
-    notice_role(n);
+    handle_role_change(n);
     node_run_tasks(n);
     node_digests_iteration(n);
     node_lags_iteration(n);

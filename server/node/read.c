@@ -219,7 +219,7 @@ static bool confirms_in_sync(const struct node *n, const struct read_batch *b)
 
 /* Extend the time for which this member is in sync, by the batches that it has
  * reached. Then complete the reads that wait for that. */
-static void notice_in_sync(struct node *n)
+static void update_in_sync(struct node *n)
 {
     struct node_reads *rs = n->reads;
     uint64_t before_ms = rs->in_sync_until_ms;
@@ -386,7 +386,7 @@ void node_reads_serve(struct node *n)
     raft_index applied = applier_index(n->applier);
     struct read_batch *b, *next;
 
-    notice_in_sync(n);
+    update_in_sync(n);
     if (!applier_is_settled(n->applier)) {
         return;
     }

@@ -21,8 +21,8 @@ struct catchup {
     bool finding; /* found is not complete */
     struct changes found;
     /* Positions in found.list. The changes before `at` are encoded. The batch
-     * has the pairs of the changes from `at` up to `gathered`. */
-    size_t at, gathered;
+     * has the pairs of the changes from `at` up to `collected`. */
+    size_t at, collected;
     struct history_batch *batch;
     /*
      * The memory of `batch` before its last fetch. It cannot be measured while
@@ -47,7 +47,7 @@ static void find_from(struct catchup *cu, int64_t first)
     const struct catchup_config *c = &cu->config;
 
     cu->finding = true;
-    cu->at = cu->gathered = 0;
+    cu->at = cu->collected = 0;
     changes_init(&cu->found, c->from, c->to, c->to.data == NULL, first,
                  c->last);
 }
@@ -85,8 +85,8 @@ static int64_t compacted_revision(const struct catchup *cu)
 }
 
 /* Add the pair that was put at this position to the batch. Returns the work. */
-static size_t gather_put(struct catchup *cu, struct slice key,
-                         int64_t mod_revision, uint32_t sub, bool exists)
+static size_t collect_put(struct catchup *cu, struct slice key,
+                          int64_t mod_revision, uint32_t sub, bool exists)
 {
     Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
     bool is_absent;
@@ -105,16 +105,16 @@ static size_t gather_put(struct catchup *cu, struct slice key,
  * mod_revision is 0 if the key did not exist then, or if that revision is
  * compacted (WAT20). Returns the work.
  */
-static size_t gather(struct catchup *cu)
+static size_t collect(struct catchup *cu)
 {
     const struct kv *kv = applier_kv(cu->config.applier);
     struct batch *b = history_batch_pairs(cu->batch);
     size_t work = 0;
 
     batch_reset(b);
-    while (cu->gathered < cu->found.n && work < STEP_WORK &&
+    while (cu->collected < cu->found.n && work < STEP_WORK &&
            batch_count(b) + 2 <= BATCH_PAIRS_MAX) {
-        const struct change *c = &cu->found.list[cu->gathered++];
+        const struct change *c = &cu->found.list[cu->collected++];
         int64_t revision = 0;
         uint32_t sub = 0;
 
@@ -122,13 +122,13 @@ static size_t gather(struct catchup *cu)
             work++;
             continue;
         }
-        work += gather_put(cu, c->key, c->mod_revision, c->sub, !c->deleted);
+        work += collect_put(cu, c->key, c->mod_revision, c->sub, !c->deleted);
         if (cu->config.options.prev_kv) {
             bool exists =
                 c->mod_revision - 1 >= compacted_revision(cu) &&
                 kv_find_previous(kv, c->key, c->mod_revision, &revision, &sub);
 
-            work += gather_put(cu, c->key, exists ? revision : 0, sub, exists);
+            work += collect_put(cu, c->key, exists ? revision : 0, sub, exists);
         }
     }
     return work;
@@ -152,7 +152,7 @@ static bool pack(struct catchup *cu)
     const struct event_options options = cu->config.options;
     struct batch *b = history_batch_pairs(cu->batch);
 
-    for (; cu->at < cu->gathered && !is_full(cu); cu->at++) {
+    for (; cu->at < cu->collected && !is_full(cu); cu->at++) {
         const struct change *c = &cu->found.list[cu->at];
         const Mvccpb__KeyValue *pair;
         struct event_parts event;
@@ -233,8 +233,8 @@ enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch,
     if (!history_batch_is_valid(cu->batch, is_compacted(cu))) {
         return CATCHUP_OUTDATED;
     }
-    if (cu->at == cu->gathered) {
-        *work += gather(cu);
+    if (cu->at == cu->collected) {
+        *work += collect(cu);
     }
     size_before = cu->packed.size;
     has_values = pack(cu);
