@@ -70,7 +70,7 @@ struct named {
 };
 
 /* The index at which the item with this name is, or would be inserted. */
-static size_t place_of(const void *list, size_t n, size_t item_size,
+static size_t index_of(const void *list, size_t n, size_t item_size,
                        const char *name, bool *found)
 {
     size_t low = 0, high = n;
@@ -99,7 +99,7 @@ struct auth_user *auth_user(struct auth *a, const char *name)
 {
     bool found;
     size_t i =
-        place_of(a->users, a->n_users, sizeof(a->users[0]), name, &found);
+        index_of(a->users, a->n_users, sizeof(a->users[0]), name, &found);
 
     return found ? &a->users[i] : NULL;
 }
@@ -108,7 +108,7 @@ struct auth_role *auth_role(struct auth *a, const char *name)
 {
     bool found;
     size_t i =
-        place_of(a->roles, a->n_roles, sizeof(a->roles[0]), name, &found);
+        index_of(a->roles, a->n_roles, sizeof(a->roles[0]), name, &found);
 
     return found ? &a->roles[i] : NULL;
 }
@@ -150,17 +150,17 @@ struct slice auth_token_key(const struct auth *a)
     return a->token_key;
 }
 
-static size_t role_place(const struct auth_user *u, const char *role,
+static size_t role_index(const struct auth_user *u, const char *role,
                          bool *found)
 {
-    return place_of(u->roles, u->n_roles, sizeof(u->roles[0]), role, found);
+    return index_of(u->roles, u->n_roles, sizeof(u->roles[0]), role, found);
 }
 
 bool auth_user_has_role(const struct auth_user *u, const char *role)
 {
     bool found;
 
-    (void)role_place(u, role, &found);
+    (void)role_index(u, role, &found);
     return found;
 }
 
@@ -170,7 +170,7 @@ struct auth_user *auth_add_user(struct auth *a, const char *name)
 {
     bool found;
     size_t i =
-        place_of(a->users, a->n_users, sizeof(a->users[0]), name, &found);
+        index_of(a->users, a->n_users, sizeof(a->users[0]), name, &found);
 
     ASSERT(!found);
     ARRAY_INSERT(a->users, a->n_users, i,
@@ -183,7 +183,7 @@ struct auth_role *auth_add_role(struct auth *a, const char *name)
 {
     bool found;
     size_t i =
-        place_of(a->roles, a->n_roles, sizeof(a->roles[0]), name, &found);
+        index_of(a->roles, a->n_roles, sizeof(a->roles[0]), name, &found);
 
     ASSERT(!found);
     ARRAY_INSERT(a->roles, a->n_roles, i,
@@ -229,7 +229,7 @@ void auth_set_token_key(struct auth *a, struct slice key)
 void auth_user_add_role(struct auth_user *u, const char *role)
 {
     bool found;
-    size_t i = role_place(u, role, &found);
+    size_t i = role_index(u, role, &found);
 
     ASSERT(!found);
     ARRAY_INSERT(u->roles, u->n_roles, i, mem_strdup(role));
@@ -238,7 +238,7 @@ void auth_user_add_role(struct auth_user *u, const char *role)
 void auth_user_remove_role(struct auth_user *u, const char *role)
 {
     bool found;
-    size_t i = role_place(u, role, &found);
+    size_t i = role_index(u, role, &found);
 
     ASSERT(found);
     free(u->roles[i]);

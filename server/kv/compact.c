@@ -172,7 +172,7 @@ static bool trim(struct kv *kv, size_t i, size_t n_max)
         struct revision change = record_change(r, k);
 
         ARRAY_PUSH(kv->removed, kv->n_removed, kv->removed_capacity,
-                   (struct kv_place){change.mod_revision, change.sub});
+                   (struct kv_position){change.mod_revision, change.sub});
     }
     if (is_gone) {
         ASSERT(!r->item.live && r->value == NULL);
@@ -235,7 +235,7 @@ bool kv_trim(struct kv *kv, size_t n_max)
     return kv->n_untrimmed > 0 || kv->trimmed != kv_removable(kv);
 }
 
-const struct kv_place *kv_removed(const struct kv *kv, size_t *n)
+const struct kv_position *kv_removed(const struct kv *kv, size_t *n)
 {
     *n = kv->n_removed;
     return kv->removed;

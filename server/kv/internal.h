@@ -116,14 +116,14 @@ static inline struct revision record_change(const struct record *r, uint32_t i)
                : (struct revision){r->mod_revision, r->sub, !r->item.live};
 }
 
-#define PLACE_BYTES 12 /* a revision and a sub-revision */
+#define POSITION_BYTES 12 /* a revision and a sub-revision */
 
 /* A pair that was replaced before state.db had it. */
 struct replaced {
     struct index_item item; /* must be first, for casts */
 
     /* The position of the change that replaced this pair. */
-    uint8_t place[PLACE_BYTES];
+    uint8_t position[POSITION_BYTES];
 
     uint32_t value_size;
     int64_t by_mod_revision; /* the revision of the replacing change */
@@ -185,7 +185,7 @@ struct kv {
     size_t n_untrimmed;
     /* A compaction below this revision would remove nothing more. */
     int64_t next_trim;
-    struct kv_place *removed; /* changes that the last kv_trim() removed */
+    struct kv_position *removed; /* changes that the last kv_trim() removed */
     size_t n_removed, removed_capacity;
 };
 

@@ -231,11 +231,11 @@ void kv_skip_to(struct kv *kv, int64_t revision);
  * positions, for state.db. Returns true if more can be removed now. It must not
  * be called between kv_begin() and kv_end(), and it invalidates kv_changes().
  */
-struct kv_place {
+struct kv_position {
     int64_t mod_revision, sub;
 };
 bool kv_trim(struct kv *kv, size_t n_max);
-const struct kv_place *kv_removed(const struct kv *kv, size_t *n);
+const struct kv_position *kv_removed(const struct kv *kv, size_t *n);
 bool kv_is_trimmed(const struct kv *kv); /* nothing is left to remove */
 /*
  * Returns the part of `bytes` that counts against a quota. `bytes` is the size

@@ -12,7 +12,7 @@
 
 /* Positions are encoded big-endian, so that the byte order of the index is the
  * order of the changes. */
-static void put_place(uint8_t *to, int64_t mod_revision, uint32_t sub)
+static void encode_position(uint8_t *to, int64_t mod_revision, uint32_t sub)
 {
     uint64_t revision = htobe64((uint64_t)mod_revision);
 
@@ -27,7 +27,7 @@ void replaced_keep(struct kv *kv, const struct record *r, int64_t mod_revision,
     struct replaced *p = mem_alloc(1, sizeof(*p));
 
     *p = (struct replaced){
-        .item = {p->place, sizeof(p->place), .live = true},
+        .item = {p->position, sizeof(p->position), .live = true},
         .by_mod_revision = mod_revision,
         .value_size = r->value_size,
         .create_revision = r->create_revision,
@@ -35,18 +35,18 @@ void replaced_keep(struct kv *kv, const struct record *r, int64_t mod_revision,
         .lease = r->lease,
         .value = r->value,
     };
-    put_place(p->place, mod_revision, sub);
+    encode_position(p->position, mod_revision, sub);
     index_insert(kv->replaced, &p->item);
 }
 
 const struct replaced *replaced_find(const struct kv *kv, int64_t mod_revision,
                                      uint32_t sub)
 {
-    uint8_t place[PLACE_BYTES];
+    uint8_t position[POSITION_BYTES];
 
-    put_place(place, mod_revision, sub);
+    encode_position(position, mod_revision, sub);
     return (const struct replaced *)index_find(
-        kv->replaced, (struct slice){place, sizeof(place)});
+        kv->replaced, (struct slice){position, sizeof(position)});
 }
 
 static void free_pair(void *item)

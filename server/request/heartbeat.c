@@ -25,7 +25,7 @@
 /* A user or an address. It exists only while its schedule is not empty. */
 struct heartbeat_client {
     /* The time of its next turn. This must be first, for casts. */
-    struct scheduled place;
+    struct scheduled scheduled;
     struct index_item named; /* in heartbeats.by_name; its key is name */
     char *name;              /* see client_name() */
     struct heartbeats *owner;
@@ -126,18 +126,18 @@ static size_t take_turn(struct heartbeat_client *client, uint64_t now_ms)
     uint64_t next_ms;
 
     ASSERT(h != NULL && h->client == client);
-    if (h->place.due_ms <= now_ms) {
+    if (h->scheduled.due_ms <= now_ms) {
         if (node_is_in_sync(hs->service->node)) {
             work += h->send(h);
         }
         /* The interval counts from the due time, so that delays do not add up.
          * Heartbeats that were missed altogether are not sent later. */
-        next_ms = h->place.due_ms + h->interval_ms;
-        schedule_move(hs, client->schedule, &h->place,
+        next_ms = h->scheduled.due_ms + h->interval_ms;
+        schedule_move(hs, client->schedule, &h->scheduled,
                       next_ms > now_ms ? next_ms : now_ms + h->interval_ms);
     }
     next_ms = schedule_first(client->schedule)->due_ms;
-    schedule_move(hs, hs->schedule, &client->place, MAX(next_ms, now_ms));
+    schedule_move(hs, hs->schedule, &client->scheduled, MAX(next_ms, now_ms));
     return work;
 }
 
@@ -190,8 +190,8 @@ static struct heartbeat_client *open_client(struct rpc_call *c, uint64_t due_ms)
     if (found != NULL) {
         free(name);
         client = CONTAINER_OF(found, struct heartbeat_client, named);
-        if (due_ms < client->place.due_ms) {
-            schedule_move(hs, hs->schedule, &client->place, due_ms);
+        if (due_ms < client->scheduled.due_ms) {
+            schedule_move(hs, hs->schedule, &client->scheduled, due_ms);
         }
         return client;
     }
@@ -202,7 +202,7 @@ static struct heartbeat_client *open_client(struct rpc_call *c, uint64_t due_ms)
     client->owner = hs;
     client->schedule = index_new();
     index_insert(hs->by_name, &client->named);
-    schedule_add(hs, hs->schedule, &client->place, due_ms);
+    schedule_add(hs, hs->schedule, &client->scheduled, due_ms);
     return client;
 }
 
@@ -215,7 +215,7 @@ void heartbeat_start(struct heartbeat *h, struct rpc_call *c,
     ASSERT(h->send != NULL);
     h->interval_ms = interval_ms;
     h->client = open_client(c, due_ms);
-    schedule_add(h->client->owner, h->client->schedule, &h->place, due_ms);
+    schedule_add(h->client->owner, h->client->schedule, &h->scheduled, due_ms);
 }
 
 void heartbeat_stop(struct heartbeat *h)
@@ -226,9 +226,9 @@ void heartbeat_stop(struct heartbeat *h)
         return;
     }
     h->client = NULL;
-    index_remove(client->schedule, &h->place.item);
+    index_remove(client->schedule, &h->scheduled.item);
     if (index_count(client->schedule) == 0) {
-        index_remove(client->owner->schedule, &client->place.item);
+        index_remove(client->owner->schedule, &client->scheduled.item);
         index_remove(client->owner->by_name, &client->named);
         index_free(client->schedule, NULL);
         free(client->name);

@@ -22,7 +22,7 @@ struct scheduled {
 
 /* Embedded in the struct of its stream. Zero it, and set send. */
 struct heartbeat {
-    struct scheduled place; /* must be first, for casts */
+    struct scheduled scheduled; /* must be first, for casts */
     /* Sends one heartbeat, if the stream can. It must not end the stream.
      * Returns the units of work that it needed besides the message. */
     size_t (*send)(struct heartbeat *h);

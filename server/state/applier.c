@@ -343,7 +343,7 @@ static void record_removed_revmeta(void *context, int64_t revision)
  */
 static bool trim(struct applier *a, size_t n_max)
 {
-    const struct kv_place *places;
+    const struct kv_position *positions;
     size_t n;
     bool more;
 
@@ -351,14 +351,14 @@ static bool trim(struct applier *a, size_t n_max)
         return false;
     }
     more = kv_trim(a->kv, n_max);
-    places = kv_removed(a->kv, &n);
+    positions = kv_removed(a->kv, &n);
     for (size_t i = 0; i < n; i++) {
         (void)changeset_append(
             a->changes,
             &(struct changeset_row){.kind = CHANGESET_KV_REMOVED,
-                                    .removed = places[i]},
+                                    .removed = positions[i]},
             0);
-        revmeta_count(a->revmeta, places[i].mod_revision, -1);
+        revmeta_count(a->revmeta, positions[i].mod_revision, -1);
     }
     a->n_removals += n;
     return more || (kv_is_trimmed(a->kv) &&

@@ -255,7 +255,7 @@ uint64_t changeset_append(struct changeset *c, const struct changeset_row *row,
     return mix(entry, start, size);
 }
 
-static int64_t read_number(struct changeset_place *p)
+static int64_t read_number(struct changeset_iterator *p)
 {
     uint64_t word;
 
@@ -265,7 +265,7 @@ static int64_t read_number(struct changeset_place *p)
     return (int64_t)le64toh(word);
 }
 
-bool changeset_next(const struct changeset *c, struct changeset_place *at,
+bool changeset_next(const struct changeset *c, struct changeset_iterator *at,
                     struct changeset_row *row)
 {
     struct changeset_value values[CHANGESET_FIELDS_MAX] = {0}, *v = values;
@@ -279,7 +279,7 @@ bool changeset_next(const struct changeset *c, struct changeset_place *at,
         if (next == NULL) {
             return false;
         }
-        *at = (struct changeset_place){next, 0};
+        *at = (struct changeset_iterator){next, 0};
     }
     kind = (enum changeset_kind)read_number(at);
     for (const struct changeset_field *f = changeset_fields(kind); f->size > 0;

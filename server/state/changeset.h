@@ -71,7 +71,7 @@ struct changeset_row {
         } lease_time;
         struct changeset_member member;
         struct slice configuration;
-        struct kv_place removed;
+        struct kv_position removed;
         struct revmeta_record revmeta;
         struct guard guard;
         struct auth_record auth;
@@ -151,11 +151,11 @@ uint64_t changeset_append(struct changeset *c, const struct changeset_row *row,
 uint64_t changeset_digest(const uint64_t *numbers, size_t n, raft_index entry);
 /* Iterate over the rows in order; *at must start as all zero. Returns false at
  * the end. The slices of a row point into the changeset. */
-struct changeset_place {
+struct changeset_iterator {
     const struct changeset_page *page;
     size_t at;
 };
-bool changeset_next(const struct changeset *c, struct changeset_place *at,
+bool changeset_next(const struct changeset *c, struct changeset_iterator *at,
                     struct changeset_row *row);
 
 #endif

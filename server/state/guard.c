@@ -97,7 +97,7 @@ static void find_next_locks(struct guards *gs)
 enum status guards_add(struct guards *gs, const struct guard *g)
 {
     enum status st = guard_check(g);
-    size_t place = guards_seek(gs, g->prefix);
+    size_t position = guards_seek(gs, g->prefix);
     uint8_t *bytes;
 
     if (st != ST_OK) {
@@ -112,7 +112,7 @@ enum status guards_add(struct guards *gs, const struct guard *g)
     bytes = mem_alloc(g->prefix.size + g->lock.size, 1);
     memcpy(bytes, g->prefix.data, g->prefix.size);
     memcpy(bytes + g->prefix.size, g->lock.data, g->lock.size);
-    ARRAY_INSERT(gs->list, gs->n, place,
+    ARRAY_INSERT(gs->list, gs->n, position,
                  (struct guard){{bytes, g->prefix.size},
                                 {bytes + g->prefix.size, g->lock.size}});
     find_next_locks(gs);

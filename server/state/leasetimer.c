@@ -48,22 +48,22 @@ static bool is_before(const struct lease *a, const struct lease *b)
     return a->due_ms < b->due_ms || (a->due_ms == b->due_ms && a->id < b->id);
 }
 
-static void heap_set(struct leases *ls, size_t place, struct lease *l)
+static void heap_set(struct leases *ls, size_t heap_index, struct lease *l)
 {
-    ls->heap[place] = l;
-    l->place = place;
+    ls->heap[heap_index] = l;
+    l->heap_index = heap_index;
 }
 
 /* Insert l into the heap, starting at the free position place and moving up or
  * down. */
-static void heap_sift(struct leases *ls, size_t place, struct lease *l)
+static void heap_sift(struct leases *ls, size_t heap_index, struct lease *l)
 {
-    while (place > 0 && is_before(l, ls->heap[(place - 1) / 2])) {
-        heap_set(ls, place, ls->heap[(place - 1) / 2]);
-        place = (place - 1) / 2;
+    while (heap_index > 0 && is_before(l, ls->heap[(heap_index - 1) / 2])) {
+        heap_set(ls, heap_index, ls->heap[(heap_index - 1) / 2]);
+        heap_index = (heap_index - 1) / 2;
     }
     for (;;) {
-        size_t child = 2 * place + 1;
+        size_t child = 2 * heap_index + 1;
 
         if (child + 1 < ls->n_heap &&
             is_before(ls->heap[child + 1], ls->heap[child])) {
@@ -72,10 +72,10 @@ static void heap_sift(struct leases *ls, size_t place, struct lease *l)
         if (child >= ls->n_heap || !is_before(ls->heap[child], l)) {
             break;
         }
-        heap_set(ls, place, ls->heap[child]);
-        place = child;
+        heap_set(ls, heap_index, ls->heap[child]);
+        heap_index = child;
     }
-    heap_set(ls, place, l);
+    heap_set(ls, heap_index, l);
 }
 
 static void heap_add(struct leases *ls, struct lease *l)
@@ -88,17 +88,17 @@ static void heap_remove(struct leases *ls, struct lease *l)
 {
     struct lease *last = ls->heap[ls->n_heap - 1];
 
-    ASSERT(ls->heap[l->place] == l);
+    ASSERT(ls->heap[l->heap_index] == l);
     ls->n_heap--;
     if (last != l) {
-        heap_sift(ls, l->place, last);
+        heap_sift(ls, l->heap_index, last);
     }
 }
 
 static void set_due(struct leases *ls, struct lease *l, uint64_t due_ms)
 {
     l->due_ms = due_ms;
-    heap_sift(ls, l->place, l);
+    heap_sift(ls, l->heap_index, l);
 }
 
 /* ---- the list of leases for the next checkpoint -------------------------- */
@@ -439,7 +439,7 @@ void leases_check_timer(const struct leases *ls)
     ASSERT(ls->n_heap == (ls->clock_runs ? leases_count(ls) : 0));
     for (size_t i = 0; i < ls->n_heap; i++) {
         l = ls->heap[i];
-        ASSERT(l->place == i &&
+        ASSERT(l->heap_index == i &&
                (i == 0 || is_before(ls->heap[(i - 1) / 2], l)));
         ASSERT(!l->fresh || l->due_ms == 0);
         ASSERT(l->recorded_ms == 0 || l->in_log);

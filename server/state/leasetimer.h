@@ -39,7 +39,7 @@ struct lease {
     bool to_log;   /* it is in the list leases.to_log */
     bool renewing; /* a keepalive waits for a checkpoint */
     uint64_t end_ms, due_ms;
-    size_t place; /* index in leases.heap */
+    size_t heap_index; /* index in leases.heap */
     TAILQ_ENTRY(lease) link;
 };
 

@@ -13,7 +13,7 @@
 
 #define SUFFIX_BYTES 20 /* "/-", 16 digits and the terminating zero */
 
-#define PLACE_BYTES 24
+#define SORT_KEY_BYTES 24
 
 /* A lock with at least one key. */
 struct lock {
@@ -31,7 +31,7 @@ struct queued_key {
      * The sort key in the index: the number of the lock, the token and the
      * lease, each big-endian.
      */
-    uint8_t place[PLACE_BYTES];
+    uint8_t sort_key[SORT_KEY_BYTES];
     const struct lock *lock;
     /* The links in locks.waiting. prev is NULL in a holder. */
     struct queued_key *prev, *next;
@@ -279,15 +279,16 @@ static struct lock *find_lock(const struct locks *l, struct slice name)
     return lock != NULL && slice_equal(name_of(lock), name) ? lock : NULL;
 }
 
-static struct slice make_place(uint8_t place[PLACE_BYTES], uint64_t lock_number,
-                               int64_t token, int64_t lease)
+static struct slice make_sort_key(uint8_t sort_key[SORT_KEY_BYTES],
+                                  uint64_t lock_number, int64_t token,
+                                  int64_t lease)
 {
     const uint64_t numbers[] = {lock_number, (uint64_t)token, (uint64_t)lease};
 
-    for (size_t i = 0; i < PLACE_BYTES; i++) {
-        place[i] = (uint8_t)(numbers[i / 8] >> (56 - 8 * (i % 8)));
+    for (size_t i = 0; i < SORT_KEY_BYTES; i++) {
+        sort_key[i] = (uint8_t)(numbers[i / 8] >> (56 - 8 * (i % 8)));
     }
-    return (struct slice){place, PLACE_BYTES};
+    return (struct slice){sort_key, SORT_KEY_BYTES};
 }
 
 /* Returns NULL if the item is not a key of this lock. */
@@ -304,11 +305,12 @@ static struct queued_key *seek_key(const struct locks *l,
                                    const struct lock *lock, int64_t token,
                                    int64_t lease, struct index_cursor *cursor)
 {
-    uint8_t place[PLACE_BYTES];
+    uint8_t sort_key[SORT_KEY_BYTES];
 
     return queued_key_of(
-        lock, index_seek(l->keys, make_place(place, lock->number, token, lease),
-                         true, cursor));
+        lock,
+        index_seek(l->keys, make_sort_key(sort_key, lock->number, token, lease),
+                   true, cursor));
 }
 
 static int64_t waiter_token(const struct lock *lock)
@@ -426,8 +428,9 @@ static struct lock *insert(struct locks *l, const struct kv_change *c,
     struct lock *lock = get_lock(l, name);
     struct queued_key *k = mem_alloc(1, sizeof(*k) + c->key.size);
 
-    (void)make_place(k->place, lock->number, c->create_revision, c->lease);
-    k->item = (struct index_item){k->place, PLACE_BYTES, .live = true};
+    (void)make_sort_key(k->sort_key, lock->number, c->create_revision,
+                        c->lease);
+    k->item = (struct index_item){k->sort_key, SORT_KEY_BYTES, .live = true};
     k->lock = lock;
     k->token = c->create_revision;
     k->lease = c->lease;
@@ -455,26 +458,26 @@ static void add(struct locks *l, const struct kv_change *c, struct slice name,
 
 /*
  * Remove a lock key, and grant the lock to the next waiters. Sort keys
- * (queued_key.place) are compared, not tokens, because orphaned lock keys that
- * were restored from a backup of etcd may have the same token.
+ * (queued_key.sort_key) are compared, not tokens, because orphaned lock keys
+ * that were restored from a backup of etcd may have the same token.
  */
 static void drop(struct locks *l, const struct kv_change *c, struct slice name,
                  int64_t time_s)
 {
     struct lock *lock = find_lock(l, name);
-    uint8_t place[PLACE_BYTES];
+    uint8_t sort_key[SORT_KEY_BYTES];
     struct index_item *item;
     int64_t from, from_lease;
 
     ASSERT(lock != NULL);
-    item = index_find(l->keys, make_place(place, lock->number,
-                                          c->replaced.create_revision,
-                                          c->previous_lease));
+    item = index_find(l->keys, make_sort_key(sort_key, lock->number,
+                                             c->replaced.create_revision,
+                                             c->previous_lease));
     ASSERT(item != NULL);
     from = waiter_token(lock);
     from_lease = lock->first_waiter != NULL ? lock->first_waiter->lease : 0;
     if (lock->first_waiter == NULL ||
-        memcmp(place, lock->first_waiter->place, PLACE_BYTES) < 0) {
+        memcmp(sort_key, lock->first_waiter->sort_key, SORT_KEY_BYTES) < 0) {
         lock->n_holders--;
         l->n_holders--;
     }
@@ -594,9 +597,9 @@ bool lock_seek_key(const struct locks *l, struct slice name, int64_t from,
 bool locks_find_key(const struct locks *l, uint64_t lock_number, int64_t token,
                     int64_t lease, struct lock_key *out)
 {
-    uint8_t place[PLACE_BYTES];
+    uint8_t sort_key[SORT_KEY_BYTES];
     const struct queued_key *k = (struct queued_key *)index_find(
-        l->keys, make_place(place, lock_number, token, lease));
+        l->keys, make_sort_key(sort_key, lock_number, token, lease));
 
     if (k != NULL) {
         *out = describe_key(k, k->token < waiter_token(k->lock));
@@ -640,7 +643,7 @@ size_t locks_memory_bytes(const struct locks *l)
 {
     return index_memory_bytes(l->locks, sizeof(struct lock)) +
            index_memory_bytes(l->keys,
-                              sizeof(struct queued_key) - PLACE_BYTES) +
+                              sizeof(struct queued_key) - SORT_KEY_BYTES) +
            l->key_bytes;
 }
 

@@ -74,7 +74,7 @@ void members_release(struct members *ms)
     *ms = (struct members){0};
 }
 
-static size_t place_of(const struct members *ms, uint64_t id)
+static size_t index_of(const struct members *ms, uint64_t id)
 {
     size_t i = 0;
 
@@ -86,7 +86,7 @@ static size_t place_of(const struct members *ms, uint64_t id)
 
 struct member *members_find(const struct members *ms, uint64_t id)
 {
-    size_t i = place_of(ms, id);
+    size_t i = index_of(ms, id);
 
     return i < ms->n && ms->list[i].id == id ? &ms->list[i] : NULL;
 }
@@ -137,7 +137,7 @@ void members_put(struct members *ms, const struct member *m)
 {
     /* Copy first, because m may point to the member that is replaced. */
     struct member copy = member_copy(m);
-    size_t i = place_of(ms, m->id);
+    size_t i = index_of(ms, m->id);
 
     if (i < ms->n && ms->list[i].id == copy.id) {
         member_release(&ms->list[i]);
@@ -147,7 +147,7 @@ void members_put(struct members *ms, const struct member *m)
     }
 }
 
-static size_t removed_place(const struct members *ms, uint64_t id)
+static size_t removed_index(const struct members *ms, uint64_t id)
 {
     size_t i = 0;
 
@@ -159,14 +159,14 @@ static size_t removed_place(const struct members *ms, uint64_t id)
 
 bool members_is_removed(const struct members *ms, uint64_t id)
 {
-    size_t i = removed_place(ms, id);
+    size_t i = removed_index(ms, id);
 
     return i < ms->n_removed && ms->removed[i] == id;
 }
 
 void members_put_removed(struct members *ms, uint64_t id)
 {
-    size_t i = removed_place(ms, id);
+    size_t i = removed_index(ms, id);
 
     if (!members_is_removed(ms, id)) {
         ARRAY_INSERT(ms->removed, ms->n_removed, i, id);

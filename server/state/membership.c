@@ -19,7 +19,7 @@ typedef Pawl__Command__V1__MemberChange member_change;
 
 /* ---- the members --------------------------------------------------------- */
 
-static size_t place(const struct members *ms, const struct member *m)
+static size_t index_of(const struct members *ms, const struct member *m)
 {
     return (size_t)(m - ms->list);
 }
@@ -160,7 +160,7 @@ static enum status check_remove(const struct membership_view *v,
     if (rest.started < quorum(rest.voters)) {
         return ST_MEMBER_NOT_ENOUGH_STARTED;
     }
-    if (m->id != v->leader && !v->active[place(v->members, m)]) {
+    if (m->id != v->leader && !v->active[index_of(v->members, m)]) {
         return ST_OK; /* removing an inactive voter cannot cost the quorum */
     }
     return rest.active < quorum(rest.voters) ? ST_UNHEALTHY : ST_OK;
@@ -219,7 +219,7 @@ static enum status check_promote(const struct membership_view *v,
     if (!m->is_learner) {
         return ST_MEMBER_NOT_LEARNER;
     }
-    if (!v->caught_up[place(v->members, m)]) {
+    if (!v->caught_up[index_of(v->members, m)]) {
         return ST_LEARNER_NOT_READY;
     }
     return check_voters_after(v, replaced_by(v->members, m));
@@ -238,7 +238,7 @@ static enum status check_replace(const struct membership_view *v,
     if (st != ST_OK) {
         return st;
     }
-    if (change->only_if_unresponsive && v->active[place(v->members, m)]) {
+    if (change->only_if_unresponsive && v->active[index_of(v->members, m)]) {
         return ST_MEMBER_ALIVE;
     }
     if (replacement_of(v->members, m->id) != 0) {
@@ -329,7 +329,7 @@ static void draft_drop(struct draft *d, uint64_t id)
     }
 }
 
-static struct member newcomer(const member_change *change)
+static struct member new_member(const member_change *change)
 {
     return (struct member){
         .id = change->id,
@@ -344,7 +344,7 @@ static struct member newcomer(const member_change *change)
 static void replace(struct draft *d, const member_change *change)
 {
     struct member *old = draft_find(d, change->id);
-    struct member m = newcomer(change);
+    struct member m = new_member(change);
 
     m.id = change->new_id;
     m.auto_promote = true;
@@ -359,7 +359,7 @@ static void replace(struct draft *d, const member_change *change)
 
 static void change_draft(struct draft *d, const member_change *change)
 {
-    struct member m = newcomer(change);
+    struct member m = new_member(change);
     struct member *known;
 
     switch (change->kind) {

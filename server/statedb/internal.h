@@ -181,7 +181,7 @@ struct pack {
     bool shrinks;    /* all free pages are returned after the passes */
     bool is_running; /* a pass has begun; the other fields describe it */
     enum table_id table;
-    struct kv_place at; /* the next step continues after this row */
+    struct kv_position at; /* the next step continues after this row */
     int64_t last_revision;
 };
 
@@ -217,7 +217,8 @@ struct statedb {
     /* Revisions that write_all() has not inserted yet. */
     struct changeset_row waiting[REVISIONS_AT_ONCE];
     size_t n_waiting;
-    struct kv_place *removals; /* the revisions that write_all() will delete */
+    struct kv_position
+        *removals; /* the revisions that write_all() will delete */
     size_t n_removals, removals_capacity;
     bool removes_revmeta; /* write_all() will also delete from revmeta */
     /*

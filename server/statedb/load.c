@@ -23,7 +23,7 @@
 /* A revision of a lock key that was loaded without its long value. */
 struct long_row {
     struct record *key;
-    struct kv_place place;
+    struct kv_position place;
     struct long_value value;
 };
 

@@ -30,17 +30,17 @@ struct step {
     struct arena strings; /* of the rows */
     struct changeset_row *rows;
     size_t n_rows, capacity;
-    uint64_t bytes;      /* the approximate size of the rows */
-    struct kv_place end; /* the next step continues after this row */
-    bool is_last;        /* the pass has no more rows in this table */
+    uint64_t bytes;         /* the approximate size of the rows */
+    struct kv_position end; /* the next step continues after this row */
+    bool is_last;           /* the pass has no more rows in this table */
 };
 
-static struct kv_place place_of(const struct changeset_row *row)
+static struct kv_position place_of(const struct changeset_row *row)
 {
     ASSERT(row->kind == CHANGESET_KV || row->kind == CHANGESET_REVMETA);
     return row->kind == CHANGESET_KV
-               ? (struct kv_place){row->kv.mod_revision, row->kv.sub}
-               : (struct kv_place){row->revmeta.revision, 0};
+               ? (struct kv_position){row->kv.mod_revision, row->kv.sub}
+               : (struct kv_position){row->revmeta.revision, 0};
 }
 
 /* Copy a string of the current row, which SQLite reuses for the next row. */
@@ -141,7 +141,7 @@ static void advance_pass(struct pack *p, const struct step *s)
         p->at = s->end;
     } else if (p->table == T_REVISIONS) {
         p->table = T_REVMETA;
-        p->at = (struct kv_place){0};
+        p->at = (struct kv_position){0};
     } else {
         p->is_running = false;
     }

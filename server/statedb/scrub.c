@@ -53,7 +53,7 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
     h->bytes += bytes;
     h->done = n < n_max && bytes < STEP_BYTES;
     if (n > 0) {
-        h->at = (struct kv_place){row.kv.mod_revision, row.kv.sub};
+        h->at = (struct kv_position){row.kv.mod_revision, row.kv.sub};
     }
     return STATEDB_OK;
 }

@@ -101,7 +101,7 @@ uint64_t statedb_pinned_wal_bytes(const struct statedb *db);
 /* What another process needs to continue a pass. */
 struct statedb_scrub_pass {
     int64_t last_revision; /* it ends there; 0: it has not begun */
-    struct kv_place at;    /* it continues after this row */
+    struct kv_position at; /* it continues after this row */
     uint64_t run_ms;       /* see statedb_scrub_run_ms() */
 };
 /* The current pass. State thread. */
@@ -115,8 +115,8 @@ void statedb_resume_scrub(struct statedb *db, struct statedb_scrub_pass pass);
  * the same revision get the same sum. State thread.
  */
 struct statedb_hash {
-    int64_t revision;   /* set by the caller; all else is 0 at first */
-    struct kv_place at; /* the next step continues after this row */
+    int64_t revision;      /* set by the caller; all else is 0 at first */
+    struct kv_position at; /* the next step continues after this row */
     uint64_t sum;
     size_t n_rows, bytes;
     bool done;

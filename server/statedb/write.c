@@ -111,7 +111,7 @@ static bool write_kv(struct statedb *db, const struct changeset_row *row)
 
 static int compare_places(const void *a, const void *b)
 {
-    const struct kv_place *x = a, *y = b;
+    const struct kv_position *x = a, *y = b;
 
     if (x->mod_revision != y->mod_revision) {
         return x->mod_revision < y->mod_revision ? -1 : 1;
@@ -131,7 +131,7 @@ static bool remove_parts(struct statedb *db, struct parts parts)
  * Delete a revision and the parts of its value. If the row is damaged, no parts
  * are deleted, because its part ids may point to other values.
  */
-static bool remove_revision(struct statedb *db, struct kv_place place)
+static bool remove_revision(struct statedb *db, struct kv_position place)
 {
     sqlite3_stmt *q = db->q[Q_REMOVE + T_REVISIONS];
     struct changeset_row row;
@@ -422,7 +422,7 @@ static bool remove_to_pack(struct statedb *db, const struct changeset_row *row)
     }
     ASSERT(row->kind == CHANGESET_KV);
     return remove_revision(
-        db, (struct kv_place){row->kv.mod_revision, row->kv.sub});
+        db, (struct kv_position){row->kv.mod_revision, row->kv.sub});
 }
 
 bool statedb_write_again(struct statedb *db, const struct changeset_row *rows,
@@ -456,8 +456,8 @@ static bool remove_unfinished(struct statedb *db)
     bool ok = true, goes_on = true;
 
     while (ok && goes_on && sqlite3_step(q) == SQLITE_ROW) {
-        struct kv_place place = {sqlite3_column_int64(q, 0),
-                                 sqlite3_column_int64(q, 1)};
+        struct kv_position place = {sqlite3_column_int64(q, 0),
+                                    sqlite3_column_int64(q, 1)};
 
         ok = sqlite3_reset(q) == SQLITE_OK && remove_revision(db, place);
         /* Stop if the row was not found, as can happen in a damaged b-tree. */
@@ -472,7 +472,7 @@ static bool remove_unfinished(struct statedb *db)
 struct rows {
     struct changeset *const *changes;
     size_t n;
-    struct changeset_place at;
+    struct changeset_iterator at;
 };
 
 static bool next_row(struct rows *r, struct changeset_row *row)

@@ -24,7 +24,7 @@ static struct rng rng;
 static size_t n_fetches;
 /* The values that were fetched since apply_to_both() began. */
 static struct {
-    struct kv_place places[5000];
+    struct kv_position places[5000];
     size_t n, bytes;
 } fetched;
 
@@ -40,7 +40,7 @@ static bool fetch(void *context, int64_t mod_revision, int64_t sub,
     n_fetches++;
     ck_assert(state_machine_fetch_statedb(db, mod_revision, sub, arena, kv));
     ck_assert_uint_lt(fetched.n, ARRAY_LENGTH(fetched.places));
-    fetched.places[fetched.n++] = (struct kv_place){mod_revision, sub};
+    fetched.places[fetched.n++] = (struct kv_position){mod_revision, sub};
     fetched.bytes += kv->value.len;
     return true;
 }
