@@ -129,7 +129,7 @@ static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
  * fetched from disk, and is then executed again. In the call's arena. */
 struct cold_txn {
     struct call_context context; /* must be first, for casts */
-    struct read_turn turn;
+    struct deferred_read deferred;
     struct history_batch *batch;
     int64_t revision; /* the store's revision when the batch was filled */
     unsigned n_fetches;
@@ -141,27 +141,27 @@ static void cancel_fetch(struct call_context *context)
 {
     struct cold_txn *t = (struct cold_txn *)context;
 
-    task_stop(&t->turn.task);
+    task_stop(&t->deferred.task);
     history_batch_free(t->batch);
 }
 
-static void on_fetched(void *turn)
+static void on_fetched(void *deferred)
 {
-    read_in_turn(turn);
+    read_defer(deferred);
 }
 
-static size_t execute_again(struct read_turn *turn)
+static size_t execute_again(struct deferred_read *deferred)
 {
-    struct cold_txn *t = CONTAINER_OF(turn, struct cold_txn, turn);
-    struct kv *kv = applier_kv(service_of(turn->call)->applier);
+    struct cold_txn *t = CONTAINER_OF(deferred, struct cold_txn, deferred);
+    struct kv *kv = applier_kv(service_of(deferred->call)->applier);
     size_t work = batch_bytes(history_batch_pairs(t->batch)) / WORK_UNIT_BYTES;
 
     if (history_batch_is_valid(t->batch, t->revision < kv_compacted(kv))) {
         kv_cache_fetched(kv, history_batch_pairs(t->batch));
     }
     history_batch_free(t->batch);
-    rpc_call_set_context(turn->call, NULL);
-    execute(turn->call, t->n_fetches);
+    rpc_call_set_context(deferred->call, NULL);
+    execute(deferred->call, t->n_fetches);
     return work;
 }
 
@@ -174,9 +174,9 @@ static void fetch(struct rpc_call *c, const struct txn_result *result,
 
     *t = (struct cold_txn){
         .context.cancel = cancel_fetch,
-        .turn = {.call = c, .read = execute_again},
+        .deferred = {.call = c, .read = execute_again},
         .batch = history_batch_new(s->config.history, rpc_call_connection(c),
-                                   on_fetched, &t->turn),
+                                   on_fetched, &t->deferred),
         .revision = kv_revision(kv),
         .n_fetches = n_fetches + 1,
     };

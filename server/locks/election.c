@@ -263,8 +263,8 @@ static void serve_leader(struct rpc_call *c, const void *m)
         send_cold_leader(c, leader.key);
         return;
     }
-    if (response_take_turn(c, leader.key.size + leader.value.size,
-                           serve_leader)) {
+    if (response_charge_or_defer(c, leader.key.size + leader.value.size,
+                                 serve_leader)) {
         make_response(&rs, s, &leader);
         rpc_call_reply(c, &rs.response.base);
     }

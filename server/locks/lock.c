@@ -186,7 +186,8 @@ static void serve_check(struct rpc_call *c, const void *m)
     if (ls.held && kv_get(kv, ls.holder, &pair)) {
         rs.owner = bytes_of(lock_parse_value(pair.value).owner);
     }
-    if (response_take_turn(c, rs.holder.len + rs.owner.len, serve_check)) {
+    if (response_charge_or_defer(c, rs.holder.len + rs.owner.len,
+                                 serve_check)) {
         rpc_call_reply(c, &rs.base);
     }
 }

@@ -40,7 +40,7 @@
 /* A stream gets no turn while this size is queued for its client. */
 #define WINDOW_BYTES ((size_t)32 << 10)
 /* The units of work (task.h) of a turn: for notices, and again for the list. */
-#define TURN_WORK 256
+#define SLICE_WORK 256
 #define REPORT_WORK 3      /* the searches for one report */
 #define HEARTBEAT_MS 10000 /* without pawl-progress-ms */
 #define FIELD_REPORTS 2    /* a field number in SubscribeResponse */
@@ -373,7 +373,7 @@ static void send_fields(const struct subscription *sub, struct slice fields)
     }
 }
 
-static size_t take_turn(struct subscription *sub)
+static size_t run_slice(struct subscription *sub)
 {
     struct buffer out = {0};
     size_t work = 1, list_work = 0;
@@ -388,10 +388,10 @@ static size_t take_turn(struct subscription *sub)
         set_queue(sub, &sub->owner->blocked);
         return work;
     }
-    while (work < TURN_WORK && !STAILQ_EMPTY(&sub->notifications)) {
+    while (work < SLICE_WORK && !STAILQ_EMPTY(&sub->notifications)) {
         work += add_first_notification(sub, &out);
     }
-    while (list_work < TURN_WORK && sub->is_listing) {
+    while (list_work < SLICE_WORK && sub->is_listing) {
         list_work += list_next_key(sub, &out);
     }
     if (has_more(sub)) {
@@ -552,7 +552,7 @@ bool subscriptions_iteration(struct subscriptions *subs)
         return false;
     }
     while (work < tasks->work_budget && !TAILQ_EMPTY(&subs->ready)) {
-        work += take_turn(TAILQ_FIRST(&subs->ready));
+        work += run_slice(TAILQ_FIRST(&subs->ready));
     }
     tasks_spend(tasks, work);
     return !TAILQ_EMPTY(&subs->ready);

@@ -76,7 +76,7 @@
 
 /* A queue gets this many units of work (task.h) before the next queue has its
  * turn. */
-#define QUEUE_TURN_WORK 64
+#define QUEUE_SLICE_WORK 64
 /* Searching this many bytes of a changed key for the names of queues costs one
  * unit of work. */
 #define SEARCHED_UNIT_BYTES 64
@@ -257,7 +257,7 @@ void waiters_unobserve(struct lock_observer *o)
     }
 }
 
-static void wait_for_turn(struct waiters *ws, struct lock_queue *q)
+static void schedule_check(struct waiters *ws, struct lock_queue *q)
 {
     if (!q->changed) {
         q->changed = true;
@@ -273,7 +273,7 @@ void waiters_check_soon(struct lock_observer *o)
         o->n_changes--;
         TAILQ_REMOVE(&q->observers, o, link);
         TAILQ_INSERT_HEAD(&q->observers, o, link);
-        wait_for_turn(o->waiters, q);
+        schedule_check(o->waiters, q);
     }
 }
 
@@ -578,7 +578,8 @@ static void check_again(struct waiter *w)
     check_waiter(w, &ls);
 }
 
-static size_t take_turn(struct lock_observer *o, const struct lock_state *ls)
+static size_t on_lock_changed(struct lock_observer *o,
+                              const struct lock_state *ls)
 {
     struct waiter *w = CONTAINER_OF(o, struct waiter, changes);
     size_t work = 1 + w->key.size / LOCK_SEARCH_UNIT_BYTES;
@@ -605,7 +606,7 @@ static size_t check_queue(struct waiters *ws, struct lock_queue *q)
 
     lock_inspect(the_locks(ws), (struct slice){q->name, q->name_size}, &state);
     ws->checking = q;
-    while (work < QUEUE_TURN_WORK && (o = next_to_check(q)) != NULL) {
+    while (work < QUEUE_SLICE_WORK && (o = next_to_check(q)) != NULL) {
         o->n_changes = q->n_changes;
         TAILQ_REMOVE(&q->observers, o, link);
         TAILQ_INSERT_TAIL(&q->observers, o, link);
@@ -615,7 +616,7 @@ static size_t check_queue(struct waiters *ws, struct lock_queue *q)
     TAILQ_REMOVE(&ws->changed, q, changed_link);
     q->changed = false;
     if (next_to_check(q) != NULL) {
-        wait_for_turn(ws, q);
+        schedule_check(ws, q);
     }
     free_if_unused(ws, q);
     return work;
@@ -647,7 +648,7 @@ bool waiters_iteration(struct waiters *ws)
 static void check_after_iteration(struct waiters *ws, struct lock_queue *q)
 {
     q->n_changes++;
-    wait_for_turn(ws, q);
+    schedule_check(ws, q);
 }
 
 /* Schedules a check of all queues. This is needed when any lock may have a new
@@ -816,7 +817,7 @@ static struct waiter *waiter_new(struct waiters *ws, struct rpc_call *c,
 
     arena_init(&w->arena);
     w->owner = ws;
-    w->changes.check = take_turn;
+    w->changes.check = on_lock_changed;
     w->changes.is_waiter = true;
     w->call = c;
     w->options = *options;

@@ -47,8 +47,9 @@ struct node_proposals {
     struct proposal_list sent; /* SENT and UNKNOWN */
     bool propose_soon; /* there is a new reason to try the WAITING proposals */
 
-    struct writer *writers;     /* a hash table, by id */
-    TAILQ_HEAD(, writer) turns; /* the same writers; the first one is next */
+    struct writer *writers; /* a hash table, by id */
+    TAILQ_HEAD(, writer)
+    round_robin;        /* the same writers; the first one is next */
     struct budget bulk; /* counts the bulk proposals that are not QUEUED */
 };
 
@@ -60,7 +61,7 @@ struct node_proposals *node_proposals_new(uint64_t seed)
     TAILQ_INIT(&ps->queued);
     TAILQ_INIT(&ps->waiting);
     TAILQ_INIT(&ps->sent);
-    TAILQ_INIT(&ps->turns);
+    TAILQ_INIT(&ps->round_robin);
     return ps;
 }
 
@@ -135,7 +136,7 @@ static void add_to_writer(struct node_proposals *ps, struct node_proposal *p)
         w->id = p->writer;
         TAILQ_INIT(&w->queued);
         HASH_ADD_PTR(ps->writers, id, w);
-        TAILQ_INSERT_TAIL(&ps->turns, w, link);
+        TAILQ_INSERT_TAIL(&ps->round_robin, w, link);
     }
     TAILQ_INSERT_TAIL(&w->queued, p, writer_link);
 }
@@ -152,7 +153,7 @@ static void unlink_proposal(struct node_proposals *ps, struct node_proposal *p)
     ASSERT(w != NULL);
     TAILQ_REMOVE(&w->queued, p, writer_link);
     if (TAILQ_EMPTY(&w->queued)) {
-        TAILQ_REMOVE(&ps->turns, w, link);
+        TAILQ_REMOVE(&ps->round_robin, w, link);
         HASH_DEL(ps->writers, w);
         free(w);
     }
@@ -365,7 +366,7 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
  * this member, where other proposals can pass them. */
 bool node_can_admit_bulk(const struct node *n)
 {
-    return !TAILQ_EMPTY(&n->proposals->turns) &&
+    return !TAILQ_EMPTY(&n->proposals->round_robin) &&
            node_bulk_bytes(n) < n->config.bulk_bytes_max &&
            !node_state_delays_bulk(n);
 }
@@ -373,11 +374,11 @@ bool node_can_admit_bulk(const struct node *n)
 /* Admit the oldest QUEUED proposal of the writer whose turn it is. */
 static void admit_bulk(struct node_proposals *ps)
 {
-    struct writer *w = TAILQ_FIRST(&ps->turns);
+    struct writer *w = TAILQ_FIRST(&ps->round_robin);
     struct node_proposal *p = TAILQ_FIRST(&w->queued);
 
-    TAILQ_REMOVE(&ps->turns, w, link);
-    TAILQ_INSERT_TAIL(&ps->turns, w, link);
+    TAILQ_REMOVE(&ps->round_robin, w, link);
+    TAILQ_INSERT_TAIL(&ps->round_robin, w, link);
     budget_count(&ps->bulk, &p->bulk_bytes,
                  p->size + p->cost + ENTRY_COST_BYTES);
     move_proposal(ps, p, PROPOSAL_WAITING);

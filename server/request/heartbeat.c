@@ -118,7 +118,7 @@ void heartbeats_free(struct heartbeats *hs)
 
 /* Sends the client's first heartbeat if it is due. It may not be, if an earlier
  * one was stopped. Returns the units of work. */
-static size_t take_turn(struct heartbeat_client *client, uint64_t now_ms)
+static size_t serve_client(struct heartbeat_client *client, uint64_t now_ms)
 {
     struct heartbeats *hs = client->owner;
     struct heartbeat *h = (struct heartbeat *)schedule_first(client->schedule);
@@ -154,7 +154,7 @@ bool heartbeats_iteration(struct heartbeats *hs)
     }
     now_ms = node_now_ms(hs->service->node);
     while (first->due_ms <= now_ms && work < tasks->work_budget) {
-        work += take_turn((struct heartbeat_client *)first, now_ms);
+        work += serve_client((struct heartbeat_client *)first, now_ms);
         first = schedule_first(hs->schedule);
     }
     tasks_spend(tasks, work);

@@ -103,16 +103,16 @@ bool read_is_settled(const struct service *s)
 
 static size_t read_if_settled(struct task *task, size_t work_max)
 {
-    struct read_turn *t = (struct read_turn *)task;
+    struct deferred_read *t = (struct deferred_read *)task;
 
     if (!read_is_settled(service_of(t->call))) {
-        read_in_turn(t);
+        read_defer(t);
         return work_max;
     }
     return t->read(t);
 }
 
-void read_in_turn(struct read_turn *t)
+void read_defer(struct deferred_read *t)
 {
     t->task.step = read_if_settled;
     task_wake(node_tasks(service_of(t->call)->node), &t->task);

@@ -42,15 +42,15 @@ enum read_mode {
 void read_keys(struct rpc_call *c, enum read_mode mode, method_handler *serve);
 
 /* A read that continues later, as a task (task.h). task_stop() cancels it. */
-struct read_turn {
+struct deferred_read {
     struct task task; /* must be first, for casts */
     struct rpc_call *call;
-    size_t (*read)(struct read_turn *t); /* returns its units of work */
+    size_t (*read)(struct deferred_read *t); /* returns its units of work */
 };
 /*
  * Calls t->read() once, in the task's next turn in which the state is settled.
  */
-void read_in_turn(struct read_turn *t);
+void read_defer(struct deferred_read *t);
 
 /*
  * Returns true if no entry is partly applied. The calls that wait for locks use

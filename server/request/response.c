@@ -275,30 +275,32 @@ void response_count_work(const struct service *s, size_t work)
     }
 }
 
-/* A read that waits in response_take_turn(). In the call's arena. */
-struct turn {
+/* A read that waits in response_charge_or_defer(). In the call's arena. */
+struct deferred_call {
     struct call_context context; /* must be first, for casts */
-    struct read_turn turn;
+    struct deferred_read deferred;
     method_handler *serve;
 };
 
-static void cancel_turn(struct call_context *context)
+static void cancel_deferred(struct call_context *context)
 {
-    task_stop(&((struct turn *)context)->turn.task);
+    task_stop(&((struct deferred_call *)context)->deferred.task);
 }
 
-static size_t serve_in_turn(struct read_turn *turn)
+static size_t serve_deferred(struct deferred_read *deferred)
 {
-    const struct turn *t = CONTAINER_OF(turn, struct turn, turn);
+    const struct deferred_call *t =
+        CONTAINER_OF(deferred, struct deferred_call, deferred);
 
-    t->serve(turn->call, rpc_call_request(turn->call));
-    return 1; /* response_take_turn() counts the rest */
+    t->serve(deferred->call, rpc_call_request(deferred->call));
+    return 1; /* response_charge_or_defer() counts the rest */
 }
 
-bool response_take_turn(struct rpc_call *c, size_t bytes, method_handler *serve)
+bool response_charge_or_defer(struct rpc_call *c, size_t bytes,
+                              method_handler *serve)
 {
     const struct service *s = service_of(c);
-    struct turn *t = rpc_call_context(c);
+    struct deferred_call *t = rpc_call_context(c);
     size_t work = bytes / WORK_UNIT_BYTES;
 
     if (t != NULL || work <= response_work_at_once(s)) {
@@ -306,11 +308,11 @@ bool response_take_turn(struct rpc_call *c, size_t bytes, method_handler *serve)
         return true;
     }
     t = arena_alloc(rpc_call_arena(c), sizeof(*t));
-    t->context.cancel = cancel_turn;
-    t->turn = (struct read_turn){.call = c, .read = serve_in_turn};
+    t->context.cancel = cancel_deferred;
+    t->deferred = (struct deferred_read){.call = c, .read = serve_deferred};
     t->serve = serve;
     rpc_call_set_context(c, t);
-    read_in_turn(&t->turn);
+    read_defer(&t->deferred);
     return false;
 }
 

@@ -53,11 +53,11 @@ void response_count_work(const struct service *s, size_t work);
  * For the handler of a read whose response is one item of the given size.
  * Returns true if the handler may send the response now, and counts that work.
  * Returns false if too little of the iteration's work budget is left. Then
- * serve() is called again later, by read_in_turn(), and this function returns
+ * serve() is called again later, by read_defer(), and this function returns
  * true.
  */
-bool response_take_turn(struct rpc_call *c, size_t bytes,
-                        method_handler *serve);
+bool response_charge_or_defer(struct rpc_call *c, size_t bytes,
+                              method_handler *serve);
 
 /* The handler of Range and of RangeStream, once the state may be read. A small
  * range is sent at once, without a cursor. */
