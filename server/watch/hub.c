@@ -13,7 +13,7 @@
  * complete.
  *
  * UNSYNCED watchers: the task of the stream, catch_up(), reads the missed
- * events from the history in batches (struct reading), starting at the
+ * events from the history in batches (struct reader), starting at the
  * watcher's next revision. A watcher becomes synced when its range has no
  * change from that revision on. The check and the change of state are in the
  * same step, so no event is lost or duplicated between the two paths.
@@ -63,7 +63,7 @@ struct watch_range {
     struct match *match; /* set only within find_matches() */
     /* The reading that was started last for this range, which other streams may
      * join; or NULL. */
-    struct reading *reading;
+    struct reader *reader;
     uint8_t bytes[];
 };
 
@@ -79,8 +79,8 @@ struct watch_range {
  *     FETCHING <----> BUILDING ----> COMPLETE
  *                        ^--------------' the next batch, if it is not shared
  */
-struct reading {
-    enum reading_state { BUILDING, FETCHING, COMPLETE } state;
+struct reader {
+    enum reader_state { BUILDING, FETCHING, COMPLETE } state;
     struct watch_range *range;
     struct event_options options;
     int64_t first;  /* the first revision of the batch */
@@ -130,7 +130,7 @@ static struct kv *the_kv(const struct hub *h)
 
 /* ---- states -------------------------------------------------------------- */
 
-static bool is_reading_for(const struct reading *r, const struct watcher *w)
+static bool is_reader_for(const struct reader *r, const struct watcher *w)
 {
     return w != NULL && w->range == r->range && w->next == r->first &&
            w->is_pinned == r->is_pinned &&
@@ -138,7 +138,7 @@ static bool is_reading_for(const struct reading *r, const struct watcher *w)
 }
 
 /* Count the memory of r for s, and no longer for another stream. */
-static void set_payer(struct reading *r, struct hub_stream *s, size_t bytes)
+static void set_payer(struct reader *r, struct hub_stream *s, size_t bytes)
 {
     if (r->payer != NULL && r->payer != s) {
         budget_count(r->payer->memory, &r->payer->counted, 0);
@@ -149,21 +149,21 @@ static void set_payer(struct reading *r, struct hub_stream *s, size_t bytes)
     }
 }
 
-static void leave_reading(struct hub_stream *s)
+static void leave_reader(struct hub_stream *s)
 {
-    struct reading *r = s->reading;
+    struct reader *r = s->reader;
 
     if (r == NULL) {
         return;
     }
-    s->reading = NULL;
-    LIST_REMOVE(s, reading_link);
+    s->reader = NULL;
+    LIST_REMOVE(s, reader_link);
     if (r->payer == s) {
         set_payer(r, LIST_FIRST(&r->streams), s->counted);
     }
     if (LIST_EMPTY(&r->streams)) {
-        if (r->range->reading == r) {
-            r->range->reading = NULL;
+        if (r->range->reader == r) {
+            r->range->reader = NULL;
         }
         catchup_free(r->catchup);
         free(r);
@@ -195,7 +195,7 @@ static void set_pinned(struct watcher *w, bool is_pinned)
 }
 
 /* End the pins of all watchers of s, because its client is slow. The caller
- * must have called leave_reading(). */
+ * must have called leave_reader(). */
 static void unpin_stream(struct hub_stream *s)
 {
     for (struct watcher *w = TAILQ_FIRST(&s->unsynced); s->n_pinned > 0;
@@ -215,7 +215,7 @@ static void update_pin(struct watcher *w)
 
     if (w->pin.kv == NULL || /* a snapshot has replaced the store */
         kv_revision(kv) - w->next > PINNED_REVISIONS_MAX) {
-        leave_reading(w->stream);
+        leave_reader(w->stream);
         set_pinned(w, false);
     } else if (w->next > kv_compacted(kv)) {
         set_pinned(w, true);
@@ -241,9 +241,9 @@ static void set_state(struct watcher *w, enum watcher_state state)
     } else {
         set_pinned(w, false);
     }
-    if (s->reading != NULL &&
-        !is_reading_for(s->reading, TAILQ_FIRST(&s->unsynced))) {
-        leave_reading(s);
+    if (s->reader != NULL &&
+        !is_reader_for(s->reader, TAILQ_FIRST(&s->unsynced))) {
+        leave_reader(s);
     }
     if (TAILQ_EMPTY(&s->unsynced)) {
         task_stop(&s->task);
@@ -510,14 +510,14 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
 
 /* ---- unsynced watchers --------------------------------------------------- */
 
-static void join_reading(struct hub_stream *s, const struct watcher *w)
+static void join_reader(struct hub_stream *s, const struct watcher *w)
 {
-    struct reading *r = w->range->reading;
+    struct reader *r = w->range->reader;
 
-    if (r != NULL && is_reading_for(r, w)) {
+    if (r != NULL && is_reader_for(r, w)) {
         r->is_shared = true;
     } else {
-        r = w->range->reading = mem_alloc(1, sizeof(*r));
+        r = w->range->reader = mem_alloc(1, sizeof(*r));
         r->state = BUILDING;
         r->range = w->range;
         r->options = w->options;
@@ -525,8 +525,8 @@ static void join_reading(struct hub_stream *s, const struct watcher *w)
         r->is_pinned = w->is_pinned;
         LIST_INIT(&r->streams);
     }
-    s->reading = r;
-    LIST_INSERT_HEAD(&r->streams, s, reading_link);
+    s->reader = r;
+    LIST_INSERT_HEAD(&r->streams, s, reader_link);
 }
 
 /*
@@ -534,11 +534,11 @@ static void join_reading(struct hub_stream *s, const struct watcher *w)
  * that exceeds the client's share. Then the stream has dropped the reading, and
  * its next watcher gets a turn after hub_resume().
  */
-static bool hold_reading(struct hub_stream *s)
+static bool charge_reader(struct hub_stream *s)
 {
     const struct hub_config *c = &s->hub->config;
     struct watcher *w = TAILQ_FIRST(&s->unsynced);
-    struct reading *r = s->reading;
+    struct reader *r = s->reader;
     size_t bytes;
 
     if (r == NULL || r->catchup == NULL) {
@@ -550,7 +550,7 @@ static bool hold_reading(struct hub_stream *s)
     if (budget_allows(s->memory, 1) && bytes <= INT32_MAX) {
         return true;
     }
-    leave_reading(s);
+    leave_reader(s);
     unpin_stream(s);
     set_state(w, WATCHER_UNSYNCED);
     c->on_refused(c->context, w, bytes);
@@ -559,19 +559,19 @@ static bool hold_reading(struct hub_stream *s)
 
 static void on_fetched(void *context)
 {
-    struct reading *r = context;
+    struct reader *r = context;
     struct hub_stream *s;
 
     ASSERT(r->state == FETCHING);
     r->state = BUILDING;
-    LIST_FOREACH(s, &r->streams, reading_link)
+    LIST_FOREACH(s, &r->streams, reader_link)
     {
         hub_resume(s);
     }
 }
 
 /* Take one step of building the batch of r. Returns the units of work. */
-static size_t build_batch(const struct hub *h, struct reading *r)
+static size_t build_batch(const struct hub *h, struct reader *r)
 {
     size_t work = 1;
 
@@ -620,7 +620,7 @@ static bool has_all_events(const struct hub *h, const struct watcher *w)
 static size_t send_batch(const struct hub *h, struct watcher *w)
 {
     const struct hub_config *c = &h->config;
-    struct reading *r = w->stream->reading;
+    struct reader *r = w->stream->reader;
     struct event_batch rest = r->batch;
     size_t work = 1 + rest.packed.size / WORK_UNIT_BYTES;
 
@@ -633,7 +633,7 @@ static size_t send_batch(const struct hub *h, struct watcher *w)
     }
     w->next = r->batch.revision + 1;
     r->is_shared =
-        r->is_shared || is_reading_for(r, TAILQ_NEXT(w, unsynced_link));
+        r->is_shared || is_reader_for(r, TAILQ_NEXT(w, unsynced_link));
     if (has_all_events(h, w)) {
         set_state(w, WATCHER_SYNCED);
     } else if (r->is_shared || catchup_is_done(r->catchup) ||
@@ -662,7 +662,7 @@ static size_t catch_up(struct task *t, size_t work_max)
 
     (void)work_max;
     ASSERT(w != NULL && w->state == WATCHER_UNSYNCED);
-    ASSERT(s->reading == NULL || is_reading_for(s->reading, w));
+    ASSERT(s->reader == NULL || is_reader_for(s->reader, w));
     if (w->is_pinned) {
         update_pin(w);
     }
@@ -675,24 +675,24 @@ static size_t catch_up(struct task *t, size_t work_max)
         set_state(w, WATCHER_SYNCED);
     } else if (!h->config.has_space(h->config.context, s, 0)) {
         /* A client that does not read must not hold memory or pins. */
-        leave_reading(s);
+        leave_reader(s);
         unpin_stream(s);
         return work;
-    } else if (s->reading == NULL) {
-        join_reading(s, w);
-    } else if (!hold_reading(s) || s->reading->state == FETCHING) {
+    } else if (s->reader == NULL) {
+        join_reader(s, w);
+    } else if (!charge_reader(s) || s->reader->state == FETCHING) {
         /*
          * Wait: the client has no memory left, or values are being fetched.
-         * hold_reading() is called here too, because other streams may have
+         * charge_reader() is called here too, because other streams may have
          * enlarged the reading since the last step.
          */
         return work;
-    } else if (s->reading->state == BUILDING) {
-        work = build_batch(h, s->reading);
+    } else if (s->reader->state == BUILDING) {
+        work = build_batch(h, s->reader);
     } else {
         work = send_batch(h, w);
     }
-    if (hold_reading(s)) {
+    if (charge_reader(s)) {
         hub_resume(s);
     }
     return work;
@@ -764,7 +764,7 @@ void hub_remove(struct watcher *w)
     }
     TAILQ_REMOVE(&range->watchers, w, range_link);
     if (TAILQ_EMPTY(&range->watchers)) {
-        ASSERT(range->reading == NULL);
+        ASSERT(range->reader == NULL);
         intervals_remove(&w->stream->hub->intervals, &range->node);
         free(range);
     }
@@ -821,9 +821,8 @@ static void check_range(void *context, struct interval_node *node)
         ASSERT(w->state == WATCHER_UNSYNCED ? first != NULL : !w->is_pinned);
         ASSERT(first != NULL ? first->state == WATCHER_UNSYNCED
                              : s->task.ready_in == NULL);
-        ASSERT(s->reading == NULL || is_reading_for(s->reading, first));
-        ASSERT(s->counted == 0 ||
-               (s->reading != NULL && s->reading->payer == s));
+        ASSERT(s->reader == NULL || is_reader_for(s->reader, first));
+        ASSERT(s->counted == 0 || (s->reader != NULL && s->reader->payer == s));
     }
 }
 

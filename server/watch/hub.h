@@ -49,14 +49,14 @@ struct hub_stream {
 
     /*
      * The next batch of missed events for the first watcher in `unsynced`, or
-     * NULL. See struct reading in hub.c.
+     * NULL. See struct reader in hub.c.
      */
-    struct reading *reading;
+    struct reader *reader;
 
-    LIST_ENTRY(hub_stream) reading_link;
+    LIST_ENTRY(hub_stream) reader_link;
     struct budget *memory; /* the memory budget of the client's connection */
     /*
-     * The bytes of `reading` that count in `memory`. Several streams may share
+     * The bytes of `reader` that count in `memory`. Several streams may share
      * a reading; this is 0 in all except one, the payer.
      */
     size_t counted;
