@@ -31,11 +31,11 @@
 /* The interval at which watches are checked for due progress notifications. It
  * is shorter if they are due every few seconds. */
 #define CHECK_MS 1000
-/* A stream queues at most 1/STREAM_PARTS of the memory that its connection may
- * queue. That should hold a burst of events for many watches, because queuing
- * is much faster than reading the events again. The rest is left for the
- * client's other calls. */
-#define STREAM_PARTS 16
+/* A stream queues at most 1/STREAM_DIVISOR of the memory that its connection
+ * may queue. That should hold a burst of events for many watches, because
+ * queuing is much faster than reading the events again. The rest is left for
+ * the client's other calls. */
+#define STREAM_DIVISOR 16
 /* If a stream has more watches than this, all its progress requests of one
  * event loop iteration share one pass over the watches. */
 #define FEW_WATCHES 100
@@ -252,7 +252,7 @@ static bool has_space(void *context, struct hub_stream *s, size_t size)
     const struct rpc_call *c = ((struct watch_stream *)s)->call;
 
     (void)context;
-    return rpc_call_has_space(c, rpc_call_queue_max(c) / STREAM_PARTS, size);
+    return rpc_call_has_space(c, rpc_call_queue_max(c) / STREAM_DIVISOR, size);
 }
 
 /* Cancels a watch whose next events were compacted. As in etcd, the response
@@ -455,7 +455,7 @@ static void on_refused(void *context, struct watcher *watcher, size_t bytes)
 
 /* Returns true if the watch has received all events up to revision, and does
  * not start at a later one. */
-static bool is_in_sync(const struct watch *w, int64_t revision)
+static bool is_synced_up_to(const struct watch *w, int64_t revision)
 {
     return !w->is_compacted && w->watcher.state == WATCHER_SYNCED &&
            w->start <= revision;
@@ -500,7 +500,7 @@ static void respond_progress(struct watch_stream *st)
     }
     st->n_progress_requests = 0;
     for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {
-        if (!is_in_sync(w, revision)) {
+        if (!is_synced_up_to(w, revision)) {
             return;
         }
     }
@@ -726,7 +726,7 @@ static void report_progress(struct watch *w, uint64_t now_ms)
     if (w->progress_ms > now_ms) {
         return;
     }
-    if (w->progress_ms > 0 && is_in_sync(w, revision_now(ws)) &&
+    if (w->progress_ms > 0 && is_synced_up_to(w, revision_now(ws)) &&
         may_report_progress(w->stream)) {
         send_progress(w->stream, w->id, revision_now(ws));
     }

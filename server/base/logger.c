@@ -133,7 +133,7 @@ static void report_lost(unsigned long n_lines)
     (void)fdwrite_all(STDERR_FILENO, line, format_line(line, "warn", text));
 }
 
-static void *write_on(void *arg)
+static void *writer_main(void *arg)
 {
     static char leaving[WAITING_BYTES_MAX];
 
@@ -173,7 +173,7 @@ void logger_start(void)
     pthread_cond_init(&out.wake, NULL);
     pthread_cond_init(&out.idle, &monotonic);
     pthread_condattr_destroy(&monotonic);
-    if (pthread_create(&thread, NULL, write_on, NULL) != 0) {
+    if (pthread_create(&thread, NULL, writer_main, NULL) != 0) {
         return; /* without this thread, each thread writes its own lines */
     }
     /* Ignore errors: the name is only cosmetic. */

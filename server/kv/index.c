@@ -389,7 +389,7 @@ static void slot_close(struct index_node *n, unsigned slot)
 }
 
 /* Update the smallest item of a child after that child changed. */
-static void slot_follow(struct inner *in, unsigned slot)
+static void slot_update_min(struct inner *in, unsigned slot)
 {
     struct index_item *first = in->child[slot]->item[0];
 
@@ -421,7 +421,7 @@ static void share_bounds(struct inner *in, unsigned left)
  * child. */
 static void slot_refresh(struct inner *in, unsigned slot)
 {
-    slot_follow(in, slot);
+    slot_update_min(in, slot);
     in->live[slot] = node_live(in->child[slot]);
 }
 
@@ -493,7 +493,7 @@ static struct index_node *insert_below(const struct index *ix,
     slot = index_node_child(n, item_key(item));
     split = insert_below(ix, in->child[slot], item);
     if (split == NULL) {
-        slot_follow(in, slot);
+        slot_update_min(in, slot);
         in->live[slot] += item->live;
         return NULL;
     }
@@ -598,7 +598,7 @@ static void remove_below(struct index_node *n, struct index_item *item)
     if (in->child[slot]->n < SLOTS_MIN && n->n > 1) {
         rebalance(in, slot);
     } else {
-        slot_follow(in, slot);
+        slot_update_min(in, slot);
         in->live[slot] -= item->live;
     }
 }

@@ -24,7 +24,7 @@ static bool is_before(const struct sorter *s, void *a, void *b)
 }
 
 /* Insert item into the heap, at the free position i or above it. */
-static void rise(struct sorter *s, size_t i, void *item)
+static void sift_up(struct sorter *s, size_t i, void *item)
 {
     for (; i > 0 && is_before(s, s->items[(i - 1) / 2], item);
          i = (i - 1) / 2) {
@@ -37,7 +37,7 @@ void sorter_add(struct sorter *s, void *item)
 {
     ASSERT(s->n_heap == s->n && s->n_taken == 0);
     ARRAY_PUSH(s->items, s->n, s->capacity, item);
-    rise(s, s->n_heap++, item);
+    sift_up(s, s->n_heap++, item);
 }
 
 /* Move the top of the heap to the front of the sorted items. The free place
@@ -53,7 +53,7 @@ static void sort_one(struct sorter *s)
         s->items[i] = s->items[child];
         i = child;
     }
-    rise(s, i, leaf);
+    sift_up(s, i, leaf);
     s->items[s->n_heap] = top;
 }
 

@@ -407,7 +407,7 @@ static void observer_fail(struct observer *o, enum status st)
 }
 
 /* Returns true if the observer must get this result of find_leader(). */
-static bool is_news(const struct observer *o, const struct kv_change *leader)
+static bool must_send(const struct observer *o, const struct kv_change *leader)
 {
     bool is_sent = leader->create_revision == o->create_revision &&
                    leader->mod_revision == o->mod_revision;
@@ -429,7 +429,7 @@ static size_t send_leader(struct lock_observer *changes,
         return 1;
     }
     leader = find_leader(o->service, o->election);
-    if (!is_news(o, &leader)) {
+    if (!must_send(o, &leader)) {
         return work;
     }
     if (leader.is_cold &&

@@ -32,7 +32,7 @@ struct node_apply {
     /* Term of the newest entry applied by this process. */
     raft_term applied_term;
 
-    struct task upkeep;
+    struct task cleanup;
 
     struct listener listeners[NODE_LISTENERS_MAX];
     size_t n_listeners;
@@ -42,9 +42,9 @@ struct node_apply {
 
 /* Free old values, evict long values from the cache, and remove compacted
  * revisions. */
-static size_t upkeep_step(struct task *t, size_t work_max)
+static size_t cleanup_step(struct task *t, size_t work_max)
 {
-    struct node *n = CONTAINER_OF(t, struct node_apply, upkeep)->node;
+    struct node *n = CONTAINER_OF(t, struct node_apply, cleanup)->node;
     bool more = applier_work(n->applier, work_max);
 
     if (more) {
@@ -58,7 +58,7 @@ struct node_apply *node_apply_new(struct node *n)
     struct node_apply *a = mem_alloc(1, sizeof(*a));
 
     a->node = n;
-    a->upkeep.step = upkeep_step;
+    a->cleanup.step = cleanup_step;
     arena_init(&a->arena);
     return a;
 }
@@ -222,7 +222,7 @@ void node_apply_committed(struct node *n, const struct raft_ready *rd)
 
 void node_run_tasks(struct node *n)
 {
-    task_wake(&n->tasks, &n->apply->upkeep);
+    task_wake(&n->tasks, &n->apply->cleanup);
     tasks_run(&n->tasks);
 }
 

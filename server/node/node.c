@@ -51,7 +51,7 @@
 #define STATE_BYTES_MAX ((size_t)4 << 20)
 /* The limit for the bulk proposals of one member is the limit for unapplied
  * entries, divided by this number. */
-#define BULK_PARTS 32
+#define BULK_DIVISOR 32
 /* An append that a follower has not synced is budgeted at this size, so that
  * the limit on their number follows the limit on their bytes. A follower with a
  * slow disk falls behind once either is reached. */
@@ -108,7 +108,7 @@ void node_config_set_bounds(struct node_config *c, const struct ram_plan *p)
     c->state_bytes_max =
         p->unwritten / 2 < STATE_BYTES_MAX ? p->unwritten / 2 : STATE_BYTES_MAX;
     c->unapplied_bytes_max = p->unapplied;
-    c->bulk_bytes_max = p->unapplied / BULK_PARTS;
+    c->bulk_bytes_max = p->unapplied / BULK_DIVISOR;
     c->inflight_bytes_max = p->inflight;
     c->log_keep_bytes = p->log_tail;
     c->log_stored_bytes = LOG_STORED_BYTES;

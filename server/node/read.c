@@ -31,11 +31,11 @@ LIST_HEAD(read_list, node_read);
 /* The reads that share one read index. */
 struct read_batch {
     TAILQ_ENTRY(read_batch) link;
-    uint64_t context;  /* the number of its first read index request */
-    uint64_t asked_ms; /* the time of its last request */
-    raft_id leader;    /* the leader at the time of the first request */
-    bool is_slow;      /* there was more than one request */
-    bool confirmed;    /* the read index is known */
+    uint64_t context;      /* the number of its first read index request */
+    uint64_t requested_ms; /* the time of its last request */
+    raft_id leader;        /* the leader at the time of the first request */
+    bool is_slow;          /* there was more than one request */
+    bool confirmed;        /* the read index is known */
     raft_index index;
     /* The batch never had reads. It is not retried, and it does not count for
      * READ_BATCHES_MAX, so it delays no read. */
@@ -273,12 +273,12 @@ static void remove_batch(struct node_reads *rs, struct read_batch *b)
 }
 
 /* Request a read index, with a new number. Returns false without a leader. */
-static bool ask(struct node *n)
+static bool request_index(struct node *n)
 {
-    bool asked = raft_read(n->raft, n->reads->context + 1) == RAFT_OK;
+    bool requested = raft_read(n->raft, n->reads->context + 1) == RAFT_OK;
 
-    n->reads->context += asked;
-    return asked;
+    n->reads->context += requested;
+    return requested;
 }
 
 void node_reads_start(struct node *n)
@@ -291,7 +291,7 @@ void node_reads_start(struct node *n)
     struct read_batch *b;
     uint64_t boot_ms;
 
-    if (!(takes_reads || needs_probe) || !ask(n)) {
+    if (!(takes_reads || needs_probe) || !request_index(n)) {
         return;
     }
     /* The request leaves later in this iteration, so it is not older than
@@ -301,7 +301,7 @@ void node_reads_start(struct node *n)
     b = mem_alloc(1, sizeof(*b));
     b->context = rs->context;
     b->leader = raft_leader(n->raft);
-    b->asked_ms = node_now_ms(n);
+    b->requested_ms = node_now_ms(n);
     b->expiry_ms = boot_ms + in_sync_ms(n);
     b->is_probe = !takes_reads;
     if (takes_reads) {
@@ -427,7 +427,7 @@ static bool expire_reads(struct node *n, struct read_list *list,
 
 /* Has the batch expired without reads? One such batch is kept after a start,
  * because any read index is enough for node_has_caught_up(). */
-static bool is_useless(const struct node *n, const struct read_batch *b)
+static bool is_obsolete(const struct node *n, const struct read_batch *b)
 {
     bool has_expired = b->confirmed && b->expiry_ms <= node_boot_ms(n);
     bool is_kept =
@@ -467,17 +467,18 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
             end_reads(&b->reads, ST_NOT_CAUGHT_UP);
         }
         (void)expire_reads(n, &b->reads, now_ms, true);
-        if (is_useless(n, b)) {
+        if (is_obsolete(n, b)) {
             remove_batch(n->reads, b);
-        } else if (is_unconfirmed(b) && now_ms - b->asked_ms >= READ_RETRY_MS) {
+        } else if (is_unconfirmed(b) &&
+                   now_ms - b->requested_ms >= READ_RETRY_MS) {
             n->stats.slow_read_indexes += !b->is_slow;
             b->is_slow = true;
-            b->asked_ms = now_ms;
+            b->requested_ms = now_ms;
             /*
              * The result is ignored: without a leader, the core reports the
              * failure of the first request.
              */
-            (void)ask(n);
+            (void)request_index(n);
         }
     }
     n->stats.slow_read_indexes += expire_reads(n, &n->reads->unbatched, now_ms,

@@ -46,7 +46,7 @@ struct node_transfers {
     /* An operator has chosen this member for that term; see CHOSEN_MS. */
     raft_term chosen_term;
     uint64_t chosen_until_ms;
-    /* The member whose leadership judge_trial() observes: the last known
+    /* The member whose leadership evaluate_trial() observes: the last known
      * leader, or the member to which this one has handed over. */
     raft_id on_trial;
     uint64_t trial_end_ms; /* see TRIAL_ELECTIONS */
@@ -228,7 +228,7 @@ static void begin_backoff(const struct node *n, struct member_report *r)
 
 /* Every member counts the failures of the others, because any member may win
  * the next election. A handover to a higher priority is not a failure. */
-static void judge_trial(struct node *n, uint64_t now_ms)
+static void evaluate_trial(struct node *n, uint64_t now_ms)
 {
     const struct node_transfers *t = n->transfers;
     struct member_report *r = node_report_of(n, t->on_trial);
@@ -285,7 +285,7 @@ void node_transfer_tick(struct node *n, uint64_t now_ms)
     if (node_reports_full(n, n->config.id) || raft_disk_is_stalled(n->raft)) {
         n->transfers->willing_ms = in_elections(n, ABSTAIN_ELECTIONS);
     }
-    judge_trial(n, now_ms);
+    evaluate_trial(n, now_ms);
     if (!node_leads(n)) {
         /* A new leader needs some time to measure which members lag. */
         n->transfers->hand_over_ms = in_elections(n, 1);
