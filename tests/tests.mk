@@ -436,7 +436,11 @@ bench-faults: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## pawl an
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/faults/sweep.py $(FAULTS)
 
-.PHONY: bench bench-faults bench-sdk build-asan build-tsan check check-asan \
+bench-chart: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## measure and draw README's chart, docs/benchmarks.png: ten minutes, as root
+	@scripts/deps --bench-faults
+	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/chart.py
+
+.PHONY: bench bench-chart bench-faults bench-sdk build-asan build-tsan check check-asan \
 	check-clients check-differential check-disks check-e2e check-exports check-fuzz \
 	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \

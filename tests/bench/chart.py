@@ -1,0 +1,148 @@
+#!/usr/bin/python3 -B
+"""Measure pawl and etcd, and draw docs/benchmarks.png, the chart in the project's README.
+
+The chart takes its rows from three benchmarks, which README.md describes. Their output is kept
+in build/bench/chart, and --redraw draws the chart again without measuring.
+"""
+
+import argparse
+import os
+import re
+import subprocess
+from io import BytesIO
+from pathlib import Path
+from typing import NamedTuple
+
+from faults import results
+from matplotlib.figure import Figure
+from PIL import Image
+
+TOP = Path(__file__).resolve().parents[2]
+OUTPUT = TOP / "build/bench/chart"
+COLOURS = {"pawl": "#0060a8", "etcd": "#e69f00"}
+
+# Each row is a label and a point of the fault sweep. The selection includes faults under which
+# pawl is no faster than etcd.
+FAULT_ROWS = (
+    ("the leader's fsync takes 400 ms", results.Point("fsync", "leader", 1, 400)),
+    ("the leader pauses for 1.5 s at a time", results.Point("pause", "leader", 1, 1500)),
+    ("every member's fsync takes 50 ms", results.Point("fsync", "all", 1, 50)),
+    ("all packets are delayed by 20 ms", results.Point("delay", "all", 1, 20)),
+    ("all disks write at most 64 KiB/s", results.Point("io", "all", 1, 64)),
+)
+
+
+class Row(NamedTuple):
+    """One pair of bars. unit is a format string for a value."""
+
+    label: str
+    unit: str
+    pawl: float
+    etcd: float
+
+
+def run(script, **variables):
+    """Run a benchmark, and keep the tables that it prints."""
+    with open(OUTPUT / f"{script}.txt", "w") as tables:
+        command = [TOP / "tests/bench" / script]
+        subprocess.run(command, env=os.environ | variables, stdout=tables, check=True)
+
+
+def measure():
+    """Run the parts of the benchmarks that the chart shows."""
+    OUTPUT.mkdir(parents=True, exist_ok=True)
+    run("run", QUICK="1", ROUNDS="3", SECONDS_EACH="2", TRIALS="10")
+    run("kubernetes", SIZES="16", MEMBERS="1", ROUNDS="3")
+    points = [str(point) for _, point in FAULT_ROWS]
+    sweep = [TOP / "tests/bench/faults/sweep.py", "--output", OUTPUT, *points]
+    subprocess.run(sweep, check=True)
+
+
+def cells(script, name, column, scale=1):
+    """Return pawl's and etcd's number in a table. Column 0 follows the name of the server."""
+    tables = (OUTPUT / f"{script}.txt").read_text()
+    for server in results.SERVERS:
+        line = re.search(rf"^{name} +{server} +(.*)", tables, re.MULTILINE)
+        if not line:
+            raise SystemExit(f"chart: {script}.txt has no row '{name}' for {server}")
+        yield float(line[1].split()[column]) * scale
+
+
+def panels():
+    """Return the rows of each panel, by its title."""
+    rate, ms, kube = "{:,.0f}/s", "{:,.0f} ms", "16 KB +1"
+    faults = results.load(OUTPUT)
+    return {
+        "Throughput (longer is better)": [
+            Row("gets, 3 members, 64 clients", rate, *cells("run", "3-node get 64x1", 0)),
+            Row("puts, 3 members, 64 clients", rate, *cells("run", "3-node put 64x1", 0)),
+            Row("puts, 3 members, 1 client", rate, *cells("run", "3-node put 1x1", 0)),
+            Row("transactions, 1 member, 64 clients", rate, *cells("run", "1-node txn 64x1", 0)),
+            Row("events for 1,000 watches", rate, *cells("run", "1-node watch 1000", 0)),
+            Row("Kubernetes updates of 16 KB", rate, *cells("kubernetes", kube, 0)),
+        ],
+        "Latency and resources (shorter is better)": [
+            Row("wait for a lock, 16 clients", ms, *cells("run", "1-node lock 16x1", 1, 0.001)),
+            Row("CPU time per put, 3 members", "{:.0f} µs", *cells("run", "3-node put 64x1", 3)),
+            Row("Kubernetes: write amplification", "{:.1f} ×", *cells("kubernetes", kube, 3)),
+            Row("Kubernetes: private memory", "{:.0f} MB", *cells("kubernetes", kube, 5)),
+        ],
+        "Failover: time without writes (shorter is better)": [
+            Row("the leader is killed", ms, *cells("run", "the leader is killed", 0)),
+            Row("the leader hangs or loses power", ms, *cells("run", "the leader is hung", 0)),
+        ],
+        "Median latency of a put under a fault (shorter is better)": [
+            Row(label, ms, *(faults[point][s]["healthy"]["put_ms"] for s in results.SERVERS))
+            for label, point in FAULT_ROWS
+        ],
+    }
+
+
+def draw_panel(axes, title, rows):
+    """Draw a pair of bars for each row. The rows have different units, so each has its scale."""
+    for offset, server in ((-0.19, "pawl"), (0.19, "etcd")):
+        bars = axes.barh(
+            [y + offset for y in range(len(rows))],
+            [getattr(row, server) / max(row.pawl, row.etcd) for row in rows],
+            height=0.36,
+            color=COLOURS[server],
+            label=server,
+        )
+        values = [row.unit.format(getattr(row, server)) for row in rows]
+        axes.bar_label(bars, values, padding=3, fontsize=8.5)
+    axes.set_yticks(range(len(rows)), [row.label for row in rows])
+    axes.set(xlim=(0, 1.2), xticks=[], ylim=(len(rows) - 0.5, -0.5))
+    axes.tick_params(left=False)
+    axes.spines[:].set_visible(False)
+    axes.set_title(title, loc="left", fontsize=10, fontweight="bold")
+
+
+def draw(path):
+    """Write the chart as a PNG image."""
+    content = panels()
+    figure = Figure(figsize=(8.6, 8), layout="constrained")
+    column = figure.subplots(len(content), height_ratios=[len(rows) for rows in content.values()])
+    for axes, (title, rows) in zip(column, content.items(), strict=True):
+        draw_panel(axes, title, rows)
+    figure.legend(handles=column[0].containers, loc="upper left", ncols=2, frameon=False)
+
+    # A palette makes the file much smaller.
+    image = BytesIO()
+    figure.savefig(image)
+    Image.open(image).convert("RGB").quantize(64, Image.Quantize.MAXCOVERAGE).save(
+        path, optimize=True
+    )
+
+
+def main():
+    """Measure, unless the command line says otherwise, and draw."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--redraw", action="store_true", help="only draw the stored results")
+    os.chdir(TOP)
+    if not parser.parse_args().redraw:
+        measure()
+    draw(TOP / "docs/benchmarks.png")
+
+
+if __name__ == "__main__":
+    main()
