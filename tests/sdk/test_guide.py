@@ -21,8 +21,16 @@ def command_for(language, text, directory):
     return [directory / "job"]
 
 
-def test_readme_has_the_program_of_the_guide():
-    assert example("README.md", "python") == example("docs/locks.md", "python")
+@pytest.mark.parametrize("language", [name for name in NAMES if name == "python"])
+def test_program_of_readme_writes_once_and_ends(language, cluster, tmp_path):
+    subprocess.run(
+        command_for(language, example("README.md", language), tmp_path),
+        env=clean_environment() | {"PAWLCTL_ENDPOINTS": cluster.endpoints},
+        timeout=PATIENCE_S,
+        check=True,
+    )
+    assert re.fullmatch(r"by \d+", cluster.get("reports/today"))
+    assert not cluster.queue("report")
 
 
 @pytest.mark.parametrize("language", [name for name in NAMES if name in LINES_MAX])

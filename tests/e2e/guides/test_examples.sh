@@ -237,8 +237,7 @@ check "$guarded writes the date" prints_line '[0-9]:[0-9]{2}:[0-9]{2}' ctl get b
 check "pawlctl.1: a transaction" run job 'pawlctl.1: COMMANDS'
 check "pawlctl.1: it creates the key" value_is colour blue
 
-check "tutorial.md: a backup" run backup 'tutorial.md: Backups'
-check "tutorial.md: it is restored" test -s "$dir/backup/restored.pawl/member/state.db"
+mkdir "$dir/backup" && ctl snapshot save "$dir/backup/backup.db" >>"$dir/start.log" 2>&1
 cp "$dir/backup/backup.db" "$dir/backup/before"
 check "operating.md: a backup fails without a server" fails run backup \
     'operating.md: Backups' "s/10.0.0.1[^ ]*/127.0.0.1:$(free_ports 1)/"
@@ -342,11 +341,6 @@ stop n1 n2 n3
 rm -r "$dir"/three/data?
 
 check "pawlctl.1: certificates" run job 'pawlctl.1: CERTIFICATES'
-three='tutorial.md: A cluster of three members'
-check "tutorial.md: certificates" run three "$three" "$machines"
-start_three "$three 2"
-check "tutorial.md: three members with TLS" until_true run three "$three 3" "$machines"
-stop n1 n2 n3
 
 # One member with the default flags, but for its ports.
 export PAWL_LISTEN_CLIENT_URLS=http://$PAWLCTL_ENDPOINTS
@@ -361,19 +355,10 @@ stop manual
 start manual bash -ec "$(recipe 'pawld.8: EXAMPLES 4')"
 check "pawld.8: a restored member" until_true value_is shop/workers 8
 stop manual
-mkdir -p "$dir/quick/build"
-ln -s "$dir/usr/bin" "$dir/quick/build/release"
-# shellcheck disable=SC2016 # for the other shell
-start quick bash -ec "$(recipe 'tutorial.md: Quick start' '
-    /^make$/d
-    s/^export PATH.*/&; until pawlctl get a; do sleep 0.1; done/
-    s/^pawlctl lease grant 30/id=$(& | cut -d" " -f2)/
-    s/--lease ID/--lease $id/')"
-check "tutorial.md: quick start" until_true grep -qsx locked "$dir/quick/output"
-check "tutorial.md: etcdctl" run job 'tutorial.md: Quick start 2' "$machines"
-check "tutorial.md: it reads the key" last_line_is job/output blue
-check "tutorial.md: sqlite3" run quick 'tutorial.md: Read the data with SQLite'
-check "tutorial.md: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/output"
+start quick pawld
+until_true serves
+check "operating.md: sqlite3" run quick 'operating.md: Read the data with SQLite'
+check "operating.md: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/output"
 check "compaction.md: an alarm" run job 'compaction.md: Alarms' "$machines"
 check "compaction.md: it makes the cluster read-only" fails_with 'corrupt cluster' ctl put a b
 pawlctl --command-timeout 100s alarm disarm >>"$dir/start.log" 2>&1
@@ -390,6 +375,7 @@ check "operating.md: a login with JWT" \
     until_true pawlctl --user app:secret put app/a b >>"$dir/start.log" 2>&1
 
 # ---- all recipes --------------------------------------------------------------
+rm "$dir"/recipes/tutorial.md:* # test_tutorial.sh runs them
 cannot_run 'README.md: Try it' 'test_demo.sh runs the demo; make check runs for minutes'
 cannot_run 'operating.md: Unix sockets' 'it needs /run/pawl: test_unix_sockets.sh has such commands'
 cannot_run 'members.md: Numbered members' 'its hosts do not exist: test_pawlctl.sh has such commands'

@@ -18,7 +18,6 @@ examples=(
     'recipes.md: Configuration with live reload'
     'recipes.md: Leader election for any service'
     'tinylock.md: Run it'
-    'tutorial.md: Quick start'
 )
 
 # Each block becomes a file "DOCUMENT: HEADING", with " 2" for the second one of a section.
@@ -81,6 +80,7 @@ stops_at_each_failure() { # BLOCK
 for block in "${examples[@]}"; do
     check "$block is only an example" rm "$dir/blocks/$block"
 done
+rm "$dir"/blocks/tutorial.md:* # they work in a temporary directory, and some must fail
 for block in "$dir"/blocks/*; do
     check "${block##*/}" stops_at_each_failure "${block##*/}"
 done
