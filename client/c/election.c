@@ -63,8 +63,10 @@ struct observer {
     bool is_over;
 };
 
-/* A server sends the present leader again at the start of each stream. So after
- * a failover, leaders and values that were already reported are skipped. */
+/*
+ * A server sends the current leader again at the start of each stream. So after
+ * a failover, leaders and values that were already reported are skipped.
+ */
 static bool take(void *context, const ProtobufCMessage *m)
 {
     struct observer *o = context;

@@ -9,13 +9,15 @@
 #include <sys/timerfd.h>
 #include <unistd.h>
 
-/* The backoffs before the next call of a job whose last call has failed. */
+/*
+ * Bounds of the backoff before the next call of a job whose last call failed.
+ */
 #define FAILURE_BACKOFF_MAX_MS 100
 #define REFUSAL_BACKOFF_MS 250
 
 static void wake_thread(struct engine *g)
 {
-    (void)eventfd_write(g->wake_fd, 1); /* only a full counter would fail */
+    (void)eventfd_write(g->wake_fd, 1); /* fails only if the counter is full */
 }
 
 static void free_job(struct job *j)
@@ -117,7 +119,10 @@ static struct engine *engine_new(const struct pawl *p)
     pthread_mutexattr_destroy(&recursive);
     TAILQ_INIT(&g->woken);
     g->n_users = 1;
-    /* The shift makes the id positive, and bit 62 keeps its block above 0. */
+    /*
+     * The shift makes the id positive, and bit 62 keeps its block number above
+     * 0.
+     */
     g->last_lease = (int64_t)(random_u64() >> 1) | (INT64_C(1) << 62);
     g->p = pawl_clone(p);
     g->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
@@ -150,8 +155,11 @@ void engine_release(struct engine *g)
 
 /* ---- jobs ---------------------------------------------------------------- */
 
-/* Passes on to the engine that a call of the program has left an unresponsive
- * endpoint. The engine's streams would notice that only after seconds. */
+/*
+ * Tells the engine that one of the application's calls has failed over from an
+ * unresponsive endpoint. The engine's streams would take seconds to notice
+ * that.
+ */
 static void on_unresponsive(struct pawl *p, size_t endpoint)
 {
     struct engine *g = p->engine;
@@ -167,7 +175,8 @@ static void on_unresponsive(struct pawl *p, size_t endpoint)
 void *job_open(struct pawl *p, const struct job_kind *kind)
 {
     if (p->engine != NULL && p->engine->has_failed) {
-        engine_release(p->engine); /* a new one compares the endpoints again */
+        /* a new engine compares the endpoints again */
+        engine_release(p->engine);
         p->engine = NULL;
     }
     if (p->engine == NULL) {
@@ -310,7 +319,7 @@ bool job_postpone_ready(struct job *j, uint64_t at_ms)
 
 void job_set_ready(struct job *j, uint64_t at_ms)
 {
-    (void)job_postpone_ready(j, at_ms); /* it may have been ready before */
+    (void)job_postpone_ready(j, at_ms); /* the job may have been ready before */
 }
 
 bool job_is_ready(const struct job *j)
@@ -336,7 +345,7 @@ bool job_await(struct job *j, int64_t ms)
 
 void job_set_status(struct job *j, enum pawl_status st, const char *text)
 {
-    char *old = j->error; /* it is freed last, because text may point to it */
+    char *old = j->error; /* freed last, because text may point to it */
 
     j->status = st;
     j->error = mem_strdup(text != NULL ? text : j->engine->p->error);

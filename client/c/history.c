@@ -10,8 +10,10 @@
 /* The number of changes that one request asks for. It is halved if the response
  * would be too large. */
 #define PAGE_CHANGES 100
-/* A break writes a value with this prefix before it deletes the key: see
- * pawl.proto. */
+/*
+ * Breaking a lock writes a value with this prefix before it deletes the key:
+ * see pawl.proto.
+ */
 #define VALUE_PREFIX "pawl-lock: "
 #define BROKEN_PREFIX VALUE_PREFIX "broken by "
 
@@ -26,8 +28,10 @@ static enum pawl_status explain_unsupported(struct pawl *p, enum pawl_status st)
 
 /* ---- changes and times --------------------------------------------------- */
 
-/* Returns "broken by USER: REASON" if a break has written kv, and otherwise "".
- * The text is borrowed from kv, which may be NULL. */
+/*
+ * Returns "broken by USER: REASON" if kv was written by breaking a lock, and
+ * otherwise "". The text is borrowed from kv, which may be NULL.
+ */
 static const char *break_reason(const struct pawl_kv *kv)
 {
     bool is_break =

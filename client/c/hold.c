@@ -1,5 +1,6 @@
 /*
- * hold.c - locks with a lease of their own, as docs/lock-protocol.md has them.
+ * hold.c - acquires and holds locks, each with a dedicated lease, as
+ * docs/lock-protocol.md specifies.
  *
  *     WAITING ---> HOLDING ---> RELEASING ---> LEAVING ---> OVER
  *        |            '---- it was lost --------^ ^
@@ -7,15 +8,16 @@
  *
  * A waiter is the job of one lock, from the request until the release.
  *
- * WAITING    grants a lease, queues its key, and starts again if either ends
- * HOLDING    lasts until the program releases the lock, also after a loss
+ * WAITING    grants a lease, queues its key, and starts again if either is lost
+ * HOLDING    lasts until the application releases the lock, even after a loss
  * RELEASING  deletes the key
  * LEAVING    revokes the lease, so a delayed request cannot take the lock again
  * OVER       the status of the job has the outcome
  *
  * One further job, the subscription, keeps the stream Lock/Subscribe open. It
- * receives the reports, which are the grants and the ends of the keys of all
- * waiters.
+ * receives the reports (LockReport in pawl.proto), which say when a waiter's
+ * key is granted the lock, and when it is deleted. Each stream begins with a
+ * listing of all existing keys.
  */
 #include "client/c/keepalive.h"
 
@@ -27,13 +29,20 @@
 #include "proto/base/array.h"
 
 #define TTL_S 10
-/* A request may outlast the wait by this time, to get its response. */
+/*
+ * A request may outlast the lock's wait time by this long, so that its response
+ * can arrive.
+ */
 #define GRACE_MS 1000
-/* The timeouts of the revoke after a failure, and of the search for a reason.
+/*
+ * The timeout for revoking the lease after a failure, and for looking up why a
+ * lock key was deleted.
  */
 #define CLEANUP_MS 1000
 #define REASON_MS 500
-/* How often a wait with cancel_fd looks for its grant if it has no descriptor.
+/*
+ * How often a wait with cancel_fd polls for its grant if the waiter could not
+ * get a descriptor.
  */
 #define NO_DESCRIPTOR_MS 100
 
@@ -48,28 +57,31 @@ struct report {
 struct pawl_waiter {
     struct job job;
     enum { WAITING, HOLDING, RELEASING, LEAVING, OVER } state;
-    struct pawl_hold hold; /* its keepalive is the present lease, or NULL */
+    struct pawl_hold hold; /* its keepalive is the current lease, or NULL */
     int64_t ttl_s, delay_s;
-    uint64_t deadline_ms;    /* the end of the wait, or NO_DEADLINE */
-    bool is_ending;          /* the program ends the wait or the hold */
-    uint64_t end_timeout_ms; /* the timeout for each call that this needs */
+    uint64_t deadline_ms; /* the end of the wait, or NO_DEADLINE */
+    /* the application is cancelling the wait or releasing the lock */
+    bool is_ending;
+    uint64_t end_timeout_ms; /* the timeout for each call that doing so needs */
     /* The messages, which a running call borrows. */
     Pawl__V1__AcquireRequest acquire;
     Pawl__V1__ReleaseRequest release;
     Pawl__V1__ChangesRequest changes;
-    /* These fields describe the key of the present lease. */
+    /* These fields describe the key of the current lease. */
     struct pawl_lock_result *lock; /* NULL until Acquire has returned */
     bool may_exist;                /* an Acquire may have put the key */
     bool is_granted; /* a server has reported that the key holds the lock */
-    struct report *reports; /* of the present stream, the oldest first */
+    struct report *reports; /* from the current stream, oldest first */
     size_t n_reports;
 };
 
 struct subscription {
     struct job job;
     Pawl__V1__SubscribeRequest message;
-    /* The present stream has reported each key that existed at this revision.
-     * It is 0 until that list is complete. */
+    /*
+     * The current stream has reported every key that existed at this revision.
+     * It is 0 until that initial listing is complete.
+     */
     int64_t listed_revision;
 };
 
@@ -110,7 +122,11 @@ static void store_report(struct engine *g, struct pawl_header header,
         return;
     }
     if (w->lock != NULL && w->lock->token != r->token) {
-        return; /* a duplicate of Acquire has put this key, after a break */
+        /*
+         * A duplicate Acquire has put this key again, after the lock was
+         * broken.
+         */
+        return;
     }
     ARRAY_APPEND(w->reports, w->n_reports,
                  (struct report){
@@ -124,8 +140,10 @@ static void store_report(struct engine *g, struct pawl_header header,
     job_wake(&w->job);
 }
 
-/* Each message after the list confirms that the keys still exist. Only a
- * confirmation that was older than IDLE_TIMEOUT_MS can have shortened a lease.
+/*
+ * Each message after the initial listing confirms that the keys still exist.
+ * The leases need an update only if the previous confirmation was older than
+ * IDLE_TIMEOUT_MS, because only then can it have shortened their validity.
  */
 static void note_confirmation(struct engine *g)
 {
@@ -157,7 +175,9 @@ static bool take_reports(void *context, const ProtobufCMessage *message)
     }
     if (m->listed_revision != 0) {
         s->listed_revision = m->listed_revision;
-        /* Each waiter checks now whether the list lacks its key. */
+        /*
+         * Each waiter now checks whether its key is missing from the listing.
+         */
         for (struct pawl_keepalive *k = g->leases; k != NULL; k = k->hh.next) {
             job_wake(k->job.owner);
         }
@@ -174,8 +194,10 @@ static bool waits_for_report(const struct pawl_waiter *w)
     return w->state == WAITING && w->lock != NULL && !w->is_granted;
 }
 
-/* The end of a stream ends no lock. But if the stream is refused, a waiter
- * would never get its grant. */
+/*
+ * No lock is lost when the stream ends. But if the stream is refused, a waiter
+ * would never learn of its grant.
+ */
 static void on_subscription_end(struct job *j, struct reply *reply)
 {
     ((struct subscription *)j)->listed_revision = 0;
@@ -246,8 +268,10 @@ static void on_last_change(struct job *j, struct reply *reply)
     lose_key((struct pawl_waiter *)j, has_change ? r->changes[0].reason : "");
 }
 
-/* The key has ended while no stream was open, so only its history has the
- * reason. */
+/*
+ * The key was deleted while no stream was open, so only its history has the
+ * reason.
+ */
 static void ask_why_key_ended(struct pawl_waiter *w)
 {
     pawl__v1__changes_request__init(&w->changes);
@@ -261,7 +285,7 @@ static void ask_why_key_ended(struct pawl_waiter *w)
              on_last_change);
 }
 
-/* Returns NULL if the present stream has not reported the waiter's key. */
+/* Returns NULL if the current stream has not reported the waiter's key. */
 static const struct report *newest_report(const struct pawl_waiter *w)
 {
     for (size_t i = w->n_reports; i > 0; i--) {
@@ -272,7 +296,7 @@ static const struct report *newest_report(const struct pawl_waiter *w)
     return NULL;
 }
 
-/* Finds out from the reports whether the key was granted or has ended. */
+/* Finds out from the reports whether the key was granted or deleted. */
 static void check_key(struct pawl_waiter *w)
 {
     const struct subscription *s =
@@ -281,8 +305,10 @@ static void check_key(struct pawl_waiter *w)
 
     ASSERT(s != NULL); /* on_acquired() has started it */
     if (r == NULL) {
-        /* A token is the revision that has created the key. So the list would
-         * have had this key if it still existed. */
+        /*
+         * A token is the revision that created the key. So the listing would
+         * have included this key if it still existed.
+         */
         if (w->lock->token <= s->listed_revision) {
             ask_why_key_ended(w);
         }
@@ -314,8 +340,10 @@ static void forget_lease(struct job *j)
 
 /* ---- waiting ------------------------------------------------------------- */
 
-/* The timeout of a grant or an Acquire: the rest of the wait and the grace, but
- * at most the call timeout. */
+/*
+ * Returns the timeout for a lease grant or an Acquire: the remaining wait time
+ * plus GRACE_MS, but at most the call timeout.
+ */
 static uint64_t request_timeout_ms(const struct pawl_waiter *w)
 {
     const struct pawl *p = w->job.engine->p;
@@ -334,8 +362,10 @@ static uint64_t cleanup_timeout_ms(const struct pawl_waiter *w)
                w->is_ending ? w->end_timeout_ms : p->call_timeout_ms);
 }
 
-/* Does the wait go on after this failure? A try goes on only after the loss of
- * its lease, which it replaces. */
+/*
+ * Returns true if the wait continues after this failure. A try_only request
+ * continues only after the loss of its lease, which it replaces.
+ */
 static bool waits_on(const struct pawl_waiter *w, enum pawl_status st,
                      bool is_transient)
 {
@@ -356,7 +386,7 @@ lock_result(const Pawl__V1__AcquireResponse *from)
     return to;
 }
 
-/* Fails with the holder that a try has met. */
+/* Fails a try_only request, with an error that names the current holder. */
 static enum pawl_status lock_not_acquired(struct pawl *p, bool is_campaign,
                                           const Pawl__V1__AcquireResponse *r)
 {
@@ -431,8 +461,10 @@ static void begin_hold(struct pawl_waiter *w)
     job_set_ready(&w->job, READY_NOW);
 }
 
-/* The lease has ended. Unless that ends the wait, the lease is revoked and
- * forgotten, so that a later step grants a new one. */
+/*
+ * The lease is lost. Unless that ends the wait, revoke and forget the lease, so
+ * that a later step grants a new one.
+ */
 static void replace_lease(struct pawl_waiter *w, struct pawl_keepalive *k)
 {
     ASSERT(k->state >= LEASE_ENDED);
@@ -457,7 +489,10 @@ static bool needs_confirmation(const struct pawl_keepalive *k)
 /* The key is in the queue, and its lease is being renewed. */
 static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
 {
-    /* A grant may be old. With little time left, it waits for a renewal. */
+    /*
+     * A grant may be old. If the lease is about to expire, wait for a renewal
+     * before trusting the grant.
+     */
     bool trusts_grant =
         w->is_granted && pawl_keepalive_left_ms(k) >= k->ttl_ms / 3;
 
@@ -480,7 +515,10 @@ static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
     }
 }
 
-/* Gets the first thing that the waiter lacks: a lease, a key, or the grant. */
+/*
+ * Requests the first thing that the waiter does not have yet: a lease, a key,
+ * or the grant.
+ */
 static void go_on_waiting(struct pawl_waiter *w)
 {
     struct pawl_keepalive *k = w->hold.keepalive;
@@ -502,7 +540,7 @@ static void go_on_waiting(struct pawl_waiter *w)
     }
 }
 
-/* ---- leaving ------------------------------------------------------------- */
+/* ---- releasing and revoking ---------------------------------------------- */
 
 static void on_released(struct job *j, struct reply *reply)
 {
@@ -527,9 +565,11 @@ static void end_lost_hold(struct pawl_waiter *w)
     }
 }
 
-/* The lock is released before the lease is revoked, because the revoke may be
- * denied: it needs the permission for all keys that the program has attached to
- * the lease. */
+/*
+ * The lock is released before the lease is revoked, because the revoke may be
+ * denied: it needs permission for all keys that the application has attached to
+ * the lease.
+ */
 static void end_hold(struct pawl_waiter *w)
 {
     ASSERT(w->state == HOLDING);
@@ -606,7 +646,7 @@ static void step_waiter(struct job *j)
     }
 }
 
-/* ---- the program's side -------------------------------------------------- */
+/* ---- the public functions ------------------------------------------------ */
 
 /* Returns the error for an option that is invalid or has no effect, or NULL. */
 static const char *check_options(const struct pawl_lock_options *o,
@@ -627,7 +667,7 @@ static const char *check_options(const struct pawl_lock_options *o,
     return o->cancel_fd != NULL ? "a waiter excludes cancel_fd" : NULL;
 }
 
-/* value is NULL except in a campaign. */
+/* Starts a waiter. value is NULL unless it campaigns in an election. */
 static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
                               const struct pawl_bytes *value,
                               const struct pawl_lock_options *options,
@@ -696,7 +736,7 @@ bool pawl_waiter_wait(struct pawl_waiter *w, int64_t wait_ms)
     return is_over;
 }
 
-/* Ends the wait or the hold, unlocks the mutex, and frees w. */
+/* Cancels the wait or releases the lock, unlocks the mutex, and frees w. */
 static enum pawl_status finish(struct pawl *p, struct pawl_waiter *w)
 {
     enum pawl_status st;

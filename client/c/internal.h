@@ -1,7 +1,7 @@
 /*
  * internal.h - what the files that implement pawl.h share; it is not installed.
  * They build requests and convert responses, and call/call.h sends the
- * requests. Of pawlctl, only base/sync.c uses this header.
+ * requests. In pawlctl, only base/sync.c uses this header.
  */
 #ifndef PAWL_CLIENT_INTERNAL_H
 #define PAWL_CLIENT_INTERNAL_H
@@ -19,7 +19,7 @@
 struct pawl *pawl_clone(const struct pawl *p);
 void pawl_close_clone(struct pawl *p);
 
-/* Copies an option struct of the caller. If from is NULL, all is zero. */
+/* Copies the caller's option struct. If from is NULL, all fields are zeroed. */
 void options_copy(void *to, size_t size, const void *from);
 
 /* ---- kv.c, for txn.c and watch.c ---------------------------------------- */
@@ -33,17 +33,21 @@ Etcdserverpb__PutRequest put_message(struct pawl_bytes key,
                                      const struct pawl_put_options *o);
 Etcdserverpb__DeleteRangeRequest
 delete_message(const struct range *range, const struct pawl_delete_options *o);
-/* These convert a response to a part of result, or to a new result if that is
- * NULL. */
+/*
+ * These convert a response. They allocate it inside result, or as a new result
+ * if that is NULL.
+ */
 struct pawl_get_result *get_result(void *result,
                                    const Etcdserverpb__RangeResponse *from);
 struct pawl_put_result *put_result(void *result,
                                    const Etcdserverpb__PutResponse *from);
 struct pawl_delete_result *
 delete_result(void *result, const Etcdserverpb__DeleteRangeResponse *from);
-/* call_run_into() for a write or a transaction. The request is guarded if fence
- * is not NULL, and gets a sequence unless it is idempotent. guarded_path is the
- * same method in pawl.v1.KV. */
+/*
+ * Like call_run_into(), for a write or a transaction. The request is guarded if
+ * fence is not NULL, and gets a sequence number unless it is idempotent.
+ * guarded_path is the same method in pawl.v1.KV.
+ */
 enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,
                            const char *guarded_path, void *result);

@@ -2,8 +2,9 @@
  * keepalive.c - the leases of an engine, and the jobs that renew them.
  *
  * Leases whose TTLs differ by less than a factor of two form a group, and share
- * a renewer. So a short TTL does not shorten the attempts for a long one, and
- * does not wait for them.
+ * a renewer, the job that renews them in batches. So a short TTL does not
+ * shorten the timeout for renewing a long one, and does not wait for that
+ * renewal.
  *
  * A lease is valid for one TTL from when its grant or renewal was sent. Its
  * loss is reported in time even if the engine does not get to run: each query
@@ -14,10 +15,13 @@
 
 #include <stdio.h>
 
-#define BATCH_MAX 1000 /* the most leases in one renewal */
-/* The first group has the TTLs below this; each further one doubles it. */
+#define BATCH_MAX 1000 /* the maximum number of leases in one renewal */
+/*
+ * The first group has the TTLs below this bound; each further group doubles the
+ * bound.
+ */
 #define FIRST_GROUP_MS 2000
-/* The result of a renewal that shows nothing about a lease. */
+/* The TTL of a lease about which a renewal response says nothing. */
 #define TTL_UNKNOWN (-1)
 #define EXPIRED_ERROR "the TTL passed without a successful renewal"
 #define UNCONFIRMED_ERROR                                                      \
@@ -28,7 +32,7 @@ struct renewer {
     Pawl__V1__RenewRequest message;
     int64_t leases[BATCH_MAX];
     uint64_t sent_ms; /* when the last attempt began */
-    /* An etcd renews one lease in each call. */
+    /* The server is etcd, which renews only one lease per call. */
     bool is_etcd;
     Etcdserverpb__LeaseKeepAliveRequest single;
 };
@@ -61,8 +65,10 @@ uint64_t keepalive_confirmed_until_ms(const struct pawl_keepalive *k)
            pawl_scaled_ms(g->p, IDLE_TIMEOUT_MS);
 }
 
-/* Moves the loss of the lease to until_ms. Returns false if it is too late for
- * that: a loss that the program may have seen is final. */
+/*
+ * Sets the time at which the lease counts as lost to until_ms. Returns false if
+ * it is too late for that: a loss that the application may have seen is final.
+ */
 static bool move_loss(struct pawl_keepalive *k, uint64_t until_ms)
 {
     bool is_in_time;
@@ -92,7 +98,9 @@ void keepalive_update(struct pawl_keepalive *k)
     job_wake(&k->job);
 }
 
-/* A server has confirmed ttl_s for a request that was sent at sent_ms. */
+/*
+ * Records that a server confirmed ttl_s for a request that was sent at sent_ms.
+ */
 static void set_valid(struct pawl_keepalive *k, uint64_t sent_ms, int64_t ttl_s)
 {
     ASSERT(k->state == LEASE_RENEWING);
@@ -129,8 +137,10 @@ static int compare_due(const struct pawl_keepalive *a,
     return (a->due_ms > b->due_ms) - (a->due_ms < b->due_ms);
 }
 
-/* Builds the request for one attempt of a renewal, with the most urgent leases.
- * It also takes those that are due soon, so that they gather in few calls. */
+/*
+ * Builds the request for one attempt of a renewal, with the most urgent leases.
+ * It also takes those that are due soon, to batch them into few calls.
+ */
 static void choose_leases(void *context)
 {
     struct renewer *r = context;
@@ -160,8 +170,10 @@ static void choose_leases(void *context)
     r->single.id = r->leases[0];
 }
 
-/* Returns the new TTL of the lease, 0 if it has ended, or a negative number if
- * the response does not show either. */
+/*
+ * Returns the new TTL of the lease, 0 if it no longer exists, or a negative
+ * number if the response does not show either.
+ */
 static int64_t ttl_in_response(const struct renewer *r,
                                const struct pawl_keepalive *k,
                                const void *response)
@@ -181,7 +193,7 @@ static void take_ttl(const struct renewer *r, struct pawl_keepalive *k,
     int64_t ttl_s = ttl_in_response(r, k, response);
 
     ASSERT(k->is_in_renewal);
-    k->is_in_renewal = false; /* another TTL may move it to another group */
+    k->is_in_renewal = false; /* a different TTL may move it to another group */
     if (ttl_s > 0) {
         set_valid(k, r->sent_ms, ttl_s);
     } else if (ttl_s == 0) {
@@ -235,7 +247,10 @@ static struct request renewal_request(struct renewer *r, uint64_t ttl_ms)
         request = (struct request){
             REQUEST("/pawl.v1.Lease/Renew", &r->message, pawl__v1, renew)};
     }
-    /* A renewal is due after a third of the TTL. The rest is two attempts. */
+    /*
+     * A renewal is due after a third of the TTL. The rest leaves time for two
+     * attempts.
+     */
     request.timeout_ms = ttl_ms * 2 / 3;
     request.renewal_ms = ttl_ms / 3;
     request.prepare = choose_leases;
@@ -343,7 +358,10 @@ static void on_granted(struct job *j, struct reply *reply)
         keepalive_end(k, reply->status, NULL);
         k->is_replaceable = reply->is_transient;
         if (reply->status == PAWL_EXISTS) {
-            /* The id is taken. The owner tries the next, as after a loss. */
+            /*
+             * The id is in use. The owner tries the next id, as it does after a
+             * loss.
+             */
             k->is_replaceable = true;
             j->status = PAWL_LOST;
         }
@@ -417,7 +435,7 @@ bool keepalive_revoke(struct pawl_keepalive *k, uint64_t timeout_ms)
     return k->state == LEASE_GONE;
 }
 
-/* ---- the program's side -------------------------------------------------- */
+/* ---- the public functions ------------------------------------------------ */
 
 struct pawl_keepalive *pawl_keepalive_start(struct pawl *p, int64_t lease,
                                             int64_t ttl_s)
@@ -429,8 +447,10 @@ struct pawl_keepalive *pawl_keepalive_start(struct pawl *p, int64_t lease,
         k->lease = lease;
         k->is_relied_on = true;
         k->ttl_ms = (uint64_t)MAX(ttl_s, 1) * 1000;
-        /* The age of the lease is unknown. So it is renewed at once, and counts
-         * as valid for only half of its TTL until then. */
+        /*
+         * The age of the lease is unknown. So it is renewed immediately, and
+         * counts as valid for only half of its TTL until then.
+         */
         k->due_ms = 0;
         k->job.ready_ms = clock_boot_ms() + k->ttl_ms / 2;
         add_lease(k, (int64_t)random_u64() | INT64_MIN);

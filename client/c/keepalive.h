@@ -1,12 +1,15 @@
 /*
  * keepalive.h - a lease in the engine. It wakes its owner after each change.
- * All functions are for the engine's thread, with the mutex.
- * docs/lock-protocol.md defines *valid*, *block* and *confirmation*.
+ * All functions are for the engine's thread, with the mutex. The terms are from
+ * docs/lock-protocol.md. A lease is *valid* for one TTL after its grant or last
+ * successful renewal was sent. A *block* is the range of lease ids that one
+ * engine uses. A *confirmation* is a server message which shows that a lock key
+ * still exists.
  *
  *     GRANTING ---> RENEWING ---> ENDED ---> REVOKING ---> GONE
  *
- * Any state may be skipped. In ENDED the status of the job has the reason,
- * and in GONE the outcome of the revoke.
+ * Any state may be skipped. In ENDED the status of the job has the reason, and
+ * in GONE it has the outcome of the revoke.
  */
 #ifndef PAWL_CLIENT_KEEPALIVE_H
 #define PAWL_CLIENT_KEEPALIVE_H
@@ -15,7 +18,7 @@
 
 #include "client/c/engine.h"
 
-#define LEASE_COUNTER_BITS 24 /* the other bits of an id are its block */
+#define LEASE_COUNTER_BITS 24 /* the higher bits of an id are its block */
 
 struct pawl_keepalive {
     /* The job becomes ready when the lease is lost: at valid_ms, or earlier
@@ -34,32 +37,40 @@ struct pawl_keepalive {
      * keepalives gets a random negative key. */
     int64_t key;
     UT_hash_handle hh;
-    uint64_t ttl_ms; /* without delay_s */
-    int64_t delay_s; /* a part of the TTL that the holder must not rely on */
+    uint64_t ttl_ms; /* the TTL without delay_s */
+    /* lock-delay: the part of the TTL that the holder must not rely on */
+    int64_t delay_s;
     uint64_t grant_sent_ms; /* the first TTL counts from here */
-    uint64_t due_ms;        /* the time for the next renewal */
-    uint64_t valid_ms;      /* the end of the lease's validity */
+    uint64_t due_ms;        /* when the next renewal is due */
+    uint64_t valid_ms;      /* when the lease stops being valid */
     bool has_lock_key;      /* Acquire has returned a key with this lease */
-    uint64_t acquired_ms;   /* when it has last done so */
-    bool is_in_renewal;     /* the running attempt of its renewer has it */
+    uint64_t acquired_ms;   /* when Acquire last returned that key */
+    bool is_in_renewal;     /* it is part of the renewal request in flight */
     size_t place;           /* its index in that request and in the response */
-    bool is_relied_on; /* the lease is permanently lost once it is not valid */
-    bool lacks_confirmation; /* ready_ms is before valid_ms */
+    /*
+     * The application relies on the lease, so it is permanently lost once it
+     * stops being valid.
+     */
+    bool is_relied_on;
+    /* ready_ms is before valid_ms, because the last confirmation is too old. */
+    bool lacks_confirmation;
     bool is_missing;     /* the grant has failed: there is nothing to revoke */
-    bool is_replaceable; /* in ENDED: another lease may succeed */
-    struct buffer session; /* the lease as a session; empty with an etcd */
+    bool is_replaceable; /* in ENDED: granting another lease may succeed */
+    struct buffer session; /* the lease's pawl-session value; empty with etcd */
     Etcdserverpb__LeaseGrantRequest grant;
     Etcdserverpb__LeaseRevokeRequest revoke;
 };
 
-/* Grants a lease in the engine's block, and renews it. timeout_ms and
- * is_patient are for the grant, as in struct request. The grant takes over the
- * owner's backoff. The owner frees the lease with job_stop(). */
+/*
+ * Grants a lease in the engine's block, and renews it. timeout_ms and
+ * is_patient apply to the grant, as in struct request. The grant takes over the
+ * owner's backoff. The owner frees the lease with job_stop().
+ */
 struct pawl_keepalive *keepalive_grant(struct job *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
                                        bool is_patient);
 /*
- * Returns until when a lease with the key of a lock may count as valid: its
+ * Returns the time until which a lease with a lock key may count as valid: its
  * TTL + IDLE_TIMEOUT_MS after the newest confirmation of that key, which is
  * acquired_ms or the engine's last_message_ms.
  */

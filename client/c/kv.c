@@ -54,9 +54,11 @@ struct min_revision {
     char text[24];
 };
 
-/* Adds the minimum revision of the options to r; m is its memory. With this
- * metadata, pawld responds without asking the leader. An etcd ignores it, so
- * the read must stay linearizable to be new enough there. */
+/*
+ * Adds the minimum revision of the options to r; m is its memory. With this
+ * metadata, pawld responds without asking the leader. An etcd server ignores
+ * it, so the read must stay linearizable to be fresh enough there.
+ */
 static void set_min_revision(const struct pawl *p,
                              const struct pawl_get_options *o,
                              struct min_revision *m, struct request *r)
@@ -165,9 +167,9 @@ enum pawl_status pawl_get_stream(
 /* ---- the fence ----------------------------------------------------------- */
 
 /*
- * A guarded write goes to pawl.v1.KV, which an etcd does not have. With
- * etcdserverpb.KV, an etcd would ignore the fence and write. A write with a
- * sequence goes there for the same reason.
+ * A guarded write goes to pawl.v1.KV, which an etcd server does not have. With
+ * etcdserverpb.KV, an etcd server would ignore the fence and write. A write
+ * with a sequence number goes there for the same reason.
  */
 enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,

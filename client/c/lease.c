@@ -81,8 +81,10 @@ enum pawl_status pawl_lease_revoke(struct pawl *p, int64_t lease,
         ETCD_REQUEST("Lease/LeaseRevoke", &m, lease_revoke),
         .retry = RETRY_IDEMPOTENT,
         .has_effect = true,
-        /* A sequence keeps a delayed attempt from ending a later lease with
-         * the same id. */
+        /*
+         * A sequence number keeps a delayed attempt from revoking a later lease
+         * with the same id.
+         */
         .sequence = SEQUENCE_IF_OPEN,
         .done_if = CAUSE_NO_LEASE,
         .convert = header_convert,

@@ -1,6 +1,4 @@
-/*
- * lock.c - releases, breaks and inspects locks. hold.c takes them.
- */
+/* lock.c - releases, breaks and inspects locks. hold.c acquires them. */
 #include "client/c/internal.h"
 
 static void *release_convert(const void *m)

@@ -73,8 +73,11 @@ void options_copy(void *to, size_t size, const void *from)
     }
 }
 
-/* The files are read again later, when the program may have changed its
- * directory. Links are not resolved, because a renewal may replace them. */
+/*
+ * The files are read again later, when the program may have changed its
+ * directory. Symbolic links are not resolved, because a certificate renewal may
+ * replace them.
+ */
 static const char *absolute(struct arena *arena, const char *file)
 {
     char *directory;
@@ -134,8 +137,11 @@ static bool load_tls(struct pawl *p, const struct pawl_options *o, char *error)
     return p->common->tls != NULL;
 }
 
-/* libevent ends the process if it lacks the three descriptors of a new base. So
- * they are tried first, with a margin for other threads. */
+/*
+ * libevent terminates the process if it cannot get the three descriptors for a
+ * new event base. So check first that they are available, with a margin for
+ * other threads.
+ */
 static struct event_base *base_new(void)
 {
     int fds[6];
@@ -154,7 +160,10 @@ static struct event_base *base_new(void)
     return n == ARRAY_LENGTH(fds) ? event_base_new() : NULL;
 }
 
-/* Takes the endpoints. Returns NULL if the process has no descriptors left. */
+/*
+ * Creates a handle, which takes ownership of endpoints. Returns NULL if the
+ * process has no descriptors left.
+ */
 static struct pawl *handle_new(struct endpoints endpoints)
 {
     struct event_base *base = base_new();
@@ -314,7 +323,10 @@ struct pawl *pawl_clone(const struct pawl *p)
     return clone;
 }
 
-/* This also frees an original handle. The last handle frees what all share. */
+/*
+ * This also frees a handle that is not a clone. The last handle frees the
+ * shared state.
+ */
 void pawl_close_clone(struct pawl *p)
 {
     identity_stop_probes(p);

@@ -14,10 +14,11 @@
  *     pawl_close(p);
  *
  * The library is for applications: keys, watches, leases, locks, elections and
- * history. Users, members, guards and backups are managed with pawlctl.
+ * history. Users, members, guarded prefixes and backups are managed with
+ * pawlctl.
  *
- * Threads: a struct pawl belongs to one thread at a time and has connections
- * and an event loop of its own; different handles share nothing. After fork(),
+ * Threads: a struct pawl belongs to one thread at a time and has its own
+ * connections and event loop; different handles share nothing. After fork(),
  * the child must neither use nor close a handle of its parent.
  *
  * All keepalives, watches, holds and registrations of a handle share one thread
@@ -29,14 +30,15 @@
  * closes it.
  *
  * A call blocks until the server responds, or until call_timeout_ms have
- * passed, unless its description gives another limit. Signals do not end a
- * call.
+ * passed, unless its description gives another limit. Signals do not interrupt
+ * a call.
  *
  * Retries: calls are retried at other endpoints until the timeout, with a new
- * login if a token has expired. A write of keys takes effect once, however
- * often it is retried. To ensure that, the handle has a lease from its first
- * write on. The lease ends when the handle is closed, or has been idle for
- * twice call_timeout_ms plus 10 s.
+ * login if an auth token has expired. A write of keys takes effect once,
+ * however often it is retried. To ensure that, the handle's first write opens a
+ * session, which is a lease. The lease is revoked when the handle is closed,
+ * and expires when the handle has been idle for twice call_timeout_ms plus 10
+ * s.
  *
  * A failed call has changed nothing, and will change nothing later, unless its
  * status is PAWL_MAYBE_APPLIED, PAWL_RESULT_LOST or PAWL_COMPARE_FAILED. The
@@ -44,11 +46,10 @@
  * attempt has shown whether it was applied.
  *
  * With etcd, through a proxy that drops metadata, and in a cluster that grants
- * no more leases, a write is retried
- * only if it certainly was not applied. Otherwise it returns PAWL_MAYBE_APPLIED
- * at once. pawl_lock_release() and pawl_lease_revoke() are idempotent too, but
- * return PAWL_MAYBE_APPLIED if there was no response in time; it is always safe
- * to retry them.
+ * no more leases, a write is retried only if it certainly was not applied.
+ * Otherwise it returns PAWL_MAYBE_APPLIED immediately. pawl_lock_release() and
+ * pawl_lease_revoke() are idempotent too, but return PAWL_MAYBE_APPLIED if
+ * there was no response in time; it is always safe to retry them.
  *
  * Option structs: NULL means all defaults, and zero is the default of every
  * field. So an initializer names only the fields that it needs. The field
@@ -59,12 +60,12 @@
  * may be NULL if the result is not needed. On failure the result is NULL.
  *
  * The bytes in a result are followed by a zero byte, which their size does not
- * count. So a text can be used as a C string.
+ * count. So text can be used as a C string.
  *
- * Running out of memory aborts the program. A lack of descriptors only fails a
- * call, with one exception. pawl_open() and the start of the handle's thread
- * check that six descriptors are free. If other threads take them at that
- * moment, libevent ends the process.
+ * Running out of memory aborts the program. Running out of descriptors only
+ * fails a call, with one exception. pawl_open() and the start of the handle's
+ * thread check that six descriptors are free. If other threads take them at
+ * that moment, libevent terminates the process.
  */
 #ifndef PAWL_H
 #define PAWL_H
@@ -88,20 +89,21 @@ extern "C" {
 
 enum pawl_status {
     PAWL_OK = 0,
-    PAWL_INVALID = 1,        /* the request or an option is wrong */
-    PAWL_NOT_FOUND = 2,      /* no such lease; ignore_value or
-                                ignore_lease: no such key */
-    PAWL_EXISTS = 3,         /* a lease with that id exists already */
-    PAWL_NOT_ACQUIRED = 4,   /* another holder had the lock until the timeout */
-    PAWL_LOST = 5,           /* the lease ended, and its keys and locks too */
-    PAWL_FENCED = 6,         /* guarded write refused: the lock is not held */
-    PAWL_REFUSED = 7,        /* the server's state does not allow it */
-    PAWL_OUT_OF_RANGE = 8,   /* a compacted or future revision; TTL too large */
-    PAWL_LIMIT = 9,          /* too large, too many, no space */
-    PAWL_DENIED = 10,        /* authentication or permission */
-    PAWL_UNSUPPORTED = 11,   /* by the server or by this version of libpawl */
-    PAWL_UNAVAILABLE = 12,   /* no server could serve it; nothing was changed */
-    PAWL_TIMEOUT = 13,       /* no response in time; nothing was changed */
+    PAWL_INVALID = 1,      /* the request or an option is wrong */
+    PAWL_NOT_FOUND = 2,    /* no such lease; ignore_value or
+                              ignore_lease: no such key */
+    PAWL_EXISTS = 3,       /* a lease with that id exists already */
+    PAWL_NOT_ACQUIRED = 4, /* another holder had the lock until the timeout */
+    /* The lease expired or was revoked; its keys and locks are gone. */
+    PAWL_LOST = 5,
+    PAWL_FENCED = 6,       /* guarded write refused: the lock is not held */
+    PAWL_REFUSED = 7,      /* the server's state does not allow it */
+    PAWL_OUT_OF_RANGE = 8, /* a compacted or future revision; TTL too large */
+    PAWL_LIMIT = 9,        /* too large, too many, no space */
+    PAWL_DENIED = 10,      /* authentication or permission */
+    PAWL_UNSUPPORTED = 11, /* not supported by the server or by this libpawl */
+    PAWL_UNAVAILABLE = 12, /* no server could serve it; nothing was changed */
+    PAWL_TIMEOUT = 13,     /* no response in time; nothing was changed */
     PAWL_MAYBE_APPLIED = 14, /* a write without a response: it may have been
                                 applied, or may still be */
     PAWL_INTERNAL = 15,      /* the server or the connection violated the
@@ -112,10 +114,16 @@ enum pawl_status {
     /* As PAWL_RESULT_LOST, for a transaction whose comparison failed: its else
      * branch was executed. */
     PAWL_COMPARE_FAILED = 17,
-    PAWL_OTHER_CLUSTER = 18, /* as after a recovery: open a new handle */
+    /*
+     * The server is in another cluster, as after a disaster recovery: open a
+     * new handle.
+     */
+    PAWL_OTHER_CLUSTER = 18,
 };
 
-/* Returns a short text such as "not found", also for an unknown status. */
+/*
+ * Returns a short description such as "not found", even for an unknown status.
+ */
 PAWL_API const char *pawl_status_text(enum pawl_status status);
 
 /* The library's own version, such as "1.0.0". */
@@ -172,30 +180,30 @@ struct pawl_options {
      */
     bool in_order;
     /*
-     * The files for TLS are in PEM format, and are read again when they change;
+     * The TLS files are in PEM format, and are read again when they change;
      * their names are copied. If they cannot be used then, the last good ones
-     * stay in use. TLS is used for endpoints with https:// or
-     * unixs://. It is used for endpoints without a scheme if one of the next
-     * five fields is set.
+     * stay in use. TLS is used for endpoints with https:// or unixs://. It is
+     * used for endpoints without a scheme if one of the next five fields is
+     * set.
      */
     const char *ca_file; /* CAs that sign certificates of servers; NULL: those
                             of the system */
     /* This client's certificate and key; NULL: none. */
     const char *cert_file, *key_file;
     bool tls;             /* use TLS for endpoints without a scheme */
-    bool tls_skip_verify; /* accept any server: anybody can read the data */
+    bool tls_skip_verify; /* accept any server certificate; this is insecure */
     /*
-     * The user for servers with authentication, or NULL. Both texts are copied.
-     * The library logs in by itself. While authentication is off, both are
-     * ignored.
+     * The user for servers with authentication, or NULL. Both strings are
+     * copied. The library logs in automatically. While authentication is off,
+     * both are ignored.
      */
     const char *user, *password;
     /*
-     * In place of endpoints: a domain with the SRV records
-     * _etcd-client-ssl._tcp or _etcd-client._tcp. With options for TLS, only
-     * the first kind is used. pawl_open() waits for DNS. Without ca_file,
-     * servers with TLS must be in that domain. If discovery_srv_name is not
-     * NULL, the records are _etcd-client[-ssl]-NAME._tcp.
+     * DNS discovery, as an alternative to endpoints: a domain with the SRV
+     * records _etcd-client-ssl._tcp or _etcd-client._tcp. If TLS options are
+     * set, only the first kind is used. pawl_open() waits for DNS. Without
+     * ca_file, servers with TLS must be in that domain. If discovery_srv_name
+     * is not NULL, the records are _etcd-client[-ssl]-NAME._tcp.
      */
     const char *discovery_srv, *discovery_srv_name;
     uint64_t reserved[32];
@@ -203,8 +211,8 @@ struct pawl_options {
 
 /*
  * Open a handle; its first call connects. Returns NULL if the options are
- * wrong or descriptors are lacking, and writes the reason to error, which is a
- * buffer of PAWL_ERROR_BYTES or NULL.
+ * invalid or the process has run out of descriptors, and writes the reason to
+ * error, which is a buffer of PAWL_ERROR_BYTES or NULL.
  */
 PAWL_API struct pawl *pawl_open(const struct pawl_options *options,
                                 char *error);
@@ -212,9 +220,9 @@ PAWL_API struct pawl *pawl_open(const struct pawl_options *options,
  * Close the handle; NULL is fine. If the handle has written, this revokes its
  * lease, and waits up to 0.5 s for the response.
  *
- * Holds, waiters, keepalives, watches and registrations go on, because another
- * thread may still rely on them: a lock stays held and renewed. End them first,
- * or later with any other handle.
+ * Holds, waiters, keepalives, watches and registrations keep running, because
+ * another thread may still rely on them: a lock stays held and renewed. Release
+ * or stop them first, or later through any other handle.
  */
 PAWL_API void pawl_close(struct pawl *p);
 
@@ -233,26 +241,31 @@ PAWL_API const char *pawl_endpoint(const struct pawl *p, size_t index);
 
 /*
  * Check that all endpoints belong to one cluster, and return PAWL_OTHER_CLUSTER
- * if they do not. A handle with several endpoints does this by itself before
- * its first call. The check waits for an eighth of connect_timeout_ms, or of
- * call_timeout_ms if that is less. Endpoints that do not respond are left out.
+ * if they do not. A handle with several endpoints does this automatically
+ * before its first call. The check waits for an eighth of connect_timeout_ms,
+ * or of call_timeout_ms if that is less. Endpoints that do not respond are
+ * skipped.
  *
- * Every handle stays with its first cluster: a pawld of
+ * Every handle is bound to the first cluster that responds to it: a server of
  * another cluster rejects its calls with PAWL_OTHER_CLUSTER. A cluster that was
  * restored from a backup counts as another cluster, and needs a new handle.
  */
 PAWL_API enum pawl_status pawl_compare_endpoints(struct pawl *p);
 
 /*
- * A listener gets each change of a state, and at first false if the state is
- * false. The listeners of a handle run one at a time, on a further thread. They
- * must not call a function that takes the handle.
+ * A listener is a callback that is called with each change of a boolean state.
+ * It is also called initially if the state is false. The listeners of a handle
+ * run one at a time, on a separate thread. They must not call a function that
+ * takes the handle.
  */
 typedef void pawl_listener(void *context, bool state);
 
-/* Set the listener, or NULL. It gets false when no server has served the handle
- * for call_timeout_ms, and true with the next response. An idle handle notices
- * nothing. Returns PAWL_LIMIT if the process has no thread left. */
+/*
+ * Set the connection listener; NULL removes it. It is called with false when no
+ * server has served the handle for call_timeout_ms, and with true at the next
+ * response. An idle handle detects nothing. Returns PAWL_LIMIT if the process
+ * cannot create the thread.
+ */
 PAWL_API enum pawl_status
 pawl_on_connection(struct pawl *p, pawl_listener *listener, void *context);
 
@@ -303,7 +316,7 @@ struct pawl_get_options {
                               may be stale. By default reads are linearizable */
     bool keys_only;
     bool count_only;
-    int64_t limit;    /* the largest number of keys; 0: no limit */
+    int64_t limit;    /* the maximum number of keys; 0: no limit */
     int64_t revision; /* read the keys at that revision; 0: the newest */
     enum pawl_order order;
     enum pawl_sort_by sort_by;
@@ -356,7 +369,7 @@ PAWL_API enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
  * once. After the first piece no other endpoint is tried, so a later failure
  * leaves the range incomplete.
  *
- * PAWL_UNSUPPORTED  another order, bounds of revisions, or an etcd before 3.7
+ * PAWL_UNSUPPORTED  another sort order, revision bounds, or etcd before 3.7
  */
 PAWL_API enum pawl_status pawl_get_stream(
     struct pawl *p, struct pawl_bytes key,
@@ -365,11 +378,11 @@ PAWL_API enum pawl_status pawl_get_stream(
     void *context);
 
 /*
- * A guarded write: the server refuses it with PAWL_FENCED unless (key, token),
- * from pawl_lock_hold(), hold the lock when the write is applied. With an
- * etcd server nothing is written, and the status is PAWL_UNSUPPORTED. Below a
- * guarded prefix ('pawlctl guard add'), a write without a fence gets
- * PAWL_FENCED too.
+ * A fence makes a write a guarded write: the server refuses it with PAWL_FENCED
+ * unless the lock key and fencing token, from pawl_lock_hold(), still hold the
+ * lock when the write is applied. With an etcd server nothing is written, and
+ * the status is PAWL_UNSUPPORTED. Under a guarded prefix ('pawlctl guard add'),
+ * a write without a fence gets PAWL_FENCED too.
  */
 struct pawl_fence {
     struct pawl_bytes key;
@@ -377,7 +390,7 @@ struct pawl_fence {
 };
 
 struct pawl_put_options {
-    int64_t lease;     /* the key is deleted when this lease ends; 0: none */
+    int64_t lease;     /* the key is deleted with this lease; 0: none */
     bool prev_kv;      /* return the previous key-value pair */
     bool ignore_value; /* keep the key's value; the argument must be empty */
     bool ignore_lease; /* keep the key's lease */
@@ -555,7 +568,7 @@ struct pawl_change {
 
 struct pawl_history_options {
     int64_t before; /* only changes below this revision; 0: all */
-    int64_t limit;  /* the largest number of changes; never above 100 */
+    int64_t limit;  /* the maximum number of changes; at most 100 */
     uint64_t reserved[8];
 };
 
@@ -618,13 +631,18 @@ struct pawl_lease_result {
 PAWL_API enum pawl_status pawl_lease_grant(struct pawl *p, int64_t ttl_s,
                                            int64_t lease,
                                            struct pawl_lease_result **result);
-/* Renew the lease once, so that its TTL starts again. Returns PAWL_NOT_FOUND if
- * the lease has ended. pawl_keepalive_start() renews a lease continuously. */
+/*
+ * Renew the lease once, so that its TTL starts again. Returns PAWL_NOT_FOUND if
+ * the lease has expired or was revoked. pawl_keepalive_start() renews a lease
+ * continuously.
+ */
 PAWL_API enum pawl_status
 pawl_lease_keepalive(struct pawl *p, int64_t lease,
                      struct pawl_lease_result **result);
-/* End the lease and delete its keys. Returns PAWL_NOT_FOUND if it has ended
- * already. */
+/*
+ * Revoke the lease and delete its keys. Returns PAWL_NOT_FOUND if it has
+ * already expired or been revoked.
+ */
 PAWL_API enum pawl_status pawl_lease_revoke(struct pawl *p, int64_t lease,
                                             struct pawl_header **result);
 
@@ -658,11 +676,12 @@ pawl_lease_list(struct pawl *p, struct pawl_lease_list_result **result);
  * A keepalive renews a lease every third of its TTL, in the background,
  * until it is stopped or the lease is lost.
  *
- * The lease is lost when the server reports that it has ended, or when the TTL
- * has passed since the last successful renewal was sent. The time is measured
- * by a local clock that also counts while the machine sleeps. So the program
- * learns of the loss before another client can get the lock. Writes that are
- * already on their way may still arrive later: guard them with a pawl_fence.
+ * The lease is lost when the server reports that it has expired or was revoked,
+ * or when the TTL has passed since the last successful renewal was sent. The
+ * time is measured by a local clock that also counts while the machine sleeps.
+ * So the program learns of the loss before another client can get the lock.
+ * Writes that are already in flight may still arrive later: guard them with a
+ * pawl_fence.
  *
  * Functions that take a keepalive may be called from any thread.
  */
@@ -670,7 +689,8 @@ struct pawl_keepalive;
 
 /*
  * Start a keepalive. Do so right after the grant: before the first renewal the
- * lease counts as valid for only half of ttl_s. Returns NULL for PAWL_LIMIT.
+ * lease counts as valid for only half of ttl_s. Returns NULL if the background
+ * thread cannot be started (PAWL_LIMIT).
  */
 PAWL_API struct pawl_keepalive *
 pawl_keepalive_start(struct pawl *p, int64_t lease, int64_t ttl_s);
@@ -685,16 +705,17 @@ PAWL_API uint64_t pawl_keepalive_left_ms(struct pawl_keepalive *k);
  * text is empty if neither has happened. */
 PAWL_API void pawl_keepalive_error(struct pawl_keepalive *k, char *text,
                                    size_t text_bytes);
-/* Ends the renewals, not the lease, and frees k. NULL is fine. */
+/* Stops the renewals without revoking the lease, and frees k. k may be NULL. */
 PAWL_API void pawl_keepalive_stop(struct pawl_keepalive *k);
 
-/* ---- a key that ends with its process ------------------------------------ */
+/* ---- registrations: ephemeral keys --------------------------------------- */
 
 /*
- * A registration keeps a key in the store, until it is closed or its process
- * has been dead for the TTL. A key that has expired or was deleted is put back.
- * A new registration takes the key; an older one then waits until the key is
- * vacant. The user must be allowed to read and write the key.
+ * A registration keeps an ephemeral key in the store, as for service discovery,
+ * until it is closed or its process has been dead for the TTL. A key that has
+ * expired or was deleted is put back. A new registration takes over the key; an
+ * older one then waits until the key no longer exists. The user must be allowed
+ * to read and write the key.
  */
 struct pawl_registration;
 
@@ -707,16 +728,23 @@ pawl_register(struct pawl *p, struct pawl_bytes key, struct pawl_bytes value,
 PAWL_API enum pawl_status pawl_registration_update(struct pawl *p,
                                                    struct pawl_registration *r,
                                                    struct pawl_bytes value);
-/* Does the key have the lease of r, and is that valid? Any thread may call this
- * function and the next two. */
+/*
+ * Returns true if the key is attached to the lease of r, and that lease is
+ * valid. Any thread may call this function and the next two.
+ */
 PAWL_API bool pawl_registration_is_registered(struct pawl_registration *r);
-/* Set the listener of that state, as pawl_on_connection() does. */
+/*
+ * Set a listener for pawl_registration_is_registered(), as pawl_on_connection()
+ * does.
+ */
 PAWL_API enum pawl_status
 pawl_registration_on_change(struct pawl_registration *r,
                             pawl_listener *listener, void *context);
-/* Copies to text why the key will never be put back, as in another cluster or
- * without the permission; the listener then gets a last false. Otherwise the
- * text is empty. */
+/*
+ * Copies to text why the key will never be put back, for example because the
+ * server is in another cluster or permission is denied; the listener is then
+ * called a last time, with false. Otherwise the text is empty.
+ */
 PAWL_API void pawl_registration_error(struct pawl_registration *r, char *text,
                                       size_t text_bytes);
 /* Revoke the lease, and free r. NULL is fine. After a failure the key expires.
@@ -749,10 +777,11 @@ struct pawl_watch_options {
     bool no_deletes;
     bool progress; /* also receive the periodic progress notifications */
     /*
-     * This option is for a program that keeps a copy of the keys. Unless
-     * revision is set, the first result has all keys, as puts. Their changes
-     * follow. If the next revision was compacted, the watch does not end: it
-     * reads all keys again. Each read is one pawl_get(), with its limits.
+     * This option is for a program that keeps a local cache of the keys (list
+     * and watch). Unless revision is set, the first result has all keys, as
+     * puts. Their changes follow. If the next revision was compacted, the watch
+     * does not end: it reads all keys again. Each read is one pawl_get(), with
+     * its limits.
      */
     bool current_keys;
     uint64_t reserved[8];
@@ -784,8 +813,10 @@ PAWL_API enum pawl_status
 pawl_watch_start(struct pawl *p, struct pawl_bytes key,
                  const struct pawl_watch_options *options,
                  struct pawl_watch **watch);
-/* A descriptor for poll() that is readable while pawl_watch_next() would return
- * at once. */
+/*
+ * A descriptor for poll() that is readable while pawl_watch_next() would return
+ * immediately.
+ */
 PAWL_API int pawl_watch_fd(struct pawl_watch *w);
 /*
  * Take the next changes. The call waits up to wait_ms for them, or without a
@@ -806,19 +837,23 @@ PAWL_API enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
  * all changes. Several requests may get only one notification. Any thread may
  * call this. */
 PAWL_API void pawl_watch_request_progress(struct pawl_watch *w);
-/* Has the watch a server, and has it received all changes that it has missed?
- * They may still wait for pawl_watch_next(). An unresponsive server is noticed
- * after
- * 6 s; an etcd only if it does not respond to pings either. */
+/*
+ * Returns true if the watch is up to date: it is connected to a server, and has
+ * received all changes that it had missed. They may still be queued for
+ * pawl_watch_next(). An unresponsive server is detected after 6 s; an etcd
+ * server only if it does not respond to pings either.
+ */
 PAWL_API bool pawl_watch_is_current(struct pawl_watch *w);
-/* When the watch was last known to be current, or was started, in milliseconds
- * since 1970. Returns 0 if it is current. */
+/*
+ * Returns when the watch was last known to be up to date, or was started, in
+ * milliseconds since 1970. Returns 0 if it is up to date now.
+ */
 PAWL_API int64_t pawl_watch_stale_since(struct pawl_watch *w);
 /* Copies to text why the watch has ended, or why it has no connection now.
  * Otherwise the text is empty. */
 PAWL_API void pawl_watch_error(struct pawl_watch *w, char *text,
                                size_t text_bytes);
-/* End the watch and free w. NULL is fine. */
+/* Cancel the watch and free w. w may be NULL. */
 PAWL_API void pawl_watch_stop(struct pawl_watch *w);
 
 /* ---- locks --------------------------------------------------------------- */
@@ -832,39 +867,44 @@ PAWL_API void pawl_watch_stop(struct pawl_watch *w);
  *
  * Shared locks and semaphores use the same queue. A key holds the lock if all
  * older keys have the same mode, and there are fewer of them than the mode
- * allows. So no waiter is overtaken. A holder that asks again
- * may wait for itself.
+ * allows. So no waiter is overtaken. Locks are not reentrant: a holder that
+ * requests the lock again may wait for itself.
  *
  * Most programs need only pawl_lock_hold() and pawl_hold_release().
  */
 struct pawl_lock_options {
     int64_t ttl_s;   /* 0: 10 */
-    int64_t wait_ms; /* 0 or -1: as long as it takes */
+    int64_t wait_ms; /* 0 or -1: wait indefinitely */
     bool try_only;   /* do not wait at all; wait_ms must be 0 */
     /*
-     * The wait ends once this descriptor (a signalfd, an eventfd) is readable:
-     * PAWL_TIMEOUT, or PAWL_MAYBE_APPLIED if the key may stay queued. Nothing
-     * is read from it. NULL: none. Use it in a program that may be told to stop
-     * while it waits: if a program is killed just as it gets the lock, the lock
-     * stays taken until the lease ends.
+     * The wait is cancelled once this descriptor (a signalfd, an eventfd) is
+     * readable. The call then returns PAWL_TIMEOUT, or PAWL_MAYBE_APPLIED if
+     * the key may stay queued. Nothing is read from it. NULL: none. Use it in a
+     * program that may be told to stop while it waits: if a program is killed
+     * just as it gets the lock, the lock stays taken until the lease expires.
      */
     const int *cancel_fd;
-    /* Stored in the lock's key, for operators: "ann@host1, pid 7". It is
-     * borrowed for the call. It may be empty, and in a campaign it must be
-     * empty. */
+    /*
+     * A description of the owner for operators, stored as the value of the lock
+     * key: "ann@host1, pid 7". It is borrowed for the call. It may be empty,
+     * and in an election it must be empty.
+     */
     struct pawl_bytes owner;
     /*
      * These two fields choose the mode, which is exclusive by default. At most
-     * one of them may be set, and a campaign allows neither.
+     * one of them may be set, and an election allows neither.
      */
     bool shared; /* any number of holders; their tokens guard only reads */
-    /* The number of holders; each number is a mode of its own. */
+    /*
+     * For a semaphore, the maximum number of holders. Each number counts as a
+     * different mode.
+     */
     int64_t permits;
     /*
      * Lock-delay: if the holder fails, the lock stays taken for delay_s after
      * the TTL. That gives the holder's last requests time to arrive at a
-     * resource that does not check tokens. A release or a break frees the lock
-     * at once.
+     * resource that does not check tokens. Releasing or breaking the lock frees
+     * it immediately.
      */
     int64_t delay_s;
     uint64_t reserved[8];
@@ -899,16 +939,18 @@ pawl_lock_release(struct pawl *p, struct pawl_bytes key, int64_t token,
                   struct pawl_release_result **result);
 
 /*
- * Release the lock of another client. pawl_keepalive_error() gives that client
- * the reason and the caller's user. The client's token is refused from now on,
- * but the client may notice that only later. Its lease is not revoked.
+ * Break a lock, that is, forcibly release it for another client.
+ * pawl_keepalive_error() gives that client the reason and the caller's user.
+ * The client's token is refused from now on, but the client may notice that
+ * only later. Its lease is not revoked.
  */
 PAWL_API enum pawl_status pawl_lock_break(struct pawl *p, struct pawl_bytes key,
                                           int64_t token, const char *reason,
                                           struct pawl_release_result **result);
 
 /*
- * A hold is a lock or a leadership, with a lease of its own and a keepalive:
+ * A hold represents a lock or a leadership that the application holds. It has a
+ * dedicated lease and a keepalive:
  *
  *     struct pawl_hold *h;
  *
@@ -931,9 +973,10 @@ struct pawl_hold {
 };
 
 /*
- * Wait for a lock. The waiter keeps its place through failovers, new logins,
- * and a full or frozen cluster. If servers do not respond, the call may take a
- * few seconds longer than wait_ms. *hold gets NULL on failure.
+ * Wait for a lock. The waiter keeps its position in the queue through
+ * failovers, new logins, and a cluster that refuses writes because it is full
+ * or frozen. If servers do not respond, the call may take a few seconds longer
+ * than wait_ms. *hold gets NULL on failure.
  *
  * Returns PAWL_NOT_ACQUIRED if another holder had the lock until the timeout.
  * After PAWL_MAYBE_APPLIED or PAWL_OTHER_CLUSTER, a key may stay in the queue
@@ -946,19 +989,20 @@ pawl_lock_hold(struct pawl *p, struct pawl_bytes name,
 
 /*
  * Stop the keepalive, release the lock, revoke its lease, and free hold. NULL
- * is fine. If no server responds, the lock stays until its lease ends.
+ * is fine. If no server responds, the lock stays until its lease expires.
  *
  * PAWL_LOST  the keepalive had reported the loss; pawl_error() has the reason.
  *            A lock-delay is not shortened then
- * PAWL_MAYBE_APPLIED  also if the lock is released, but its lease may be left
+ * PAWL_MAYBE_APPLIED  also if the lock is released, but the revoke may have
+ *                     failed
  */
 PAWL_API enum pawl_status pawl_hold_release(struct pawl *p,
                                             struct pawl_hold *hold);
 
 /*
  * A waiter is a pawl_lock_hold() in the background, for a program with an event
- * loop. It keeps its place in the queue as that call does, and keeps the lock
- * alive once it has it.
+ * loop. It keeps its position in the queue as that call does, and keeps the
+ * lock alive once it has it.
  */
 struct pawl_waiter;
 
@@ -976,10 +1020,10 @@ PAWL_API int pawl_waiter_fd(struct pawl_waiter *w);
  * needs no descriptor. Any thread may call it. */
 PAWL_API bool pawl_waiter_wait(struct pawl_waiter *w, int64_t wait_ms);
 /*
- * Free w, and return what pawl_lock_hold() would; p gets the error text. It
+ * Free w, and return what pawl_lock_hold() would; p gets the error message. It
  * does not block if the wait is over.
  *
- * Otherwise it ends the wait as cancel_fd does, which usually takes one
+ * Otherwise it cancels the wait as cancel_fd does, which usually takes one
  * request. The lock may just have been granted: then it returns PAWL_OK, and
  * the caller must release *hold.
  */
@@ -1016,8 +1060,11 @@ struct pawl_lock_key {
      * the leader's clock. After a restart, a server has only the time at which
      * the key was last written. */
     int64_t since_s;
-    /* Its lease is from before a recovery of the cluster. The key keeps its
-     * place until the lease expires, but its token is refused. */
+    /*
+     * The key's lease was granted before a disaster recovery of the cluster.
+     * The key keeps its position until the lease expires, but its token is
+     * refused.
+     */
     bool orphaned;
 };
 
@@ -1066,7 +1113,7 @@ PAWL_API enum pawl_status pawl_lock_list(struct pawl *p,
  * An election is a lock whose keys have values: the holder is the leader, and
  * any client can read its value, which may be its address, for example.
  * Candidates of etcd's clients with the same name take part. Other keys below
- * NAME/ do not count, but etcd's clients take them for candidates.
+ * NAME/ do not count, but etcd's clients mistake them for candidates.
  *
  *     st = pawl_election_hold(p, pawl_text("db"), pawl_text("host1:5432"),
  *                             NULL, &h);
@@ -1107,13 +1154,13 @@ pawl_election_leader(struct pawl *p, struct pawl_bytes name,
 struct pawl_observe_options {
     const int *cancel_fd; /* the call ends once it is readable; NULL: none */
     void *context;        /* for on_leader() */
-    /* Also call on_leader() if there is no leader: its kv is zero then. */
+    /* Also call on_leader() if there is no leader, with a zeroed kv. */
     bool report_vacancy;
     uint64_t reserved[8];
 };
 
 /*
- * Call on_leader() with the present leader, if there is one, and then with each
+ * Call on_leader() with the current leader, if there is one, and then with each
  * new leader or value. Values may be skipped, but an earlier leader is never
  * reported again. If its server fails, the call continues at another server; it
  * has no timeout.

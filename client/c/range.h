@@ -1,6 +1,4 @@
-/*
- * range.h - a range of keys, as the etcd API encodes it. Pure.
- */
+/* range.h - a range of keys, as the etcd API encodes it. */
 #ifndef PAWL_CLIENT_RANGE_H
 #define PAWL_CLIENT_RANGE_H
 

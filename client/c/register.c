@@ -1,22 +1,24 @@
 /*
- * register.c - a key that ends with its process.
+ * register.c - registrations: ephemeral keys that are deleted when their
+ * process dies.
  *
  * A registration has a lease and a watch of its key. Whenever the key is not as
- * it should be, one transaction puts it if it is still as it was last seen, and
- * reads it.
+ * it should be, one transaction puts it if it is unchanged since it was last
+ * seen, and reads it back.
  *
  *     TAKING ---> KEEPING ---> FAILED ---> CLOSING
  *
  * TAKING   the first put, which may overwrite the key of another client
- * KEEPING  puts the key only if it has the own lease, or does not exist
+ * KEEPING  puts the key only if it has our lease, or does not exist
  * FAILED   a permanent error has occurred; the lease is revoked
- * CLOSING  the program waits for the revoke
+ * CLOSING  the application waits for the revoke
  *
  * KEEPING and FAILED may be skipped.
  *
- * The lease is also the session of these writes. Without a sequence, a delayed
- * attempt to fill a vacancy would put its old value into the next vacancy. With
- * an etcd that can happen, and the next transaction corrects it.
+ * The lease is also the session of these writes. Without a sequence number, a
+ * delayed attempt to recreate the key would write its old value the next time
+ * the key is missing. With an etcd server that can happen, and the next
+ * transaction corrects it.
  */
 #include "client/c/keepalive.h"
 
@@ -28,7 +30,7 @@
 #define TTL_S 10
 
 struct pawl_registration {
-    struct job job; /* it is ready unless the program waits for a write */
+    struct job job; /* ready unless the application waits for a write */
     enum { TAKING, KEEPING, FAILED, CLOSING } state;
     struct pawl_bytes key;
     struct buffer value;
@@ -45,11 +47,12 @@ struct pawl_registration {
     /* The last transaction has an earlier value, or an unknown outcome. Another
      * must follow even if the key looks right, to cancel delayed attempts. */
     bool is_outdated;
-    /* The newest known state of the key, which is that at revision. */
+    /* The revision of the newest known state of the key. */
     int64_t revision;
     int64_t mod_revision; /* 0: the key does not exist */
     int64_t key_lease;
-    bool has_value; /* it has the program's value, or that value was refused */
+    /* The key has the application's value, or that value was refused. */
+    bool has_value;
 };
 
 static bool is_active(const struct pawl_registration *r)
@@ -77,7 +80,10 @@ static void note_key(struct pawl_registration *r, int64_t revision,
     r->has_value = kv != NULL && slice_equal(slice_from(kv->value), wanted);
 }
 
-/* Ends the program's wait, if any. text is as for job_set_status(). */
+/*
+ * Completes the application's pending call, if any. text is as for
+ * job_set_status().
+ */
 static void respond(struct pawl_registration *r, enum pawl_status st,
                     const char *text)
 {
@@ -144,7 +150,7 @@ static void on_put_failed(struct pawl_registration *r,
     if (has_lease_ended) {
         keepalive_end(r->lease, PAWL_LOST, NULL);
     } else if (is_result_lost || (r->state == KEEPING && reply->is_transient)) {
-        r->is_outdated = true; /* so the next step tries again */
+        r->is_outdated = true; /* makes the next step try again */
     } else if (r->state == TAKING) {
         fail(r, is_malformed ? PAWL_INTERNAL : reply->status, NULL);
     } else if (r->state == KEEPING && !r->is_outdated) {
@@ -156,8 +162,10 @@ static void on_put_failed(struct pawl_registration *r,
     }
 }
 
-/* Both branches of the transaction end with a read of the key. Returns NULL if
- * t is NULL or lacks that read. */
+/*
+ * Both branches of the transaction end with a read of the key. Returns NULL if
+ * t is NULL or does not have that read.
+ */
 static const struct pawl_get_result *last_read(const struct pawl_txn_result *t)
 {
     if (t == NULL || t->n_responses == 0) {
@@ -294,7 +302,7 @@ static void release_registration(struct job *j)
     buffer_release(&r->value);
 }
 
-/* ---- the program's side -------------------------------------------------- */
+/* ---- the public functions ------------------------------------------------ */
 
 /* Waits for respond(), and unlocks the mutex. */
 static enum pawl_status await_response(struct pawl *p,
@@ -302,7 +310,7 @@ static enum pawl_status await_response(struct pawl *p,
 {
     enum pawl_status st;
 
-    /* A registration that has failed responds with that failure at once. */
+    /* A registration that has failed responds with that failure immediately. */
     r->job.ready_ms = r->state == FAILED ? READY_NOW : READY_NEVER;
     job_wake(&r->job);
     if (!job_await(&r->job, ms)) {

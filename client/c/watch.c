@@ -1,10 +1,10 @@
 /*
- * watch.c - events of keys. Each watch is a stream on a shared connection.
- * When a stream ends, the next one continues at w->next_revision.
+ * watch.c - watches. Each watch is a stream on a shared connection. When a
+ * stream ends, the next one continues at w->next_revision.
  *
- * Results go through a queue. When that is full, the watch ends its stream, and
- * the events stay in the server's history. So memory is bounded on both sides,
- * and a slow reader delays no other job.
+ * Results go through a queue. When that is full, the watch closes its stream,
+ * and the events stay in the server's history. So memory is bounded on both
+ * sides, and a slow reader delays no other job.
  */
 #include "client/c/engine.h"
 
@@ -14,7 +14,7 @@
 /* While the queue has fewer bytes than this limit, it accepts another result of
  * any size. */
 #define QUEUE_BYTES_MAX ((size_t)4 << 20)
-/* Each result also counts as one block of its arena. */
+/* The overhead that is counted for each result: one block of its arena. */
 #define RESULT_BYTES 4096
 /* A progress request is resent at this interval, because a server drops it
  * while the watch is behind. */
@@ -31,19 +31,28 @@ struct pawl_watch {
     struct job job; /* the watch has ended if its status is not PAWL_OK */
     struct range range;
     struct pawl_watch_options options;
-    /* The first revision that was not received. With 0 the watch starts at the
-     * present revision, after a read of the keys if current_keys is set. */
+    /*
+     * The first revision that was not received. With 0 the watch starts at the
+     * current revision, after a read of the keys if current_keys is set.
+     */
     int64_t next_revision;
-    bool has_begun; /* from now on it retries without a limit */
+    bool has_begun; /* it was created once, so retries are unlimited */
     /* The revision at which the stream began; 0: there is no stream. */
     int64_t created_revision;
-    bool is_current; /* it has caught up with created_revision, or has read */
-    int64_t current_ms;  /* when it was last current, by clock_wall_ms() */
-    uint64_t starved_ms; /* when it stops being current without a message */
-    /* The least revision of a requested notification; 0: none is requested. */
+    /*
+     * The watch is up to date: it has caught up with created_revision, or has
+     * just read all keys.
+     */
+    bool is_current;
+    int64_t current_ms;  /* when it was last up to date, by clock_wall_ms() */
+    uint64_t starved_ms; /* when it becomes stale unless a message arrives */
+    /*
+     * The minimum revision of a requested progress notification; 0: none is
+     * requested.
+     */
     int64_t wanted_revision;
     unsigned n_tokens, token_refusals; /* for login_again() */
-    /* Why take_events() has ended the stream, until on_watch_reply(). */
+    /* Why take_events() closed the stream; valid until on_watch_reply(). */
     enum { STOP_NONE, STOP_CANCELLED, STOP_QUEUE_FULL } stop;
     STAILQ_HEAD(, batch) batches;
     size_t bytes; /* the size of all batches */
@@ -140,7 +149,10 @@ result_from(const Etcdserverpb__WatchResponse *from)
     return to;
 }
 
-/* A watch response has no field for the details, so they are added here. */
+/*
+ * Fails the watch with a permission error. A watch response has no field for
+ * the details, so they are added here.
+ */
 static void end_as_denied(struct pawl_watch *w, const char *reason)
 {
     const char *user = w->job.engine->p->common->user;
@@ -155,8 +167,10 @@ static void end_as_denied(struct pawl_watch *w, const char *reason)
     arena_release(&arena);
 }
 
-/* The server has ended the watch, or has refused it if m->created is set.
- * Unless this function ends the watch too, a new stream follows. */
+/*
+ * The server has cancelled the watch, or has refused it if m->created is set.
+ * Unless this function ends the watch too, a new stream follows.
+ */
 static void take_cancel(struct pawl_watch *w,
                         const Etcdserverpb__WatchResponse *m)
 {
@@ -300,10 +314,13 @@ static void on_watch_reply(struct job *j, struct reply *reply)
     }
 }
 
-/* ---- the detector -------------------------------------------------------- */
+/* ---- detecting etcd ------------------------------------------------------ */
 
-/* An idle watch is normal at an etcd, and a fault at a pawld. This job finds
- * out which it is, by a renewal without leases: an etcd lacks that method. */
+/*
+ * A watch without heartbeats is normal with etcd, but a fault with pawld. This
+ * job finds out which kind of server it is by sending a Renew request without
+ * leases: etcd does not have that method.
+ */
 struct detector {
     struct job job;
     bool has_decided;
@@ -355,8 +372,7 @@ static void prepare_create(void *context)
     rq->range_end = bytes_to(w->range.end);
     rq->start_revision = w->next_revision;
     rq->prev_kv = w->options.prev_kv;
-    rq->progress_notify =
-        true; /* so w->next_revision also rises with an etcd */
+    rq->progress_notify = true; /* makes next_revision advance with etcd too */
     etcdserverpb__watch_request__init(&w->message);
     w->message.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
@@ -399,7 +415,10 @@ static void open_stream(struct pawl_watch *w)
     };
 
     if (w->is_current) {
-        /* The watch is current by its read, which lasts for this time. */
+        /*
+         * The watch has just read all keys, which keeps it up to date for this
+         * long.
+         */
         r.timeout_ms = pawl_scaled_ms(w->job.engine->p, IDLE_TIMEOUT_MS);
     }
     job_call(&w->job, &r, on_watch_reply);
@@ -410,7 +429,10 @@ static void step_watch(struct job *j)
     struct pawl_watch *w = (struct pawl_watch *)j;
     bool has_stream = w->created_revision > 0;
     bool has_ended = j->status != PAWL_OK;
-    /* After its read a watch is current, so it needs a stream at once. */
+    /*
+     * A watch that has just read all keys counts as up to date, so it needs a
+     * stream immediately.
+     */
     bool waits_for_space = w->bytes > QUEUE_BYTES_MAX / 2 && !w->is_current;
 
     if (has_stream && j->engine->detector == NULL) {
@@ -462,7 +484,7 @@ struct pawl_watch *watch_key(struct job *owner, struct pawl_bytes key)
     return w;
 }
 
-/* ---- the program's side -------------------------------------------------- */
+/* ---- the public functions ------------------------------------------------ */
 
 enum pawl_status pawl_watch_start(struct pawl *p, struct pawl_bytes key,
                                   const struct pawl_watch_options *options,
@@ -525,8 +547,11 @@ bool pawl_watch_is_current(struct pawl_watch *w)
     return pawl_watch_stale_since(w) == 0;
 }
 
-/* The clock decides too: a stream stays open while a large message arrives, and
- * the engine may not get to run. An etcd sends no heartbeats. */
+/*
+ * Check the clock as well as is_current, because a stream stays open while a
+ * large message arrives, and the engine may not get to run. An etcd server
+ * sends no heartbeats.
+ */
 int64_t pawl_watch_stale_since(struct pawl_watch *w)
 {
     bool is_starved;

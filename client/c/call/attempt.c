@@ -3,8 +3,11 @@
  */
 #include "client/c/call/internal.h"
 
-/* The text of a timeout in gRPC. proto/rpc adds details during a DNS lookup,
- * which a new connection would abandon. */
+/*
+ * The error message of a gRPC timeout. If the timeout occurs during a DNS
+ * lookup, proto/rpc appends details. The connection is then not suspect,
+ * because a new one would abandon the lookup.
+ */
 #define DEADLINE_TEXT "context deadline exceeded"
 
 static void set_timer(struct attempt *a, void (*fire)(struct timer *t),
@@ -15,9 +18,10 @@ static void set_timer(struct attempt *a, void (*fire)(struct timer *t),
 }
 
 /*
- * Is the connection of an attempt that has timed out to be closed? Its other
- * attempts and streams would end too, although they may have more time. So they
- * keep the connection, unless no liveness signal arrives on it.
+ * Returns true if the connection of an attempt that has timed out should be
+ * closed. That would also abort its other attempts and streams, which may have
+ * more time. So a connection that they use is kept, unless no liveness signal
+ * arrives on it.
  */
 static bool is_suspect(const struct attempt *a)
 {
@@ -28,8 +32,10 @@ static bool is_suspect(const struct attempt *a)
            liveness_is_probe_overdue(&a->p->liveness[a->endpoint]);
 }
 
-/* Records a timeout. A request that has only waited for a free stream casts no
- * doubt on its connection. */
+/*
+ * Records a timeout. A request that has only waited for a free stream does not
+ * make its connection suspect.
+ */
 static void time_out(struct attempt *a)
 {
     bool has_waited_for_stream = a->request->is_bulk &&
@@ -52,7 +58,7 @@ static void time_out(struct attempt *a)
 static void on_idle_timeout(struct timer *t)
 {
     struct attempt *a = CONTAINER_OF(t, struct attempt, timer);
-    /* An etcd confirms a watch, but sends no heartbeats after that. */
+    /* An etcd server confirms a watch, but sends no heartbeats after that. */
     bool expects_message = !a->has_response || !a->p->is_etcd;
 
     if (rpc_call_partial_bytes(a->rpc) > a->partial_bytes) {
@@ -65,7 +71,10 @@ static void on_idle_timeout(struct timer *t)
     }
 }
 
-/* Ends the attempt as a pawld of another cluster would. */
+/*
+ * Fails the attempt with the error that a pawld server of another cluster would
+ * return.
+ */
 static void reject_other_cluster(struct attempt *a)
 {
     rpc_call_cancel(a->rpc); /* on_close() sets an outcome, which is replaced */
@@ -79,13 +88,16 @@ static void reject_other_cluster(struct attempt *a)
     };
 }
 
-/* Notes what a message shows about its endpoint and the cluster. */
+/* Records what a message shows about its endpoint and the cluster. */
 static void note_response(struct attempt *a)
 {
     const struct request *r = a->request;
     bool is_first = !a->has_response;
 
-    /* Other requests close the breaker at their end, but a stream lasts. */
+    /*
+     * Other requests close the circuit breaker when they end, but a stream
+     * stays open.
+     */
     if (is_first && r->is_stream) {
         a->p->breakers[a->endpoint] = (struct breaker){0};
     }
@@ -106,7 +118,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
     struct slice session;
 
     ASSERT(a->rpc == rpc);
-    /* A request for one endpoint may ask any cluster. */
+    /* A request that is pinned to one endpoint may be served by any cluster. */
     if (r->endpoint == NULL && !pawl_note_header(a->p, header_of(m))) {
         reject_other_cluster(a);
         return;

@@ -1,5 +1,5 @@
 /*
- * breaker.c - a circuit breaker for each endpoint. Pure.
+ * breaker.c - a circuit breaker for each endpoint.
  *
  * The next endpoint is the one whose last failure is the oldest. So each
  * endpoint is tried once before any is tried twice, and a breaker never fails a
@@ -9,8 +9,11 @@
 
 /* A new call does not begin at an endpoint that has failed within this time. */
 #define OPEN_MS 500
-/* The other members may refuse many attempts while they replace an unresponsive
- * leader. That must not bring the unresponsive one to the front again. */
+/*
+ * How long the breaker of an unresponsive endpoint stays open. The other
+ * members may refuse many attempts while they replace an unresponsive leader,
+ * and that must not make the unresponsive one the preferred endpoint again.
+ */
 #define UNRESPONSIVE_MS 2000
 
 void breaker_trip(struct breaker *b, uint64_t now_ms)

@@ -2,11 +2,11 @@
  * call.c - a call of the library: the only loop that retries a request, and the
  * only place that reports "maybe applied". README.md has the diagram.
  *
- * Each turn of the loop makes one attempt (attempt.c) of one step: a login if
- * the handle lacks a token, the renewal or opening of a session if the request
- * lacks one, else the request itself. All steps share the deadline, the backoff
- * and the choice of the endpoint. Across all steps, a call remembers whether an
- * attempt of its request may have been applied.
+ * Each iteration of the loop makes one attempt (attempt.c) of one step: a login
+ * if the handle has no auth token, the renewal or opening of a session if the
+ * request needs one, and otherwise the request itself. All steps share the
+ * deadline, the backoff and the choice of the endpoint. Across all steps, a
+ * call remembers whether an attempt of its request may have been applied.
  *
  * The loop consists of callbacks: on_backoff_end() starts an attempt, and
  * on_attempt_end() starts a backoff or ends the call. So an engine can run many
@@ -21,13 +21,19 @@
 #include "proto/base/bytes.h"
 
 #define CLOSE_SESSION_MS 500
-/* The most patient requests in flight. Thousands of waiters that start together
- * would otherwise use up the client's share of a server, and delay renewals. */
+/*
+ * The limit on concurrent attempts with is_patient, other than streams.
+ * Thousands of waiters that start together would otherwise use up the client's
+ * share of the server's memory, and delay renewals.
+ */
 #define PATIENT_MAX 64
 /* If an attempt fails after this time, its endpoint may be unresponsive. */
 #define SLOW_MS 200
-#define RENEWAL_MIN_MS 600 /* an attempt to renew must outlast an election */
-/* proto/rpc has this text for a response above the limit, which stays so. */
+#define RENEWAL_MIN_MS 600 /* a renewal attempt must outlast an election */
+/*
+ * proto/rpc reports a response above the size limit with this message. A retry
+ * would get the same error.
+ */
 #define TOO_LARGE_TEXT "the response is larger than max"
 
 enum step { STEP_LOGIN, STEP_SESSION, STEP_REQUEST };
@@ -43,16 +49,17 @@ struct call {
     unsigned n_requests; /* retried attempts of the request itself */
     unsigned token_refusals, session_refusals; /* for retry_may_replace() */
     bool needs_session; /* check the session before the request */
-    /* The sequence of the request in the handle's session; "": none. */
+    /* The sequence number of the request in the handle's session; "": none. */
     char sequence[24];
     struct failures failures;
     struct reply reply;
-    void (*on_reply)(void *context, struct reply *reply); /* NULL: it blocks */
-    bool is_parked;    /* it waits for its turn: see must_wait() */
+    /* NULL: a blocking call */
+    void (*on_reply)(void *context, struct reply *reply);
+    bool is_parked;    /* it is queued: see must_wait() */
     bool is_cancelled; /* by call_interrupt() */
     bool has_ended;
     TAILQ_ENTRY(call) link; /* in p->parked */
-    /* These fields describe the present attempt or backoff. */
+    /* These fields describe the current attempt or backoff. */
     struct attempt attempt;
     enum step step;
     struct request step_request;
@@ -104,7 +111,7 @@ static enum step next_step(struct call *c, union step_message *m,
     c->needs_session = false;
     *r = *c->request;
     if (r->sequence != SEQUENCE_NONE && c->p->session.lease != 0) {
-        /* All attempts in one session have the same sequence. */
+        /* All attempts in one session have the same sequence number. */
         if (!has_sequence(c)) {
             snprintf(c->sequence, sizeof(c->sequence), "%" PRIu64,
                      session_next_sequence(c->p));
@@ -120,7 +127,7 @@ static void set_metadata(struct call *c, enum step step, struct attempt *a)
     struct rpc_metadata *md = a->metadata;
     size_t n;
 
-    /* At most four items are added, because a stream has no sequence. */
+    /* At most four items are added, because a stream has no sequence number. */
     ASSERT(a->request->n_metadata + 4 <= ARRAY_LENGTH(a->metadata));
     for (n = 0; n < a->request->n_metadata; n++) {
         md[n] = a->request->metadata[n];
@@ -132,7 +139,10 @@ static void set_metadata(struct call *c, enum step step, struct attempt *a)
             (struct rpc_metadata){"pawl-sequence", slice_of_text(c->sequence)};
     }
     if (a->request->is_stream) {
-        /* With hasleader, the stream moves on from a member without one. */
+        /*
+         * With the metadata hasleader, the stream fails over from a member that
+         * has no leader.
+         */
         snprintf(c->heartbeat_ms, sizeof(c->heartbeat_ms), "%" PRIu64,
                  pawl_scaled_ms(c->p, HEARTBEAT_MS));
         md[n++] = (struct rpc_metadata){"hasleader", slice_of_text("true")};
@@ -187,7 +197,10 @@ static void set_timeouts(const struct call *c, enum step step,
     a->may_leave = !is_pinned && !is_last_attempt;
 }
 
-/* Turns a success that lacks what the request needs into an error. */
+/*
+ * Turns a success into an error if the response that the request needs is
+ * missing.
+ */
 static void check_success(enum step step, struct attempt *a)
 {
     bool needs_response = a->request->convert != NULL || step != STEP_REQUEST;
@@ -204,8 +217,10 @@ static void check_success(enum step step, struct attempt *a)
     }
 }
 
-/* Notes what the attempt shows about its endpoint and about the cluster. An
- * attempt that the client itself has cancelled shows no failure. */
+/*
+ * Records what the attempt shows about its endpoint and about the cluster. An
+ * attempt that the client itself has cancelled does not count as a failure.
+ */
 static void note_health(const struct attempt *a, const struct retry_decision *v)
 {
     struct breaker *b = &a->p->breakers[a->endpoint];
@@ -227,7 +242,7 @@ static void note_health(const struct attempt *a, const struct retry_decision *v)
     }
 }
 
-/* Decides what the attempt has shown, and counts it if it has failed. */
+/* Classifies the outcome of the attempt, and counts it if it has failed. */
 static struct retry_decision judge(struct call *c, enum step step,
                                    struct attempt *a)
 {
@@ -250,9 +265,9 @@ static struct retry_decision judge(struct call *c, enum step step,
 /* ---- what follows an attempt --------------------------------------------- */
 
 /*
- * May a later attempt succeed? Once the handle has reached its cluster, an
- * error without a name is that of a proxy. A login that was valid may be so
- * again.
+ * Returns true if a later attempt may succeed. Once the handle has reached its
+ * cluster, an error without a name comes from a proxy. Credentials that were
+ * valid once may become valid again.
  */
 static bool is_transient(const struct call *c, const struct attempt *a,
                          const struct retry_decision *v)
@@ -276,9 +291,11 @@ static bool is_transient(const struct call *c, const struct attempt *a,
            !text_begins_with(o->text, TOO_LARGE_TEXT);
 }
 
-/* Stores the outcome of the attempt as that of the call, until a later attempt
- * replaces it. If a server has decided on the request, its error text is passed
- * on unchanged. */
+/*
+ * Stores the outcome of the attempt as that of the call, until a later attempt
+ * replaces it. If a server has refused the request, its error message is passed
+ * on unchanged.
+ */
 static void record(struct call *c, enum step step, const struct attempt *a,
                    const struct retry_decision *v)
 {
@@ -325,7 +342,10 @@ static bool has_attempts_left(const struct call *c, enum step step)
                : clock_ms() - c->start_ms < c->p->call_timeout_ms;
 }
 
-/* The backoff leaves half of the remaining time, and enough for an attempt. */
+/*
+ * Returns the backoff. It leaves at least half of the remaining time, and
+ * enough for one attempt.
+ */
 static uint64_t backoff_ms(const struct call *c, size_t n_endpoints, bool wait,
                            uint64_t remaining)
 {
@@ -387,7 +407,7 @@ static bool replace_session(struct call *c, const struct retry_decision *v)
 
     if (c->request->sequenced_path != NULL &&
         (v->status == PAWL_UNSUPPORTED || v->cause == CAUSE_NO_METADATA)) {
-        /* The endpoint is an etcd, or a proxy that drops metadata. */
+        /* The endpoint is an etcd server, or a proxy that drops metadata. */
         s->is_unsupported = true;
     } else if (v->cause != CAUSE_SESSION) {
         return false;
@@ -441,7 +461,7 @@ static bool goes_on(struct call *c, enum step step,
 
 /* ---- the loop ------------------------------------------------------------ */
 
-/* Do the attempts of the request count for PATIENT_MAX? */
+/* Returns true if the request's attempts count towards PATIENT_MAX. */
 static bool is_limited(const struct request *r)
 {
     return r->is_patient && !r->is_stream;
@@ -608,7 +628,8 @@ static void on_backoff_end(struct attempt *a)
         TAILQ_REMOVE(&p->parked, c, link);
     }
     if (c->request->endpoint == NULL && !p->endpoints_agree) {
-        c->reply.status = PAWL_OTHER_CLUSTER; /* with the comparison's text */
+        /* pawl_compare_endpoints() has set the message */
+        c->reply.status = PAWL_OTHER_CLUSTER;
         end(c);
     } else if (c->is_cancelled) {
         end_early(c, "interrupted");
@@ -658,7 +679,8 @@ void call_interrupt(struct call *c)
 {
     c->is_cancelled = true;
     attempt_stop(&c->attempt);
-    c->attempt.on_end(&c->attempt); /* of an attempt or a backoff; it ends c */
+    /* ends the attempt or backoff, and with it c */
+    c->attempt.on_end(&c->attempt);
 }
 
 void call_send_more(struct call *c, const ProtobufCMessage *m)
@@ -721,7 +743,7 @@ void call_close_session(struct pawl *p)
 
     m.id = p->session.lease;
     if (m.id != 0 && rpc_channel_is_up(pawl_channel(p, p->current, false))) {
-        /* If the revoke fails, the lease expires by itself. */
+        /* If the revoke fails, the lease expires automatically. */
         (void)call_run(p, &r);
     }
     session_forget(&p->session);

@@ -9,32 +9,37 @@
 #include "client/c/call/handle.h"
 #include "client/c/call/result.h"
 
-#define HEARTBEAT_MS 2000    /* the interval that a stream asks for */
+#define HEARTBEAT_MS 2000    /* the heartbeat interval that a stream asks for */
 #define IDLE_TIMEOUT_MS 6000 /* a stream ends after this time without input */
 
 /*
- * Whether a request gets a sequence, which is its number within the handle's
- * session (session.c). With a sequence, even a write that is not idempotent can
- * be retried, and no attempt of it is applied after the next request that has
- * a sequence.
+ * Whether a request gets a sequence number within the handle's session
+ * (session.c). With a sequence number, even a write that is not idempotent can
+ * be retried, and no attempt of it is applied after the next request that has a
+ * sequence number.
  */
 enum sequence_use {
     SEQUENCE_NONE,
     SEQUENCE_IF_OPEN, /* only if the handle has a session already */
-    /* Open a session if needed; no sequence if the server refuses that. */
+    /*
+     * Open a session if needed; no sequence number if the server refuses that.
+     */
     SEQUENCE_OPEN,
 };
 
-/* The distance between two sequences. A session has one write at a time, so all
- * its sequences are in one slot. */
+/*
+ * The increment between two sequence numbers. Their low 6 bits select a slot of
+ * the session on the server. A handle has only one write in flight, so it
+ * always uses the same slot.
+ */
 #define SEQUENCE_STEP 64
 
 struct request {
     const char *path;
     /*
-     * The method to use with a sequence; NULL means that path is used. This
-     * method does the same as path, but fails where a proxy or an etcd would
-     * ignore the sequence.
+     * The method to use with a sequence number; NULL means that path is used.
+     * This method does the same as path, but fails where a proxy or an etcd
+     * server would ignore the sequence.
      */
     const char *sequenced_path;
     const ProtobufCMessage *message;
@@ -52,26 +57,35 @@ struct request {
     /* The server may respond as late as the deadline, so an attempt gets all of
      * the remaining time. */
     bool may_block;
-    /* The call also goes on through transient refusals. */
+    /*
+     * The call is also retried after transient refusals, such as a full
+     * cluster.
+     */
     bool is_patient;
     /* The request opens a stream. The timeout applies until its first message,
      * and there is no further attempt after that. Heartbeats must follow. */
     bool is_stream;
-    bool stays_open; /* for call_send_more() */
-    /* Such requests may be many or large, so they share a second connection.
-     * They cannot use up the streams of the first, or delay its responses. */
+    bool stays_open; /* keep the request stream open for call_send_more() */
+    /*
+     * Bulk requests may be many or large, so they share a second connection.
+     * That way they cannot use up the streams of the first, or delay its
+     * responses.
+     */
     bool is_bulk;
     const size_t *endpoint; /* the only endpoint to use; NULL: any */
     uint64_t timeout_ms;    /* 0: the handle's call timeout; or NO_DEADLINE */
     unsigned attempts_max;  /* 0: only the timeout limits the attempts */
-    /* Not 0 for a renewal, to which a healthy server responds at once: a
-     * third of the TTL. It limits an attempt, even at a member that responds to
-     * probes. */
+    /*
+     * For a lease renewal, a third of the TTL; otherwise 0. A healthy server
+     * responds to a renewal immediately, so this limits each attempt, even at a
+     * member that responds to probes.
+     */
     uint64_t renewal_ms;
     const int *cancel_fd; /* the call ends once it is readable; NULL: none */
     const struct rpc_metadata *metadata;
     size_t n_metadata;
-    struct buffer *session; /* gets pawl-session of the response; or NULL */
+    /* receives the response's pawl-session; may be NULL */
+    struct buffer *session;
     /*
      * This function is called before each attempt, to update the message. May
      * be NULL.
@@ -103,18 +117,22 @@ struct reply {
     /* These fields describe the last attempt. */
     enum cause cause;
     bool is_transient; /* a later call may succeed */
-    bool is_refusal;   /* a server has decided on the request */
-    bool has_left;     /* its member was unresponsive */
+    bool is_refusal;   /* a server has processed the request and refused it */
+    bool has_left;     /* it failed over from an unresponsive member */
 };
 
 /* Makes all attempts of a call. On failure pawl_error() has the text. */
 struct reply call_run(struct pawl *p, const struct request *r);
-/* call_run(), which stores the result in *(void **)result, or frees it if
- * result is NULL. */
+/*
+ * Like call_run(), but stores the result in *(void **)result, or frees it if
+ * result is NULL.
+ */
 enum pawl_status call_run_into(struct pawl *p, const struct request *r,
                                void *result);
 
-/* Revokes the lease of the handle's session, if a server responds at once. */
+/*
+ * Revokes the lease of the handle's session, if a server responds immediately.
+ */
 void call_close_session(struct pawl *p);
 
 /*
@@ -126,7 +144,7 @@ void call_close_session(struct pawl *p);
 struct call *call_begin(struct pawl *p, const struct request *r,
                         uint64_t delay_ms,
                         void (*on_reply)(void *context, struct reply *reply));
-/* Ends the call. on_reply() is called before this function returns. */
+/* Cancels the call. on_reply() is called before this function returns. */
 void call_interrupt(struct call *c);
 /* Sends a further message, if the stream of the call has had a response. */
 void call_send_more(struct call *c, const ProtobufCMessage *m);

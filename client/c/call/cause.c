@@ -105,7 +105,10 @@ static const unsigned symptoms[STATUS_COUNT] = {
     [ST_CALLER_NOT_FOUND] = 1U << SYMPTOM_DENIED,
 };
 
-/* These phrases come from the client's own connection (proto/tls). */
+/*
+ * These phrases appear in the errors of the client's own connection
+ * (proto/tls).
+ */
 static const char *const phrases[N_SYMPTOMS] = {
     [SYMPTOM_NO_CERTIFICATE] = "requires a client certificate",
     [SYMPTOM_UNKNOWN_CA] = "unknown CA",

@@ -1,8 +1,9 @@
 /*
  * cause.h - what an error means to libpawl and pawlctl.
  *
- * pawld sends the name of an error. etcd sends only a text, which is turned
- * into the same name here. All other code decides by the results. Pure.
+ * pawld sends the name of an error. etcd sends only a message, which is mapped
+ * to the same name here. All other code acts on the causes and symptoms that
+ * this module returns, never on messages.
  */
 #ifndef PAWL_CLIENT_CALL_CAUSE_H
 #define PAWL_CLIENT_CALL_CAUSE_H
@@ -18,9 +19,9 @@ enum cause {
     CAUSE_TOO_LATE,    /* the request may have been applied before this error */
     CAUSE_TOKEN,       /* the token is invalid or missing */
     CAUSE_NO_AUTH,     /* authentication is off */
-    CAUSE_PERMISSION,  /* the user lacks a permission */
+    CAUSE_PERMISSION,  /* the user does not have a permission */
     CAUSE_SESSION,     /* the session cannot be used any more */
-    CAUSE_NO_METADATA, /* the server received no fence and no sequence */
+    CAUSE_NO_METADATA, /* the server received no fence and no sequence number */
     CAUSE_NO_LEASE,
     CAUSE_COMPACTED,
     CAUSE_TOO_LARGE,    /* the request has too many bytes */
@@ -34,11 +35,20 @@ struct known_error {
     enum cause cause;
 };
 
-/* All fields are zero if the error means no more than its code and class. */
+/*
+ * Looks up an error. All fields of the result are zero if the error needs no
+ * handling beyond its gRPC code and class.
+ */
 struct known_error cause_find(enum status error);
-/* Is this a refusal that ends when the cluster has capacity again, or thaws? */
+/*
+ * Returns true for a refusal that stops once the cluster has capacity again, or
+ * is no longer frozen.
+ */
 bool cause_is_transient(enum status error);
-/* The error that has this text in etcd, or else ST_OK. text may be NULL. */
+/*
+ * Returns the error that has this message in etcd, or ST_OK if there is none.
+ * text may be NULL.
+ */
 enum status cause_parse_etcd_text(const char *text);
 /* The cause with which a server has cancelled a watch. */
 enum cause cause_of_cancel_reason(const char *reason);

@@ -1,6 +1,4 @@
-/*
- * endpoints.h - the list of the addresses of servers. Pure.
- */
+/* endpoints.h - parses and stores the list of server addresses. */
 #ifndef PAWL_CLIENT_CALL_ENDPOINTS_H
 #define PAWL_CLIENT_CALL_ENDPOINTS_H
 

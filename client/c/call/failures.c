@@ -1,6 +1,6 @@
 /*
  * failures.c - the last failure of each endpoint during one call, for the error
- * text. Pure.
+ * message.
  */
 #include "client/c/call/retry.h"
 
@@ -8,7 +8,7 @@
 
 #include "proto/base/text.h"
 
-/* The error text lists the failures with the highest rank first. */
+/* The error message lists the failures with the highest rank first. */
 enum rank { CONNECTION, TIMED_OUT, ANSWER, RANKS };
 
 static enum rank rank_of(const struct failure *f)

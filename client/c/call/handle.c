@@ -55,7 +55,7 @@ bool pawl_note_header(struct pawl *p, struct pawl_header h)
     int64_t known = c->revision;
     uint64_t no_id = 0;
 
-    /* The first id stays, whichever thread has received it. */
+    /* The first cluster id is kept, whichever thread received it. */
     atomic_compare_exchange_strong(&c->cluster_id, &no_id, h.cluster_id);
     if (h.cluster_id != 0 && h.cluster_id != c->cluster_id) {
         return false;
@@ -82,11 +82,13 @@ void pawl_note_unserved(struct pawl *p, uint64_t start_ms)
 {
     struct common *c = p->common;
     uint64_t none = 0, since_ms;
-    /* A call ends this much before its timeout: see retry_attempt_min_ms(). */
+    /* A call ends this long before its timeout: see retry_attempt_min_ms(). */
     uint64_t early_ms = retry_attempt_min_ms(true, p->call_timeout_ms);
 
-    /* Only the first failure is kept. It may have begun before the last
-     * service. */
+    /*
+     * Only the start of the first failure is kept. It may be earlier than the
+     * last request that was served.
+     */
     atomic_compare_exchange_strong(&c->failing_ms, &none, start_ms);
     since_ms = c->failing_ms;
     since_ms = MAX(since_ms, c->served_ms);
@@ -171,8 +173,10 @@ void pawl_run_events(struct pawl *p, const bool *done, const int *cancel_fd)
     rpc_loop_flush(p->loop);
     while (!*done && !is_cancelled) {
         if (event_base_loop(p->base, EVLOOP_ONCE) < 0) {
-            /* The program has closed a descriptor of the library. No call would
-             * ever end, and no lease would be renewed. */
+            /*
+             * The application has closed a descriptor of the library. No call
+             * would ever end, and no lease would be renewed.
+             */
             abort();
         }
         rpc_loop_flush(p->loop);

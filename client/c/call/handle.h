@@ -27,46 +27,50 @@ struct session {
     uint64_t valid_until_ms; /* the earliest expiry, by clock_boot_ms() */
     uint64_t requested_ms;   /* when the last Open or renewal was sent */
     bool is_opening;         /* the last request was an Open */
-    uint64_t sequence;       /* the last sequence that was used */
-    bool is_unsupported;     /* the endpoints are not all pawld */
+    uint64_t sequence;       /* the last sequence number that was used */
+    bool is_unsupported;     /* not all endpoints are pawld servers */
 };
 
-/* What the handle of a program shares with that of its engine. Thread-safe. */
+/*
+ * The state that an application's handle shares with the clone in its engine.
+ * Thread-safe.
+ */
 struct common {
     _Atomic unsigned n_handles;
     struct tls *tls;             /* NULL: no endpoint uses TLS */
     char *user, *password;       /* NULL: none */
-    _Atomic uint64_t cluster_id; /* of the first response; 0: none yet */
-    _Atomic bool is_pawl;        /* a response has come from a pawld */
+    _Atomic uint64_t cluster_id; /* from the first response; 0: none yet */
+    _Atomic bool is_pawl;        /* a response has come from a pawld server */
     _Atomic bool has_logged_in;  /* the password was accepted once */
-    _Atomic int64_t revision;    /* the highest one that was received */
+    _Atomic int64_t revision;    /* the highest revision received */
     /* These times are by clock_ms(). */
-    _Atomic uint64_t served_ms;  /* when a server last decided on a request */
-    _Atomic uint64_t failing_ms; /* the first failed attempt since; 0: none */
+    _Atomic uint64_t served_ms; /* when a server last served a request */
+    /* the first failed attempt since then; 0: none */
+    _Atomic uint64_t failing_ms;
     struct listeners *listeners;
     struct listener reachable; /* for pawl_on_connection() */
 };
 
 struct connection {
     struct rpc_channel *channel; /* NULL until it is needed */
-    size_t n_attempts;           /* that use it now */
-    bool is_suspect;             /* it may be lost, so it is to be closed */
+    size_t n_attempts;           /* attempts that are using it */
+    bool is_suspect;             /* it may be broken, so it must be closed */
 };
 
 /* The state of liveness.c for one endpoint. Times are by clock_ms(). */
 struct liveness {
     struct pawl *p;
     size_t endpoint;
-    /* The attempts that wait for a response and may leave, the oldest first. */
+    /* The attempts that wait for a response and may fail over, oldest first. */
     TAILQ_HEAD(, attempt) waiting;
-    struct timer timer;     /* it is set while an attempt waits */
+    struct timer timer;     /* armed while an attempt waits */
     struct rpc_call *probe; /* NULL: none is in flight */
     uint64_t probed_ms;     /* when the last probe began or ended */
-    unsigned n_probes;      /* since the last quick response to an attempt */
+    unsigned n_probes; /* probes since the last prompt response to an attempt */
     uint64_t round_trip_ms; /* 0: unknown */
     /* The longest response time of a probe, and when it is forgotten. */
     uint64_t slowest_ms, slowest_until_ms;
-    bool is_leaving; /* liveness_leave() is ending the attempts */
+    bool is_leaving; /* liveness_leave() is aborting the attempts */
 };
 
 /* One connection is for requests with is_bulk, and one for all others. */
@@ -75,8 +79,10 @@ struct liveness {
 struct pawl {
     struct common *common;
     struct engine *engine; /* NULL until it is needed */
-    /* This is called when a call has left an unresponsive endpoint; may be
-     * NULL. */
+    /*
+     * Called when a call has failed over from an unresponsive endpoint; may be
+     * NULL.
+     */
     void (*on_unresponsive)(struct pawl *p, size_t endpoint);
     struct event_base *base;
     struct rpc_loop *loop;
@@ -91,13 +97,13 @@ struct pawl {
     /* Calls that wait for another call's login, or for capacity; see call.c. */
     TAILQ_HEAD(, call) parked;
     size_t n_logging_in; /* running attempts of a login */
-    size_t n_patient;    /* running attempts that count for PATIENT_MAX */
-    unsigned n_tokens;   /* how many were received */
+    size_t n_patient;    /* running attempts that count towards PATIENT_MAX */
+    unsigned n_tokens;   /* how many auth tokens were received */
     /* The user's token. "": authentication is off; NULL: a login is needed. */
     char *token;
     uint64_t login_ms; /* when the last login was sent; clock_boot_ms() */
     /* These fields describe why the last call has failed. */
-    char *error;       /* for people: pawl_error() */
+    char *error;       /* the message for pawl_error() */
     enum cause cause;  /* the cause of its last attempt */
     unsigned symptoms; /* the symptoms (cause.h) of the errors in that text */
     struct session session;
@@ -115,14 +121,22 @@ enum pawl_status pawl_succeed(struct pawl *p);
  * default connect timeout, and grows in proportion with a longer connect
  * timeout. */
 uint64_t pawl_scaled_ms(const struct pawl *p, uint64_t ms);
-/* Notes the cluster and the revision of a response. Returns false if it is from
- * another cluster: etcd ignores the id in a request, and a proxy may drop it.
+/*
+ * Records the cluster and the revision of a response. Returns false if it is
+ * from another cluster: etcd ignores the id in a request, and a proxy may drop
+ * it.
  */
 bool pawl_note_header(struct pawl *p, struct pawl_header h);
-/* Notes that a server has decided on a request: the cluster is reachable. */
+/*
+ * Records that a server has served a request, with success or a refusal: the
+ * cluster is reachable.
+ */
 void pawl_note_served(struct pawl *p);
-/* Notes that no server has decided on an attempt that began at start_ms, a time
- * of clock_ms(). After a call timeout of this, the cluster is unreachable. */
+/*
+ * Records that no server has served an attempt that began at start_ms, by
+ * clock_ms(). If that persists for one call timeout, the cluster counts as
+ * unreachable.
+ */
 void pawl_note_unserved(struct pawl *p, uint64_t start_ms);
 /* An endpoint has a second connection for requests with is_bulk (call.h). */
 struct connection *pawl_connection(const struct pawl *p, size_t endpoint,
@@ -138,16 +152,21 @@ void pawl_run_events(struct pawl *p, const bool *done, const int *cancel_fd);
 
 /* ---- login.c ------------------------------------------------------------- */
 
-/* Drops the token that a server has refused; n_tokens is the handle's field at
- * the time of the request. Returns false if another login would be useless: see
- * retry_may_replace(). */
+/*
+ * Drops the auth token that a server has refused; n_tokens is the value that
+ * p->n_tokens had when the request was sent. Returns false if another login
+ * would be useless: see retry_may_replace().
+ */
 bool login_again(struct pawl *p, unsigned n_tokens, unsigned *refusals);
 
 /* ---- liveness.c ---------------------------------------------------------- */
 
 void liveness_init(struct liveness *s, struct pawl *p, size_t endpoint);
-/* Ends all attempts at the endpoint, and tries it last. A callback of rpc.h
- * must not call this function or the next. */
+/*
+ * Fails over from the endpoint: aborts all attempts there, and makes it the
+ * last one to be tried. A callback of rpc.h must not call this function or the
+ * next.
+ */
 void liveness_leave(struct liveness *s);
 /* Cancels the probe if no attempt waits any more. */
 void liveness_cancel_unneeded_probe(struct liveness *s);

@@ -3,13 +3,14 @@
  * a lock could get a second holder after a failover.
  *
  * Before its first call, a handle with several endpoints requests the cluster
- * id from all of them at once. An endpoint that is down cannot be compared
- * then. So each later request carries the id, and a pawld of another cluster
- * rejects it. That also covers a single name that leads to another cluster.
+ * id from all of them in parallel. An endpoint that is down cannot be compared
+ * then. So each later request carries the id, and a pawld server of another
+ * cluster rejects it. That also covers a single host name that resolves to
+ * another cluster.
  *
- * These requests are the probes. With more than FEW_ENDPOINTS they also find
- * the endpoints that respond: a probe opens its breaker, and a response closes
- * it.
+ * These requests are called probes here. With more than FEW_ENDPOINTS they also
+ * find the endpoints that respond: sending a probe opens the endpoint's circuit
+ * breaker, and a response closes it.
  */
 #include "client/c/call/internal.h"
 
@@ -45,8 +46,11 @@ void identity_start_probes(struct pawl *p, uint64_t timeout_ms)
 {
     static const Etcdserverpb__AuthStatusRequest m =
         ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
-    /* A request with an endpoint does not bind the handle to the cluster that
-     * responds. The number is not read, because each attempt has its own. */
+    /*
+     * A request that is pinned to an endpoint does not bind the handle to the
+     * cluster that responds. The value of pinned is not used, because each
+     * attempt has its own endpoint.
+     */
     static const size_t pinned = 0;
     static const struct request request = {
         ETCD_REQUEST("Auth/AuthStatus", &m, auth_status),
@@ -141,7 +145,10 @@ static enum pawl_status compare(struct pawl *p)
         }
     }
     avoid_unresponsive_endpoints(p);
-    /* If the handle has another cluster already, its next request fails. */
+    /*
+     * If the handle is already bound to another cluster, its next request
+     * fails.
+     */
     (void)pawl_note_header(p, first);
     return pawl_succeed(p);
 }

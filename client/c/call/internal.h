@@ -8,7 +8,7 @@
 #include "client/c/call/call.h"
 #include "proto/base/text.h"
 
-/* Does an etcd lack the method? */
+/* Returns true if the method is specific to pawl, so etcd does not have it. */
 static inline bool request_needs_pawl(const struct request *r)
 {
     return text_begins_with(r->path, "/pawl.");
@@ -25,20 +25,21 @@ struct attempt {
     size_t n_metadata;
     uint64_t timeout_ms; /* 0: none */
     bool may_leave;      /* another attempt may follow, at any endpoint */
-    bool is_probe; /* its timeout is too short to cast doubt on a connection */
+    bool is_probe; /* its timeout is too short to make a connection suspect */
     /* The event loop calls this at the end, outside the callbacks of rpc.h. */
     void (*on_end)(struct attempt *a);
     /* These fields describe the running attempt. */
     struct connection *connection;
     struct rpc_call *rpc; /* NULL: the RPC is not running */
     struct timer timer;
-    uint64_t start_ms;    /* by clock_ms() */
-    size_t partial_bytes; /* of a stream, when its timer was set */
-    bool is_waiting;      /* it is in liveness->waiting */
+    uint64_t start_ms; /* by clock_ms() */
+    /* received bytes of an incomplete stream message when the timer was set */
+    size_t partial_bytes;
+    bool is_waiting; /* it is in liveness->waiting */
     TAILQ_ENTRY(attempt) link;
     /* These fields describe how the attempt has ended. */
     bool has_ended, has_response;
-    bool has_left;     /* its member was unresponsive */
+    bool has_left;     /* it failed over from an unresponsive member */
     bool is_cancelled; /* by attempt_stop() or take() */
     struct outcome outcome;
     char *text;   /* the memory of outcome.text; the caller frees it */
@@ -54,11 +55,16 @@ void attempt_stop(struct attempt *a);
 
 /* ---- liveness.c ---------------------------------------------------------- */
 
-/* The attempt waits for its first response. If it may leave, it ends when its
- * member turns out to be unresponsive. */
+/*
+ * Starts to monitor an attempt that waits for its first response. If the
+ * attempt may fail over, it is aborted when its member turns out to be
+ * unresponsive.
+ */
 void liveness_begin(struct attempt *a);
-/* The attempt waits no longer; this is idempotent. If the member has just
- * responded to it for the first time, that measures the round trip. */
+/*
+ * Stops monitoring the attempt; this is idempotent. If the member has just sent
+ * its first response to the attempt, the round-trip time is updated.
+ */
 void liveness_end(struct attempt *a, bool is_first_response);
 /* Has a probe been in flight for so long that the member counts as
  * unresponsive? */
@@ -66,11 +72,14 @@ bool liveness_is_probe_overdue(const struct liveness *s);
 
 /* ---- identity.c ---------------------------------------------------------- */
 
-/* A call with more endpoints than this has no time to wait for each in turn. */
+/* With more endpoints than this, a call has no time to try them one by one. */
 #define FEW_ENDPOINTS 3
 
-/* Sends a request to all endpoints at once, unless the last ones still run. The
- * breakers then prefer the endpoints that have responded. */
+/*
+ * Sends a probe to all endpoints in parallel, unless the previous probes are
+ * still running. The circuit breakers then prefer the endpoints that have
+ * responded.
+ */
 void identity_start_probes(struct pawl *p, uint64_t timeout_ms);
 
 /* ---- login.c ------------------------------------------------------------- */
@@ -85,8 +94,10 @@ union step_message {
 /* Returns true if the handle needs a token. *r then gets the request for a
  * login, which stores the token in the handle. */
 bool login_step(struct pawl *p, union step_message *m, struct request *r);
-/* To be called when a server has decided on the login. Returns false if it has
- * refused the login. */
+/*
+ * To be called when a server has accepted or refused the login. Returns false
+ * if it has refused the login.
+ */
 bool login_step_done(struct pawl *p, const struct retry_decision *v);
 
 /* ---- session.c ----------------------------------------------------------- */
@@ -94,8 +105,10 @@ bool login_step_done(struct pawl *p, const struct retry_decision *v);
 /* Returns true if the session must be opened or renewed before a write. *r then
  * gets that request, which stores its result in the handle. */
 bool session_step(struct pawl *p, union step_message *m, struct request *r);
-/* To be called when a server has decided on that request. Returns false if the
- * session needs another step. */
+/*
+ * To be called when a server has accepted or refused that request. Returns
+ * false if the session needs another step.
+ */
 bool session_step_done(struct pawl *p, enum pawl_status status);
 /* Could the session expire during one call, because the call timeout was raised
  * after it was opened? */

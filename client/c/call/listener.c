@@ -5,20 +5,21 @@
 
 #include "proto/base/array.h"
 
-/* A new state that the function of a listener has yet to get. */
+/* A state change that has yet to be passed to a listener's callback. */
 struct change {
-    struct listener *listener; /* it has a function */
+    struct listener *listener; /* it has a callback */
     bool state;
 };
 
 struct listeners {
-    pthread_mutex_t mutex; /* also for the fields of each struct listener */
+    /* also protects the fields of each struct listener */
+    pthread_mutex_t mutex;
     pthread_cond_t changed;
-    pthread_t thread; /* it is started for the first function */
+    pthread_t thread; /* started when the first callback is set */
     bool has_thread, is_stopping;
     struct change *queue; /* the oldest is first */
     size_t n;
-    const struct listener *running; /* its function runs now; NULL: none */
+    const struct listener *running; /* its callback is running; NULL: none */
 };
 
 struct listeners *listeners_new(void)
@@ -51,7 +52,7 @@ void listeners_free(struct listeners *all)
     free(all);
 }
 
-/* The function runs without the mutex, so that it may call the library. */
+/* The callback runs without the mutex, so that it may call the library. */
 static void report_first(struct listeners *all)
 {
     struct change c = all->queue[0];
@@ -118,7 +119,7 @@ bool listener_attach(struct listeners *all, struct listener *l,
     l->function = ok ? function : NULL;
     l->context = context;
     if (l->is_false) {
-        queue_change(all, l, false); /* a new function assumes true */
+        queue_change(all, l, false); /* a new callback assumes true */
     }
     unlock(all);
     return ok;

@@ -1,7 +1,7 @@
 /*
- * listener.h - passes the changes of a true-or-false state to a function of the
- * program. The listeners of a handle share one thread, so a slow one does not
- * delay renewals. All functions are thread-safe.
+ * listener.h - passes the changes of a boolean state to a callback of the
+ * application. The listeners of a handle share one thread, so a slow one does
+ * not delay renewals. All functions are thread-safe.
  */
 #ifndef PAWL_CLIENT_CALL_LISTENER_H
 #define PAWL_CLIENT_CALL_LISTENER_H
@@ -9,7 +9,7 @@
 #include "client/c/call/thread.h"
 #include "client/c/pawl.h"
 
-/* Zero-initialised: the state is true, and there is no function. */
+/* A zeroed listener has the state true, and no callback. */
 struct listener {
     pawl_listener *function;
     void *context;
@@ -18,8 +18,11 @@ struct listener {
 
 struct listeners *listeners_new(void);
 void listeners_free(struct listeners *all);
-/* Replaces the function; NULL: none. The old one has returned by then, unless
- * it is the caller. Returns false if the thread cannot be started. */
+/*
+ * Replaces the callback; NULL: none. Waits until the old callback has returned,
+ * unless that callback is the caller. Returns false if the thread cannot be
+ * started.
+ */
 bool listener_attach(struct listeners *all, struct listener *l,
                      pawl_listener *function, void *context);
 void listener_set(struct listeners *all, struct listener *l, bool state);

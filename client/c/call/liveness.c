@@ -1,13 +1,14 @@
 /*
- * liveness.c - tells a dead member from a busy one, and leaves the dead one.
- * docs/lock-protocol.md has the rule.
+ * liveness.c - distinguishes an unresponsive member from a busy one, and fails
+ * over from the unresponsive one. docs/lock-protocol.md has the rule.
  *
  *     the last input, or the
  *     start of an attempt        probe                 unresponsive
  *     |--------- delay --------->|------- timeout ------->|
  *
  * The probe is a health check, not an HTTP/2 ping. A proxy would respond to a
- * ping for a dead member, and etcd closes a connection that has many pings.
+ * ping for a dead member, and etcd closes a connection on which it gets too
+ * many pings.
  */
 #include "client/c/call/internal.h"
 
@@ -17,17 +18,22 @@
 #define PROBE_DELAY_MIN_MS 150
 #define PROBE_DOUBLINGS_MAX 4
 #define PROBE_TIMEOUT_MIN_MS 250
-#define PROBE_MAX_MS 1500 /* a slower probe counts as this */
+#define PROBE_MAX_MS 1500 /* a slower probe counts as taking this long */
 #define RECENT_MS 10000   /* a slow probe extends the timeout this long */
 /* TCP, TLS and HTTP/2 each need a round trip before the probe's own. */
 #define CONNECT_ROUND_TRIPS 4
-/* A timer that is later than this shows that the client itself did not run. */
+/*
+ * A timer that fires later than this shows that the client process itself was
+ * paused.
+ */
 #define LATE_MS 100
 
-/* ---- the times ----------------------------------------------------------- */
+/* ---- delays and timeouts ------------------------------------------------- */
 
-/* A member that has never responded is taken to be as distant as the most
- * distant one. Returns 0 if none has responded. */
+/*
+ * Returns the round-trip time of the member. For one that has never responded,
+ * it assumes the longest of the other members. Returns 0 if none has responded.
+ */
 static uint64_t round_trip_ms(const struct liveness *s)
 {
     uint64_t longest_ms = 0;
@@ -41,8 +47,10 @@ static uint64_t round_trip_ms(const struct liveness *s)
     return longest_ms;
 }
 
-/* The round trip falls at once and rises slowly, so it follows the shortest
- * recent response time. */
+/*
+ * The round-trip estimate falls immediately and rises slowly, so it tracks the
+ * shortest recent response time.
+ */
 static void note_round_trip(struct liveness *s, uint64_t ms)
 {
     if (s->round_trip_ms > 0) {
@@ -98,10 +106,10 @@ static uint64_t probe_timeout_ms(const struct liveness *s)
 }
 
 /*
- * When the last liveness signal for the attempt arrived. A large response on
- * the bulk connection can delay a probe, so it extends the timeout. But behind
- * a load balancer it may come from another member, so it replaces neither the
- * probe nor the handshake of the other connection.
+ * Returns when the last liveness signal for the attempt arrived. A large
+ * response on the bulk connection can delay a probe, so it extends the timeout.
+ * But behind a load balancer it may come from another member, so it replaces
+ * neither the probe nor the handshake of the other connection.
  */
 static uint64_t heard_ms(const struct liveness *s, const struct attempt *a)
 {
@@ -111,8 +119,10 @@ static uint64_t heard_ms(const struct liveness *s, const struct attempt *a)
     return MAX(input_ms(s, false), counts_bulk ? input_ms(s, true) : 0);
 }
 
-/* When the next probe is due, or the member is left. A member is not left
- * quickly while no distance is known. */
+/*
+ * Returns when the next probe is due, or when to fail over. There is no fast
+ * failover while no round-trip time is known.
+ */
 static uint64_t due_ms(const struct liveness *s)
 {
     uint64_t least_ms = round_trip_ms(s) > 0 ? 0 : s->p->call_timeout_ms / 3;
@@ -135,8 +145,11 @@ static bool is_late(const struct timer *t)
 
 /* ---- probes -------------------------------------------------------------- */
 
-/* Any end counts as a response, also an error, unless the client drops the
- * connection. A probe that is cancelled would have taken at least this long. */
+/*
+ * Any completion of the probe counts as a response, even an error, unless the
+ * client drops the connection. A probe that is cancelled would have taken at
+ * least this long.
+ */
 static void on_probe_end(struct rpc_call *rpc, enum grpc_code code,
                          const char *text, bool maybe_processed)
 {
@@ -162,8 +175,11 @@ static void send_probe(struct liveness *s)
     Grpc__Health__V1__HealthCheckRequest request =
         GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
 
-    /* A member refuses an unknown service at once. For its own status it may
-     * ask the leader, and would seem unresponsive during an election. */
+    /*
+     * A member refuses an unknown service immediately. To report its real
+     * health it may ask the leader, and would seem unresponsive during an
+     * election.
+     */
     request.service = (char *)"probe";
     ASSERT(s->probe == NULL);
     s->probed_ms = clock_ms();
@@ -187,7 +203,7 @@ static void note_missed_probe(const struct liveness *s)
     }
 }
 
-/* Closing both connections ends all attempts and streams at the member. */
+/* Closing both connections aborts all attempts and streams at the member. */
 void liveness_leave(struct liveness *s)
 {
     breaker_mark_unresponsive(&s->p->breakers[s->endpoint], clock_ms());
@@ -204,11 +220,14 @@ static void on_due(struct timer *t)
     struct liveness *s = CONTAINER_OF(t, struct liveness, timer);
 
     if (s->probe != NULL && is_late(t)) {
-        /* The response may be in the socket, so the timeout starts again. */
+        /*
+         * The timer was late, and the response may already be in the socket, so
+         * the timeout starts again.
+         */
         s->probed_ms = clock_ms();
     }
     if (clock_ms() < due_ms(s)) {
-        timer_set(s->p->base, t, due_ms(s)); /* input has moved the time */
+        timer_set(s->p->base, t, due_ms(s)); /* input has postponed it */
     } else if (s->probe == NULL) {
         send_probe(s);
         timer_set(s->p->base, t, due_ms(s));
@@ -241,7 +260,7 @@ bool liveness_is_probe_overdue(const struct liveness *s)
 
 /* ---- the attempts that wait ---------------------------------------------- */
 
-/* A write that must not be retried can leave only until it is sent. */
+/* A write that must not be retried can fail over only before it is sent. */
 static bool must_stay(const struct attempt *a)
 {
     return !a->may_leave || (a->request->retry != RETRY_IDEMPOTENT &&

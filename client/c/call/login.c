@@ -1,5 +1,5 @@
 /*
- * login.c - the step of a call that gets a token for the handle's user.
+ * login.c - the step of a call that gets an auth token for the handle's user.
  *
  * Each request carries the token. While authentication is off there is no
  * token, and requests go without one.

@@ -1,6 +1,6 @@
 /*
- * result.c - memory of results: each is allocated with an arena of its own, so
- * that pawl_free() frees any of them.
+ * result.c - memory of results: each is allocated with its own arena, so that
+ * pawl_free() frees any of them.
  */
 #include "client/c/call/result.h"
 

@@ -9,8 +9,7 @@
 #include "etcd/rpc.pb-c.h"
 #include "proto/base/base.h"
 
-/* Returns a zeroed result struct with an arena of its own; pawl_free() frees
- * both. */
+/* Returns a zeroed result struct with its own arena; pawl_free() frees both. */
 void *result_new(size_t size);
 /* Zeroed memory from the arena of that result. */
 void *result_alloc(void *result, size_t n, size_t size);
@@ -22,11 +21,16 @@ void result_give(void *result, void *to);
 
 /* Returns the header of a response, or zeros if it has no header. */
 struct pawl_header header_of(const ProtobufCMessage *response);
-/* result_new() for a struct that begins with a struct pawl_header. It fills
- * that header from the response. */
+/*
+ * Like result_new(), for a struct that begins with a struct pawl_header. It
+ * fills that header from the response.
+ */
 void *result_for(const void *response, size_t size);
-/* The same for a part of a result, such as one response of a transaction. If
- * *result is NULL, the struct is a new result, and *result gets it. */
+/*
+ * Like result_for(), for a part of a result, such as one response of a
+ * transaction. If *result is NULL, the struct is a new result, and *result gets
+ * it.
+ */
 void *result_part(void **result, const void *response, size_t size);
 /* Converts a response to a result that is only its header. */
 void *header_convert(const void *response);

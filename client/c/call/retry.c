@@ -1,12 +1,13 @@
 /*
  * retry.c - the retry policy: the status of a failed attempt, whether to retry
- * it, and when. Pure.
+ * it, and when.
  *
- * Idempotent requests are retried, and a write with a sequence is idempotent.
- * Any other write is retried only if it certainly was not applied: the server
- * never received it, or has reported that it was not applied. pawld reports
- * that in the trailer pawl-outcome, and in pawl-retry whether another attempt
- * can help. With etcd, only the code and the text show both (cause.c).
+ * Idempotent requests are retried, and a write with a sequence number is
+ * idempotent. Any other write is retried only if it certainly was not applied:
+ * the server never received it, or has reported that it was not applied. pawld
+ * reports that in the trailer pawl-outcome, and in pawl-retry whether another
+ * attempt can help. With etcd, both must be inferred from the gRPC code and the
+ * message (cause.c).
  */
 #include "client/c/call/retry.h"
 
@@ -74,7 +75,10 @@ static bool may_be_applied(const struct outcome *o,
         v->cause == CAUSE_UNHEALTHY) {
         return false;
     }
-    /* An unknown error with one of these codes may be about the response. */
+    /*
+     * An unknown error with one of these codes may have occurred while the
+     * response was produced, after the request was applied.
+     */
     if (outcome_error(o) == ST_OK && (o->code == GRPC_RESOURCE_EXHAUSTED ||
                                       o->code == GRPC_ALREADY_EXISTS)) {
         return true;

@@ -37,15 +37,20 @@ struct retry_decision {
     enum pawl_status status;
     enum cause cause;
     bool maybe_applied; /* the attempt may have taken effect, or may yet */
-    bool is_final;      /* the session has recorded this error */
+    bool is_final;      /* the session has recorded this error as the outcome */
     bool retry;
     bool wait; /* back off, even before an untried endpoint */
 };
 
-/* Decides what an attempt has shown, and whether it may be retried. */
+/*
+ * Classifies the outcome of an attempt, and decides whether it may be retried.
+ */
 struct retry_decision retry_decide(enum retry_class class,
                                    const struct outcome *o);
-/* Does status mean that no server has decided on the request? */
+/*
+ * Returns true if status means that no server has accepted or refused the
+ * request.
+ */
 bool retry_has_no_response(enum pawl_status status);
 /*
  * A server has refused a token or a session that was requested age_ms ago.
@@ -65,14 +70,16 @@ uint64_t retry_delay_ms(unsigned attempt, size_t n_endpoints, bool wait,
 /* Returns the longest backoff before a renewal is retried. */
 uint64_t retry_renewal_delay_ms(uint64_t ttl_ms);
 /*
- * Returns the least time that an attempt needs. If less is left, the call makes
- * no further attempt. timeout_ms is the timeout of the whole call. A member
- * without a leader refuses a write 200 ms before its deadline, so an attempt
- * with less time would turn "not applied" into "maybe applied".
+ * Returns the minimum time that an attempt needs. If less is left, the call
+ * makes no further attempt. timeout_ms is the timeout of the whole call. A
+ * member without a leader refuses a write 200 ms before its deadline, so an
+ * attempt with less time would turn "not applied" into "maybe applied".
  */
 uint64_t retry_attempt_min_ms(bool is_write, uint64_t timeout_ms);
-/* Returns the part of the remaining time that one attempt gets; 0 means no
- * limit. */
+/*
+ * Returns the share of the remaining time that one attempt gets; 0 means no
+ * limit.
+ */
 uint64_t retry_attempt_timeout_ms(enum retry_class class, uint64_t remaining_ms,
                                   size_t n_endpoints);
 

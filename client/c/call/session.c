@@ -2,9 +2,9 @@
  * session.c - the step of a call that gets a session, for exactly-once writes.
  *
  * The first write of a handle opens a session, which is a lease. Each write
- * gets the next sequence, and all its attempts have the same sequence. The
- * server executes only the first attempt that arrives, and sends the same
- * response to the later attempts.
+ * gets the next sequence number, and all its attempts have the same sequence
+ * number. The server executes only the first attempt that arrives, and sends
+ * the same response to the later attempts.
  *
  * No thread keeps the lease alive. A write renews it first if it could expire
  * before the write's deadline. So an idle handle leaves nothing at the server,
@@ -88,8 +88,10 @@ bool session_step(struct pawl *p, union step_message *m, struct request *r)
     return true;
 }
 
-/* If a server refuses to open a session, the write goes without one: deletes
- * must work in a cluster that is too full for a lease. */
+/*
+ * If a server refuses to open a session, the write goes without one: deletes
+ * must work in a cluster that is too full to grant a lease.
+ */
 bool session_step_done(struct pawl *p, enum pawl_status status)
 {
     struct session *s = &p->session;
