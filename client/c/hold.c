@@ -366,8 +366,8 @@ static uint64_t cleanup_timeout_ms(const struct pawl_waiter *w)
  * Returns true if the wait continues after this failure. A try_only request
  * continues only after the loss of its lease, which it replaces.
  */
-static bool waits_on(const struct pawl_waiter *w, enum pawl_status st,
-                     bool is_transient)
+static bool keeps_waiting(const struct pawl_waiter *w, enum pawl_status st,
+                          bool is_transient)
 {
     bool ends_try = w->acquire.try_only && st != PAWL_LOST;
 
@@ -431,7 +431,7 @@ static void on_acquired(struct job *j, struct reply *reply)
         take_key(w, r);
     } else if (reply->status == PAWL_LOST || reply->cause == CAUSE_NO_LEASE) {
         keepalive_end(w->hold.keepalive, PAWL_LOST, NULL);
-    } else if (!waits_on(w, reply->status, reply->is_transient)) {
+    } else if (!keeps_waiting(w, reply->status, reply->is_transient)) {
         give_up(w, reply->status, NULL);
     }
 }
@@ -469,7 +469,7 @@ static void replace_lease(struct pawl_waiter *w, struct pawl_keepalive *k)
 {
     ASSERT(k->state >= LEASE_ENDED);
     if (k->state == LEASE_ENDED &&
-        !waits_on(w, k->job.status, k->is_replaceable)) {
+        !keeps_waiting(w, k->job.status, k->is_replaceable)) {
         give_up(w, k->job.status, k->job.error);
         w->job.symptoms = k->job.symptoms;
     } else if (keepalive_revoke(k, cleanup_timeout_ms(w))) {
@@ -519,7 +519,7 @@ static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
  * Requests the first thing that the waiter does not have yet: a lease, a key,
  * or the grant.
  */
-static void go_on_waiting(struct pawl_waiter *w)
+static void continue_waiting(struct pawl_waiter *w)
 {
     struct pawl_keepalive *k = w->hold.keepalive;
     bool is_patient = !w->acquire.try_only;
@@ -635,7 +635,7 @@ static void step_waiter(struct job *j)
         check_key(w);
     }
     if (w->state == WAITING) {
-        go_on_waiting(w);
+        continue_waiting(w);
     } else if (w->state == HOLDING && w->is_ending) {
         end_hold(w);
     } else if (w->state == LEAVING) {

@@ -44,8 +44,8 @@ struct pawl_watch {
      * just read all keys.
      */
     bool is_current;
-    int64_t current_ms;  /* when it was last up to date, by clock_wall_ms() */
-    uint64_t starved_ms; /* when it becomes stale unless a message arrives */
+    int64_t current_ms;   /* when it was last up to date, by clock_wall_ms() */
+    uint64_t stale_at_ms; /* when it becomes stale unless a message arrives */
     /*
      * The minimum revision of a requested progress notification; 0: none is
      * requested.
@@ -227,7 +227,7 @@ static void set_current(struct pawl_watch *w)
 {
     w->is_current = true;
     w->current_ms = clock_wall_ms();
-    w->starved_ms =
+    w->stale_at_ms =
         clock_boot_ms() + pawl_scaled_ms(w->job.engine->p, IDLE_TIMEOUT_MS);
 }
 
@@ -554,12 +554,12 @@ bool pawl_watch_is_current(struct pawl_watch *w)
  */
 int64_t pawl_watch_stale_since(struct pawl_watch *w)
 {
-    bool is_starved;
+    bool is_stale;
     int64_t ms;
 
     job_lock(&w->job);
-    is_starved = !w->job.engine->p->is_etcd && clock_boot_ms() >= w->starved_ms;
-    ms = w->is_current && !is_starved ? 0 : w->current_ms;
+    is_stale = !w->job.engine->p->is_etcd && clock_boot_ms() >= w->stale_at_ms;
+    ms = w->is_current && !is_stale ? 0 : w->current_ms;
     job_unlock(&w->job);
     return ms;
 }

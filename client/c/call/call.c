@@ -243,8 +243,8 @@ static void note_health(const struct attempt *a, const struct retry_decision *v)
 }
 
 /* Classifies the outcome of the attempt, and counts it if it has failed. */
-static struct retry_decision judge(struct call *c, enum step step,
-                                   struct attempt *a)
+static struct retry_decision classify_attempt(struct call *c, enum step step,
+                                              struct attempt *a)
 {
     struct retry_decision v;
 
@@ -423,8 +423,8 @@ static bool replace_session(struct call *c, const struct retry_decision *v)
 }
 
 /* Does the call make another attempt after this one? */
-static bool goes_on(struct call *c, enum step step,
-                    const struct retry_decision *v)
+static bool should_continue(struct call *c, enum step step,
+                            const struct retry_decision *v)
 {
     bool has_stream_begun =
         c->step_request.is_stream && c->attempt.has_response;
@@ -514,7 +514,8 @@ static void wake_parked(struct pawl *p)
 
 /* Gives the reply its final status. If an attempt may have been applied, the
  * refusal of a later attempt does not prove that the write was not applied. */
-static void settle(struct pawl *p, const struct request *r, struct reply *reply)
+static void finalize_reply(struct pawl *p, const struct request *r,
+                           struct reply *reply)
 {
     bool shows_done = r->done_if != CAUSE_NONE && reply->cause == r->done_if;
 
@@ -539,7 +540,7 @@ static void end(struct call *c)
     ASSERT(!c->is_parked);
     c->has_ended = true;
     failures_release(&c->failures);
-    settle(c->p, c->request, &c->reply);
+    finalize_reply(c->p, c->request, &c->reply);
     if (c->on_reply != NULL) {
         c->on_reply(c->request->context, &c->reply);
         pawl_free(c->reply.result);
@@ -566,14 +567,14 @@ static void schedule_attempt(struct call *c, uint64_t ms)
 static void on_attempt_end(struct attempt *a)
 {
     struct call *c = CONTAINER_OF(a, struct call, attempt);
-    struct retry_decision v = judge(c, c->step, a);
+    struct retry_decision v = classify_attempt(c, c->step, a);
     bool again;
 
     count_attempt_end(c);
     wake_parked(c->p);
     record(c, c->step, a, &v);
     result_give(a->result, v.status == PAWL_OK ? &c->reply.result : NULL);
-    again = !a->is_cancelled && goes_on(c, c->step, &v);
+    again = !a->is_cancelled && should_continue(c, c->step, &v);
     free(a->text);
     if (a->is_cancelled || (again && c->is_cancelled)) {
         end_early(c, "interrupted");

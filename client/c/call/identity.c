@@ -19,7 +19,7 @@
 
 /* The comparison may take an eighth of the connect timeout or of the call
  * timeout, whichever is shorter. */
-#define TIMEOUT_PART 8
+#define TIMEOUT_DIVISOR 8
 
 static void on_probe_end(struct attempt *a)
 {
@@ -124,7 +124,8 @@ static enum pawl_status compare(struct pawl *p)
     const char *first_address = "";
 
     identity_start_probes(
-        p, MIN(p->connect_timeout_ms, p->call_timeout_ms) / TIMEOUT_PART + 1);
+        p,
+        MIN(p->connect_timeout_ms, p->call_timeout_ms) / TIMEOUT_DIVISOR + 1);
     for (size_t i = 0; i < p->endpoints.n; i++) {
         const struct pawl_header *h;
 

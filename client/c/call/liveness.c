@@ -111,7 +111,8 @@ static uint64_t probe_timeout_ms(const struct liveness *s)
  * But behind a load balancer it may come from another member, so it replaces
  * neither the probe nor the handshake of the other connection.
  */
-static uint64_t heard_ms(const struct liveness *s, const struct attempt *a)
+static uint64_t last_signal_ms(const struct liveness *s,
+                               const struct attempt *a)
 {
     bool is_probe_sent = s->probe != NULL && is_connected(s, false);
     bool counts_bulk = a->request->is_bulk || is_probe_sent;
@@ -131,7 +132,8 @@ static uint64_t due_ms(const struct liveness *s)
 
     ASSERT(oldest != NULL);
     ASSERT(s->n_probes <= PROBE_DOUBLINGS_MAX);
-    since_ms = MAX(heard_ms(s, oldest), MAX(s->probed_ms, oldest->start_ms));
+    since_ms =
+        MAX(last_signal_ms(s, oldest), MAX(s->probed_ms, oldest->start_ms));
     if (s->probe != NULL) {
         return since_ms + MAX(probe_timeout_ms(s), least_ms);
     }
