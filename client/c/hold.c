@@ -227,7 +227,7 @@ static void step_subscription(struct job *j)
         job_call(j,
                  &(struct request){REQUEST("/pawl.v1.Lock/Subscribe",
                                            &s->message, pawl__v1, subscribe),
-                                   .is_patient = true, .is_stream = true,
+                                   .retries_refusals = true, .is_stream = true,
                                    .take = take_reports},
                  on_subscription_end);
     }
@@ -442,7 +442,7 @@ static void send_acquire(struct pawl_waiter *w, const struct pawl_keepalive *k)
     job_call(&w->job,
              &(struct request){REQUEST("/pawl.v1.Lock/Acquire", &w->acquire,
                                        pawl__v1, acquire),
-                               .is_patient = !w->acquire.try_only,
+                               .retries_refusals = !w->acquire.try_only,
                                .timeout_ms = request_timeout_ms(w),
                                .convert = message_convert},
              on_acquired);
@@ -522,13 +522,14 @@ static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
 static void continue_waiting(struct pawl_waiter *w)
 {
     struct pawl_keepalive *k = w->hold.keepalive;
-    bool is_patient = !w->acquire.try_only;
+    bool retries_refusals = !w->acquire.try_only;
 
     if (w->is_ending) {
         give_up(w, PAWL_TIMEOUT, "interrupted");
     } else if (k == NULL) {
-        w->hold.keepalive = keepalive_grant(&w->job, w->ttl_s, w->delay_s,
-                                            request_timeout_ms(w), is_patient);
+        w->hold.keepalive =
+            keepalive_grant(&w->job, w->ttl_s, w->delay_s,
+                            request_timeout_ms(w), retries_refusals);
     } else if (w->job.call != NULL || k->state == LEASE_GRANTING) {
         return; /* the reply wakes the waiter */
     } else if (k->state != LEASE_RENEWING) {

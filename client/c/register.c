@@ -219,7 +219,7 @@ static void put_key(struct pawl_registration *r)
              &(struct request){ETCD_REQUEST("KV/Txn", &r->message, txn),
                                .has_effect = true, .metadata = r->metadata,
                                .n_metadata = session.size > 0 ? 2 : 0,
-                               .is_patient = r->state == KEEPING,
+                               .retries_refusals = r->state == KEEPING,
                                .convert = txn_convert},
              on_put);
 }
@@ -237,7 +237,7 @@ static bool may_replace(const struct pawl_registration *r,
 static void grant_lease(struct pawl_registration *r)
 {
     struct pawl_keepalive *old = r->lease;
-    bool is_patient = r->state == KEEPING;
+    bool retries_refusals = r->state == KEEPING;
 
     if (old != NULL && !may_replace(r, old)) {
         fail(r, old->job.status, old->job.error);
@@ -245,7 +245,7 @@ static void grant_lease(struct pawl_registration *r)
     }
     r->job.backoff_ms = old != NULL ? old->job.backoff_ms : 0;
     job_stop(old);
-    r->lease = keepalive_grant(&r->job, r->ttl_s, 0, 0, is_patient);
+    r->lease = keepalive_grant(&r->job, r->ttl_s, 0, 0, retries_refusals);
 }
 
 static void keep_key(struct pawl_registration *r)

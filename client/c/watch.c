@@ -397,7 +397,7 @@ static void read_keys(struct pawl_watch *w)
     w->read = get_message(&w->range, &(struct pawl_get_options){0});
     job_call(&w->job,
              &(struct request){ETCD_REQUEST("KV/Range", &w->read, range),
-                               .is_patient = true, .is_bulk = true,
+                               .retries_refusals = true, .is_bulk = true,
                                .convert = keys_convert},
              on_watch_reply);
 }
@@ -406,7 +406,7 @@ static void open_stream(struct pawl_watch *w)
 {
     struct request r = {
         ETCD_REQUEST("Watch/Watch", &w->message, watch),
-        .is_patient = true,
+        .retries_refusals = true,
         .is_bulk = true,
         .is_stream = true,
         .stays_open = true,

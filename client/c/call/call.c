@@ -22,11 +22,11 @@
 
 #define CLOSE_SESSION_MS 500
 /*
- * The limit on concurrent attempts with is_patient, other than streams.
+ * The limit on concurrent attempts with retries_refusals, other than streams.
  * Thousands of waiters that start together would otherwise use up the client's
  * share of the server's memory, and delay renewals.
  */
-#define PATIENT_MAX 64
+#define THROTTLED_MAX 64
 /* If an attempt fails after this time, its endpoint may be unresponsive. */
 #define SLOW_MS 200
 #define RENEWAL_MIN_MS 600 /* a renewal attempt must outlast an election */
@@ -429,7 +429,8 @@ static bool should_continue(struct call *c, enum step step,
     bool has_stream_begun =
         c->step_request.is_stream && c->attempt.has_response;
     bool is_token_refused = v->cause == CAUSE_TOKEN && !v->maybe_applied;
-    bool outlasts_refusal = c->request->is_patient && c->reply.is_transient;
+    bool outlasts_refusal =
+        c->request->retries_refusals && c->reply.is_transient;
 
     if (c->request->no_retry || v->is_final || has_stream_begun) {
         return false;
@@ -461,10 +462,10 @@ static bool should_continue(struct call *c, enum step step,
 
 /* ---- the loop ------------------------------------------------------------ */
 
-/* Returns true if the request's attempts count towards PATIENT_MAX. */
+/* Returns true if the request's attempts count towards THROTTLED_MAX. */
 static bool is_limited(const struct request *r)
 {
-    return r->is_patient && !r->is_stream;
+    return r->retries_refusals && !r->is_stream;
 }
 
 /* Must the call be parked before its next attempt? A login is costly for the
@@ -474,7 +475,8 @@ static bool must_wait(const struct call *c)
     const struct pawl *p = c->p;
     bool is_login_running = p->token == NULL && p->n_logging_in > 0;
     bool is_renewal = c->request->renewal_ms > 0;
-    bool lacks_capacity = is_limited(c->request) && p->n_patient >= PATIENT_MAX;
+    bool lacks_capacity =
+        is_limited(c->request) && p->n_throttled >= THROTTLED_MAX;
 
     return (is_login_running && !is_renewal) || lacks_capacity;
 }
@@ -486,7 +488,7 @@ static void count_attempt_start(struct call *c)
         c->p->n_logging_in++;
     }
     if (is_limited(c->request)) {
-        c->p->n_patient++;
+        c->p->n_throttled++;
     }
 }
 
@@ -497,8 +499,8 @@ static void count_attempt_end(struct call *c)
         c->p->n_logging_in--;
     }
     if (is_limited(c->request)) {
-        ASSERT(c->p->n_patient > 0);
-        c->p->n_patient--;
+        ASSERT(c->p->n_throttled > 0);
+        c->p->n_throttled--;
     }
 }
 

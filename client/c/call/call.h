@@ -61,7 +61,7 @@ struct request {
      * The call is also retried after transient refusals, such as a full
      * cluster.
      */
-    bool is_patient;
+    bool retries_refusals;
     /* The request opens a stream. The timeout applies until its first message,
      * and there is no further attempt after that. Heartbeats must follow. */
     bool is_stream;

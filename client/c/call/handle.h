@@ -97,7 +97,7 @@ struct pawl {
     /* Calls that wait for another call's login, or for capacity; see call.c. */
     TAILQ_HEAD(, call) parked;
     size_t n_logging_in; /* running attempts of a login */
-    size_t n_patient;    /* running attempts that count towards PATIENT_MAX */
+    size_t n_throttled;  /* running attempts that count towards THROTTLED_MAX */
     unsigned n_tokens;   /* how many auth tokens were received */
     /* The user's token. "": authentication is off; NULL: a login is needed. */
     char *token;
