@@ -67,7 +67,7 @@ static void on_wake(evutil_socket_t fd, short what, void *context)
     (void)what;
     pthread_mutex_lock(&g->mutex);
     if (g->unresponsive != NULL) {
-        liveness_leave(g->unresponsive);
+        liveness_fail_over(g->unresponsive);
         g->unresponsive = NULL;
     }
     run_steps(g);
@@ -376,7 +376,7 @@ static uint64_t backoff_after(const struct reply *reply)
 {
     bool is_refused = !reply->is_transient || reply->status == PAWL_DENIED;
 
-    if (reply->status == PAWL_OK || reply->has_left) {
+    if (reply->status == PAWL_OK || reply->has_failed_over) {
         return 0;
     }
     return is_refused ? REFUSAL_BACKOFF_MS

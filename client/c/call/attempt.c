@@ -161,10 +161,10 @@ static void on_close(struct rpc_call *rpc, enum grpc_code code,
     a->rpc = NULL;
     ASSERT(a->connection->n_attempts > 0);
     a->connection->n_attempts--;
-    a->has_left = a->p->liveness[a->endpoint].is_leaving;
+    a->has_failed_over = a->p->liveness[a->endpoint].is_failing_over;
     is_error_of_server = outcome_error(&a->outcome) != ST_OK;
     liveness_end(a, is_error_of_server && !a->has_response);
-    if (a->has_left) {
+    if (a->has_failed_over) {
         a->outcome.code = GRPC_DEADLINE_EXCEEDED;
     } else if (strcmp(a->text, DEADLINE_TEXT) == 0) {
         time_out(a);

@@ -194,7 +194,7 @@ static void set_timeouts(const struct call *c, enum step step,
         a->timeout_ms = retry_attempt_timeout_ms(
             class, ms, is_pinned ? 1 : c->p->endpoints.n);
     }
-    a->may_leave = !is_pinned && !is_last_attempt;
+    a->may_fail_over = !is_pinned && !is_last_attempt;
 }
 
 /*
@@ -309,7 +309,7 @@ static void record(struct call *c, enum step step, const struct attempt *a,
     reply->is_transient = v->status != PAWL_OK && is_transient(c, a, v);
     reply->is_refusal = !v->maybe_applied && !retry_has_no_response(v->status);
     reply->is_recorded = v->is_final;
-    reply->has_left = a->has_left;
+    reply->has_failed_over = a->has_failed_over;
     reply->maybe_applied |= step == STEP_REQUEST && v->maybe_applied;
     c->p->cause = v->cause;
     c->p->symptoms = symptoms_of(outcome_error(&a->outcome), text);
@@ -354,7 +354,7 @@ static uint64_t backoff_ms(const struct call *c, size_t n_endpoints, bool wait,
     uint64_t kept = MAX(attempt_min_ms(c), remaining / 2);
 
     ASSERT(kept <= remaining);
-    if (c->attempt.has_left) {
+    if (c->attempt.has_failed_over) {
         return 0; /* the wait for the unresponsive member was the backoff */
     }
     if (c->request->renewal_ms > 0) {

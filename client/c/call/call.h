@@ -118,7 +118,7 @@ struct reply {
     enum cause cause;
     bool is_transient; /* a later call may succeed */
     bool is_refusal;   /* a server has processed the request and refused it */
-    bool has_left;     /* it failed over from an unresponsive member */
+    bool has_failed_over; /* it failed over from an unresponsive member */
 };
 
 /* Makes all attempts of a call. On failure pawl_error() has the text. */

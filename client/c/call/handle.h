@@ -70,7 +70,7 @@ struct liveness {
     uint64_t round_trip_ms; /* 0: unknown */
     /* The longest response time of a probe, and when it is forgotten. */
     uint64_t slowest_ms, slowest_until_ms;
-    bool is_leaving; /* liveness_leave() is aborting the attempts */
+    bool is_failing_over; /* liveness_fail_over() is aborting the attempts */
 };
 
 /* One connection is for requests with is_bulk, and one for all others. */
@@ -167,7 +167,7 @@ void liveness_init(struct liveness *s, struct pawl *p, size_t endpoint);
  * last one to be tried. A callback of rpc.h must not call this function or the
  * next.
  */
-void liveness_leave(struct liveness *s);
+void liveness_fail_over(struct liveness *s);
 /* Cancels the probe if no attempt waits any more. */
 void liveness_cancel_unneeded_probe(struct liveness *s);
 /* The on_state() of the endpoint's channels. */

@@ -24,7 +24,7 @@ struct attempt {
     struct rpc_metadata metadata[8];
     size_t n_metadata;
     uint64_t timeout_ms; /* 0: none */
-    bool may_leave;      /* another attempt may follow, at any endpoint */
+    bool may_fail_over;  /* another attempt may follow, at any endpoint */
     bool is_probe; /* its timeout is too short to make a connection suspect */
     /* The event loop calls this at the end, outside the callbacks of rpc.h. */
     void (*on_end)(struct attempt *a);
@@ -39,8 +39,8 @@ struct attempt {
     TAILQ_ENTRY(attempt) link;
     /* These fields describe how the attempt has ended. */
     bool has_ended, has_response;
-    bool has_left;     /* it failed over from an unresponsive member */
-    bool is_cancelled; /* by attempt_stop() or take() */
+    bool has_failed_over; /* it failed over from an unresponsive member */
+    bool is_cancelled;    /* by attempt_stop() or take() */
     struct outcome outcome;
     char *text;   /* the memory of outcome.text; the caller frees it */
     void *result; /* from convert(); the caller frees it */

@@ -206,14 +206,14 @@ static void note_missed_probe(const struct liveness *s)
 }
 
 /* Closing both connections aborts all attempts and streams at the member. */
-void liveness_leave(struct liveness *s)
+void liveness_fail_over(struct liveness *s)
 {
     breaker_mark_unresponsive(&s->p->breakers[s->endpoint], clock_ms());
     pawl_connection(s->p, s->endpoint, false)->is_suspect = true;
     pawl_connection(s->p, s->endpoint, true)->is_suspect = true;
-    s->is_leaving = true;
+    s->is_failing_over = true;
     pawl_prune(s->p);
-    s->is_leaving = false;
+    s->is_failing_over = false;
     s->n_probes = 0;
 }
 
@@ -235,7 +235,7 @@ static void on_due(struct timer *t)
         timer_set(s->p->base, t, due_ms(s));
     } else {
         note_missed_probe(s);
-        liveness_leave(s);
+        liveness_fail_over(s);
         if (s->p->on_unresponsive != NULL) {
             s->p->on_unresponsive(s->p, s->endpoint);
         }
@@ -265,8 +265,8 @@ bool liveness_is_probe_overdue(const struct liveness *s)
 /* A write that must not be retried can fail over only before it is sent. */
 static bool must_stay(const struct attempt *a)
 {
-    return !a->may_leave || (a->request->retry != RETRY_IDEMPOTENT &&
-                             rpc_channel_is_up(a->connection->channel));
+    return !a->may_fail_over || (a->request->retry != RETRY_IDEMPOTENT &&
+                                 rpc_channel_is_up(a->connection->channel));
 }
 
 void liveness_begin(struct attempt *a)
