@@ -145,7 +145,7 @@ static void store_report(struct engine *g, struct pawl_header header,
  * The leases need an update only if the previous confirmation was older than
  * IDLE_TIMEOUT_MS, because only then can it have shortened their validity.
  */
-static void note_confirmation(struct engine *g)
+static void record_confirmation(struct engine *g)
 {
     uint64_t now_ms = clock_boot_ms();
     bool was_old =
@@ -183,7 +183,7 @@ static bool take_reports(void *context, const ProtobufCMessage *message)
         }
     }
     if (s->listed_revision != 0) {
-        note_confirmation(g);
+        record_confirmation(g);
     }
     job_unlock(&s->job);
     return true;

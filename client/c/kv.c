@@ -124,7 +124,7 @@ static bool take_piece(void *context, const ProtobufCMessage *m)
          * another server could not continue the range.
          */
         s->request.no_retry = true;
-        (void)pawl_note_header(s->p, piece->header);
+        (void)pawl_record_header(s->p, piece->header);
         s->is_stopped = !s->on_piece(s->context, piece);
         pawl_free(piece);
     }

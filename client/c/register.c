@@ -66,8 +66,8 @@ static struct listeners *listeners_of(const struct pawl_registration *r)
 }
 
 /* kv is NULL if the key does not exist at that revision. */
-static void note_key(struct pawl_registration *r, int64_t revision,
-                     const struct pawl_kv *kv)
+static void record_key(struct pawl_registration *r, int64_t revision,
+                       const struct pawl_kv *kv)
 {
     struct slice wanted = {r->value.data, r->value.size};
 
@@ -108,17 +108,17 @@ static void fail(struct pawl_registration *r, enum pawl_status st,
 
 /* Only the last event counts. A result without events is a read that has not
  * found the key. */
-static void note_watch_result(struct pawl_registration *r,
-                              const struct pawl_watch_result *result)
+static void record_watch_result(struct pawl_registration *r,
+                                const struct pawl_watch_result *result)
 {
     const struct pawl_event *last;
 
     if (result->n_events == 0) {
-        note_key(r, result->header.revision, NULL);
+        record_key(r, result->header.revision, NULL);
         return;
     }
     last = &result->events[result->n_events - 1];
-    note_key(r, last->kv.mod_revision, last->deleted ? NULL : &last->kv);
+    record_key(r, last->kv.mod_revision, last->deleted ? NULL : &last->kv);
 }
 
 static void read_watch(struct pawl_registration *r)
@@ -128,7 +128,7 @@ static void read_watch(struct pawl_registration *r)
     enum pawl_status st = pawl_watch_next(r->watch, 0, &next);
 
     while (st == PAWL_OK) {
-        note_watch_result(r, next);
+        record_watch_result(r, next);
         pawl_free(next);
         st = pawl_watch_next(r->watch, 0, &next);
     }
@@ -184,7 +184,7 @@ static void on_put(struct job *j, struct reply *reply)
         on_put_failed(r, reply);
         return;
     }
-    note_key(r, t->header.revision, got->n_kvs > 0 ? got->kvs : NULL);
+    record_key(r, t->header.revision, got->n_kvs > 0 ? got->kvs : NULL);
     if (r->state == TAKING && t->succeeded) {
         r->state = KEEPING;
         respond(r, PAWL_OK, "");

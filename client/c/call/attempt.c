@@ -89,7 +89,7 @@ static void reject_other_cluster(struct attempt *a)
 }
 
 /* Records what a message shows about its endpoint and the cluster. */
-static void note_response(struct attempt *a)
+static void record_response(struct attempt *a)
 {
     const struct request *r = a->request;
     bool is_first = !a->has_response;
@@ -107,7 +107,7 @@ static void note_response(struct attempt *a)
         a->p->common->is_pawl = true;
     }
     if (r->is_stream || r->may_block) {
-        pawl_note_served(a->p);
+        pawl_record_served(a->p);
     }
 }
 
@@ -119,11 +119,11 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
 
     ASSERT(a->rpc == rpc);
     /* A request that is pinned to one endpoint may be served by any cluster. */
-    if (r->endpoint == NULL && !pawl_note_header(a->p, header_of(m))) {
+    if (r->endpoint == NULL && !pawl_record_header(a->p, header_of(m))) {
         reject_other_cluster(a);
         return;
     }
-    note_response(a);
+    record_response(a);
     if (r->session != NULL &&
         rpc_call_metadata(rpc, "pawl-session", &session)) {
         a->p->common->is_pawl = true;

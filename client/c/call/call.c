@@ -221,7 +221,8 @@ static void check_success(enum step step, struct attempt *a)
  * Records what the attempt shows about its endpoint and about the cluster. An
  * attempt that the client itself has cancelled does not count as a failure.
  */
-static void note_health(const struct attempt *a, const struct retry_decision *v)
+static void record_health(const struct attempt *a,
+                          const struct retry_decision *v)
 {
     struct breaker *b = &a->p->breakers[a->endpoint];
     bool is_decided = !v->retry && !v->maybe_applied;
@@ -236,9 +237,9 @@ static void note_health(const struct attempt *a, const struct retry_decision *v)
         breaker_trip(b, clock_ms());
     }
     if (retry_has_no_response(v->status)) {
-        pawl_note_unserved(a->p, a->start_ms);
+        pawl_record_unserved(a->p, a->start_ms);
     } else {
-        pawl_note_served(a->p);
+        pawl_record_served(a->p);
     }
 }
 
@@ -258,7 +259,7 @@ static struct retry_decision classify_attempt(struct call *c, enum step step,
         c->n_attempts++;
         failures_add(&c->failures, a->endpoint, &a->outcome);
     }
-    note_health(a, &v);
+    record_health(a, &v);
     return v;
 }
 

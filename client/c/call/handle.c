@@ -49,7 +49,7 @@ uint64_t pawl_scaled_ms(const struct pawl *p, uint64_t ms)
                : ms;
 }
 
-bool pawl_note_header(struct pawl *p, struct pawl_header h)
+bool pawl_record_header(struct pawl *p, struct pawl_header h)
 {
     struct common *c = p->common;
     int64_t known = c->revision;
@@ -69,7 +69,7 @@ bool pawl_note_header(struct pawl *p, struct pawl_header h)
     return true;
 }
 
-void pawl_note_served(struct pawl *p)
+void pawl_record_served(struct pawl *p)
 {
     struct common *c = p->common;
 
@@ -78,7 +78,7 @@ void pawl_note_served(struct pawl *p)
     listener_set(c->listeners, &c->reachable, true);
 }
 
-void pawl_note_unserved(struct pawl *p, uint64_t start_ms)
+void pawl_record_unserved(struct pawl *p, uint64_t start_ms)
 {
     struct common *c = p->common;
     uint64_t none = 0, since_ms;

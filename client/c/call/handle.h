@@ -126,18 +126,18 @@ uint64_t pawl_scaled_ms(const struct pawl *p, uint64_t ms);
  * from another cluster: etcd ignores the id in a request, and a proxy may drop
  * it.
  */
-bool pawl_note_header(struct pawl *p, struct pawl_header h);
+bool pawl_record_header(struct pawl *p, struct pawl_header h);
 /*
  * Records that a server has served a request, with success or a refusal: the
  * cluster is reachable.
  */
-void pawl_note_served(struct pawl *p);
+void pawl_record_served(struct pawl *p);
 /*
  * Records that no server has served an attempt that began at start_ms, by
  * clock_ms(). If that persists for one call timeout, the cluster counts as
  * unreachable.
  */
-void pawl_note_unserved(struct pawl *p, uint64_t start_ms);
+void pawl_record_unserved(struct pawl *p, uint64_t start_ms);
 /* An endpoint has a second connection for requests with is_bulk (call.h). */
 struct connection *pawl_connection(const struct pawl *p, size_t endpoint,
                                    bool is_bulk);

@@ -150,7 +150,7 @@ static enum pawl_status compare(struct pawl *p)
      * If the handle is already bound to another cluster, its next request
      * fails.
      */
-    (void)pawl_note_header(p, first);
+    (void)pawl_record_header(p, first);
     return pawl_succeed(p);
 }
 

@@ -51,7 +51,7 @@ static uint64_t round_trip_ms(const struct liveness *s)
  * The round-trip estimate falls immediately and rises slowly, so it tracks the
  * shortest recent response time.
  */
-static void note_round_trip(struct liveness *s, uint64_t ms)
+static void record_round_trip(struct liveness *s, uint64_t ms)
 {
     if (s->round_trip_ms > 0) {
         ms = MIN(ms, s->round_trip_ms + s->round_trip_ms / 8 + 1);
@@ -64,7 +64,7 @@ static uint64_t slowest_probe_ms(const struct liveness *s)
     return clock_ms() < s->slowest_until_ms ? s->slowest_ms : 0;
 }
 
-static void note_probe_time(struct liveness *s, uint64_t ms)
+static void record_probe_time(struct liveness *s, uint64_t ms)
 {
     ms = MIN(ms, pawl_scaled_ms(s->p, PROBE_MAX_MS));
     if (ms >= slowest_probe_ms(s)) {
@@ -166,7 +166,7 @@ static void on_probe_end(struct rpc_call *rpc, enum grpc_code code,
     }
     s->n_probes = MIN(s->n_probes + 1, PROBE_DOUBLINGS_MAX);
     if (!is_late(&s->timer)) {
-        note_probe_time(s, clock_ms() - s->probed_ms);
+        record_probe_time(s, clock_ms() - s->probed_ms);
     }
     s->probed_ms = clock_ms();
 }
@@ -196,12 +196,12 @@ static void send_probe(struct liveness *s)
 /* A missed probe lengthens the timeout by a quarter, because the member may be
  * slow. Its connection is closed, so no late response can show how slow. To
  * adapt in few attempts, the longer timeout applies to all endpoints. */
-static void note_missed_probe(const struct liveness *s)
+static void record_missed_probe(const struct liveness *s)
 {
     uint64_t longer_ms = probe_timeout_ms(s) * 5 / 4;
 
     for (size_t i = 0; i < s->p->endpoints.n; i++) {
-        note_probe_time(&s->p->liveness[i], longer_ms / 2);
+        record_probe_time(&s->p->liveness[i], longer_ms / 2);
     }
 }
 
@@ -234,7 +234,7 @@ static void on_due(struct timer *t)
         send_probe(s);
         timer_set(s->p->base, t, due_ms(s));
     } else {
-        note_missed_probe(s);
+        record_missed_probe(s);
         liveness_fail_over(s);
         if (s->p->on_unresponsive != NULL) {
             s->p->on_unresponsive(s->p, s->endpoint);
@@ -290,7 +290,7 @@ void liveness_end(struct attempt *a, bool is_first_response)
     uint64_t ms = clock_ms() - a->start_ms;
 
     if (is_first_response) {
-        note_round_trip(s, ms);
+        record_round_trip(s, ms);
         if (ms < probe_delay_ms(s)) {
             s->n_probes = 0; /* the member is no longer busy */
         }

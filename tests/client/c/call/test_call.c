@@ -125,9 +125,9 @@ TEST(monotonic_read_asks_for_the_highest_revision_of_its_cluster)
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_min_revision(monotonic, "3");
     ck_assert_str_eq(one.wanted_cluster, "fedcba9876543210");
-    (void)pawl_note_header(of_watch, header);
+    (void)pawl_record_header(of_watch, header);
     header = (struct pawl_header){0xfedcba9876543210, .revision = 10};
-    (void)pawl_note_header(of_watch, header);
+    (void)pawl_record_header(of_watch, header);
     pawl_close_clone(of_watch);
     ck_assert_min_revision((struct pawl_get_options){.min_revision = 2}, "2");
     ck_assert_min_revision(monotonic, "10");
