@@ -12,8 +12,8 @@
 ssize_t diskread_at(int fd, void *bytes, size_t size, off64_t offset);
 
 /*
- * Returns the system's error text if the last read of this thread has failed,
- * and otherwise `text`. SQLite itself reports EIO as a malformed file.
+ * Returns the system's error message if the last read of this thread has
+ * failed, and otherwise `text`. SQLite itself reports EIO as a malformed file.
  */
 const char *diskread_error_or(const char *text);
 

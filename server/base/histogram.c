@@ -1,6 +1,4 @@
-/*
- * histogram.c - times in buckets.
- */
+/* histogram.c - latency histograms. */
 #include "server/base/histogram.h"
 
 uint64_t histogram_limit_us(const struct histogram *h, size_t i)

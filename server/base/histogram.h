@@ -1,9 +1,7 @@
 /*
- * histogram.h - how long something took, counted in the buckets of etcd's
- * histograms: 1 ms, 2 ms, 4 ms ... 8.192 s, and more. Or 0.1 ms, 0.2 ms ...
- * 0.8192 s, and more.
- *
- * Any thread may add while another one reads.
+ * histogram.h - a latency histogram with etcd's buckets: 1 ms, 2 ms, 4 ms ...
+ * 8.192 s, and one for longer times. A fine histogram has 0.1 ms, 0.2 ms ...
+ * 0.8192 s instead. Any thread may add a sample while another one reads.
  */
 #ifndef PAWL_HISTOGRAM_H
 #define PAWL_HISTOGRAM_H

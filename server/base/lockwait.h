@@ -3,12 +3,12 @@
  * files: a sqlite3 shell with an open transaction, a backup tool. Such a lock
  * is temporary; it is neither damage nor a failure of the disk.
  *
- * Every SQLite connection that is opened after lockwait_install() waits by
- * itself, without a time limit. A wait of more than a second is logged, with
- * the process that holds the lock, and so is its end.
+ * Every SQLite connection that is opened after lockwait_install() waits
+ * automatically, without a time limit. A wait of more than a second is logged,
+ * with the process that holds the lock, and so is its end.
  *
  * SQLite reports some locks (that of a checkpoint, SQLITE_PROTOCOL) without
- * waiting. A caller that must get through retries the call:
+ * waiting. A caller that must succeed retries the call:
  *
  *     int n = 0;
  *
@@ -45,7 +45,8 @@ void lockwait_end(void);
  * (sqlite3)". */
 void lockwait_describe_holder(const char *path, char *text, size_t size);
 
-/* The process stops: from now on each wait ends after a second. */
+/* Call this when the process shuts down. From then on, waiting for a lock times
+ * out after a second. */
 void lockwait_stop(void);
 
 #endif

@@ -67,8 +67,8 @@ void logger_format_time(char time[LOGGER_TIME_BYTES])
 /* ---- formats ------------------------------------------------------------- */
 
 /*
- * Escape text for a JSON string. A text may contain any bytes of a client, or
- * be truncated inside a character: bytes that are not UTF-8 become U+FFFD.
+ * Escape text for a JSON string. A message may contain any bytes of a client,
+ * or be truncated inside a character: bytes that are not UTF-8 become U+FFFD.
  */
 static char *escape(char *to, const char *text)
 {

@@ -12,7 +12,9 @@
 enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
 
 void logger_set_level(enum log_level level);
-/* Parse "debug", "info", "warn" or "error". Returns false for other texts. */
+/*
+ * Parse "debug", "info", "warn" or "error". Returns false for any other string.
+ */
 bool logger_parse_level(const char *text, enum log_level *level);
 /* Write each line as {"level":"info","ts":"...","msg":"..."}, as etcd does. */
 void logger_set_json(bool is_json);
@@ -24,9 +26,9 @@ void logger_format_time(char time[LOGGER_TIME_BYTES]);
 
 /*
  * Start the thread that writes the lines, so that logging never blocks on
- * standard error, be it a pipe or a file on a slow disk. If 64 KiB of lines
- * wait, further ones are dropped and counted. At exit() the thread has a second
- * to write the rest; before _exit() call logger_flush().
+ * standard error, whether that is a pipe or a file on a slow disk. If 64 KiB of
+ * lines are queued, further ones are dropped and counted. At exit() the thread
+ * has a second to write the rest; before _exit() call logger_flush().
  */
 void logger_start(void);
 void logger_flush(void);
@@ -46,8 +48,8 @@ void log_line(enum log_level level, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 
 /*
- * Log why the process cannot continue safely, and end it at once with exit
- * status 1. Only the log is flushed, for at most a second; the next start
+ * Log why the process cannot continue safely, and terminate it immediately with
+ * exit status 1. Only the log is flushed, for at most a second; the next start
  * recovers.
  */
 void log_die(const char *format, ...)

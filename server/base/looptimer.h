@@ -15,7 +15,7 @@ struct looptimer;
 /* Create a timer that is not started yet. base is borrowed. */
 struct looptimer *looptimer_new(struct event_base *base,
                                 void (*fn)(void *context), void *context);
-void looptimer_free(struct looptimer *t); /* NULL is fine */
+void looptimer_free(struct looptimer *t); /* accepts NULL */
 
 /*
  * Call fn once, after ms; with 0, in the next event loop iteration. A running

@@ -28,7 +28,7 @@
 struct notifier {
     /*
      * An unconnected socket, because a manager that restarts creates a new
-     * socket of its own.
+     * socket.
      */
     int fd;
     struct sockaddr_un address;

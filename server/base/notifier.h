@@ -6,7 +6,7 @@
  * lost needs no retry, and no call waits.
  *
  * Only one thread reports at a time: the one whose loop serves the client
- * ports. So the manager's watchdog ends the process if that loop hangs.
+ * ports. So the manager's watchdog kills the process if that loop hangs.
  */
 #ifndef PAWL_NOTIFIER_H
 #define PAWL_NOTIFIER_H
@@ -22,8 +22,8 @@ struct notifier *notifier_new(void);
 void notifier_free(struct notifier *n);
 
 /*
- * Mark the start as complete for the manager; a report is due at once. Until
- * this call, each report extends the time limit of the start. Any thread.
+ * Mark the start as complete for the manager; a report is due immediately.
+ * Until this call, each report extends the time limit of the start. Any thread.
  */
 void notifier_set_ready(struct notifier *n);
 

@@ -1,5 +1,6 @@
 /*
- * presence.h - are the files of an open database still at their paths?
+ * presence.h - detects that the files of an open database are no longer at
+ * their paths.
  *
  * A process can write and sync a file that was deleted, moved or replaced, and
  * no call fails. But the next start does not find that data. Any thread; the
@@ -25,9 +26,9 @@ struct presence {
 /* Record the files of the database at path. It and its WAL must be open. */
 void presence_record(struct presence *p, const char *path);
 /*
- * Returns the path, from malloc, at which a recorded file is missing or another
- * file lies. Returns NULL if there is none. An error of the disk proves
- * nothing, so the result is NULL then too.
+ * Returns the path, from malloc, at which a recorded file is missing or has
+ * been replaced. Returns NULL if there is none. A disk error proves nothing, so
+ * the result is NULL then too.
  */
 char *presence_find_lost(const struct presence *p, const char *path);
 

@@ -1,5 +1,6 @@
 /*
- * ram.c - the limits of the machine and of cgroups, and the bounds that follow.
+ * ram.c - finds the memory limits of the machine and of cgroups, and derives
+ * the memory bounds of a member from them.
  */
 #include "server/base/ram.h"
 
@@ -155,7 +156,7 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
     p.inflight = take(&p, ram, 128, 16, 0);
     /*
      * Count 4 windows, because a member may send snapshots to several members
-     * at once.
+     * concurrently.
      */
     p.snapshot_window = take(&p, ram, 256, 4, 4);
     p.events = take(&p, ram, 64, 4, 1);
@@ -170,7 +171,7 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
     p.total += (p.n_readers - READERS_MIN) * READER_BYTES;
     /*
      * The value cache can be small, because the kernel caches state.db too, in
-     * memory that it can take back.
+     * memory that it can reclaim.
      */
     p.cache = cache > 0 ? cache : take(&p, ram, 16, 192, 1);
     p.total += cache + clients;

@@ -1,6 +1,6 @@
 /*
- * ram.h - how much memory this process can use before the kernel ends it, and
- * how it is divided. Every bound on memory that is not small is derived here.
+ * ram.h - how much memory this process can use before the kernel kills it, and
+ * how it is divided. Every significant memory bound is derived here.
  */
 #ifndef PAWL_RAM_H
 #define PAWL_RAM_H
@@ -25,7 +25,7 @@ struct ram_plan {
     size_t peer_queue; /* all unsent messages of one stream to a peer */
     /* Snapshot data that one receiver has not acknowledged. */
     size_t snapshot_window;
-    /* The watch events of one revision that are encoded at once. */
+    /* The watch events of one revision that are encoded in one step. */
     size_t events;
     size_t audit;     /* lines that wait for the audit log */
     size_t cache;     /* --value-cache-bytes */

@@ -1,7 +1,7 @@
 /*
- * smallfile.h - a few numbers in a file of their own. The file is replaced as a
- * whole: after a crash it has the old numbers or the new ones. Any thread; the
- * functions block.
+ * smallfile.h - a small file that stores a few numbers. The file is replaced as
+ * a whole: after a crash it has the old numbers or the new ones. Any thread;
+ * the functions block.
  */
 #ifndef PAWL_SMALLFILE_H
 #define PAWL_SMALLFILE_H

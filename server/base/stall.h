@@ -1,10 +1,10 @@
 /*
- * stall.h - notices a disk that hangs, whatever the file and the system call.
+ * stall.h - detects a disk that hangs, whatever the file and the system call.
  *
  * Each thread that works on the data directory has a stall timer, which
- * worker.c runs during each job. Progress restarts it: each read and write that
- * ends. So a long job is not a stall, and a new kind of job needs no timer of
- * its own.
+ * worker.c runs during each job. Progress restarts it: each completed read or
+ * write. So a long job is not a stall, and a new kind of job needs no separate
+ * timer.
  *
  *     main thread    stall_timer_new(), stall_tick() ..., stall_timer_free()
  *     its thread     stall_timer_attach(), stall_timer_restart() ...,
@@ -19,16 +19,16 @@ struct stall_timer;
 
 /* The timer is stopped at first. The name is borrowed until it is freed. */
 struct stall_timer *stall_timer_new(const char *thread_name);
-/* Its thread must have ended. NULL is fine. */
+/* Its thread must have ended. Accepts NULL. */
 void stall_timer_free(struct stall_timer *t);
 
 /* Make t the timer of the calling thread. In a thread without a timer, the next
  * two functions do nothing. */
 void stall_timer_attach(struct stall_timer *t);
-/* The thread begins a job, or has made progress in it. */
+/* Restart the timer, because the thread begins a job or has made progress. */
 void stall_timer_restart(void);
-/* Until the next restart the thread does not depend on the disk: it is idle, or
- * it sleeps, or it computes for a long time. */
+/* Stop the timer until the next restart, because the thread does not depend on
+ * the disk: it is idle, sleeping, or in a long computation. */
 void stall_timer_stop(void);
 
 struct stall {

@@ -1,6 +1,4 @@
-/*
- * startup.c - the last report, under a lock.
- */
+/* startup.c - stores the latest startup status message, under a mutex. */
 #include "server/base/startup.h"
 
 #include <pthread.h>

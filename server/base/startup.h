@@ -1,11 +1,11 @@
 /*
  * startup.h - what a member that has not started yet is doing, or waits for.
- * Clients and health checks get this text (server/daemon/waiting.h). Any
+ * Clients and health checks get this message (server/daemon/waiting.h). Any
  * thread.
  *
- * Call startup_report() when a step of the start begins that may take long, and
- * as often as its progress changes. Nothing is logged, and after the start a
- * call has no effect.
+ * Call startup_report() when a startup phase begins that may take long, and as
+ * often as its progress changes. Nothing is logged, and after startup a call
+ * has no effect.
  */
 #ifndef PAWL_STARTUP_H
 #define PAWL_STARTUP_H
@@ -18,8 +18,8 @@ struct startup_text {
 };
 
 /*
- * Set the text, such as "waiting for all members of --initial-cluster: 1 of 2
- * reachable". Clients get it without authentication: it may have names and
+ * Set the message, such as "waiting for all members of --initial-cluster: 1 of
+ * 2 reachable". Clients get it without authentication: it may have names and
  * addresses of members, but no keys, values, users or paths of files.
  */
 void startup_report(const char *format, ...)

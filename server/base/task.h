@@ -2,18 +2,18 @@
  * task.h - long work on the main thread is done in steps, and each event loop
  * iteration has one work budget for all work.
  *
- * Work is counted, not timed, so the simulator and the tests see the iterations
- * that pawld has. One unit is a key or an entry that is visited, or a KiB that
- * is copied: about a microsecond.
+ * Work is counted, not timed, so the simulator and the tests see the same
+ * iterations as pawld. One unit is a key or an entry that is visited, or a KiB
+ * that is copied: about a microsecond.
  *
  * An iteration first applies entries, until the work budget is spent. Then the
- * tasks that are ready take turns. They get a sixteenth of the work budget,
- * because a small request waits for them in each of its iterations; and as much
- * again as the entries have cost, so that they keep up with many writes. Last,
- * the waiters and observers of locks that have changed get up to one more
- * work budget.
+ * tasks that are ready run round-robin. They get only a sixteenth of the work
+ * budget, because they delay a small request in each iteration that it needs.
+ * In addition, they get as much as the entries have cost, so that they keep up
+ * with a high write rate. Last, the waiters and observers of locks that have
+ * changed get up to one more work budget.
  *
- *      task_wake()          its turn
+ *      task_wake()          it is run
  *   idle -------> ready -----------------> idle, and step() runs
  *     ^-------------' task_stop()
  *
@@ -31,7 +31,8 @@
 
 struct tasks;
 
-/* Embedded in the struct with the state of the work. Zero it, and set step. */
+/* A task is embedded in the struct that holds the state of its work. Zero it,
+ * and set step. */
 struct task {
     /*
      * Do about work_max units of work, at least some, and return how many. One
@@ -62,7 +63,7 @@ void tasks_begin_iteration(struct tasks *ts);
 void tasks_spend(struct tasks *ts, size_t work);
 /* What is left of the work budget of this iteration. */
 size_t tasks_work_left(const struct tasks *ts);
-/* Let the ready tasks take their turns for this iteration. */
+/* Run the ready tasks round-robin for this iteration. */
 void tasks_run(struct tasks *ts);
 /* If this returns true, the next iteration must not wait for input. */
 bool tasks_are_ready(const struct tasks *ts);

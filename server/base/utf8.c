@@ -1,6 +1,4 @@
-/*
- * utf8.c - checks texts.
- */
+/* utf8.c - validates UTF-8 strings. */
 #include "server/base/utf8.h"
 
 #include <stdint.h>

@@ -1,6 +1,6 @@
 /*
- * utf8.h - checks texts for clients. A protobuf string must be UTF-8; if it is
- * not, clients in other languages cannot decode the message.
+ * utf8.h - validates strings that are sent to clients. A protobuf string must
+ * be UTF-8; if it is not, clients in other languages cannot decode the message.
  *
  */
 #ifndef PAWL_UTF8_H
@@ -9,9 +9,11 @@
 #include <stdbool.h>
 #include <stddef.h>
 
-/* Is it valid UTF-8, in the shortest form, without control characters? */
+/* Returns true if the string is valid UTF-8, without overlong encodings and
+ * without control characters. */
 bool utf8_is_plain_text(const char *text);
-/* The size of the first character if it is plain in that sense; otherwise 0. */
+/* Returns the size of the first character if utf8_is_plain_text() would accept
+ * it, and otherwise 0. */
 size_t utf8_plain_bytes(const char *text);
 
 #endif

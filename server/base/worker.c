@@ -1,5 +1,6 @@
 /*
- * worker.c - a thread with a queue for jobs and a queue for done jobs.
+ * worker.c - a thread with a queue of pending jobs and a queue of completed
+ * jobs.
  *
  */
 #include "server/base/worker.h"

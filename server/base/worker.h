@@ -1,6 +1,7 @@
 /*
  * worker.h - the only way to pass work between threads: jobs go to a worker
- * thread in order, and return, done, to the main loop in the same order.
+ * thread in order, and completed jobs return to the main loop in the same
+ * order.
  *
  *     struct my_job { struct job job; ... };      embedded, from malloc
  *     worker_submit(w, &my->job);                 main thread
@@ -49,8 +50,8 @@ struct worker *worker_new(struct event_base *base,
  * called.
  */
 void worker_submit(struct worker *w, struct job *j);
-/* Wait for the queued jobs, run their done callbacks, end the thread. NULL is
- * fine. */
+/* Wait for the queued jobs, run their done callbacks, end the thread. Accepts
+ * NULL. */
 void worker_free(struct worker *w);
 
 #endif
