@@ -1,6 +1,7 @@
 /*
- * append.c - the leader appends a command to its log, and adds two times to it:
- * the wall clock, and the uptime that has passed since its previous command.
+ * append.c - the leader appends a command to its log, and adds two time values
+ * to it: the wall-clock time, and the uptime that has passed since its previous
+ * command.
  *
  * The state machine sums these uptimes. Each leader counts from its election,
  * and its entries are committed only if it appended them before the next
@@ -22,8 +23,8 @@
 #define ENTRY_OVERHEAD_BYTES 128
 
 struct node_appender {
-    /* If uptime_term is still the current term, the log has this leader's
-     * uptime up to uptime_recorded_ms, a time of node_boot_ms(). */
+    /* If uptime_term is still the current term, the log records this leader's
+     * uptime up to uptime_recorded_ms, which is in node_boot_ms() time. */
     raft_term uptime_term;
     uint64_t uptime_recorded_ms;
     /* The applied uptime, and the node_boot_ms() at which it was first seen. */
@@ -52,7 +53,7 @@ static void add_field(struct buffer *b, unsigned field, uint32_t value)
     }
 }
 
-/* Like raft_propose(), but adds the times to the command. */
+/* Like raft_propose(), but adds the two time values to the command. */
 static enum raft_status append_with_times(struct node *n,
                                           const uint8_t *command, size_t size,
                                           raft_index *index)

@@ -1,5 +1,5 @@
 /*
- * append.h - the one way in which a command gets into the leader's log. Main
+ * append.h - the only path by which a command gets into the leader's log. Main
  * thread.
  */
 #ifndef PAWL_NODE_APPEND_H
@@ -26,11 +26,14 @@ void node_appender_free(struct node_appender *a);
  * ST_REQUEST_TOO_LARGE  the entry would exceed RAFT_ENTRY_BYTES_MAX
  */
 enum status node_append(struct node *n, const uint8_t *command, size_t size);
-/* Append a command of the leader itself, for which no request waits. Sets
- * by_member and level of cmd. Returns the index, or 0 if nothing was appended.
+/*
+ * Append a command that the leader itself originates, for which no request
+ * waits. Sets by_member and level of cmd. Returns the index, or 0 if nothing
+ * was appended.
  */
 raft_index node_append_own(struct node *n, Pawl__Command__V1__Command *cmd);
-/* Is by_member set in this encoded command? Then no client waits for it. */
+/* Returns true if by_member is set in this encoded command. No client waits for
+ * such a command. */
 bool node_command_is_by_member(const uint8_t *command, size_t size);
 
 /* Check whether the unapplied or unsynced entries have reached
@@ -42,8 +45,9 @@ bool node_limit_appends(struct node *n);
  * records yet. The first call in a term starts the count.
  */
 uint64_t node_unrecorded_uptime_ms(struct node *n);
-/* Returns the applied uptime plus the time since it last changed, because an
- * idle cluster records none. Each tick must call this, to notice the changes.
+/*
+ * Returns the applied uptime plus the time since it last changed, because an
+ * idle cluster records none. Each tick must call this, to detect the changes.
  */
 int64_t node_estimate_uptime_s(struct node *n);
 

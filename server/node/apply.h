@@ -43,7 +43,7 @@ bool node_apply_is_blocked(const struct node *n);
 bool node_may_apply(const struct node *n);
 /* Apply as much of rd->committed as this iteration allows. */
 void node_apply_committed(struct node *n, const struct raft_ready *rd);
-/* Give the tasks their turns, after the entries of an iteration. */
+/* Run the background tasks, after the entries of an iteration were applied. */
 void node_run_tasks(struct node *n);
 /* Call this after the applier has received the state of a snapshot. */
 void node_apply_restored(struct node *n);

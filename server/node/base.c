@@ -1,6 +1,6 @@
 /*
- * base.c - small functions on the base of struct node. They call no other file
- * of the node.
+ * base.c - small helpers that use only the shared fields of struct node. They
+ * call no other file of the node.
  */
 #include "server/node/base.h"
 

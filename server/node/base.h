@@ -1,7 +1,7 @@
 /*
- * base.h - what every part of a node is built on: the settings, the effects
- * (struct node_env), the Raft core, the applier and the clock. Code outside
- * this folder includes node.h. Main thread.
+ * base.h - what every part of a node is built on: the settings, the callbacks
+ * for side effects (struct node_env), the Raft core, the applier and the clock.
+ * Code outside this folder includes node.h. Main thread.
  */
 #ifndef PAWL_NODE_BASE_H
 #define PAWL_NODE_BASE_H
@@ -32,14 +32,17 @@ struct node_observer {
                     const struct applied *result);
 };
 
-/* All effects of a node go through these callbacks, so the simulator runs the
- * same code as pawld. */
+/* All side effects of a node go through these callbacks, so the simulator runs
+ * the same code as pawld. */
 struct node_env {
     void *context;
     const struct node_observer *observer; /* may be NULL */
     uint64_t (*now_ms)(void *context);    /* a monotonic clock */
-    /* A monotonic clock that also runs while the machine is suspended, as
-     * leases and elections at other members do. If NULL, now_ms is used. */
+    /*
+     * A monotonic clock that also runs while the machine is suspended, because
+     * leases and election timeouts keep running on other members. If NULL,
+     * now_ms is used.
+     */
     uint64_t (*boot_ms)(void *context);
     /* The wall clock, in seconds since 1970. Its time is recorded in the log,
      * but no decision depends on it. May be NULL. */
@@ -88,11 +91,13 @@ struct node_env {
     /* The state of this member differs from the state of a majority, so this
      * member must stop serving requests. May be NULL. */
     void (*diverged)(void *context, raft_index index);
-    /* Returns the highest level that another member supports, or 0 if that
-     * member is not connected. May be NULL. */
+    /* Returns the highest feature level that another member supports, or 0 if
+     * that member is not connected. May be NULL. */
     unsigned (*member_level)(void *context, raft_id id);
-    /* The cluster has reached a level above the first, and this member supports
-     * it. Called before state.db gets data of that level. May be NULL. */
+    /*
+     * The cluster has reached a feature level above the first, and this member
+     * supports it. Called before state.db gets data of that level. May be NULL.
+     */
     void (*level_reached)(void *context, unsigned level);
 };
 
@@ -119,10 +124,12 @@ struct node_config {
      * forwards lease requests gets a share of it, as a client's address does.
      * If NULL, there is no limit. */
     struct budget *memory;
-    /* Automatic compaction keeps the history of this time, or this number of
-     * revisions. If both are 0, there is no automatic compaction. If both are
-     * set, it keeps the time in any case, and the number while all members have
-     * space. */
+    /*
+     * Automatic compaction retains the history for this duration, or this
+     * number of revisions. If both are 0, there is no automatic compaction. If
+     * both are set, it always retains the duration, and retains the number of
+     * revisions while all members have space.
+     */
     uint64_t compact_keep_ms;
     int64_t compact_keep_revisions;
     /*
@@ -153,7 +160,8 @@ struct node_config {
 struct node_stats {
     uint64_t leader_changes;
 
-    /* Proposals that lacked a leader, a quorum or time. */
+    /* Proposals that failed because there was no leader or no quorum, or that
+     * timed out. */
     uint64_t failed_proposals;
 
     uint64_t fenced_writes; /* refused because the lock had another holder */

@@ -6,9 +6,10 @@
  * and a wrong clock cannot make a revision seem old. Time without a leader does
  * not count.
  *
- * By default, revisions that are old enough still stay while they are cheap.
- * Only each member knows what they cost on its machine, so a member that is
- * short of space asks for a compaction in its report.
+ * By default, revisions that are old enough to be compacted are still retained
+ * while they use little space. Only the member itself knows how much space it
+ * has, so a member that is short of space asks for a compaction in its periodic
+ * report (reports/README.md).
  */
 #include "server/node/compact.h"
 
@@ -20,14 +21,16 @@
 #include "server/node/reports/memory.h"
 #include "server/node/reports/table.h"
 
-/* The interval between compactions is a tenth of the time to keep, within these
- * limits. The lower limit is the resolution of the uptime. The upper limit is
- * also the interval if a number of revisions is kept, as in etcd. */
+/*
+ * The interval between compactions is a tenth of the retention time, within
+ * these limits. The lower limit is the resolution of the uptime. The upper
+ * limit is also the interval if a number of revisions is kept, as in etcd.
+ */
 #define EVERY_MS_MIN 1000
 #define EVERY_MS_MAX 300000
 
-/* Old revisions are cheap while all data uses at most this part of the memory
- * quota. */
+/* Old revisions are retained as cheap while all data uses at most this fraction
+ * of the memory quota. */
 #define CHEAP_MEMORY_SHARE 0.25
 
 static uint64_t interval_ms(const struct node_config *c)
@@ -101,7 +104,7 @@ static void propose(struct node *n, int64_t revision)
                           &cmd); /* a failure is retried after the interval */
 }
 
-/* The leader compacts as its flags say, and at least up to the revision
+/* The leader compacts according to its flags, and at least up to the revision
  * `wanted` if compact_keep_ms allows that. */
 static void compact(struct node *n, int64_t wanted)
 {

@@ -1,6 +1,6 @@
 /*
- * internal.h - struct node: the small base that all parts of a node share, and
- * a pointer to the state of each part. The struct of a part is defined in that
+ * internal.h - struct node: the few fields that all parts (modules) of a node
+ * share, and a pointer to the state of each part. That state is defined in the
  * part's .c file, so no other file can use its fields.
  */
 #ifndef PAWL_NODE_INTERNAL_H
@@ -21,7 +21,7 @@ struct node {
     raft_term abstain_term; /* see struct raft_start */
 
     /* Only node.c changes these three fields. */
-    bool in_ready;  /* the core must not be changed: see raft_get_ready() */
+    bool in_ready; /* the Raft core must not be changed: see raft_get_ready() */
     bool restoring; /* a snapshot is being installed */
     /* The last term in which this member, as the leader, has applied an entry
      * of its own, and so all entries of earlier leaders. */
@@ -54,7 +54,7 @@ bool node_leads(const struct node *n);
 /* The role of a member in the newest configuration in the log. Returns
  * RAFT_LEARNER also for an id that the configuration does not have. */
 enum raft_server_role node_role_of(const struct node *n, raft_id id);
-/* The status for a request whose time is over. was_sent is true if the request
+/* The status for a request that has timed out. was_sent is true if the request
  * may have reached a leader. */
 enum status node_timeout_status(const struct node *n, bool was_sent);
 

@@ -2,13 +2,14 @@
  * lease.c - the leader renews leases and reports their remaining TTLs, and
  * other members forward such queries to it. The leader also revokes expired
  * leases, and appends checkpoints: entries from which a later leader learns
- * when leases end.
+ * when leases expire.
  *
  * A renewal counts only after a read index has confirmed that this member still
  * leads. Otherwise a deposed leader could extend a lease that its successor
  * lets expire. Applying the entries up to that index may take longer than a
- * TTL, and longer than a lock waiter accepts a response. So a query waits for
- * these entries only if one of them may grant or end its lease.
+ * TTL, and longer than the time within which a lock waiter needs the response.
+ * So a query waits for these entries only if one of them may grant or revoke
+ * its lease.
  *
  * A member that is not in sync cannot tell a holder that its lock was broken.
  * So it must not keep the lease alive either: see needs_in_sync.
@@ -26,8 +27,8 @@
  * number of a proposal. */
 #define QUERY_BIT ((uint64_t)1 << 63)
 #define LEASE_RESEND_MS 500
-/* One tick revokes at most this number of leases, and stops after the lease
- * with which their keys reach the second limit. */
+/* One tick revokes at most this number of leases, and stops early once their
+ * total number of keys reaches the second limit. */
 #define EXPIRED_MAX 500
 #define EXPIRED_KEYS_MAX 500
 #define EXPIRED_RETRY_MS 2000
@@ -55,7 +56,7 @@ struct own_entry {
 
 struct node_leases {
     /* The queries in progress, the newest first. They are also in a hash table,
-     * because there are many after a time without a leader. */
+     * because many accumulate while there is no leader. */
     struct query_list queries;
     struct node_lease_query *by_request;
     uint64_t last_request;
@@ -65,7 +66,7 @@ struct node_leases {
 
     struct own_entry expiry; /* the newest revoke of an expired lease */
 
-    /* The newest entry that records when leases end. */
+    /* The newest entry that records when leases expire. */
     struct own_entry checkpoint;
 
     bool renewals_wait; /* renewals may be waiting for that checkpoint */
@@ -87,9 +88,9 @@ struct node_leases *node_leases_new(uint64_t seed)
 
 /*
  * Returns true if this member leads and its lease clock runs.
- * check_leader_settled() in node.c starts the clock. That function gives the
- * leases new time, because no client could renew during the election. It is not
- * enough that the core has committed an entry of this term.
+ * check_leader_settled() in node.c starts the clock. That function extends the
+ * leases, because no client could renew during the election. It is not enough
+ * that the Raft core has committed an entry of this term.
  */
 static bool has_lease_clock(const struct node *n)
 {
@@ -148,13 +149,15 @@ static void end_query(struct node_lease_query *q, enum status st, int64_t ttl_s,
     q->done(q, st, ttl_s, granted_ttl_s);
 }
 
-/* Must this member be confirmed to be in sync (read.h) before q goes on? */
+/* Returns true if q must wait for a confirmation that this member is in sync
+ * (read.h). */
 static bool must_await_in_sync(const struct node_lease_query *q)
 {
     return q->needs_in_sync && !node_is_in_sync(q->node);
 }
 
-/* End q with the leader's result, if this member may still pass that on. */
+/* End q with the leader's result, if this member may still forward that result
+ * to the client. */
 static void complete_query(struct node_lease_query *q, int64_t ttl_s,
                            int64_t granted_ttl_s)
 {
@@ -165,8 +168,8 @@ static void complete_query(struct node_lease_query *q, int64_t ttl_s,
     }
 }
 
-/* Inspect unapplied entries for the leases that they may end, for at most the
- * work budget of one iteration. */
+/* Inspect unapplied entries for the leases that they may revoke, for at most
+ * the work budget of one iteration. */
 static void look_ahead(struct node *n)
 {
     while (applier_lookahead_index(n->applier) < n->leases->lookahead_to &&
@@ -191,7 +194,7 @@ static bool keeps_lease(struct node *n, int64_t id, raft_index index)
     return applier_keeps_lease(n->applier, id, index);
 }
 
-/* A checkpoint is under way until it is committed. From then on every later
+/* A checkpoint is in progress until it is committed. From then on every later
  * leader has it, so a renewal need not wait until it is applied. */
 static bool is_checkpoint_under_way(const struct node *n)
 {
@@ -208,7 +211,7 @@ static bool needs_checkpoint(const struct node *n, int64_t id)
 }
 
 /* A leader answers a query when it has applied the query's first read index, or
- * when no entry up to that index can end the lease. */
+ * when no entry up to that index can revoke the lease. */
 static void on_leadership_confirmed(struct node_read *r, enum status st)
 {
     struct node_lease_query *q = CONTAINER_OF(r, struct node_lease_query, read);
@@ -242,9 +245,9 @@ static void on_leadership_confirmed(struct node_read *r, enum status st)
         complete_query(q, ttl_s, granted_ttl_s);
     } else {
         /*
-         * Unapplied entries may grant or end the lease, so do not respond yet.
-         * Retry on each tick, with which a renewal keeps the lease alive
-         * meanwhile.
+         * Unapplied entries may grant or revoke the lease, so do not respond
+         * yet. Retry on each tick; each retry of a renewal keeps the lease
+         * alive in the meantime.
          */
         q->sent_ms = 0;
     }
@@ -277,7 +280,8 @@ static bool awaits_log(const struct node *n, struct node_lease_query *q)
 
 static void send_query(struct node *n, struct node_lease_query *q);
 
-/* The wait for must_await_in_sync() has ended. */
+/* Called when the confirmation that must_await_in_sync() required has arrived
+ * or failed. */
 static void on_in_sync(struct node_read *r, enum status st)
 {
     struct node_lease_query *q = CONTAINER_OF(r, struct node_lease_query, read);
@@ -492,7 +496,7 @@ static void propose_checkpoint(struct node *n)
     cmd.lease_checkpoint = &checkpoint;
     index = node_append_own(n, &cmd);
     if (index == 0) {
-        return; /* the log takes no entry now; the next tick tries again */
+        return; /* the log accepts no entry now; the next tick retries */
     }
     n->leases->checkpoint =
         (struct own_entry){index, raft_current_term(n->raft)};
@@ -558,7 +562,7 @@ void node_leases_tick(struct node *n, uint64_t now_ms)
 void node_leases_begin_iteration(struct node *n)
 {
     n->leases->lookahead_work = 0;
-    look_ahead(n); /* in each iteration, so that it gets ahead of applying */
+    look_ahead(n); /* in each iteration, to get ahead of the applier */
 }
 
 void node_leases_continue(struct node *n)

@@ -51,8 +51,8 @@ void node_lease_query(struct node *n, struct node_lease_query *q);
 void node_lease_cancel(struct node_lease_query *q);
 /* Returns the newest query that is in progress, or NULL. */
 const struct node_lease_query *node_newest_lease_query(const struct node *n);
-/* The time to pass to the functions of server/state/lease.h. This clock stands
- * still while the alarm CORRUPT is active. */
+/* The time to pass to the functions of server/state/lease.h. This clock is
+ * paused while the alarm CORRUPT is active. */
 uint64_t node_lease_now_ms(const struct node *n);
 
 /* ---- for the other parts of the node ------------------------------------- */

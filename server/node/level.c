@@ -1,14 +1,14 @@
 /*
- * level.c - when a level (server/state/level.h) may be used, and what a member
- * does if its cluster uses a level that the member does not support.
+ * level.c - when a feature level (server/state/level.h) may be used, and what a
+ * member does if its cluster uses a level that the member does not support.
  *
  * The first command of a level is proposed only while every voter is connected
  * and supports that level. This rule keeps the cluster available, but the
  * safety of the data does not depend on it: a learner may be older, and a
  * member may be rolled back just after the check. Such a member stops before
  * the first entry that it does not support, or when a peer reports the level in
- * its Hello. A Hello comes before any snapshot. So the member's data stays
- * valid, and the member continues after an upgrade.
+ * its Hello (the peer handshake), which comes before any snapshot. So the
+ * member's data stays valid, and the member continues after an upgrade.
  */
 #include "server/node/level.h"
 
@@ -22,8 +22,8 @@ static bool supports(const struct node *n, raft_id id, unsigned level)
             n->env.member_level(n->env.context, id) >= level);
 }
 
-/* A member change that is not applied yet may still fail. So both the voters
- * before the change and the voters after it must support the level. */
+/* A membership change that is not applied yet may still fail. So both the
+ * voters before the change and the voters after it must support the level. */
 bool node_may_use_level(const struct node *n, unsigned level)
 {
     const struct members *applied = applier_member_set(n->applier);

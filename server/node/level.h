@@ -1,5 +1,5 @@
 /*
- * level.h - when commands of a new level (server/state/level.h) may be
+ * level.h - when commands of a new feature level (server/state/level.h) may be
  * proposed, and whether this member is too old for its cluster. Main thread.
  */
 #ifndef PAWL_NODE_LEVEL_H
@@ -11,12 +11,12 @@
  * connected and support it. Every proposal is checked with this function. */
 bool node_may_use_level(const struct node *n, unsigned level);
 /*
- * Note that the cluster has used this level. Returns false if node_is_too_old()
- * is true now.
+ * Record that the cluster has used this level. Returns false if
+ * node_is_too_old() is true now.
  */
 bool node_on_cluster_level(struct node *n, unsigned level);
 /* Returns true if the cluster has used a level that this member does not
- * support. The member applies no more entries, and its process has to end. */
+ * support. The member applies no more entries, and its process has to exit. */
 bool node_is_too_old(const struct node *n);
 
 struct node_levels {

@@ -1,5 +1,5 @@
 /*
- * member.c - member changes on the leader: it checks each change, makes one
+ * member.c - membership changes on the leader: it checks each change, makes one
  * change at a time, and promotes learners that have caught up.
  */
 #include "server/node/member.h"
@@ -22,12 +22,13 @@ typedef Pawl__Command__V1__MemberChange member_change;
 
 /*
  * A probe is an empty entry that the leader appends when a change is requested.
- * A voter that stores it has had a working link and disk after that request.
+ * A voter that stores it has proved that its connection and disk worked after
+ * that request.
  */
 struct node_probe {
     raft_term term;                        /* 0: there is no probe */
     raft_index index;                      /* of the empty entry */
-    uint64_t deadline_ms;                  /* by node_now_ms() */
+    uint64_t deadline_ms;                  /* in node_now_ms() time */
     uint64_t member, incarnation, request; /* as in its MemberChange */
 };
 
@@ -85,7 +86,7 @@ static bool read_progress(const struct node *n, const struct members *ms,
 /*
  * A change is checked against the applied member list, so that list must be the
  * newest configuration. The leader must also have committed an entry of its own
- * term: only then is a change of an earlier leader either in force or lost.
+ * term: only then is a change of an earlier leader either in effect or lost.
  */
 static bool is_ready_for_change(const struct node *n)
 {
@@ -122,7 +123,7 @@ static enum status propose(struct node *n, const member_change *change)
     }
 }
 
-/* Check a change by the messages that have arrived recently. */
+/* Check a change against the members' recent activity. */
 static enum status check(const struct node *n, const member_change *change)
 {
     const struct members *ms = applier_member_set(n->applier);
@@ -158,8 +159,8 @@ static bool has_stored(const struct node *n, raft_id id, raft_index index)
 }
 
 /*
- * Would the leader and the voters that have stored this entry be a quorum after
- * the change? Pass UNSTORED_INDEX to ask that about the leader alone.
+ * Returns true if the leader and the voters that have stored this entry would
+ * be a quorum after the change. Pass UNSTORED_INDEX to test the leader alone.
  */
 static bool is_confirmed(const struct node *n, const member_change *change,
                          raft_index index)
@@ -172,7 +173,8 @@ static bool is_confirmed(const struct node *n, const member_change *change,
 
     for (size_t i = 0; i < ms->n; i++) {
         raft_id id = ms->list[i].id;
-        /* The removal of an inactive voter would pass without a count. */
+        /* The leaving member counts as active, because the removal of an
+         * inactive voter would be accepted without a quorum check. */
         bool is_leaving = id == change->id;
 
         active[i] =
@@ -194,8 +196,10 @@ static bool needs_probe(const struct node *n, const member_change *change)
     return may_cost_quorum && !is_confirmed(n, change, UNSTORED_INDEX);
 }
 
-/* The entry is a checkpoint of no leases, which changes nothing. If the log
- * does not accept it now, there is no probe, and the next tick tries again. */
+/*
+ * The probe entry is an empty lease checkpoint, which changes nothing. If the
+ * log does not accept it now, there is no probe, and the next tick tries again.
+ */
 static void begin_probe(struct node *n, const member_change *change)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -218,9 +222,10 @@ static void begin_probe(struct node *n, const member_change *change)
 }
 
 /*
- * A voter that has just died still counts as active for check(). So ask the
- * voters now. The request is retried on each tick while this function returns
- * NODE_TRY_LATER. One probe runs at a time, and serves only its own request.
+ * A voter that has just failed still counts as active for check(). So this
+ * function probes the voters. The request is retried on each tick while this
+ * function returns NODE_TRY_LATER. One probe runs at a time, and serves only
+ * its own request.
  */
 static enum status confirm(struct node *n, const member_change *change)
 {

@@ -1,6 +1,6 @@
 /*
- * member.h - the leader's side of member changes. A client's change starts with
- * node_change_members() of proposal.h. Main thread.
+ * member.h - the leader's side of membership changes. A client's change starts
+ * with node_change_members() of proposal.h. Main thread.
  */
 #ifndef PAWL_NODE_MEMBER_H
 #define PAWL_NODE_MEMBER_H
@@ -10,8 +10,8 @@
 /* See new_member_id() of struct node_env. */
 raft_id node_new_member_id(const struct node *n, char *const *peer_urls,
                            size_t n_peer_urls);
-/* Is this member the leader, and has it applied all entries of earlier terms?
- */
+/* Returns true if this member is the leader and has applied all entries of
+ * earlier terms. */
 bool node_leads_and_has_applied(const struct node *n);
 
 /* ---- for the other parts of the node ------------------------------------- */

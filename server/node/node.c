@@ -1,7 +1,7 @@
 /*
- * node.c - the node's part of an event loop iteration, and the wiring: this
- * file creates the parts of a node, and calls them in the right order. No part
- * calls this file.
+ * node.c - the node's part of an event loop iteration, and its setup. This file
+ * creates the parts of a node, and calls them in the right order. No part calls
+ * this file.
  */
 #include "server/node/node.h"
 
@@ -36,7 +36,7 @@
 
 /*
  * A follower suspects a leader that is unresponsive for this number of
- * heartbeat intervals, unless the link has shown that it needs more. More
+ * heartbeat intervals, or longer if the link has proved to be slower. More
  * frequent heartbeats do not shorten the wait below SUSPECT_MS_MIN, because TCP
  * needs 200 ms to retransmit a lost packet. Only a shorter election timeout
  * does.
@@ -52,15 +52,17 @@
 /* The limit for the bulk proposals of one member is the limit for unapplied
  * entries, divided by this number. */
 #define BULK_DIVISOR 32
-/* An append that a follower has not synced is budgeted at this size, so that
- * the limit on their number follows the limit on their bytes. A follower with a
- * slow disk falls behind once either is reached. */
+/*
+ * An append that a follower has not synced is assumed to have this size, to
+ * derive the limit on the number of appends in flight from the limit on their
+ * bytes. A follower with a slow disk falls behind once either is reached.
+ */
 #define INFLIGHT_APPEND_BYTES 4096
 /* A report is sent early if its digest covers this number of new entries. */
 #define DIGEST_EVERY_ENTRIES 1000
 
 struct node_loop {
-    /* The state of the core, as of the last handle_role_change(). */
+    /* The state of the Raft core, as of the last handle_role_change(). */
     enum raft_election_role role;
     raft_id leader;
     raft_term term;
@@ -136,9 +138,11 @@ static void configure_raft(const struct node_config *c, struct raft_options *rc)
 
 static void create_parts(struct node *n)
 {
-    /* A response to an earlier process of this member must not match a request
-     * of this process. So the request numbers of two incarnations begin far
-     * apart (Fibonacci hashing). */
+    /*
+     * A response to an earlier run of this member must not match a request of
+     * this process. So the request numbers of two incarnations begin far apart
+     * (Fibonacci hashing).
+     */
     uint64_t seed = n->config.incarnation * UINT64_C(0x9e3779b97f4a7c15);
 
     n->loop = mem_alloc(1, sizeof(*n->loop));
@@ -256,8 +260,8 @@ static void handle_role_change(struct node *n)
 }
 
 /*
- * A new leader starts the clock for leases when it has applied an entry of its
- * own term. From then on no earlier leader renews leases, not even with a read
+ * A new leader starts the lease clock when it has applied an entry of its own
+ * term. From then on no earlier leader renews leases, not even with a read
  * lease, and all remaining TTLs that earlier leaders recorded are applied.
  */
 static void check_leader_settled(struct node *n)
@@ -323,13 +327,14 @@ static void confirm_batch(struct node *n)
 }
 
 /*
- * A member that applies entries more slowly than they arrive must not collect
- * them without a limit. A leader refuses proposals. A follower acts as if its
- * disk were slow: it reports synced batches of log writes to the core later, so
- * the core sends no acknowledgement, and the leader stops when its limit of
- * entries in flight is reached. The delay lasts only while confirmed entries
- * wait to be applied, because the changes of later entries cannot be written
- * without those batches. Returns true if a batch was confirmed.
+ * A member that applies entries more slowly than they arrive must not
+ * accumulate them without a limit. A leader refuses proposals. A follower acts
+ * as if its disk were slow: it reports synced batches of log writes to the Raft
+ * core later, so the core sends no acknowledgement, and the leader stops when
+ * its limit of entries in flight is reached. The delay lasts only while
+ * confirmed entries wait to be applied, because the changes of later entries
+ * cannot be written without those batches. Returns true if a batch was
+ * confirmed.
  */
 static bool limit_log(struct node *n, bool has_entries_to_apply)
 {
@@ -372,9 +377,10 @@ bool node_iteration(struct node *n)
            node_can_admit_bulk(n) || (more && !node_apply_is_blocked(n));
 }
 
-/* ---- the report of this member ------------------------------------------- */
+/* ---- this member's periodic report --------------------------------------- */
 
-/* Has something changed that the other members must learn at once? */
+/* Returns true if something has changed that the other members must learn
+ * immediately. */
 static bool is_urgent(const Pawl__Peer__V1__Report *now,
                       const Pawl__Peer__V1__Report *last)
 {
@@ -446,7 +452,7 @@ void node_tick(struct node *n)
     node_reports_expire(n, now_ms);
     node_transfer_tick(n, now_ms);
     node_memory_tick(n);
-    (void)node_estimate_uptime_s(n); /* notices a change */
+    (void)node_estimate_uptime_s(n); /* lets it detect a change of the uptime */
     node_compaction_tick(n, &n->loop->compaction_due_ms);
     send_report(n, now_ms);
     node_recovery_tick(n, now_ms);
@@ -481,8 +487,8 @@ void node_link_lost(struct node *n, raft_id id)
 {
     node_reports_link_lost(n, id);
     /*
-     * Within an iteration, this member has closed the connection itself, so
-     * there is nothing to report.
+     * If this is called during an iteration, this member closed the connection
+     * itself, and there is nothing to report.
      */
     if (!n->in_ready) {
         raft_report_unreachable(n->raft, id);

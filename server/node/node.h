@@ -8,7 +8,7 @@
  *     effects   struct node_env (base.h): log thread, peers, state thread,
  *               clock
  *
- * Each part has its own header. Writes are in proposal.h, reads in read.h,
+ * Each module has its own header. Writes are in proposal.h, reads in read.h,
  * keepalives in lease.h. Main thread.
  *
  * The caller embeds request structs in its own memory, which must stay valid
@@ -57,7 +57,7 @@ enum raft_status node_step(struct node *n, const struct raft_message *m);
 /* The log thread has synced this batch and all earlier batches. */
 void node_stable(struct node *n, uint64_t batch);
 /* The connection to this member was lost. If the member is the leader, it may
- * have died. */
+ * have failed. */
 void node_link_lost(struct node *n, raft_id id);
 /* Another member has sent this item with env.forward() or env.forward_reply().
  * Both functions are in forward.c. */

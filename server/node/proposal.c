@@ -28,7 +28,7 @@
 
 TAILQ_HEAD(proposal_list, node_proposal);
 
-/* A client that has at least one QUEUED proposal. */
+/* A writer is a client that has at least one QUEUED proposal. */
 struct writer {
     const void *id;
     struct proposal_list queued;
@@ -49,7 +49,7 @@ struct node_proposals {
 
     struct writer *writers; /* a hash table, by id */
     TAILQ_HEAD(, writer)
-    round_robin;        /* the same writers; the first one is next */
+    round_robin; /* the same writers, in the order in which they are served */
     struct budget bulk; /* counts the bulk proposals that are not QUEUED */
 };
 
@@ -290,7 +290,7 @@ static void forward_proposal(struct node *n, struct node_proposal *p,
                              raft_id leader)
 {
     Pawl__Peer__V1__Forward item = PAWL__PEER__V1__FORWARD__INIT;
-    /* The cast is safe: the data is only read. */
+    /* The cast is safe: the data is not modified. */
     ProtobufCBinaryData data = {p->size, (uint8_t *)p->data};
 
     item.request = p->request;
@@ -306,8 +306,10 @@ static void forward_proposal(struct node *n, struct node_proposal *p,
     n->env.forward(n->env.context, leader, &item);
 }
 
-/* Should p wait, and end at its redirect_ms? Once it is sent, it may be
- * applied, so the client could no longer retry it elsewhere. */
+/*
+ * Returns true if p should wait, and fail at its redirect_ms. Once it is sent,
+ * it may be applied, so the client could no longer retry it at another member.
+ */
 static bool awaits_redirect(const struct node *n, const struct node_proposal *p)
 {
     return p->redirect_ms != 0 && !node_proposal_is_sent(p) &&
@@ -361,9 +363,11 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
     return st;
 }
 
-/* No proposal can overtake an entry in the log, or a request on its way to the
+/*
+ * No proposal can overtake an entry in the log, or a request on its way to the
  * leader. So only a few bulk proposals are sent at a time, and the rest wait in
- * this member, where other proposals can pass them. */
+ * this member, where other proposals can overtake them.
+ */
 bool node_can_admit_bulk(const struct node *n)
 {
     return !TAILQ_EMPTY(&n->proposals->round_robin) &&
@@ -371,7 +375,7 @@ bool node_can_admit_bulk(const struct node *n)
            !node_state_delays_bulk(n);
 }
 
-/* Admit the oldest QUEUED proposal of the writer whose turn it is. */
+/* Admit the oldest QUEUED proposal of the next writer in round-robin order. */
 static void admit_bulk(struct node_proposals *ps)
 {
     struct writer *w = TAILQ_FIRST(&ps->round_robin);
@@ -476,7 +480,8 @@ void node_proposal_applied(struct node *n, const struct applied *result)
     struct node_proposal *p = proposal_of(n, result);
 
     if (p != NULL && result->half_done) {
-        /* The second entry of the joint change will complete the proposal. */
+        /* The second entry of the joint consensus change will complete the
+         * proposal. */
         move_proposal(n->proposals, p, PROPOSAL_UNKNOWN);
     } else if (p != NULL) {
         end_proposal(n, p, result->status, result);

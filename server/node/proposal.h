@@ -22,7 +22,7 @@
  *           rejected, not sent, or lost
  *
  * QUEUED    A bulk proposal waits for the earlier proposals of its writer, and
- *           writers take turns. All other proposals begin as WAITING.
+ *           writers are served round-robin. All others begin as WAITING.
  * WAITING   No member can apply the proposal, so it is safe to propose it.
  * SENT      The proposal was sent in one term, and may still be applied. Terms
  *           only rise along the log, so the proposal is lost once an entry of a
@@ -60,7 +60,7 @@ struct node_proposal {
     /* The caller sets these fields. */
     void (*done)(struct node_proposal *p, enum status st,
                  const struct applied *result);
-    /* If not 0, a proposal that has not been sent by this time ends early. */
+    /* If not 0, a proposal that has not been sent by this time fails early. */
     uint64_t give_up_ms;
     /* If not 0, the client can retry at another member. The proposal then waits
      * while this member has no leader or is stale, but only until this time. */
@@ -80,13 +80,15 @@ struct node_proposal {
     TAILQ_ENTRY(node_proposal) writer_link; /* while it is QUEUED */
     uint64_t request;
     enum proposal_state state;
-    raft_term term;       /* the term in which it was last sent */
-    bool no_deadline;     /* the proposal may stay WAITING forever */
-    uint64_t deadline_ms; /* without no_deadline: when it ends, in any state */
-    uint64_t lost_ms;     /* with no_deadline: when it ends, once it is sent */
-    size_t bulk_bytes;    /* its size as counted for config.bulk_bytes_max */
-    bool is_change;       /* data is a MemberChange, not a Command */
-    unsigned level; /* the level that the command needs; 0 for a MemberChange */
+    raft_term term;   /* the term in which it was last sent */
+    bool no_deadline; /* the proposal may stay WAITING forever */
+    /* Without no_deadline: when it times out, in any state. */
+    uint64_t deadline_ms;
+    uint64_t lost_ms; /* with no_deadline: when it times out, once it is sent */
+    size_t bulk_bytes; /* its size as counted for config.bulk_bytes_max */
+    bool is_change;    /* data is a MemberChange, not a Command */
+    /* The feature level that the command needs; 0 for a MemberChange. */
+    unsigned level;
 
     /* The encoded message; NULL after node_detach_proposal(). */
     const uint8_t *data;
@@ -104,7 +106,7 @@ void node_propose(struct node *n, struct node_proposal *p,
                   Pawl__Command__V1__Command *cmd, struct arena *arena,
                   bool no_deadline);
 /*
- * Propose a member change, in the same way. The leader checks it
+ * Propose a membership change, in the same way. The leader checks it
  * (membership.h), and makes one change at a time. done() is called when the
  * change is applied here, or with the reason why the leader rejected it. After
  * ST_UNHEALTHY the change certainly was not made; that is also the status if
@@ -126,8 +128,8 @@ bool node_proposal_is_sent(const struct node_proposal *p);
  */
 void node_detach_proposal(struct node *n, struct node_proposal *p,
                           struct node_proposal *to);
-/* The request with this number and term certainly was not received by the
- * leader. The next tick tries again. */
+/* Report that the leader certainly did not receive the request with this number
+ * and term. The next tick tries again. */
 void node_on_forward_unsent(struct node *n, uint64_t request, raft_term term);
 size_t node_pending_proposals(const struct node *n);
 /* The size that counts for config.bulk_bytes_max. */
@@ -150,7 +152,7 @@ void node_proposals_start(struct node *n);
  * after each tick, and with is_new_leader when the leader or the term changes.
  */
 void node_proposals_retry(struct node *n, bool is_new_leader);
-/* Would node_proposals_start() take a bulk proposal from its queue? */
+/* Returns true if node_proposals_start() would dequeue a bulk proposal. */
 bool node_can_admit_bulk(const struct node *n);
 /*
  * End the overdue proposals, except for the proposal of in_progress: that entry

@@ -40,7 +40,8 @@ struct read_batch {
     /* The batch never had reads. It is not retried, and it does not count for
      * READ_BATCHES_MAX, so it delays no read. */
     bool is_probe;
-    /* The time of its first request + IN_SYNC_ELECTIONS, by node_boot_ms(). */
+    /* The time of its first request plus IN_SYNC_ELECTIONS election timeouts,
+     * in node_boot_ms() time. */
     uint64_t expiry_ms;
     raft_index applied_elsewhere; /* see confirms_in_sync() */
     struct read_list reads;
@@ -54,14 +55,17 @@ struct node_reads {
     struct read_list by_revision;   /* see node_read_revision() */
     struct read_list until_in_sync; /* see node_await_in_sync() */
 
-    /* The following times are those of node_boot_ms(). */
+    /* The following fields are in node_boot_ms() time. */
     /* The expiry of the newest batch that was reached; 0 before the first. */
     uint64_t in_sync_until_ms;
     uint64_t probe_ms; /* no probe starts before this time */
 
     bool needs_confirmation; /* see node_stay_in_sync() */
-    /* The ticks since it was set. With a clock, a process that was paused
-     * during a probe would be stale before it has tried again. */
+    /*
+     * The number of ticks since needs_confirmation was set. With a clock, a
+     * process that was paused during a probe would be stale before it has tried
+     * again.
+     */
     uint64_t unconfirmed_ticks;
 };
 
@@ -141,8 +145,11 @@ bool node_is_in_sync(const struct node *n)
 void node_stay_in_sync(struct node *n)
 {
     struct node_reads *rs = n->reads;
-    /* A read index that is requested now would count until expiry_ms. It is
-     * worth its messages if that is later by at least one interval. */
+    /*
+     * A read index that is requested now would count until expiry_ms.
+     * Requesting it is worthwhile only if that is later by at least one
+     * interval.
+     */
     uint64_t expiry_ms = node_boot_ms(n) + in_sync_ms(n);
 
     if (expiry_ms >= rs->in_sync_until_ms + probe_interval_ms(n)) {
@@ -201,12 +208,12 @@ static raft_index applied_elsewhere(const struct node *n)
 }
 
 /*
- * Returns true if this member has reached the batch's read index. It has if it
- * has applied that index. But all members may need many seconds for a large
- * entry or a backlog, and meanwhile no client would be better off at another
- * member. So it is enough to have the entries, and to keep up with the other
- * voters. This does not hold for the first index after a start, because all
- * members may still be replaying what they had applied before.
+ * Returns true if this member has reached the batch's read index. Applying that
+ * index is sufficient. But all members may need many seconds for a large entry
+ * or a backlog, and meanwhile no client would be better off at another member.
+ * So it is enough to have the entries, and to keep up with the other voters.
+ * This does not hold for the first index after a start, because all members may
+ * still be replaying what they had applied before.
  */
 static bool confirms_in_sync(const struct node *n, const struct read_batch *b)
 {
@@ -294,8 +301,8 @@ void node_reads_start(struct node *n)
     if (!(takes_reads || needs_probe) || !request_index(n)) {
         return;
     }
-    /* The request leaves later in this iteration, so it is not older than
-     * this. */
+    /* The request is sent later in this iteration, so this time is a lower
+     * bound on its send time. */
     boot_ms = node_boot_ms(n);
     rs->probe_ms = boot_ms + probe_interval_ms(n);
     b = mem_alloc(1, sizeof(*b));
@@ -355,7 +362,7 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
         } else if (b->context == result->context) {
             if (b->leader != raft_leader(n->raft)) {
                 n->stats.failed_read_indexes += !b->is_probe;
-                n->reads->probe_ms = 0; /* ask the next leader at once */
+                n->reads->probe_ms = 0; /* ask the next leader immediately */
             }
             remove_batch(n->reads, b);
         }
@@ -425,8 +432,11 @@ static bool expire_reads(struct node *n, struct read_list *list,
     return has_ended;
 }
 
-/* Has the batch expired without reads? One such batch is kept after a start,
- * because any read index is enough for node_has_caught_up(). */
+/*
+ * Returns true if the batch has expired and has no reads. One such batch is
+ * kept after startup, because any read index is enough for
+ * node_has_caught_up().
+ */
 static bool is_obsolete(const struct node *n, const struct read_batch *b)
 {
     bool has_expired = b->confirmed && b->expiry_ms <= node_boot_ms(n);
@@ -436,7 +446,8 @@ static bool is_obsolete(const struct node *n, const struct read_batch *b)
     return has_expired && LIST_EMPTY(&b->reads) && !is_kept;
 }
 
-/* End the reads that wait in vain for this member to be in sync. */
+/* Fail the reads that have waited without success for this member to be in
+ * sync. */
 static void expire_until_in_sync(struct node *n, uint64_t now_ms)
 {
     struct read_list ended = LIST_HEAD_INITIALIZER(ended);

@@ -1,7 +1,8 @@
 /*
  * read.h - reads that wait until this member's state is new enough: for a read
  * index, or for a revision. Read indexes also show whether this member is in
- * sync, which it must be to send a client any liveness signal. Main thread.
+ * sync, which it must be to send a client any liveness signal (a message from
+ * which the client concludes that its view is up to date). Main thread.
  */
 #ifndef PAWL_NODE_READ_H
 #define PAWL_NODE_READ_H
@@ -39,8 +40,8 @@ void node_read(struct node *n, struct node_read *r);
 /*
  * Start a read that needs no leader. done(ST_OK) is called when the store has
  * reached the revision, and no entry is in progress. Call this only if the read
- * cannot be served at once. After a second the read ends with ST_NOT_CAUGHT_UP,
- * so that the client can try another member.
+ * cannot be served immediately. After a second the read ends with
+ * ST_NOT_CAUGHT_UP, so that the client can try another member.
  */
 void node_read_revision(struct node *n, struct node_read *r, int64_t revision);
 void node_read_cancel(struct node_read *r);
@@ -53,10 +54,11 @@ bool node_has_reads(const struct node *n);
 
 /*
  * docs/failures.md defines "in sync". A member that is not in sync is either
- * unconfirmed, and then its clients wait, or stale, and then they must leave:
+ * unconfirmed, in which case its clients wait, or stale, in which case they
+ * must fail over to another member:
  *
  *               time passes                  node_stay_in_sync(), and then
- *     in sync --------------> unconfirmed    IN_SYNC_ELECTIONS in vain
+ *     in sync --------------> unconfirmed    IN_SYNC_ELECTIONS, no success
  *        ^                       |    '-----------------------------> stale
  *        '------- a recent read index is reached -----------------------'
  */
@@ -93,7 +95,7 @@ void node_read_result(struct node *n, const struct raft_read_result *result);
 /* Complete the reads whose index or revision is applied. */
 void node_reads_serve(struct node *n);
 void node_reads_tick(struct node *n, uint64_t now_ms);
-/* Has r->give_up_ms passed, and is there no leader? */
+/* Returns true if r->give_up_ms has passed and there is no leader. */
 bool node_gives_up(const struct node *n, const struct node_read *r,
                    uint64_t now_ms);
 

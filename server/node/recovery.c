@@ -2,10 +2,10 @@
  * recovery.c - a running member that has lost its state or the end of its log.
  * See server/recovery/README.md.
  *
- * A member without a state requests a snapshot from all other members in turn,
- * not only from the leader, because there may be no leader. Such a member does
- * not campaign, and if it has the longest log of a quorum, no other member of
- * that quorum can win an election.
+ * A member without a state requests a snapshot from the other members one after
+ * another, not only from the leader, because there may be no leader. Such a
+ * member does not campaign, and if it has the longest log of a quorum, no other
+ * member of that quorum can win an election.
  *
  * A leader that cannot copy its own state sends the same request on behalf of a
  * member that lags (server/snapshot/sender.c).
@@ -68,8 +68,8 @@ void node_check_disk(struct node *n, struct stall longest)
     bool job_hangs = has_limit && longest.ticks > limit_ms / n->config.tick_ms;
     bool log_hangs, is_stalled, begins;
 
-    /* For the core, lost files are a stall that never ends. But the disk works,
-     * so a backup is possible. */
+    /* The Raft core treats lost files as a disk stall that never ends. But the
+     * disk works, so a backup is possible. */
     raft_report_disk_stall(n->raft, job_hangs || node_has_lost_files(n));
     log_hangs = raft_disk_is_stalled(n->raft) && !node_has_lost_files(n);
     is_stalled = job_hangs || log_hangs;

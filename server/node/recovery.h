@@ -11,25 +11,29 @@
 /* Returns true if this member has lost its log or its state, and has not yet
  * applied all entries that it may have applied before. */
 bool node_is_recovering(const struct node *n);
-/* This member is receiving a snapshot of the entry at index. Until that entry
- * is applied, writes and reads end with ST_NOT_CAUGHT_UP. Pass 0 when the
- * transfer has ended. */
+/*
+ * Report that this member is receiving a snapshot of the entry at index. Until
+ * that entry is applied, writes and reads end with ST_NOT_CAUGHT_UP. Pass 0
+ * when the transfer has ended.
+ */
 void node_expect_snapshot(struct node *n, raft_index index);
-/* Call this on each tick, with the result of stall_tick(). It logs the begin
- * and the end of a stall. */
+/* Call this on each tick, with the result of stall_tick(). It logs the
+ * beginning and the end of a stall. */
 void node_check_disk(struct node *n, struct stall longest);
 /* Has a job on the disk made no progress for disk_stall_elections, or has a
  * write of the log taken that long? */
 bool node_disk_is_stalled(const struct node *n);
-/* The reason that clients get for it. */
+/* The error message that clients get during a disk stall. */
 #define NODE_STALLED_TEXT "the disk of this member is stalled"
-/* The files of this member are no longer at their paths. From now on it refuses
- * writes, and does not lead if another member can. The caller must not report
- * any further batch as synced. Idempotent. */
+/*
+ * Report that this member's files were deleted, moved or replaced. From now on
+ * the member refuses writes, and does not lead if another member can. The
+ * caller must not report any further batch as synced. Idempotent.
+ */
 void node_set_files_lost(struct node *n);
 bool node_has_lost_files(const struct node *n);
 #define NODE_LOST_FILES_TEXT "the files of this member were deleted or moved"
-/* Returns one of these two texts if it applies, or else NULL. */
+/* Returns one of these two messages if it applies, or else NULL. */
 const char *node_disk_fault(const struct node *n);
 /* Does the member need entries that this leader's log no longer has? */
 bool node_member_needs_snapshot(const struct node *n, raft_id id);

@@ -19,10 +19,10 @@
 #include "server/state/changeset.h"
 
 /* Applied changes are written to state.db after this time, or when they reach
- * config.state_bytes_max, or when their long values exceed the cache. */
+ * config.state_bytes_max, or when their large values exceed the cache. */
 #define STATE_DELAY_MS 500
 /* Even the smallest transaction writes about 50 KB. So smaller changes wait
- * longer, or an idle cluster would wear out a cheap disk. */
+ * longer, or an idle cluster would wear out a low-endurance disk. */
 #define FEW_CHANGES_BYTES 50000
 #define FEW_CHANGES_DELAY_MS 2000
 
@@ -33,7 +33,7 @@
 #define RETAIN_ENTRIES_MAX 10000
 
 struct node_state {
-    /* The newest write, while it waits for the log's sync; or NULL. */
+    /* The newest write, while it waits for the log fsync; or NULL. */
     struct changeset *held;
     size_t n_writes;            /* incomplete writes, including the held one */
     size_t writing_bytes;       /* the size of the changes of these writes */
@@ -62,7 +62,7 @@ void node_state_free(struct node_state *s)
     free(s);
 }
 
-/* Go back from the index last by the given number of entries or bytes,
+/* Step back from the index `last` by the given number of entries or bytes,
  * whichever is reached first, and return that index. */
 static raft_index index_before(const struct node *n, raft_index last,
                                size_t entries, size_t bytes)
@@ -78,7 +78,7 @@ static raft_index index_before(const struct node *n, raft_index last,
     return i;
 }
 
-/* The index after which the tail begins that log compaction keeps, once
+/* Returns the index after which the retained tail of the log begins, once
  * state.db has the entry `persisted`. */
 static raft_index index_before_tail(const struct node *n, raft_index persisted)
 {
@@ -113,8 +113,10 @@ static void end_write(struct node_state *s)
     }
 }
 
-/* The changes are taken first, and wait afterwards. Under steady load, a slow
- * log would never catch up with the newest applied entry. */
+/*
+ * The changeset is cut first, and then waits for the log. Otherwise, under
+ * steady load, a slow log would never catch up with the newest applied entry.
+ */
 void node_flush_state(struct node *n)
 {
     struct changeset *c;
@@ -174,9 +176,9 @@ void node_state_restored(struct node *n)
 }
 
 /*
- * A member that catches up may get more entries at once than its disk can take.
- * So with low disk space it applies them in smaller portions. Between the
- * portions, compactions free space in state.db and in the log, as they did on
+ * A member that catches up may get more entries in one burst than fit on its
+ * disk. So with low disk space it applies them in smaller batches. Between the
+ * batches, compactions free space in state.db and in the log, as they did on
  * the leader. Waiting helps only if there are changes that the state thread can
  * take.
  */
@@ -203,7 +205,7 @@ bool node_state_delays_bulk(const struct node *n)
 
 bool node_state_is_stuck(const struct node *n)
 {
-    /* If the disk hangs, that is known before this time. */
+    /* A hanging disk is detected before this time has passed. */
     uint64_t limit_ms = MAX(n->config.request_timeout_ms,
                             node_disk_stall_ms(n) + n->config.election_ms);
     bool is_awaited = node_state_is_behind(n) || node_state_delays_bulk(n);
@@ -259,7 +261,7 @@ static raft_index index_for_disk(const struct node *n, raft_index persisted)
  * The entries after this index are needed, even if they are older than the
  * tail. A member that is receiving a snapshot needs those after it. This member
  * needs those whose changes are only in the WAL of state.db, because SQLite
- * drops all of a WAL that follows a damaged bit.
+ * drops all of a WAL that follows a corrupt bit.
  */
 static raft_index needed_after(const struct node_state *s)
 {

@@ -24,16 +24,16 @@ size_t node_unwritten_bytes(const struct node *n);
 /* An estimate of how much the files will still grow for the present entries. */
 uint64_t node_expected_disk_bytes(const struct node *n);
 /*
- * The part of that estimate by which the changes are larger in state.db than in
- * memory. With it, a delete counts for as much as it takes from
- * applier_delete_bytes(). Otherwise puts could use the space of a delete that
- * is applied but not written.
+ * Returns the part of that estimate by which the changes are larger in state.db
+ * than in memory. It makes a delete count for as much space as the delete
+ * subtracts from applier_delete_bytes(). Otherwise puts could use the space
+ * that is needed for a delete that is applied but not yet written.
  */
 size_t node_extra_disk_bytes(const struct node *n);
 /*
  * Set whether disk space is low. While it is, the node keeps few changes
- * unwritten, and compacts its log at each chance. Low disk space also implies
- * node_set_out_of_space().
+ * unwritten, and compacts its log at every opportunity. Low disk space also
+ * implies node_set_out_of_space().
  */
 void node_set_disk_low(struct node *n, bool is_low);
 /* Returns true if entries or bulk proposals wait for a write to state.db that
@@ -48,8 +48,8 @@ void node_retain_log(struct node *n, raft_index index);
 /* Returns the index of the last node_retain_log(). */
 raft_index node_retained_index(const struct node *n);
 
-/* Returns true if a member with this match index lacks at most half of the tail
- * that log compaction keeps. */
+/* Returns true if a member with this match index is missing at most half of the
+ * tail that log compaction keeps. */
 bool node_is_nearly_caught_up(const struct node *n, raft_index match);
 
 /* ---- for the other parts of the node ------------------------------------- */

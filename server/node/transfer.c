@@ -17,14 +17,14 @@
 
 /* The following times are in election timeouts. */
 
-/* A member does not ask for the leadership for this time after its start, so
- * that a member in a crash loop never gets it. */
+/* A member does not ask for leadership for this time after its start, so that a
+ * member in a crash loop never gets it. */
 #define START_ELECTIONS 3
-/* A member does not ask for the leadership for this time after its disk was
- * full or stalled, or after it began to stop. */
+/* A member does not ask for leadership for this time after its disk was full or
+ * stalled, or after it began to stop. */
 #define ABSTAIN_ELECTIONS 30
-/* A preferred member has failed if it does not take over, or if it loses the
- * leadership within this time. */
+/* A preferred member has failed if it does not take over, or if it loses
+ * leadership within this trial period. */
 #define TRIAL_ELECTIONS 600
 /* After a failure, that member is not preferred during a backoff, which grows
  * by a factor with each failure in a row. */
@@ -41,7 +41,8 @@
 #define RANK_LAST (-1)
 
 struct node_transfers {
-    uint64_t willing_ms;   /* from when this member asks for the leadership */
+    /* From this time on, this member asks for leadership. */
+    uint64_t willing_ms;
     uint64_t hand_over_ms; /* the earliest time for a handover by this member */
     /* An operator has chosen this member for that term; see CHOSEN_MS. */
     raft_term chosen_term;
@@ -79,7 +80,7 @@ bool node_is_willing(const struct node *n)
 
 /* ---- the successor ------------------------------------------------------- */
 
-/* Does the sender of r report that it reaches the member id? */
+/* Returns true if the sender of r reports that it can reach the member id. */
 static bool reaches(const struct member_report *r, raft_id id)
 {
     for (size_t i = 0; i < r->last->n_reached; i++) {
@@ -90,7 +91,8 @@ static bool reaches(const struct member_report *r, raft_id id)
     return false;
 }
 
-/* Would a member that follows this leader have no leader if r's sender led? */
+/* Returns true if a follower of this leader would be unable to reach the sender
+ * of r, and so would have no leader after a transfer. */
 static bool cuts_off_a_member(const struct node *n,
                               const struct member_report *r)
 {
@@ -117,7 +119,7 @@ static unsigned priority_of(const struct node *n, raft_id id)
     return r != NULL ? r->last->leader_priority : NODE_PRIORITY_DEFAULT;
 }
 
-/* Does the member ask for the leadership, and has its backoff ended? */
+/* Does the member ask for leadership, and has its backoff ended? */
 static bool is_eligible(const struct node *n, raft_id id)
 {
     const struct member_report *r = node_report_of(n, id);

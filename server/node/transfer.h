@@ -1,7 +1,8 @@
 /*
  * transfer.h - leadership transfer: by a leader whose disk is full or whose
  * process stops, at an operator's request, or to a member with a higher
- * priority. The core itself gives up a leader with a stalled disk. Main thread.
+ * priority. A leader with a stalled disk is made to step down by the Raft core
+ * itself. Main thread.
  */
 #ifndef PAWL_NODE_TRANSFER_H
 #define PAWL_NODE_TRANSFER_H
@@ -15,7 +16,7 @@
  * space, and return its id. The priority decides first, and then the length of
  * the log. Writes wait until the transfer ends. Returns 0 if this member does
  * not lead, if there is no such voter, or if a transfer is in progress. In any
- * case, its priority does not make this member the leader for a while.
+ * case, this member does not regain leadership by its priority for a while.
  */
 raft_id node_transfer_leadership(struct node *n);
 /* Like raft_transfer(), but the new leader ignores priorities for ten minutes,
@@ -28,7 +29,7 @@ bool node_has_other_leader(const struct node *n);
 
 /* Release the result with free(). */
 struct node_transfers *node_transfers_new(const struct node *n);
-/* Is this member healthy enough to ask for the leadership? */
+/* Is this member healthy enough to ask for leadership? */
 bool node_is_willing(const struct node *n);
 /* The leader has called node_move_leader() to make this member lead in term. */
 void node_on_chosen(struct node *n, raft_term term);

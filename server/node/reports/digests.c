@@ -10,8 +10,8 @@
 #include "server/node/internal.h"
 #include "server/node/reports/table.h"
 
-/* The number of own digests that are kept; a power of two. A received digest of
- * an older entry is not compared. */
+/* The number of this member's digests that are kept; a power of two. A received
+ * digest of an older entry is not compared. */
 #define KEPT 16384
 
 struct digests {
@@ -44,8 +44,8 @@ void digests_report(const struct digests *d, Pawl__Peer__V1__Report *report)
 }
 
 /*
- * Compare another member's digest with the own digest of the same entry, and
- * store the result in r->check. A digest that waits until this member has
+ * Compare another member's digest with this member's digest of the same entry,
+ * and store the result in r->check. A digest that waits until this member has
  * applied its entry is not replaced by a newer digest. Otherwise a member that
  * always lags would never compare any digest.
  */

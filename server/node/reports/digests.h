@@ -2,10 +2,10 @@
  * digests.h - detects that the state of this member has diverged from the state
  * of the other members.
  *
- * Each report has the digest of its sender's state at an index. The receiver
- * compares it with its own digest at that index. A member that differs from a
- * majority has diverged, by a flipped bit or by a bug, and must not serve
- * (F11). Main thread.
+ * Each report has the digest (a running hash) of its sender's state at an
+ * index. The receiver compares it with its own digest at that index. A member
+ * that differs from a majority has diverged, by a flipped bit or by a bug, and
+ * must not serve (F11). Main thread.
  */
 #ifndef PAWL_NODE_DIGESTS_H
 #define PAWL_NODE_DIGESTS_H

@@ -1,10 +1,10 @@
 /*
- * lag.c - for how long other members have lacked entries of the leader's log.
+ * lag.c - measures how long each member has been behind the leader's log.
  *
- * The core does not store when an entry was appended. So, for each member, the
- * leader records the index of its last entry together with the time. When the
- * member has acknowledged that index, it has all entries up to that time, and
- * the leader records the next pair.
+ * The Raft core does not store when an entry was appended. So, for each member,
+ * the leader records the index of its last entry together with the time. When
+ * the member has acknowledged that index, it has all entries up to that time,
+ * and the leader records the next pair.
  */
 #include "server/node/reports/lag.h"
 

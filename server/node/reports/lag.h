@@ -1,15 +1,17 @@
 /*
- * lag.h - for how long other members have lacked entries of the leader's log.
- * Main thread.
+ * lag.h - measures how long each member has been behind the leader's log. Main
+ * thread.
  */
 #ifndef PAWL_NODE_LAG_H
 #define PAWL_NODE_LAG_H
 
 #include "server/node/base.h"
 
-/* Returns for how long the member of p has lacked entries; the result may be up
- * to one tick too long. Returns 0 if the member has all entries, or if this
- * member is not the leader. */
+/*
+ * Returns how long the member of p has been missing entries; the result may be
+ * up to one tick too long. Returns 0 if the member has all entries, or if this
+ * member is not the leader.
+ */
 uint64_t node_lag_ms(const struct node *n, const struct raft_progress *p);
 
 /* ---- for the other parts of the node ------------------------------------- */

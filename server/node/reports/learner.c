@@ -3,7 +3,7 @@
  *
  * The cluster does not need a learner, so the limits of a learner never refuse
  * a write, and raise no alarm at other members (memory.c, space.c). If the data
- * outgrows a learner, that learner is not promoted, and its process ends.
+ * outgrows a learner, that learner is not promoted, and its process exits.
  *
  * A learner with the same limits as the voters is not too small. When it is
  * full, the voters are full too and refuse further data, so the learner keeps

@@ -66,8 +66,8 @@ struct node_memory node_memory(const struct node *n)
 {
     struct memory_quota q = lowest_quota(n);
     uint64_t used = applier_memory_bytes(n->applier);
-    /* A full quota ends only 5 % below its limit, so that it does not begin and
-     * end with each write. */
+    /* The memory counts as full until usage falls 5 % below the quota. This
+     * hysteresis keeps the state from flapping with each write. */
     uint64_t limit = n->memory_was_full ? q.bytes - q.bytes / 20 : q.bytes;
 
     return (struct node_memory){

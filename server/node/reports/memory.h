@@ -22,14 +22,14 @@ struct node_memory {
     bool is_full;
 };
 struct node_memory node_memory(const struct node *n);
-/* If the memory is full, returns a text in the arena with the numbers and the
- * remedy. Otherwise returns NULL. */
+/* If the memory is full, returns a message, allocated in the arena, with the
+ * numbers and the remedy. Otherwise returns NULL. */
 const char *node_memory_problem(const struct node *n, struct arena *arena);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
-/* Has the data reached the quota of the given member, and is that quota lower
- * than the quotas of all voters? */
+/* Returns true if the data has reached the quota of the given member, and that
+ * quota is lower than the quotas of all voters. */
 bool node_exceeds_lower_quota(const struct node *n, raft_id id);
 void node_memory_tick(struct node *n);
 

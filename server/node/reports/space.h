@@ -14,8 +14,8 @@
  *
  * A leader rejects writes that need space (ST_NO_SPACE) if its own disk is
  * full, or if the voters with free space are not a quorum. Deletes, revokes,
- * member changes and reads are still possible. If a quorum has free space, the
- * writes first wait for the transfer.
+ * membership changes and reads are still possible. If a quorum has free space,
+ * the writes first wait for the transfer.
  */
 void node_set_out_of_space(struct node *n, bool out_of_space);
 /* Returns true if the member has a full disk, and is either a voter or this

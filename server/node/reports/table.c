@@ -8,7 +8,7 @@
 #include "server/node/internal.h"
 #include "server/state/members.h"
 
-/* A report expires when the next three are overdue. */
+/* A report expires when the next three reports are overdue. */
 #define EXPIRY_MS (3 * REPORT_INTERVAL_MS + REPORT_INTERVAL_MS / 2)
 
 struct node_reports {

@@ -1,6 +1,6 @@
 /*
  * table.h - the last Report (peer.proto) of each other member. README.md has
- * the rule of expiry. Main thread.
+ * the rule for when a report expires. Main thread.
  */
 #ifndef PAWL_NODE_REPORTS_TABLE_H
 #define PAWL_NODE_REPORTS_TABLE_H
@@ -14,7 +14,7 @@
 struct member_report {
     raft_id id;
     Pawl__Peer__V1__Report *last; /* never NULL */
-    uint64_t received_ms;         /* by node_now_ms() */
+    uint64_t received_ms;         /* in node_now_ms() time */
     bool is_expired;              /* as of the last tick */
 
     /* Only digests.c uses these fields. */
@@ -46,7 +46,7 @@ void node_reports_free(struct node_reports *t);
 /* Store an encoded report, which is borrowed. An invalid one is ignored. */
 void node_reports_put(struct node *n, raft_id from, struct slice encoded);
 /* The connection to a member was lost, so that member may have restarted. Its
- * digest and its request for the leadership no longer count. */
+ * digest and its request for leadership no longer count. */
 void node_reports_link_lost(struct node *n, raft_id id);
 /* Mark the reports that are overdue, and remove those of former members. */
 void node_reports_expire(struct node *n, uint64_t now_ms);
