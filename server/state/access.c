@@ -1,7 +1,7 @@
 /*
- * access.c - the table of requests, the policies of commands, and a function
- * for each kind of message that touches keys. The request of each method must
- * be in the table.
+ * access.c - the access rules of requests and commands, and a function for each
+ * kind of message that touches keys. The request of each method must be in the
+ * table.
  */
 #include "server/state/access.h"
 
@@ -112,7 +112,7 @@ static void on_operations(struct walk *w, Etcdserverpb__RequestOp *const *ops,
 
 /*
  * A comparison reveals something about its keys, so it counts as a read. Both
- * lists are checked, whichever is executed. Otherwise the error would reveal
+ * branches are checked, whichever is executed. Otherwise the error would reveal
  * the outcome of the comparisons.
  */
 static void on_txn(struct walk *w, const void *m)
@@ -433,7 +433,7 @@ static struct access_policy policy_of(const ProtobufCMessageDescriptor *type)
 }
 
 /* Returns the message in the oneof of c. All its members are pointers to
- * messages, so c->put stands for any of them. */
+ * messages, so c->put can be used for any of them. */
 static const void *change_of(const Pawl__Command__V1__Command *c)
 {
     return c->put;
@@ -467,7 +467,7 @@ enum status access_each_of_command(const struct access_policy *policy,
     return walk_message(*policy, change_of(c), fn, context);
 }
 
-/* ---- decisions ----------------------------------------------------------- */
+/* ---- permission checks --------------------------------------------------- */
 
 struct decision {
     const struct access_state *state;

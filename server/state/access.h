@@ -1,7 +1,7 @@
 /*
- * access.h - which keys a request reads and writes, and whether its user may do
- * that. The table in access.c decides this for the requests of clients. The row
- * of a command (commandtable.h) names one of the policies below.
+ * access.h - which keys a request reads and writes, and whether its user is
+ * permitted to. The table in access.c decides this for the requests of clients.
+ * The row of a command (commandtable.h) names one of the policies below.
  *
  * It is deterministic, so all members make the same decision about a command.
  */
@@ -29,7 +29,7 @@ enum access_rule {
     ACCESS_UNKNOWN, /* the message is not in the table: only root */
     ACCESS_ANYBODY, /* also without credentials */
     ACCESS_USER,    /* any user */
-    ACCESS_KEYS,    /* a user that is permitted all its accesses */
+    ACCESS_KEYS, /* a user who has permission for all keys that it accesses */
     ACCESS_ROOT,
     /* Only for commands: anybody, and its fencing token needs no permission. */
     ACCESS_UNCHECKED,
@@ -57,10 +57,11 @@ enum status access_check(const struct access_state *s, struct auth_subject who,
 /* The rule for a kind of command, and the function that lists its accesses. */
 struct access_policy;
 
-/* These are for commands that access no key. Each has the rule of its name. */
+/* These are for commands that access no key. Each has the rule that it is named
+ * after. */
 extern const struct access_policy access_anybody, access_user, access_root,
     access_unchecked;
-/* Each of these is only for the command whose name it has. */
+/* Each of these is only for the command that it is named after. */
 extern const struct access_policy access_put, access_delete_range, access_txn,
     access_lease_revoke, access_lock_acquire, access_lock_release, access_alarm;
 

@@ -1,7 +1,7 @@
 /*
- * admincommand.c - the commands about users, guards and members, and the
- * entries that change the configuration. commandtable.h describes the job of
- * each command's function.
+ * admincommand.c - the commands about users, guards and members, and
+ * configuration entries. commandtable.h describes the job of each command's
+ * function.
  */
 #include <string.h>
 

@@ -1,7 +1,7 @@
 /*
  * alarm.c - the alarms that clients activate. command.c rejects commands while
- * one is active. The alarm that a full member raises by itself is not part of
- * the replicated state: server/node/reports/space.c.
+ * one is active. The alarm that a member raises automatically when it is out of
+ * space is not part of the replicated state: see server/node/reports/space.c.
  */
 #include <string.h>
 

@@ -3,12 +3,11 @@
  * state.db, and loads the state at start. command.c executes the commands.
  *
  * Invariants, which applier_check() asserts: An entry is partly applied exactly
- * while a delete, a transaction or the end of a lease has work left. At all
- * other times the digest includes every row that was passed to
- * applier_record(). After each step, the keys of the leases are exactly the
- * keys of the store that name a lease, and each lock key is in its queue.
- * Changes are taken only after they are applied, and are persisted only after
- * they are taken.
+ * while a delete, a transaction or a lease revoke has work left. At all other
+ * times the digest includes every row that was passed to applier_record().
+ * After each step, the keys of the leases are exactly the keys of the store
+ * that name a lease, and each lock key is in its queue. Changes are taken only
+ * after they are applied, and are persisted only after they are taken.
  */
 #include "server/state/applier.h"
 
@@ -174,7 +173,7 @@ static const command *decode(const struct raft_entry *e, struct arena *arena)
 }
 
 /* Begin an entry. Returns false if it cannot begin, because it needs a higher
- * level than this applier supports, or values that are only on disk. */
+ * feature level than this applier supports, or values that are only on disk. */
 static bool first_step(struct applier *a, const struct raft_entry *e,
                        size_t work_max, struct arena *arena,
                        struct applied *out)
@@ -289,7 +288,7 @@ raft_index applier_lookahead_index(const struct applier *a)
 }
 
 /*
- * Mark the lease that c may end. Returns false if it may concern any lease.
+ * Mark the lease that c may revoke. Returns false if it may concern any lease.
  * Keepalives wait even for a command that will be rejected, which only delays
  * them.
  */
@@ -382,7 +381,7 @@ bool applier_work(struct applier *a, size_t n_max)
     return (applier_is_settled(a) && trim(a, n_max)) || more;
 }
 
-/* ---- another state ------------------------------------------------------- */
+/* ---- swapping in another state ------------------------------------------- */
 
 void applier_swap(struct applier *a, struct applier *other)
 {
@@ -404,7 +403,7 @@ void applier_swap(struct applier *a, struct applier *other)
     applier_set_self(a, was.self, was.incarnation);
 }
 
-/* ---- on the way to state.db ---------------------------------------------- */
+/* ---- writing to state.db ------------------------------------------------- */
 
 struct changeset *applier_take_changes(struct applier *a)
 {

@@ -45,14 +45,16 @@ struct applied {
     /* The command is a transaction that has executed its failure operations. */
     bool has_failed_comparison;
     /* The result follows with a later entry: this is the first of the two
-     * entries of a joint configuration change. */
+     * entries of a joint consensus change. */
     bool half_done;
-    bool permissions_changed; /* may also be set if none have changed */
+    bool permissions_changed; /* may be set even if none have changed */
     size_t work;    /* work of the last step, in the units of task.h */
-    unsigned level; /* the level (level.h) that the command needs */
-    /* If prev_kvs.rq is not NULL, put or delete_range lacks its previous pairs,
-     * because they are large, cold or old. The caller reads them in steps, with
-     * a struct kv_pin. rq is from the arena. */
+    unsigned level; /* the feature level (level.h) that the command needs */
+    /*
+     * If prev_kvs.rq is not NULL, put or delete_range is missing its previous
+     * key-value pairs, because they are large, cold or old. The caller reads
+     * them in steps, with a struct kv_pin. rq is from the arena.
+     */
     struct kv_read prev_kvs;
     /* The response, by the kind of the command. Its memory is from the arena.
      * The caller sets the headers. A duplicate request gets it from the column
@@ -79,7 +81,7 @@ struct applied {
             bool released;
         } lock_release;
         bool guard_changed;
-        bool has_alarm;          /* the alarm is active, or was until now */
+        bool has_alarm; /* the alarm is active, or was until this entry */
         uint64_t login_revision; /* the auth_revision of the Login command */
     };
 };
@@ -117,8 +119,8 @@ void applier_free(struct applier *a);
  * read.
  */
 void applier_set_self(struct applier *a, uint64_t member, uint64_t incarnation);
-/* Set the highest level that applier_step() applies. By default there is no
- * limit. */
+/* Set the highest feature level that applier_step() applies. By default there
+ * is no limit. */
 void applier_limit_level(struct applier *a, unsigned level_max);
 
 /* Counters of what this process has applied, for the metrics. They are not part
@@ -133,7 +135,7 @@ struct applier_stats applier_stats(const struct applier *a);
 struct kv *applier_kv(struct applier *a);
 struct leases *applier_leases(struct applier *a);
 const struct locks *applier_locks(const struct applier *a);
-/* The listener stays with a in applier_swap(). */
+/* The listener stays with `a` in applier_swap(). */
 void applier_listen_to_locks(struct applier *a, struct lock_listener listener);
 const struct guards *applier_guards(const struct applier *a);
 const struct auth *applier_auth(const struct applier *a);
@@ -154,7 +156,7 @@ raft_term applier_term(const struct applier *a);
 /* Returns the checksum of the last applied entry. */
 uint64_t applier_checksum(const struct applier *a);
 
-/* Returns the level of the cluster: see level.h. */
+/* Returns the feature level of the cluster: see level.h. */
 unsigned applier_level(const struct applier *a);
 
 /* The members, sorted by id. */
@@ -184,9 +186,9 @@ struct members;
 const struct members *applier_member_set(const struct applier *a);
 
 /*
- * A digest of all changes so far. If two members have different digests at the
- * same applied index, their states have diverged.
- * state.db has the digest, so it survives a restart.
+ * A digest (running hash) of all changes so far. If two members have different
+ * digests at the same applied index, their states have diverged. state.db has
+ * the digest, so it survives a restart.
  */
 uint64_t applier_digest(const struct applier *a);
 /*
@@ -251,13 +253,13 @@ void applier_apply(struct applier *a, const struct raft_entry *e,
 
 /*
  * Inspect a committed entry that is not applied yet, to find which lease it may
- * end. Keepalives of other leases then need not wait for the entry. This
+ * revoke. Keepalives of other leases then need not wait for the entry. This
  * changes no replicated state. Pass the entry after applier_lookahead_index(),
  * which is at least applier_index().
  */
 void applier_look_ahead(struct applier *a, const struct raft_entry *e);
 raft_index applier_lookahead_index(const struct applier *a);
-/* True if the lease exists, and it is certain that no entry up to index ends
+/* True if the lease exists, and it is certain that no entry up to index revokes
  * it. */
 bool applier_keeps_lease(const struct applier *a, int64_t id, raft_index index);
 
@@ -285,7 +287,7 @@ size_t applier_changes_bytes(const struct applier *a);
 /* The memory for keys, leases, locks and revision metadata; it does not include
  * the changes that wait to be taken, or the cache of long values. */
 size_t applier_memory_bytes(const struct applier *a);
-/* The most disk space that is needed to delete all keys and leases. */
+/* The maximum disk space that is needed to delete all keys and leases. */
 size_t applier_delete_bytes(const struct applier *a);
 /* How much more than applier_changes_bytes() those changes may use in
  * state.db. */
@@ -311,8 +313,8 @@ bool applier_load_level(struct applier *a, unsigned level);
 /* A lease is invalid if its id is 0 or a duplicate, or its TTL is too large. */
 bool applier_load_lease(struct applier *a, int64_t id, int64_t ttl_s,
                         raft_index granted_index);
-/* Load the recorded end of a lease, or with id 0 the lease time (lease.h). Call
- * it after the leases are loaded. */
+/* Load the recorded expiry time of a lease, or with id 0 the lease time
+ * (lease.h). Call it after the leases are loaded. */
 bool applier_load_lease_time(struct applier *a, int64_t id, int64_t ms);
 /* Load a slot of a session. Call it after the leases are loaded. */
 bool applier_load_slot(struct applier *a, const struct lease_slot *slot);
@@ -340,11 +342,11 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
                     uint64_t checksum, int64_t revision, uint64_t digest);
 
 /*
- * Swap the states of a and other: so an installed snapshot replaces the state,
- * and pointers to a stay valid. Pointers from applier_kv() and similar
- * functions belong to other afterwards. An entry in progress also moves to
- * other. The settings of applier_set_self() and applier_limit_level() are not
- * swapped.
+ * Swap the states of `a` and `other`. This is how an installed snapshot
+ * replaces the state while pointers to `a` stay valid. Pointers from
+ * applier_kv() and similar functions belong to other afterwards. An entry in
+ * progress also moves to other. The settings of applier_set_self() and
+ * applier_limit_level() are not swapped.
  */
 void applier_swap(struct applier *a, struct applier *other);
 

@@ -222,7 +222,8 @@ static uint8_t *allocate_row(struct changeset *c, size_t size)
     return page->data + page->size - size;
 }
 
-/* The most that a revision uses in state.db. A long value is not in its row. */
+/* The maximum space that a revision of a key uses in state.db. A long value is
+ * not in its row. */
 static size_t disk_bytes(const struct kv_change *c)
 {
     return c->value.size <= KV_SHORT_BYTES_MAX

@@ -19,9 +19,10 @@
 enum changeset_kind {
     CHANGESET_KV = 1,
     CHANGESET_LEASE_GRANTED,
-    CHANGESET_LEASE_REVOKED = 4, /* fixed: kinds are part of the digest */
-    CHANGESET_MEMBERS_CLEARED,   /* the rows of the new list follow */
-    CHANGESET_MEMBER,            /* a new or changed member */
+    /* Fixed, because kinds are part of the digest. */
+    CHANGESET_LEASE_REVOKED = 4,
+    CHANGESET_MEMBERS_CLEARED, /* the rows of the new list follow */
+    CHANGESET_MEMBER,          /* a new or changed member */
 
     /* Raft's encoded configuration. It is not in the digest. */
     CHANGESET_CONFIGURATION,
@@ -31,11 +32,12 @@ enum changeset_kind {
     /* A change that compaction has removed. It is not in the digest, because
      * members remove changes at different times. */
     CHANGESET_KV_REMOVED,
-    CHANGESET_LEASE_TIME, /* the end of a lease, or with id 0 the lease time */
-    CHANGESET_AUTH,       /* a user or role, new, changed or deleted */
-    CHANGESET_ALARM,      /* an alarm was activated or deactivated */
-    CHANGESET_GUARD,      /* a guard was added, or removed if lock is empty */
-    CHANGESET_REVMETA,    /* revision metadata; revision 0: the uptime */
+    /* A lease's expiry time, or with id 0 the lease time. */
+    CHANGESET_LEASE_TIME,
+    CHANGESET_AUTH,    /* a user or role, new, changed or deleted */
+    CHANGESET_ALARM,   /* an alarm was activated or deactivated */
+    CHANGESET_GUARD,   /* a guard was added, or removed if lock is empty */
+    CHANGESET_REVMETA, /* revision metadata; revision 0: the uptime */
     /*
      * Revision metadata that compaction has removed. Only revmeta.revision is
      * set. It is not in the digest.
@@ -45,7 +47,7 @@ enum changeset_kind {
      * digest, which includes each write to the slot instead. */
     CHANGESET_SLOT,
     CHANGESET_SLOT_REMOVED, /* only slot.lease and slot.slot are set */
-    CHANGESET_LEVEL,        /* the level of the cluster has risen */
+    CHANGESET_LEVEL,        /* the cluster's feature level has risen */
 };
 
 struct changeset_member {
@@ -67,7 +69,7 @@ struct changeset_row {
             struct lease_owner owner;
         } lease;
         struct {
-            int64_t id, ms; /* ms 0: the lease has no recorded end any more */
+            int64_t id, ms; /* ms is 0 if the recorded expiry was removed */
         } lease_time;
         struct changeset_member member;
         struct slice configuration;
@@ -135,7 +137,7 @@ struct changeset_page {
 };
 
 struct changeset *changeset_new(void);
-void changeset_free(struct changeset *c); /* NULL is fine */
+void changeset_free(struct changeset *c); /* accepts NULL */
 raft_index changeset_index(const struct changeset *c);
 /*
  * Append a row, and return the number that it adds to the digest. The digest is

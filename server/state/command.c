@@ -3,10 +3,10 @@
  * command_apply() has their order. What depends on the kind of a command is in
  * its row: see commandtable.h.
  *
- * A command takes effect completely or not at all: each function finds every
- * reason to reject it before it changes anything, so nothing is ever rolled
- * back. Nothing here reads a clock, draws a random number, or depends on which
- * member is the leader.
+ * A command takes effect completely or not at all: each function completes all
+ * validation before it changes anything, so nothing is ever rolled back.
+ * Nothing here reads a clock, draws a random number, or depends on which member
+ * is the leader.
  */
 #include "server/state/access.h"
 #include "server/state/internal.h"
@@ -57,9 +57,9 @@ static enum status check_alarms(const struct applier *a, const command *c,
 /* ---- guards and fencing tokens ------------------------------------------- */
 
 /*
- * Returns the end of an error text, which names the holder of the lock. It is
- * empty for a user that may not read the lock, because with the token that user
- * could act as the holder.
+ * Returns the end of an error message, which names the holder of the lock. It
+ * is empty for a user that may not read the lock, because with the token that
+ * user could act as the holder.
  */
 static const char *describe_holder(const struct applier *a, const command *c,
                                    struct slice name, struct arena *arena)

@@ -10,9 +10,12 @@
 #include "server/state/access.h"
 #include "server/state/internal.h"
 
-/* These lines make an incomplete table an error. ROW() takes exactly as many
- * values as there are columns, and no column may be named twice. The switch in
- * command_kind_of() has no default, and must name each kind. */
+/*
+ * These lines turn an incomplete table into a compile error. ROW() takes
+ * exactly as many values as there are columns, and no column may be named
+ * twice. The switch in command_kind_of() has no default, and must name each
+ * kind.
+ */
 #pragma GCC diagnostic error "-Woverride-init"
 #pragma GCC diagnostic error "-Wswitch"
 /* clang-format off */
@@ -228,7 +231,9 @@ static const struct command_kind lease_checkpoint_row = ROW(
     .lease_to_grant = NULL,
     .lookahead = NULL);
 
-/* A LockAcquire is never replayed, because admit.c refuses its sequence. */
+/*
+ * A LockAcquire is never replayed, because admit.c refuses its sequence number.
+ */
 static const struct command_kind lock_acquire_row = ROW(
     .level = first_level,
     .access = &access_lock_acquire,

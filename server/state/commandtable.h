@@ -1,7 +1,8 @@
 /*
- * commandtable.h - what each kind of command is. commandtable.c has one row for
- * each member of the oneof `change` in proto/command.proto. The build fails if
- * a row is missing, or if a row lacks a column. Main thread.
+ * commandtable.h - the properties and handlers of each kind of command.
+ * commandtable.c has one row for each member of the oneof `change` in
+ * proto/command.proto. The build fails if a row is missing, or if a row is
+ * missing a column. Main thread.
  */
 #ifndef PAWL_STATE_COMMANDTABLE_H
 #define PAWL_STATE_COMMANDTABLE_H
@@ -44,13 +45,13 @@ typedef bool command_lookahead_fn(struct leases *leases, const command *c,
 /* One row. A function may be NULL only where its comment permits that. A new
  * column also needs a parameter of ROW() in commandtable.c. */
 struct command_kind {
-    /* The level (level.h) that a member needs to apply the command. */
+    /* The feature level (level.h) that a member needs to apply the command. */
     unsigned (*level)(const command *c);
     /* Who may send the command, and which keys it reads and writes. The guarded
      * prefixes are checked against these keys. */
     const struct access_policy *access;
-    /* Executes the command. It finds every reason to reject it before it
-     * changes anything, so nothing is ever rolled back. */
+    /* Executes the command. It completes all validation before it changes
+     * anything, so nothing is ever rolled back. */
     command_apply_fn *apply;
 
     /* These two give a duplicate request the result of its first attempt.
@@ -65,28 +66,35 @@ struct command_kind {
      * the values of lock keys are never cold. */
     command_want_values_fn *want_values;
     /* Requests the values that the command replaces, so that watchers do not
-     * fall behind (previous.h). NULL if it requests none. */
+     * become unsynced (previous.h). NULL if it requests none. */
     command_want_previous_fn *want_previous;
     /* See command_cost(). NULL if the command costs about its own size. */
     size_t (*cost)(const struct applier *a, const command *c);
 
     /* If true, the quotas and the alarm NOSPACE reject the command. */
     bool (*adds_data)(const command *c);
-    /* If true, a leader rejects the command while its own disk is full, or too
-     * many others are. False for commands that free space or must not wait. */
+    /*
+     * If true, a leader rejects the command while its own disk is full, or too
+     * many other members' disks are. False for commands that free space or must
+     * not wait.
+     */
     bool (*uses_space)(const command *c);
     /* If true, the alarm CORRUPT rejects the command. */
     bool changes_data;
-    /* Members rely on the commands that they propose themselves, so alarms
+    /*
+     * Members rely on the commands that they propose themselves, so alarms
      * normally let those pass. If this is true, alarms apply to them too, and
-     * the member must propose a rejected one again. */
+     * the member must retry a rejected command.
+     */
     bool is_proposed_again;
 
     /* See command_lease_to_grant(). NULL if the command never grants one. */
     int64_t (*lease_to_grant)(const command *c);
-    /* Marks the lease that the entry at index may end, so that its keepalives
-     * wait (applier_look_ahead()). Returns false if those of all leases must
-     * wait. NULL if the command ends no lease. */
+    /*
+     * Marks the lease that the entry at index may revoke, so that its
+     * keepalives wait (applier_look_ahead()). Returns false if those of all
+     * leases must wait. NULL if the command revokes no lease.
+     */
     command_lookahead_fn *lookahead;
 };
 

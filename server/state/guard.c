@@ -8,7 +8,7 @@
 #include "proto/base/array.h"
 #include "proto/base/bytes.h"
 
-/* Prefix and lock are one allocation. */
+/* The prefix and the lock name share one allocation. */
 static void free_guard(const struct guard *g)
 {
     free((void *)(uintptr_t)g->prefix.data);

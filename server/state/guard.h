@@ -1,6 +1,7 @@
 /*
  * guard.h - guarded prefixes: the keys below such a prefix are written only by
- * commands that have the token of a holder of its lock. command.c checks that.
+ * commands that have the fencing token of a holder of the guard's lock.
+ * command.c checks that.
  *
  * No prefix begins with another one. So the guards that a range of keys
  * touches are neighbours in the order of prefixes. Main thread.
@@ -11,7 +12,7 @@
 #include "proto/base/base.h"
 #include "proto/base/status.h"
 
-/* These limits bound the work of a check. The texts of statuses repeat them. */
+/* These limits bound the work of a check. The status messages repeat them. */
 #define GUARDS_MAX 1000
 #define GUARD_NAME_BYTES_MAX 1024
 

@@ -29,7 +29,9 @@ struct mark {
 struct applier {
     uint64_t self, incarnation; /* see applier_set_self(); 0: not set */
 
-    /* The level of the cluster, and the limit of applier_limit_level(). */
+    /*
+     * The feature level of the cluster, and the limit of applier_limit_level().
+     */
     unsigned level, level_max;
 
     struct kv *kv;
@@ -74,7 +76,8 @@ struct applier {
 
 /* Add a row of the current entry to the changeset and to the digest. */
 void applier_record(struct applier *a, const struct changeset_row *row);
-/* Take the times and the user from a command, before it changes anything. */
+/* Take the wall-clock time, the uptime and the user from a command, before it
+ * changes anything. */
 void applier_set_revmeta(struct applier *a,
                          const Pawl__Command__V1__Command *c);
 /* Record the current metadata for a revision, and count n more changes for
@@ -83,7 +86,7 @@ void applier_record_revision(struct applier *a, int64_t revision, size_t n);
 /* Process the new changes of keys: add them to the changeset, and update the
  * keys of leases and the lock queues. */
 void applier_record_keys(struct applier *a);
-/* Set the error text of out from why, and return ST_NOT_APPLIED. */
+/* Set the error message of `out` from `why`, and return ST_NOT_APPLIED. */
 enum status command_refuse(const char *why, struct arena *arena,
                            struct applied *out);
 
@@ -113,7 +116,7 @@ command_apply_fn command_auth, command_login, command_login_renewal,
     command_guard, command_member_publish;
 command_summarize_fn command_summarize_guard;
 command_replay_fn command_replay_guard;
-/* Returns the text of the error st, with the prefix and the lock of g. */
+/* Returns the message of the error st, with the prefix and the lock of g. */
 const char *command_describe_guard(enum status st, const struct guard *g,
                                    struct arena *arena);
 void configuration_apply(struct applier *a, const struct raft_entry *e,
@@ -127,8 +130,8 @@ command_summarize_fn command_summarize_grant, command_summarize_release;
 command_replay_fn command_replay_grant, command_replay_release;
 command_lookahead_fn command_lookahead_revoke, command_lookahead_release,
     command_lookahead_orphans;
-/* Delete keys of a->revoking until the step is full. The lease ends with its
- * last key. */
+/* Delete keys of a->revoking until the step has used up its work budget. The
+ * lease is removed together with its last key. */
 void command_continue_revoke(struct applier *a);
 /*
  * After a recovery from the loss of a quorum or from a backup, mark every lease
@@ -138,21 +141,21 @@ void command_orphan_leases(struct applier *a);
 
 /* ---- level.c ------------------------------------------------------------- */
 
-/* Raise the level of the cluster to that of the current command, if that is
- * higher. */
+/* Raise the feature level of the cluster to that of the current command, if
+ * that is higher. */
 void applier_raise_level(struct applier *a, unsigned level);
 
 /* ---- session.c ----------------------------------------------------------- */
 
-/* Check a command that has a sequence. Returns true if it is to be executed.
- * Otherwise out has its result: an error, or a replay. */
+/* Check a command that has a sequence number. Returns true if it is to be
+ * executed. Otherwise out has its result: an error, or a replay. */
 bool session_admit(struct applier *a, const Pawl__Command__V1__Command *c,
                    struct arena *arena, struct applied *out);
 /* Record the outcome of a->sequenced in its slot, after its last step.
  * revision_before is the revision of the store before the entry. */
 void session_record(struct applier *a, int64_t revision_before,
                     struct arena *arena, struct applied *out);
-/* Add the changed slots to the changeset, just before it is taken. */
+/* Add the changed session slots to the changeset, just before it is taken. */
 void sessions_store(struct applier *a);
 /* Assert the invariants of the session of this lease. */
 void session_check(const struct applier *a, int64_t lease);

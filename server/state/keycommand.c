@@ -20,7 +20,7 @@ static enum status check_put(const struct applier *a,
 
     if (lease != 0 && (!lease_exists(a->leases, lease) ||
                        lease_is_orphaned(a->leases, lease))) {
-        return ST_LEASE_NOT_FOUND; /* PUT1, PUT2 */
+        return ST_LEASE_NOT_FOUND; /* PUT1 and PUT2 in docs/etcd-behaviour.md */
     }
     return lock_check_put(a->kv, rq);
 }
@@ -146,8 +146,8 @@ enum status command_skip_revisions(struct applier *a, const command *c,
     (void)arena;
     (void)out;
     kv_skip_to(a->kv, rq->revision > least ? rq->revision : least);
-    /* The new revision gets a timestamp, so that a search by time finds all
-     * earlier times compacted. The recovery may have lost their writes. */
+    /* The new revision gets a timestamp, so that a search by time reports all
+     * earlier times as compacted. The recovery may have lost their writes. */
     applier_record_revision(a, kv_revision(a->kv), 0);
     command_orphan_leases(a);
     return ST_OK;
@@ -176,7 +176,7 @@ static void want_deleted(struct kv *kv,
 
 /*
  * The comparisons are not evaluated yet, so this function requests the values
- * for both lists of operations.
+ * for both branches.
  */
 static void want_of_txn(struct kv *kv, const Etcdserverpb__TxnRequest *rq)
 {
@@ -216,8 +216,8 @@ void command_want_previous_of_txn(struct kv *kv, const command *c)
 
 /* ---- duplicate requests -------------------------------------------------- */
 
-/* Make out read the previous pairs of a replayed put or delete, from the
- * revision before it. */
+/* Make out read the previous key-value pairs of a replayed put or delete, from
+ * the revision before it. */
 static enum status read_previous(const struct applier *a, struct applied *out)
 {
     out->prev_kvs.revision = out->revision - 1;

@@ -90,7 +90,7 @@ void leases_free(struct leases *ls)
     free(ls);
 }
 
-/* ---- shares -------------------------------------------------------------- */
+/* ---- the clients' shares of the lease limit ------------------------------ */
 
 size_t leases_available(struct leases *ls, size_t max, const char *user,
                         const char *peer)

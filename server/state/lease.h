@@ -4,8 +4,8 @@
  *
  * It has two parts. The replicated part (grant, revoke, attach, detach, record)
  * changes only when commands are applied, and is the same on every member. The
- * timed part (renew, expired) is used only by the leader. The caller passes the
- * monotonic time. The timed part changes no replicated state. It only causes
+ * timer part (renew, expired) is used only by the leader. The caller passes the
+ * monotonic time. The timer part changes no replicated state. It only causes
  * proposals: a revoke when a lease expires, and a checkpoint, which is a log
  * entry that records remaining TTLs for the next leader. Main thread.
  */
@@ -22,7 +22,7 @@ struct leases;
 struct leases *leases_new(void);
 void leases_free(struct leases *ls);
 
-/* ---- shares -------------------------------------------------------------- */
+/* ---- the clients' shares of the lease limit ------------------------------ */
 
 /*
  * Leases outlive connections, and every member holds all of them. So their
@@ -31,10 +31,10 @@ void leases_free(struct leases *ls);
  * grant came through this member, after its start and its last installed
  * snapshot.
  *
- * A claim reserves capacity in the share of a client for the leases and slots
- * that one proposed command may create. So requests that arrive together cannot
- * all use the same capacity. A lease or slot gets its client once, from the
- * claim of the command that has created it.
+ * A claim reserves capacity in the share of a client for the leases and session
+ * slots that one proposed command may create. So requests that arrive together
+ * cannot all use the same capacity. A lease or slot is attributed to a client
+ * once, by the claim of the command that has created it.
  */
 struct lease_claim;
 
@@ -55,7 +55,7 @@ struct lease_claim *leases_claim(struct leases *ls, size_t n, const char *user,
  */
 void lease_claim_assign(const struct lease_claim *claim, int64_t id,
                         int64_t slot);
-void lease_claim_free(struct lease_claim *claim); /* NULL is fine */
+void lease_claim_free(struct lease_claim *claim); /* accepts NULL */
 /* Release the capacity of all open claims. They no longer refer to ls, but must
  * still be freed. */
 void leases_cancel_claims(struct leases *ls);
@@ -120,20 +120,20 @@ void lease_detach(struct leases *ls, int64_t id, struct slice key);
 size_t lease_key_count(const struct leases *ls, int64_t id);
 /*
  * The lease time is the number of milliseconds for which leases have aged so
- * far. Only checkpoints in the log advance it. It stands still while there is
- * no leader, and never goes back.
+ * far. Only checkpoints in the log advance it. It is paused while there is no
+ * leader, and never goes back.
  */
 void leases_set_time(struct leases *ls, uint64_t time_ms);
 uint64_t leases_time(const struct leases *ls);
 /*
- * Record that a lease ends at end_ms of the lease time. A new leader lets it
+ * Record that a lease expires at end_ms of the lease time. A new leader lets it
  * expire then; a lease without a record gets its full TTL. An end_ms of 0 means
  * that the lease was renewed: its record is removed, and its full TTL starts
  * again. Returns false if there is no such lease.
  */
 bool lease_record_end(struct leases *ls, int64_t id, uint64_t end_ms);
 
-/* Returns the recorded end of a lease, or 0 if it has no record. */
+/* Returns the recorded expiry time of a lease, or 0 if it has no record. */
 uint64_t lease_recorded_end(const struct leases *ls, int64_t id);
 
 size_t leases_count(const struct leases *ls);
@@ -158,9 +158,9 @@ size_t leases_ids_from(const struct leases *ls, int64_t from, int64_t *ids,
 
 /*
  * A lease is also a session for exactly-once writes (session.c). The sequence
- * of a write chooses a slot, which keeps the outcome of its last write until
- * the lease ends. A slot needs about as much memory as a lease, so each slot
- * except slot 0 counts as a lease in the shares.
+ * number of a write selects a slot, which keeps the outcome of its last write
+ * until the lease expires or is revoked. A slot needs about as much memory as a
+ * lease, so each slot except slot 0 counts as a lease in the shares.
  */
 #define LEASE_SLOTS 64
 
@@ -196,29 +196,29 @@ bool lease_is_session_of_another(const struct leases *ls, int64_t id,
  * exist. */
 uint64_t lease_used_slots(const struct leases *ls, int64_t id);
 /* Returns NULL if the slot is not in use. The result is valid until the slot is
- * set again, or the lease ends. */
+ * set again, or the lease is revoked. */
 const struct lease_slot *lease_find_slot(const struct leases *ls, int64_t id,
                                          int64_t slot);
 /* Store a copy of s in its slot. is_stored means that state.db already has it.
  * Returns false if the lease does not exist. */
 bool lease_set_slot(struct leases *ls, const struct lease_slot *s,
                     bool is_stored);
-/* Returns a slot that state.db lacks, and marks it as stored. Returns NULL if
- * there is none. */
+/* Returns a slot that is not in state.db yet, and marks it as stored. Returns
+ * NULL if there is none. */
 const struct lease_slot *leases_take_unstored_slot(struct leases *ls);
 
-/* ---- timed: the leader's clock ------------------------------------------- */
+/* ---- timers: the leader's lease clock ------------------------------------ */
 
 /* Returns etcd's minimum TTL: 1.5 election timeouts, rounded up (LEA2). Only a
  * grant with the metadata pawl-exact-ttl may get less. */
 int64_t lease_usual_min_s(uint64_t election_ms);
 /*
- * Start to age the leases. Call it when this member has become leader and has
+ * Start the lease clock. Call it when this member has become leader and has
  * applied all entries of earlier terms. Each lease gets its recorded remaining
  * TTL, or else its full TTL. It gets election_ms more (LEA9), unless its TTL is
  * below the usual minimum. Leases expire only between start and stop. The TTL
- * of a lease that is granted meanwhile starts with the next call that is given
- * the time, because applying an entry reads no clock.
+ * of a lease that is granted meanwhile starts with the next call that takes the
+ * current time as an argument, because applying an entry reads no clock.
  *
  * previous_ms is how long the previous leader led. If leaders change often,
  * remaining TTLs are recorded early.
@@ -231,10 +231,10 @@ void leases_stop_clock(struct leases *ls);
  * granted TTL in seconds; 0 if the lease does not exist, is orphaned, or has
  * expired and waits for its revoke (LEA5).
  *
- * It returns LEASE_RENEWS_LATER if the log has a record of the lease's end,
- * which the next leader would obey. The next checkpoint removes the record.
- * Until that is applied, lease_is_renewing() is true, and the lease does not
- * expire. Call lease_renew() again afterwards.
+ * It returns LEASE_RENEWS_LATER if the log has a record of the lease's expiry
+ * time, which the next leader would obey. The next checkpoint removes the
+ * record. Until that is applied, lease_is_renewing() is true, and the lease
+ * does not expire. Call lease_renew() again afterwards.
  */
 #define LEASE_RENEWS_LATER INT64_C(-1)
 int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms);
@@ -245,7 +245,7 @@ bool lease_is_renewing(const struct leases *ls, int64_t id);
  * one.
  */
 bool lease_renewal_is_logged(const struct leases *ls, int64_t id);
-/* Note that the committed entry at index may end the lease, if the lease
+/* Record that the committed entry at index may revoke the lease, if the lease
  * exists. lease_expected_revoke() returns the highest such index, or 0. */
 void lease_expect_revoke(struct leases *ls, int64_t id, uint64_t index);
 uint64_t lease_expected_revoke(const struct leases *ls, int64_t id);
@@ -270,14 +270,14 @@ struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
 /*
  * Store the ids of up to max expired leases, and return how many. Each lease is
  * reported only once, because the caller proposes its revoke, and a second
- * revoke could end a new lease with the same id. The list ends early when its
- * leases have keys_max keys together, or when the call has found many leases
- * whose keepalive is overdue, and queued them for leases_to_log().
+ * revoke could remove a new lease with the same id. The list ends early when
+ * its leases have keys_max keys together, or when the call has found many
+ * leases whose keepalive is overdue, and queued them for leases_to_log().
  */
 size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
                       size_t max, size_t keys_max);
 /*
- * Make leases_expired() report a lease again from due_ms on (0: at once),
+ * Make leases_expired() report a lease again from due_ms on (0: immediately),
  * because its revoke will not be applied. It has no effect on a lease that was
  * not reported.
  */
@@ -285,9 +285,9 @@ void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms);
 
 /*
  * Get up to n_max leases for the next checkpoint: renewals of leases with a
- * recorded end, for which remaining_ms is 0, and leases whose keepalive is
- * overdue, which leases_expired() finds. Returns how many. A lease is returned
- * again until lease_mark_logged() is called for it.
+ * recorded expiry time, for which remaining_ms is 0, and leases whose keepalive
+ * is overdue, which leases_expired() finds. Returns how many. A lease is
+ * returned again until lease_mark_logged() is called for it.
  */
 size_t leases_to_log(const struct leases *ls, uint64_t now_ms, int64_t *ids,
                      uint64_t *remaining_ms, size_t n_max);
@@ -299,7 +299,7 @@ uint64_t leases_time_now(const struct leases *ls, uint64_t now_ms);
 /*
  * Returns true if the lease time in the log is so far behind that a checkpoint
  * is needed only to advance it. Otherwise a new leader would give leases with a
- * recorded end too much time.
+ * recorded expiry time too much time.
  */
 bool leases_time_is_old(const struct leases *ls, uint64_t now_ms);
 

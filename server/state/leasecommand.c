@@ -1,5 +1,5 @@
 /*
- * leasecommand.c - the commands about leases and locks: a lock is a key that is
+ * leasecommand.c - the commands for leases and locks: a lock is a key that is
  * attached to a lease. commandtable.h describes the job of each command's
  * function.
  */
@@ -104,7 +104,7 @@ void command_continue_revoke(struct applier *a)
     a->revoking = 0;
 }
 
-/* End a lease, which must exist, in this step or a later one. */
+/* Revoke a lease, which must exist, in this step or a later one. */
 static void revoke(struct applier *a, int64_t id)
 {
     ASSERT(a->revoking == 0 && lease_exists(a->leases, id));
@@ -134,7 +134,7 @@ enum status command_lease_grant(struct applier *a, const command *c,
  *
  * A deposed leader may have proposed an expiry, while the new leader has
  * renewed the lease. So an expiry has no effect if its entry has another term
- * than the leader that proposed it (I1). Nor does an expiry end a new lease
+ * than the leader that proposed it (I1). Nor does an expiry revoke a new lease
  * that got the same id after the leader found the old one expired.
  */
 enum status command_lease_revoke(struct applier *a, const command *c,
@@ -195,8 +195,8 @@ enum status command_lease_checkpoint(struct applier *a, const command *c,
     return ST_OK;
 }
 
-/* The recorded end of each lease is removed, because the recovery may have lost
- * a later renewal. */
+/* The recorded expiry time of each lease is removed, because the recovery may
+ * have lost a later renewal. */
 void command_orphan_leases(struct applier *a)
 {
     size_t n;
@@ -354,7 +354,7 @@ enum status command_lock_acquire(struct applier *a, const command *c,
     return ST_OK;
 }
 
-/* Returns true if the key that rq names has got the lock, or won the
+/* Returns true if the key that rq names has acquired the lock, or won the
  * election. */
 static bool is_granted(const struct applier *a,
                        const Pawl__Command__V1__LockRelease *rq,

@@ -7,8 +7,8 @@
  * fresh     0                 it is granted, or its record is removed: applying
  *                             reads no clock, so its end is not known yet
  * running   keepalive overdue a timed call finds it fresh, or it is renewed
- * overdue   end_ms            no keepalive came; a checkpoint records its end
- * renewing  NEVER             it is renewed while its end is recorded
+ * overdue   end_ms            no keepalive came; a checkpoint records end_ms
+ * renewing  NEVER             it is renewed while its expiry is recorded
  * expired   NEVER, or a retry leases_expired() has reported it
  *
  * A lease with regular keepalives needs nothing in the log. A lease without
@@ -17,10 +17,10 @@
  *
  * Invariants, which leases_check_timer() asserts: While the clock runs, the
  * heap has every lease once, ordered by (due_ms, id); otherwise it is empty. A
- * fresh lease is due at once. A lease with a recorded end is in_log, so a
- * keepalive cannot extend it without a checkpoint. A renewing lease is in_log
- * and never due, so it cannot expire while its keepalive waits. The list to_log
- * has exactly the leases with that flag.
+ * fresh lease is due immediately. A lease with a recorded expiry time is
+ * in_log, so a keepalive cannot extend it without a checkpoint. A renewing
+ * lease is in_log and never due, so it cannot expire while its keepalive waits.
+ * The list to_log has exactly the leases with that flag.
  */
 #include "server/state/leasetimer.h"
 
@@ -30,15 +30,16 @@
 
 #define NEVER UINT64_MAX
 
-/* The end of a new lease is recorded if it has no keepalive within this time.
- * Clients that renew a lease at all usually begin at once. */
+/* The expiry time of a new lease is recorded if it has no keepalive within this
+ * time. Clients that renew a lease at all usually begin immediately. */
 #define FIRST_KEEPALIVE_MS 5000
-/* A checkpoint advances the lease time at least this often, while any end is
- * recorded. */
+/* A checkpoint advances the lease time at least this often, while any expiry
+ * time is recorded. */
 #define TIME_STEP_MS 10000
 #define RECORDING_MS_MIN 500
 
-/* The most overdue leases that one call of leases_expired() handles. */
+/* The maximum number of overdue leases that one call of leases_expired()
+ * handles. */
 #define OVERDUE_MAX 2000
 
 /* ---- the heap ------------------------------------------------------------ */
@@ -54,8 +55,8 @@ static void heap_set(struct leases *ls, size_t heap_index, struct lease *l)
     l->heap_index = heap_index;
 }
 
-/* Insert l into the heap, starting at the free position place and moving up or
- * down. */
+/* Insert l into the heap, starting at the free position heap_index and moving
+ * up or down. */
 static void heap_sift(struct leases *ls, size_t heap_index, struct lease *l)
 {
     while (heap_index > 0 && is_before(l, ls->heap[(heap_index - 1) / 2])) {
@@ -140,8 +141,8 @@ void leasetimer_recorded(struct leases *ls, struct lease *l)
     }
     l->in_log = l->recorded_ms != 0;
     /*
-     * The record was removed. The full TTL starts with the next call that is
-     * given the time.
+     * The record was removed. The full TTL starts with the next call that takes
+     * the current time as an argument.
      */
     if (!l->in_log) {
         leave_to_log(ls, l);
@@ -159,7 +160,7 @@ void leasetimer_revoked(struct leases *ls, struct lease *l)
     }
 }
 
-/* ---- timed --------------------------------------------------------------- */
+/* ---- timers -------------------------------------------------------------- */
 
 static uint64_t ttl_ms(const struct lease *l)
 {
@@ -168,7 +169,7 @@ static uint64_t ttl_ms(const struct lease *l)
 
 /*
  * Returns how soon remaining TTLs must be recorded: within a quarter of the
- * time for which leaders currently last. Then each term reduces the remaining
+ * current duration of a leadership term. Then each term reduces the remaining
  * TTLs, and repeated elections cannot keep a lease alive (I2).
  */
 static uint64_t recording_ms(const struct leases *ls, uint64_t now_ms)
@@ -178,10 +179,10 @@ static uint64_t recording_ms(const struct leases *ls, uint64_t now_ms)
 }
 
 /*
- * Returns how long to wait for a keepalive before the end of the lease is
- * recorded in the log. Most clients renew when a third of the TTL has passed,
- * some at half of it. If the end were recorded by then, their keepalives would
- * have to wait for the log.
+ * Returns how long to wait for a keepalive before the expiry time of the lease
+ * is recorded in the log. Most clients renew when a third of the TTL has
+ * passed, some at half of it. If it were recorded by then, their keepalives
+ * would have to wait for the log.
  */
 static uint64_t keepalive_wait_ms(const struct leases *ls,
                                   const struct lease *l, uint64_t now_ms)
@@ -216,8 +217,11 @@ static void start_lease(struct leases *ls, struct lease *l, uint64_t now_ms,
                         uint64_t election_ms)
 {
     uint64_t left_ms = ttl_ms(l);
-    /* The client of a shorter lease has asked for a quick successor. It has
-     * given up its lock anyway when the TTL has passed without a renewal. */
+    /*
+     * A lease below the usual minimum TTL gets no extra time, because its
+     * client has asked for fast failover. That client gives up its lock anyway
+     * once the TTL has passed without a renewal.
+     */
     uint64_t extra_ms =
         l->ttl_s >= lease_usual_min_s(election_ms) ? election_ms : 0;
 
@@ -357,7 +361,8 @@ size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
            ls->n_heap > 0 && ls->heap[0]->due_ms <= now_ms) {
         struct lease *l = ls->heap[0];
 
-        /* The keepalive is overdue, so the next checkpoint records the end. */
+        /* The keepalive is overdue, so the next checkpoint records the expiry
+         * time. */
         if (l->due_ms < l->end_ms) {
             enter_to_log(ls, l);
             set_due(ls, l, l->end_ms);
@@ -394,7 +399,8 @@ size_t leases_to_log(const struct leases *ls, uint64_t now_ms, int64_t *ids,
         if (n == n_max) {
             break;
         }
-        /* Skip a lease that has ended, because it is about to expire. */
+        /* Skip a lease that is past its expiry time, because it is about to be
+         * revoked. */
         if (l->renewing || now_ms < l->end_ms) {
             ids[n] = l->id;
             remaining_ms[n++] = l->renewing ? 0 : l->end_ms - now_ms;

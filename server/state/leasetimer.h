@@ -18,7 +18,7 @@ struct lease {
     uint8_t id_bytes[LEASE_ID_BYTES]; /* the item's key */
     int64_t id, ttl_s;
     uint64_t granted_index;   /* index of the entry that granted the lease */
-    uint64_t recorded_ms;     /* recorded end, in lease time; 0: none */
+    uint64_t recorded_ms;     /* recorded expiry, in lease time; 0: none */
     struct budget *share;     /* the client's share, or leases.shares itself */
     uint64_t number;          /* see struct lease_expiry */
     uint64_t expected_revoke; /* see lease_expect_revoke() */
@@ -34,7 +34,7 @@ struct lease {
     /* The lease has had a keepalive, or was granted before this member became
      * leader. */
     bool was_renewed;
-    /* The log has a record of its end, which may not be applied yet. */
+    /* The log has a record of its expiry time, which may not be applied yet. */
     bool in_log;
     bool to_log;   /* it is in the list leases.to_log */
     bool renewing; /* a keepalive waits for a checkpoint */

@@ -1,5 +1,6 @@
 /*
- * level.c - the levels of this release, and the level of the state machine.
+ * level.c - the feature levels of this release, and the level of the state
+ * machine.
  */
 #include "server/state/level.h"
 

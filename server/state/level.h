@@ -1,10 +1,11 @@
 /*
- * level.h - which commands and formats a release of pawl supports.
+ * level.h - feature levels: which commands and formats a release of pawl
+ * supports.
  *
  * A release supports all levels up to its own; pawl 1.0 has level 1. Each
  * command contains the level that it needs. The level of the cluster is the
  * highest one that it has applied, so it rises with the first use of a new
- * feature, and never falls. Until then a member can go back to an older
+ * feature, and never falls. Until then a member can be downgraded to an older
  * release.
  *
  * server/node/level.c decides when a level may be used. HACKING.md says how to

@@ -26,7 +26,7 @@ struct lock {
 };
 
 struct queued_key {
-    struct index_item item; /* key: place */
+    struct index_item item; /* its key is sort_key */
     /*
      * The sort key in the index: the number of the lock, the token and the
      * lease, each big-endian.
@@ -357,7 +357,8 @@ static void notify_end(const struct locks *l, const struct queued_key *k,
     struct lock_event event = {.key = describe_key(k, false),
                                .has_ended = true};
     struct slice value = deletion->replaced.value;
-    /* A break writes its reason in the revision of the delete. */
+    /* Breaking a lock writes the reason to the key, in the same revision as the
+     * delete. */
     bool may_be_break =
         deletion->replaced.mod_revision == deletion->mod_revision;
 

@@ -1,6 +1,6 @@
 /*
  * lock.h - locks as keys. The lock NAME is a queue of *lock keys*: the keys
- * NAME/<lease id in hex> that are attached to that very lease, in the order of
+ * NAME/<lease id in hex> that are attached to that same lease, in the order of
  * their create_revision. That revision is the key's fencing token.
  *
  * The value of a lock key begins with its mode: exclusive, N permits, or
@@ -12,16 +12,16 @@
  * with the lock "db". etcd's mutexes create the same keys, so they and
  * pawl's locks exclude each other.
  *
- * Tokens rise, and a holder stays one until its key is deleted, because every
- * command obeys two rules:
+ * Tokens rise, and a holder keeps the lock until its key is deleted, because
+ * every command obeys two rules:
  *
  * 1. A key is a lock key with one mode for its whole life, or it never is one.
  * 2. A revision creates at most one key in each queue.
  *
- * Nothing is stored beside the keys. struct locks is an index of the lock keys,
- * built from the changes of the store as the keys of a lease are: finding a
- * holder takes O(log n), whatever other keys there are below the name. Belongs
- * to the main thread.
+ * Nothing is stored in addition to the keys. struct locks is an index of the
+ * lock keys, built from the changes of the store in the same way as the key
+ * sets of leases: finding a holder takes O(log n), whatever other keys there
+ * are below the name. Main thread.
  */
 #ifndef PAWL_LOCK_H
 #define PAWL_LOCK_H
@@ -30,7 +30,7 @@
 #include "server/state/revmeta.h"
 
 /*
- * The longest name of a lock. The text of ST_LOCK_NAME_TOO_LONG repeats this
+ * The longest name of a lock. The message of ST_LOCK_NAME_TOO_LONG repeats this
  * number.
  */
 #define LOCK_NAME_BYTES_MAX 4096
@@ -109,7 +109,7 @@ enum status lock_check_put(const struct kv *kv,
 struct locks;
 
 struct locks *locks_new(void);
-void locks_free(struct locks *l); /* NULL is fine */
+void locks_free(struct locks *l); /* accepts NULL */
 /*
  * Update the queues for one change of the store; changes must come in order.
  * Keys that are not lock keys are ignored. time_s is the time of the change,
@@ -117,7 +117,7 @@ void locks_free(struct locks *l); /* NULL is fine */
  */
 void locks_update(struct locks *l, const struct kv_change *change,
                   int64_t time_s);
-/* At start, call this for each live pair in any order, and then call
+/* At start, call this for each live key-value pair in any order, and then call
  * locks_loaded(). */
 void locks_load(struct locks *l, const struct kv_change *pair,
                 const struct revmeta *revmeta);
@@ -161,12 +161,12 @@ bool locks_seek(const struct locks *l, struct slice from,
  * is none. */
 bool lock_seek_key(const struct locks *l, struct slice name, int64_t from,
                    struct lock_key *out);
-/* Get a lock key that was returned before. Returns false if it has ended. */
+/* Get a lock key that was returned before. Returns false if it was deleted. */
 bool locks_find_key(const struct locks *l, uint64_t lock_number, int64_t token,
                     int64_t lease, struct lock_key *out);
 /* Whether (key, token) holds its lock now: the check of fenced writes. */
 bool lock_is_holder(const struct locks *l, struct slice key, int64_t token);
-/* Whether a new key with this mode would hold the lock at once. */
+/* Whether a new key with this mode would hold the lock immediately. */
 bool lock_has_capacity(const struct locks *l, struct slice name, uint32_t mode);
 /* The number of locks that have a holder, and the number of waiters. */
 size_t locks_held(const struct locks *l);
@@ -177,11 +177,12 @@ size_t locks_memory_bytes(const struct locks *l);
 
 /* ---- the listener -------------------------------------------------------- */
 
-/* A lock key has ended, or has got its lock after a wait. */
+/* A lock key was deleted, or has acquired its lock after waiting. */
 struct lock_event {
     struct lock_key key;
     bool has_ended;
-    struct slice reason; /* of a break: "broken by ..."; or empty */
+    /* If the lock was broken: "broken by ..."; else empty. */
+    struct slice reason;
 };
 
 /* Both functions run in the middle of a change, so they must not use the locks

@@ -1,6 +1,6 @@
 /*
- * members.h - the list of members in the state machine: their ids and roles
- * from the Raft configuration, and the names, URLs and keys that they have
+ * members.h - the member list in the state machine: their ids and roles from
+ * the Raft configuration, and the names, URLs and keys that they have
  * published. Main thread.
  */
 #ifndef PAWL_MEMBERS_H
@@ -37,8 +37,8 @@ bool members_is_removed(const struct members *ms, uint64_t id);
 /*
  * Make the servers of a configuration the members. Members that it no longer
  * has are recorded as removed. Names and URLs come from list, the decoded field
- * extra of the configuration. If list lacks a name or client URLs that a member
- * has published, these are kept. A known peer key is never replaced.
+ * extra of the configuration. If list is missing a name or client URLs that a
+ * member has published, these are kept. A known peer key is never replaced.
  */
 void members_update(struct members *ms, const struct raft_configuration *c,
                     const Pawl__Command__V1__MemberList *list);
@@ -77,7 +77,7 @@ bool member_has_address(const struct member *m, const char *wanted);
 /* A key whose size is not PEER_KEY_BYTES is ignored. */
 void member_set_key(struct member *m, struct slice key);
 
-/* Join URLs with line feeds, and split such a text again. The results are in
+/* Join URLs with line feeds, and split such a string again. The results are in
  * the arena. */
 struct slice urls_join(char *const *urls, size_t n, struct arena *arena);
 char **urls_split(struct slice text, struct arena *arena, size_t *n);

@@ -1,5 +1,6 @@
 /*
- * membership.c - checks a change of the members and works out its result.
+ * membership.c - checks a membership change and computes the resulting
+ * configuration.
  */
 #include "server/state/membership.h"
 
@@ -11,8 +12,8 @@
 #include "proto/base/text.h"
 #include "proto/base/url.h"
 
-/* The most learners without auto_promote, such as read replicas. They are
- * limited because the leader sends each of them the whole log. */
+/* The maximum number of learners without auto_promote, such as read replicas.
+ * They are limited because the leader sends each of them the whole log. */
 #define LEARNERS_MAX 16
 
 typedef Pawl__Command__V1__MemberChange member_change;
@@ -24,7 +25,8 @@ static size_t index_of(const struct members *ms, const struct member *m)
     return (size_t)(m - ms->list);
 }
 
-/* A voter, or a learner that is about to become one and replaces no member. */
+/* Returns true for a voter, and for a learner that is about to become a voter
+ * without replacing another member. */
 static bool is_to_vote(const struct member *m)
 {
     return !m->is_learner || (m->auto_promote && m->replaces == 0);
@@ -349,7 +351,7 @@ static void replace(struct draft *d, const member_change *change)
     m.id = change->new_id;
     m.auto_promote = true;
     m.replaces = old->id;
-    if (old->is_learner) { /* a learner can be removed at once */
+    if (old->is_learner) { /* a learner can be removed immediately */
         m.auto_promote = old->auto_promote;
         m.replaces = old->replaces;
         draft_drop(d, old->id);
@@ -452,7 +454,7 @@ static uint64_t sha1_id(const void *data, size_t size)
     uint64_t id = 0;
 
     if (EVP_Digest(data, size, digest, NULL, EVP_sha1(), NULL) != 1) {
-        abort(); /* OpenSSL lacks SHA-1 */
+        abort(); /* OpenSSL has no SHA-1 */
     }
     for (size_t i = 0; i < sizeof(id); i++) {
         id = id << 8 | digest[i];

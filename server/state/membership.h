@@ -1,10 +1,10 @@
 /*
- * membership.h - checks a change of the members, and computes the new
+ * membership.h - checks a membership change, and computes the new
  * configuration. The result depends only on the arguments.
  *
  * A new voter is first a learner, which is promoted automatically when it has
  * caught up (auto_promote). So a wrong address or an empty disk never counts
- * for a quorum (C8, C9). The checks are those of etcd with
+ * for a quorum (C8, C9). The checks are the same as etcd's with
  * --strict-reconfig-check; such a learner counts as a voter.
  */
 #ifndef PAWL_MEMBERSHIP_H

@@ -10,8 +10,9 @@
 #include "server/state/commandtable.h"
 
 /*
- * The most bytes of later entries that are inspected. An old value is about as
- * long as the new one in the entry, so this is the limit of kv_want_previous().
+ * The look-ahead limit: how many bytes of later entries are inspected. An old
+ * value is about as long as the new one in the entry, so this is the limit of
+ * kv_want_previous().
  */
 #define AHEAD_BYTES ((size_t)512 << 10)
 

@@ -1,12 +1,12 @@
 /*
  * previous.h - cold values that entries replace, for watchers with prev_kv.
  *
- * Catching up is slower than writing, so a watcher that fell behind for each
- * cold previous value would lag more and more. While a member has a watcher
- * with prev_kv, a Raft entry therefore waits for about 512 KiB of the
+ * Catching up is slower than writing, so a watcher that became unsynced for
+ * each cold previous value would lag more and more. While a member has a
+ * watcher with prev_kv, a Raft entry therefore waits for about 512 KiB of the
  * cold values that it may replace (kv/cache.h). No result depends on this: if a
- * value is still cold afterwards, the watcher falls behind and reads the value
- * later. Main thread.
+ * value is still cold afterwards, the watcher becomes unsynced and reads the
+ * value later. Main thread.
  */
 #ifndef PAWL_PREVIOUS_H
 #define PAWL_PREVIOUS_H

@@ -18,13 +18,11 @@
 #include "server/kv/index.h"
 
 #define MOVES_PER_UNIT 16
-/* Two clocks that differ by at most this number of seconds both count as right.
- */
+/* Two clocks that differ by at most this number of seconds both count as
+ * correct. */
 #define CLOCK_SKEW_S_MAX 60
 
-/*
- * A record in memory. If users write in turn, each revision has its own record.
- */
+/* A record in memory. If users alternate, each revision has its own record. */
 struct item {
     int64_t revision;
     uint32_t time_s, uptime_s;
@@ -144,8 +142,10 @@ static int64_t revision_before(const struct revmeta *s, size_t i)
     return i < length(s) ? item_at(s, i)->revision - 1 : INT64_MAX;
 }
 
-/* Returns how far the wall clock has fallen behind the uptime since a record.
- * The uptime is never faster than real time, so a right clock loses nothing. */
+/*
+ * Returns how far the wall clock has fallen behind the uptime since a record.
+ * The uptime is never faster than real time, so a correct clock loses nothing.
+ */
 static int64_t lost_s(const struct item *since, int64_t time_s,
                       int64_t uptime_s)
 {
@@ -188,8 +188,8 @@ static bool is_uncertain(const struct revmeta *s, size_t i,
     return was_ahead(item, now);
 }
 
-/* Revisions are in the order of real time. So the result is right if the two
- * records around time_s are right, whatever the other records say. */
+/* Revisions are in the order of real time. So the result is correct if the two
+ * records around time_s are correct, whatever the other records say. */
 int64_t revmeta_revision_at_time(const struct revmeta *s,
                                  const struct revmeta_record *now,
                                  int64_t time_s)
@@ -273,8 +273,10 @@ void revmeta_count(struct revmeta *s, int64_t revision, int64_t n)
 
 /* ---- trimming ------------------------------------------------------------ */
 
-/* Returns true if the clock went back after record i, and had not caught up at
- * the compacted revision. Without this record, that clock would seem right. */
+/*
+ * Returns true if the clock went back after record i, and had not caught up at
+ * the compacted revision. Without this record, that clock would seem correct.
+ */
 static bool shows_wrong_clock(const struct revmeta *s, size_t i)
 {
     return conflict(item_at(s, i), item_at(s, i + 1)) &&

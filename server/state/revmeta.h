@@ -8,7 +8,8 @@
  * mod_revision of each key. For other revisions, the result is the record of an
  * older revision.
  *
- * Both times of a record come from the leader, in its commands. Main thread.
+ * Both time values of a record come from the leader, in its commands. Main
+ * thread.
  */
 #ifndef PAWL_REVMETA_H
 #define PAWL_REVMETA_H

@@ -1,11 +1,12 @@
 /*
- * session.c - commands with a sequence are executed once (§6.3).
+ * session.c - exactly-once writes: a command with a sequence number is executed
+ * only once (§6.3).
  *
  * A session is identified by a lease and the index of its grant. The index is
  * needed because clients choose lease ids, so an id may be granted again, with
  * empty slots. Only the user that has granted the lease may use the session.
- * The sequence of a command is compared with the last sequence in its slot
- * (lease.h):
+ * The sequence number of a command is compared with the last sequence number in
+ * its slot (lease.h):
  *
  *     higher  the command is executed, and its outcome is recorded, even if it
  *             is an error
@@ -15,12 +16,13 @@
  * A slot does not keep the response, which may have any size. The response is
  * built again from the duplicate request and the history of the store.
  *
- * A LockAcquire has no sequence: admit.c refuses that.
+ * A LockAcquire has no sequence number: admit.c refuses that.
  *
  * Invariants, which session_check() asserts: A command waits for its outcome to
  * be recorded only while its entry is partly applied. Each slot that its lease
- * marks as used exists, and holds a sequence that maps to it. Its revision is
- * not in the future. Only a slot with the status ST_OK has an outcome.
+ * marks as used exists, and holds a sequence number that maps to it. Its
+ * revision is not in the future. Only a slot with the status ST_OK has an
+ * outcome.
  */
 #include <inttypes.h>
 
@@ -33,8 +35,8 @@ static uint64_t hash_of(const command *c)
     return c->sequence->request_hash << 8 | (uint8_t)c->change_case;
 }
 
-/* The status of a duplicate command that has succeeded, if its response cannot
- * be built again. */
+/* Returns the status for a duplicate of a command that succeeded, if its
+ * response cannot be rebuilt. */
 static enum status without_response(const struct applied *result)
 {
     return result->has_failed_comparison ? ST_COMPARISON_FAILED
@@ -148,8 +150,8 @@ static enum status replay(const struct applier *a, const command *c,
 
 /* ---- admission ----------------------------------------------------------- */
 
-/* Check the sequence of a command against its session. last is its slot, or
- * NULL if the slot is unused. */
+/* Check the sequence number of a command against its session. last is its slot,
+ * or NULL if the slot is unused. */
 static enum status check(const struct applier *a, const command *c,
                          const struct lease_slot *last)
 {
