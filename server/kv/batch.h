@@ -1,12 +1,12 @@
 /*
  * batch.h - the key-value pairs that one step of a long read has taken from the
- * store, until they are encoded. Ranges (scan.h) and watches that catch up read
- * them this way.
+ * store, until they are encoded. Range scans (scan.h) and unsynced watchers
+ * read them this way.
  *
  * A pair whose value is in memory is copied, because later writes change the
- * store. For any other pair, only the key and the position are known. Such a
- * pair is "absent" until it is fetched from state.db. Pairs are taken in the
- * order in which they were added.
+ * store. For any other pair, only the key and the position (revision and
+ * sub-revision) are known. Such a pair is "absent" until it is fetched from
+ * state.db. Pairs are taken in the order in which they were added.
  *
  *     batch_add() ... --> batch_take() ... --> empty
  *                           |        ^
@@ -43,7 +43,7 @@ size_t batch_count(const struct batch *b);
  * taken. */
 void batch_reset(struct batch *b);
 /*
- * Add a copy of pair. If it is absent, only its key and mod_revision are set.
+ * Add a copy of `pair`. If it is absent, only its key and mod_revision are set.
  * mod_revision and sub (the sub-revision) locate it in state.db.
  */
 void batch_add(struct batch *b, const Mvccpb__KeyValue *pair, bool is_absent,

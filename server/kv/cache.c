@@ -1,6 +1,6 @@
 /*
- * cache.c - allocates the newest values, and decides which long values are
- * evicted. A long value has one of these states:
+ * cache.c - allocates the newest values, and decides which long values (above
+ * KV_SHORT_BYTES_MAX) are evicted. A long value has one of these states:
  *
  *        put              state.db has it              the cache is full
  *     --------> UNSAVED -------------------> SAVED ----------------------> cold
@@ -24,7 +24,7 @@
 
 /*
  * Before a batch of values from state.db enters the cache, up to this many
- * values are evicted. That makes up for a value of about 2 MiB. Later steps
+ * values are evicted. That frees space for a value of about 2 MiB. Later steps
  * evict the rest.
  */
 #define SHRINK_STEPS 4096
@@ -33,7 +33,9 @@
 /* A fetch counts as at least this size, because each one may access the disk.
  */
 #define FETCH_BYTES_MIN 2048
-/* An entry waits for no further previous value once they reach this size. */
+/*
+ * An entry requests no further previous values once they reach this total size.
+ */
 #define PREVIOUS_BYTES_MAX ((size_t)512 << 10)
 
 /* A long value, with the header that the cache needs. */
@@ -347,7 +349,7 @@ void kv_cache_fetched(struct kv *kv, struct batch *b)
     }
 }
 
-/* ---- an entry that waits ------------------------------------------------- */
+/* ---- entries that wait for cold values ----------------------------------- */
 
 size_t value_fetch_bytes(const struct record *r)
 {

@@ -1,5 +1,6 @@
 /*
- * cache.h - memory holds long values only as a cache of state.db.
+ * cache.h - the value cache: large ("long") values are kept in memory only as a
+ * cache of state.db.
  *
  * The newest value of a key is cold if only state.db has it. A range request
  * fetches a cold value from state.db, as it does with an old value (scan.h). A
@@ -38,7 +39,8 @@ bool kv_cache_needs_write(const struct kv *kv);
 
 /* True if the key exists, and its value is cold. */
 bool kv_is_cold(const struct kv *kv, struct slice key);
-/* Add the pair of a key with a cold value to a batch, marked as absent. */
+/* Add the key-value pair of a key with a cold value to a batch, marked as
+ * absent. */
 void kv_add_cold(const struct kv *kv, struct slice key, struct batch *b);
 /*
  * Put the values that batch_fetch() has read into the cache, if they are still

@@ -96,8 +96,8 @@ static void free_removed_keys(struct changes *c)
     c->n_removed = 0;
 }
 
-/* Limit the size of the list by dropping its highest revisions. No revision is
- * kept in part. */
+/* Limit the size of the list by dropping its highest revisions. A revision is
+ * kept or dropped as a whole. */
 static void prune(struct changes *c)
 {
     if (c->arena.bytes > LIST_KEY_BYTES && c->n / 2 < c->max) {

@@ -16,7 +16,7 @@
 
 #include "server/kv/kv.h"
 
-/* One change. kv_find_put() returns the pair that it wrote. */
+/* One change. kv_find_put() returns the key-value pair that it wrote. */
 struct change {
     int64_t mod_revision;
     uint32_t sub;

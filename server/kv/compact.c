@@ -29,7 +29,8 @@
 
 #define WALK_REVISIONS 32768
 
-/* A history with a capacity of at most this many changes is never shrunk. */
+/* The history array of a key with a capacity of at most this many changes is
+ * never shrunk. */
 #define HISTORY_CAPACITY_KEPT 8
 
 int64_t kv_compacted(const struct kv *kv)

@@ -9,7 +9,7 @@
  *            leaf:   item[0]  item[1]  ...          the items themselves
  *
  * All leaves are at the same depth. An inner node repeats the smallest item of
- * each child instead of keeping separators of its own: no key is copied, and an
+ * each child instead of keeping separators for them: no key is copied, and an
  * insertion or removal updates these items on its way back to the root.
  *
  * Items are scattered in memory, so a binary search that read them would have

@@ -20,12 +20,12 @@ struct index_node;
 struct index_item {
     const uint8_t *key;
     uint32_t key_size;
-    /* 0 or 1. Set before index_insert(), then by index_set_live() alone. */
+    /* 0 or 1. Set before index_insert(), then only by index_set_live(). */
     uint32_t live;
 };
 
 struct index *index_new(void);
-/* free_item, if not NULL, is called for every item. NULL index is fine. */
+/* free_item, if not NULL, is called for every item. The index may be NULL. */
 void index_free(struct index *ix, void (*free_item)(void *item));
 
 /* The item with this key, live or not; NULL if there is none. */

@@ -1,6 +1,6 @@
 /*
- * internal.h - the records of the store, and what its files share. For this
- * folder only.
+ * internal.h - the records of the store, and the declarations that are private
+ * to this folder.
  */
 #ifndef PAWL_RECORD_H
 #define PAWL_RECORD_H
@@ -24,8 +24,8 @@ static inline int order_of(int64_t a, int64_t b)
     return a < b ? -1 : a > b;
 }
 
-/* A point in the order of all changes: after all changes of older revisions,
- * and after those of this revision before sub. */
+/* A moment is a point in the order of all changes: after all changes of older
+ * revisions, and after those of this revision before sub. */
 struct moment {
     int64_t revision;
     uint32_t sub;
@@ -46,9 +46,9 @@ struct key_history {
 };
 
 /*
- * A key, its newest change, and the positions of its older ones. item.live is
- * set if the newest change is a put, so that the key exists. After a delete,
- * create_revision, version, lease and value are 0.
+ * A record holds a key, its newest change, and the positions of its older ones.
+ * item.live is set if the newest change is a put, so that the key exists. After
+ * a delete, create_revision, version, lease and value are 0.
  */
 struct record {
     struct index_item item;
@@ -56,7 +56,7 @@ struct record {
     uint8_t *value; /* NULL if value_size is 0, or if is_cold */
     /* If history is not NULL, the record is in kv->compactable. */
     struct key_history *history;
-    uint32_t value_size : 30; /* also if is_cold */
+    uint32_t value_size : 30; /* also valid if is_cold */
     uint32_t is_cold : 1;     /* only state.db has the value: see cache.h */
     uint32_t is_wanted : 1;   /* the next entry needs the value */
     uint32_t sub;
@@ -74,14 +74,14 @@ static inline size_t history_bytes(const struct key_history *p)
     return block_bytes(sizeof(*p) + (size_t)p->capacity * sizeof(p->change[0]));
 }
 
-/* The most that a delete of this key uses in state.db. */
+/* Returns the maximum space that a delete of this key uses in state.db. */
 static inline size_t record_delete_row_bytes(const struct record *r)
 {
     return kv_row_bytes(r->item.key_size);
 }
 
-/* The most that a deleted key uses in memory or in state.db; 0 for a live key.
- */
+/* The maximum space that a deleted key uses in memory or in state.db; 0 for a
+ * live key. */
 #define DELETED_KEY_BYTES 192
 static inline size_t record_deleted_bytes(const struct record *r)
 {
@@ -90,7 +90,9 @@ static inline size_t record_deleted_bytes(const struct record *r)
     return r->item.live ? 0 : MAX(memory, record_delete_row_bytes(r));
 }
 
-/* The most that a delete would add to state.db; 0 for a deleted key. */
+/*
+ * The maximum space that a delete would add to state.db; 0 for a deleted key.
+ */
 static inline size_t record_tombstone_bytes(const struct record *r)
 {
     return r->item.live ? record_delete_row_bytes(r) : 0;
@@ -118,7 +120,7 @@ static inline struct revision record_change(const struct record *r, uint32_t i)
 
 #define POSITION_BYTES 12 /* a revision and a sub-revision */
 
-/* A pair that was replaced before state.db had it. */
+/* A key-value pair that was replaced before state.db had it. */
 struct replaced {
     struct index_item item; /* must be first, for casts */
 
@@ -143,7 +145,7 @@ struct kv {
     struct index *index;
     int64_t revision;
 
-    /* Memory of histories, and of values outside the cache. */
+    /* The memory used by key histories, and by values outside the cache. */
     size_t owned_bytes;
 
     size_t deleted_bytes;   /* sum of record_deleted_bytes() */
@@ -301,9 +303,11 @@ void *value_block(uint8_t *value, size_t size);
 void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size);
 /* Take the value from r. The caller owns it then. */
 void value_detach(struct kv *kv, struct record *r);
-/* Note that only state.db has the value of r, which must have none attached. */
+/*
+ * Record that only state.db has the value of r, which must have none attached.
+ */
 void value_set_cold(struct record *r, size_t size);
-/* Note that the value of r was read, so that it is evicted last. */
+/* Record that the value of r was read, so that it is evicted last. */
 void value_use(const struct kv *kv, const struct record *r);
 /* Evict up to n_max values. Returns true if there may be more to do. */
 bool cache_shrink(struct kv *kv, size_t n_max);

@@ -29,7 +29,7 @@ struct kv *kv_new(void)
     index_set_created(kv->index, created);
     kv->replaced = index_new();
     kv->cache = cache_new();
-    kv->revision = 1; /* REV1 */
+    kv->revision = 1; /* REV1 in docs/etcd-behaviour.md */
     kv->persisted = 1;
     kv->compacted = kv->trimmed = -1;
     kv->next_trim = INT64_MAX;
@@ -391,7 +391,7 @@ static void write_change(struct kv *kv, struct record *r,
     ARRAY_PUSH(kv->changes, kv->n_changes, kv->changes_capacity, *change);
     /*
      * A change that gives the key another lease counts as two units of work,
-     * because it also updates the keys of the leases. Freeing the replaced
+     * because it also updates the key sets of the leases. Freeing the replaced
      * value costs less than copying the new one.
      */
     kv->work += (change->lease != change->previous_lease ? 2u : 1u) +
@@ -408,7 +408,7 @@ static void record_delete(struct kv *kv, struct record *r)
     write_change(kv, r, &change);
 }
 
-/* A copy of a pair that stays valid after the next change. */
+/* A copy of a key-value pair that stays valid after the next change. */
 static Mvccpb__KeyValue *copy_pair(const struct record *r, struct arena *arena)
 {
     Mvccpb__KeyValue *pair = arena_alloc(arena, sizeof(*pair));

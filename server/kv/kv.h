@@ -1,11 +1,11 @@
 /*
  * kv.h - the key-value store with revisions: etcd's data model.
  *
- * Memory has an index from each key to its newest pair and to the positions of
- * its older changes (index.h). Old values are in state.db, and a long newest
- * value may be only in state.db too (cache.h). The store is deterministic: it
- * uses no clock and no random number, so all members that apply the same
- * commands have the same store.
+ * Memory has an index from each key to its newest key-value pair and to the
+ * positions of its older changes (index.h). Old values are in state.db, and a
+ * long newest value may be only in state.db too (cache.h). The store is
+ * deterministic: it uses no clock and no random number, so all members that
+ * apply the same commands have the same store.
  *
  * All writes are between kv_begin() and kv_end(). Together they create one
  * revision, or no revision if nothing changed (REV2, REV4). A large revision is
@@ -25,7 +25,7 @@
 #include "proto/base/status.h"
 
 /*
- * The longest key that can be put. The text of ST_KEY_TOO_LONG repeats this
+ * The longest key that can be put. The message of ST_KEY_TOO_LONG repeats this
  * number. Other requests may name longer keys, for example as the end of a
  * range.
  */
@@ -59,9 +59,9 @@ struct kv_change {
 
 /*
  * A range that is read in steps (scan.h). An operation of a transaction reads
- * the store within a revision: it does not see the changes of that revision
- * from sub on. A struct kv_pin protects the changes that the read needs from
- * compaction.
+ * the store partway through a revision: it sees only the changes of that
+ * revision whose sub-revision is below sub. A struct kv_pin protects the
+ * changes that the read needs from compaction.
  */
 struct kv_read {
     const Etcdserverpb__RangeRequest *rq;
@@ -74,7 +74,8 @@ struct kv_read {
         KV_AS_PREV_KVS, /* the prev_kvs of a DeleteRangeResponse */
     } encoding;
 };
-#define KV_WHOLE_REVISION UINT32_MAX /* as sub: no change is left out */
+/* As the value of sub: all changes of the revision. */
+#define KV_WHOLE_REVISION UINT32_MAX
 
 /* The work (task.h) of copying a pair: one unit, and one for each KiB. */
 static inline size_t kv_pair_work(const Mvccpb__KeyValue *pair)
@@ -140,9 +141,10 @@ enum status kv_check_put(const Etcdserverpb__PutRequest *rq);
 enum status kv_check_delete_range(const Etcdserverpb__DeleteRangeRequest *rq);
 
 /*
- * Read a small range of the newest revision at once. The caller initialises *rs
- * and sets its header. The pairs of *rs are in the arena, but their keys and
- * values point into the store, and are valid until the next write.
+ * Read a small range of the newest revision in a single step. The caller
+ * initialises *rs and sets its header. The pairs of *rs are in the arena, but
+ * their keys and values point into the store, and are valid until the next
+ * write.
  *
  * The work (task.h) is added to *work. Returns false, with *rs unchanged, if
  * the work would exceed work_max, the request names another revision, a value
@@ -188,9 +190,9 @@ bool kv_is_writing(const struct kv *kv);
  * Begin a step of about work_max units (task.h), between kv_begin() and
  * kv_end(). Without this call, the revision is one step without a limit.
  *
- * kv_delete_range() stops when the step is full, and the next steps continue
- * the delete: its request is borrowed, and nothing else is written, until
- * kv_is_deleting() is false. No other write is divided.
+ * kv_delete_range() stops when the step has used up its work budget, and the
+ * next steps continue the delete: its request is borrowed, and nothing else is
+ * written, until kv_is_deleting() is false. No other write is divided.
  */
 void kv_step(struct kv *kv, size_t work_max);
 size_t kv_step_work(const struct kv *kv); /* work done in this step */
@@ -201,8 +203,8 @@ bool kv_is_deleting(const struct kv *kv);
 const struct kv_change *kv_changes(const struct kv *kv, size_t *n);
 
 /*
- * Compaction takes effect at once for all reads, with the same result on all
- * members.
+ * Compaction takes effect immediately for all reads, with the same result on
+ * all members.
  *
  * ST_COMPACTED        revision is compacted already
  * ST_FUTURE_REVISION  revision is above kv_revision()
@@ -247,9 +249,9 @@ bool kv_is_trimmed(const struct kv *kv); /* nothing is left to remove */
  */
 uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes);
 /*
- * The most that one revision uses in state.db, if its key and its short value
- * have this size together. Pages are at least three quarters full, and a row of
- * more than a quarter of a page may take another page.
+ * The maximum space that one revision of a key uses in state.db, if its key and
+ * its short value have this size together. Pages are at least three quarters
+ * full, and a row of more than a quarter of a page may take another page.
  */
 static inline size_t kv_row_bytes(size_t size)
 {
@@ -257,7 +259,7 @@ static inline size_t kv_row_bytes(size_t size)
 
     return row <= 1000 ? row * 4 / 3 : row + 4096;
 }
-/* The most that state.db would grow if all keys were deleted. */
+/* An upper bound on how much state.db would grow if all keys were deleted. */
 size_t kv_tombstone_bytes(const struct kv *kv);
 
 /* Get the newest pair of a key. Returns false if the key does not exist. The

@@ -104,7 +104,7 @@ int range_compare(const void *a, const void *b, void *context)
 
 /* ---- small reads --------------------------------------------------------- */
 
-/* Allocate n pairs for rs, in one block. */
+/* Allocate n key-value pairs for rs, in one block. */
 static void add_pairs(Etcdserverpb__RangeResponse *rs, size_t n,
                       struct arena *arena)
 {
@@ -137,7 +137,8 @@ bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
         result.count = r != NULL;
     } else {
         r = interval_first(kv, &interval, true, &cursor);
-        result.count = (int64_t)interval_count(kv, &interval); /* RNG7 */
+        /* RNG7 in docs/etcd-behaviour.md. */
+        result.count = (int64_t)interval_count(kv, &interval);
     }
     n = n < (size_t)result.count ? n : (size_t)result.count;
     if (*work + n > work_max) {

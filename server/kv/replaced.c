@@ -1,5 +1,6 @@
 /*
- * replaced.c - pairs that were replaced or deleted before state.db had them.
+ * replaced.c - key-value pairs that were replaced or deleted before state.db
+ * had them.
  *
  * They are in an index whose key is the position of the change that replaced
  * the pair.

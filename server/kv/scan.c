@@ -1,7 +1,7 @@
 /*
- * scan.c - reads a range in steps. In key order, pairs are encoded batch by
- * batch, so memory holds only the response and one batch. For another order,
- * they go into a sorter, and are encoded after the walk.
+ * scan.c - reads a range in steps. In key order, key-value pairs are encoded
+ * batch by batch, so memory holds only the response and one batch. For another
+ * order, they go into a sorter, and are encoded after the walk.
  */
 #include "server/kv/scan.h"
 
@@ -13,12 +13,12 @@
 #include "server/kv/pack.h"
 #include "server/kv/sorter.h"
 
-/* One unit of work is to count this many records, or to free this many
- * pairs. */
+/* Counting this many records, or freeing this many key-value pairs, is one unit
+ * of work. */
 #define COUNTED_PER_UNIT 8
 #define FREED_PER_UNIT 8
 
-/* Numbers of fields in etcd/rpc.proto. */
+/* Field numbers from etcd/rpc.proto. */
 #define FIELD_KVS 2      /* RangeResponse.kvs, PutResponse.prev_kv */
 #define FIELD_PREV_KVS 3 /* DeleteRangeResponse.prev_kvs */
 

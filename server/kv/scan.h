@@ -3,10 +3,10 @@
  * revision. The response shows the store at one revision, even if keys are
  * written between two steps.
  *
- * A step copies the next pairs in key order into a batch (batch.h), and filters
- * and encodes them; or it sorts. If pairs are left in the batch after a step,
- * their values are only in state.db, and the caller fetches them before the
- * next step. statedb/cursor.h is that caller. Main thread.
+ * A step copies the next key-value pairs in key order into a batch (batch.h),
+ * and filters and encodes them; or it sorts. If pairs are left in the batch
+ * after a step, their values are only in state.db, and the caller fetches them
+ * before the next step. statedb/cursor.h is that caller. Main thread.
  */
 #ifndef PAWL_SCAN_H
 #define PAWL_SCAN_H

@@ -40,8 +40,8 @@ void sorter_add(struct sorter *s, void *item)
     sift_up(s, s->n_heap++, item);
 }
 
-/* Move the top of the heap to the front of the sorted items. The free place
- * sinks to a leaf, which takes one comparison for each level. */
+/* Move the top of the heap to the front of the sorted items. The hole sifts
+ * down to a leaf, which takes one comparison for each level. */
 static void sort_one(struct sorter *s)
 {
     void *top = s->items[0], *leaf = s->items[--s->n_heap];

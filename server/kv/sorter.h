@@ -1,6 +1,6 @@
 /*
  * sorter.h - a heapsort in steps: each call takes O(log n), so a million items
- * are sorted without a pause of the main loop.
+ * are sorted without blocking the main loop.
  *
  *     sorter_add() ...    with a limit, sorter_drop() after each item beyond it
  *     sorter_next() ...   while sorter_count() is above 0
@@ -40,7 +40,7 @@ void *sorter_drop(struct sorter *s);
 /* Remove and return the smallest item. Returns NULL while sorting is not
  * finished; then call it again. */
 void *sorter_next(struct sorter *s);
-/* Remove and return any item, in O(1), for a sort that is given up. */
+/* Remove and return any item, in O(1), for a sort that is abandoned. */
 void *sorter_discard(struct sorter *s);
 
 #endif

@@ -1,7 +1,7 @@
 /*
- * txn.c - executes a transaction: evaluates the comparisons, chooses the lists,
- * checks for reasons to refuse, and executes the operations. txncheck.c has the
- * checks that need no store.
+ * txn.c - executes a transaction: evaluates the comparisons, chooses the
+ * branches (success or failure), validates their operations, and executes them.
+ * txncheck.c has the checks that need no store.
  */
 #include "server/kv/txn.h"
 
@@ -24,7 +24,7 @@ typedef Etcdserverpb__TxnRequest txn_request;
 typedef Etcdserverpb__RequestOp request_op;
 typedef Etcdserverpb__ResponseOp response_op;
 
-/* An operation of the chosen lists, other than a nested transaction. */
+/* An operation of the chosen branches, other than a nested transaction. */
 struct operation {
     struct operation *next;
     const request_op *request;
@@ -192,7 +192,7 @@ static bool all_hold(struct txn_execution *x, const txn_request *rq)
     return true;
 }
 
-/* ---- the lists that are executed ----------------------------------------- */
+/* ---- choosing the branches ----------------------------------------------- */
 
 static request_op *const *chosen(const txn_request *rq,
                                  const Etcdserverpb__TxnResponse *rs, size_t *n)
@@ -367,7 +367,7 @@ static enum status check_values(const struct txn *t, const txn_request *rq,
     return out->n_cold_keys > 0 ? ST_COMPARE_TOO_LARGE : s.status;
 }
 
-/* ---- reasons to refuse --------------------------------------------------- */
+/* ---- validation ---------------------------------------------------------- */
 
 static enum status check_range(const struct kv *kv,
                                const Etcdserverpb__RangeRequest *rq)
@@ -552,9 +552,9 @@ static void execute_put(struct txn_execution *x,
     if ((rq->ignore_value || rq->ignore_lease) &&
         !kv_get(x->kv, slice_of(rq->key), &pair)) {
         /*
-         * An earlier delete of an open-ended range, in the same list, has
+         * An earlier delete of an open-ended range, in the same branch, has
          * deleted the key: no lease or value is left to keep. txn_check()
-         * refuses such a list for all other deletes.
+         * refuses such a branch for all other deletes.
          */
         put.ignore_value = put.ignore_lease = false;
     }

@@ -1,16 +1,16 @@
 /*
- * txn.h - transactions: comparisons, and two lists of operations, one of which
- * is executed.
+ * txn.h - transactions: comparisons, and two lists of operations (the success
+ * and failure branches), one of which is executed.
  *
  * All comparisons are evaluated first, also those of nested transactions
- * (TXN6). Then all reasons to refuse are checked, and only then anything
- * changes. So nothing is ever rolled back. The operations are executed in
- * order, each sees the changes of those before it, and all changes get the same
+ * (TXN6). Then all operations are validated, and only after that does anything
+ * change. So nothing is ever rolled back. The operations are executed in order,
+ * each sees the changes of those before it, and all changes get the same
  * revision.
  *
  * A range that is large or of an old revision is not read here, nor are large
- * previous pairs (prev_kv). The result lists these reads, to be done in steps:
- * see scan.h. Main thread.
+ * previous key-value pairs (prev_kv). The result lists these reads, to be done
+ * in steps: see scan.h. Main thread.
  */
 #ifndef PAWL_TXN_H
 #define PAWL_TXN_H
@@ -23,24 +23,24 @@
 #define TXN_OPS_TOTAL 32
 /*
  * The value of txn.compared_max for a transaction in the Raft log. It must be
- * the same on all members. The text of ST_COMPARE_TOO_LARGE repeats this
+ * the same on all members. The message of ST_COMPARE_TOO_LARGE repeats this
  * number.
  */
 #define TXN_COMPARED_KEYS_MAX 50000
 /*
  * The limit on the long values that a transaction may have to fetch: those that
- * it compares or keeps with ignore_value, in any list. Each use counts, except
- * for the largest one, so a single value may have any size. The values are in
- * memory together, and the limit is the default cache of the smallest member.
- * It must be the same on all members. The text of ST_VALUES_TOO_LARGE repeats
- * it.
+ * it compares or keeps with ignore_value, in any branch. Each use counts,
+ * except for the largest one, so a single value may have any size. The values
+ * are in memory together, and the limit is the default cache of the smallest
+ * member. It must be the same on all members. The message of
+ * ST_VALUES_TOO_LARGE repeats it.
  */
 #define TXN_VALUE_BYTES_MAX ((size_t)8 << 20)
 
 /*
- * txn_check() checks both lists of a request without looking at the store (TXN1
- * to TXN4). ops_max limits the comparisons, and the operations of each list.
- * With ST_TOO_MANY_OPS, *excess is set.
+ * txn_check() checks both branches of a request without looking at the store
+ * (TXN1 to TXN4). ops_max limits the comparisons, and the operations of each
+ * branch. With ST_TOO_MANY_OPS, *excess is set.
  *
  * Call it only before a transaction is proposed. The applier must execute
  * whatever is in the log, regardless of the limits of this member.
@@ -50,13 +50,14 @@ struct txn_excess {
 };
 enum status txn_check(const Etcdserverpb__TxnRequest *rq, size_t ops_max,
                       struct txn_excess *excess);
-/* Operation i of both lists together: first success, then failure. */
+/* Returns operation i, counting the success branch first and then the failure
+ * branch. */
 static inline const Etcdserverpb__RequestOp *
 txn_operation(const Etcdserverpb__TxnRequest *rq, size_t i)
 {
     return i < rq->n_success ? rq->success[i] : rq->failure[i - rq->n_success];
 }
-/* True if both lists have only ranges (TXN14). */
+/* True if both branches have only ranges (TXN14). */
 bool txn_is_read_only(const Etcdserverpb__TxnRequest *rq);
 /*
  * Returns true if all ranges of a read-only transaction are serializable
@@ -64,14 +65,14 @@ bool txn_is_read_only(const Etcdserverpb__TxnRequest *rq);
  * that only compares whether it still holds a lock must not get a stale result.
  */
 bool txn_is_serializable(const Etcdserverpb__TxnRequest *rq);
-/* True if any list has a put. */
+/* True if any branch has a put. */
 bool txn_has_put(const Etcdserverpb__TxnRequest *rq);
 
 /*
  * Estimate what a request would cost beyond its own size, with the store as it
- * is now. The unit is bytes that take as long to copy. Both lists count, and so
- * do cached values, which may be cold on another member. It
- * takes O(log n) for each comparison and operation.
+ * is now. The cost is expressed as the number of bytes that would take as long
+ * to copy. Both branches count, and so do cached values, which may be cold on
+ * another member. It takes O(log n) for each comparison and operation.
  */
 size_t txn_cost(const struct kv *kv, const Etcdserverpb__TxnRequest *rq);
 size_t txn_cost_of_put(const struct kv *kv, const Etcdserverpb__PutRequest *rq);
@@ -81,12 +82,12 @@ size_t txn_cost_of_delete(const struct kv *kv,
 #define TXN_COMPARED_KEY_BYTES 64
 
 /*
- * A list of the reads (ranges and previous pairs) that the response still
- * lacks, in the order of the operations.
+ * A list of the reads (ranges and previous pairs) that the response is still
+ * missing, in the order of the operations.
  */
 struct txn_deferred {
     struct txn_deferred *next;
-    const void *response; /* the operation's response that lacks the pairs */
+    const void *response; /* the response that is missing the pairs */
     struct kv_read read;
 };
 
@@ -126,9 +127,11 @@ struct txn {
      * revision is partly written, if it has no comparisons.
      */
     bool writes;
-    /* Required if writes is set. It is called for each put of the chosen lists
-     * before anything changes. A status other than ST_OK rejects the
-     * transaction. */
+    /*
+     * Required if writes is set. It is called for each put of the chosen
+     * branches before anything changes. A status other than ST_OK rejects the
+     * transaction.
+     */
     enum status (*check_put)(void *context, const Etcdserverpb__PutRequest *rq);
     void *context;
 };
@@ -148,9 +151,10 @@ void txn_want_value_of_put(struct kv *kv, const Etcdserverpb__PutRequest *rq);
  * The caller sets the outer header. With a status other than ST_OK, nothing
  * changed (TXN12, TXN13).
  *
- * A transaction that writes stops when the step of the store is full. While
- * out->rest is set, call kv_step() and txn_continue(); rq and out are borrowed
- * until then. Its last delete may need further steps: see kv_is_deleting().
+ * A transaction that writes stops when the current step (kv_step()) has used up
+ * its work budget. While out->rest is set, call kv_step() and txn_continue();
+ * rq and out are borrowed until then. Its last delete may need further steps:
+ * see kv_is_deleting().
  */
 enum status txn_execute(const struct txn *t, const Etcdserverpb__TxnRequest *rq,
                         struct txn_result *out);

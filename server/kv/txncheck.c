@@ -43,7 +43,7 @@ static enum status check_op(const request_op *op, struct budget *b)
     case OP(TXN):
         return check_txn(op->request_txn, b);
     default:
-        return ST_KEY_NOT_FOUND; /* TXN2 */
+        return ST_KEY_NOT_FOUND; /* TXN2 in docs/etcd-behaviour.md */
     }
 }
 
@@ -90,10 +90,10 @@ static enum status check_txn(const txn_request *rq, struct budget *b)
 
 /*
  * A transaction must not write a key twice. Its writes are collected in the
- * order in which etcd checks them: for each list the deletes, then the nested
- * transactions, then the puts (TXN3, TXN4). Only one of the two lists of a
- * transaction is executed, so the writes of the first list are hidden while the
- * second is checked. This struct marks the hidden writes.
+ * order in which etcd checks them: for each branch the deletes, then the nested
+ * transactions, then the puts (TXN3, TXN4). Only one of the two branches of a
+ * transaction is executed, so the writes of the first branch are hidden while
+ * the second is checked. This struct marks the hidden writes.
  */
 struct hidden {
     /* The hidden writes of an enclosing transaction. */
@@ -282,7 +282,7 @@ enum status txn_check(const txn_request *rq, size_t ops_max,
 
 /* ---- kinds of transactions ----------------------------------------------- */
 
-/* True if is() returns true for any operation in either list. */
+/* True if is() returns true for any operation in either branch. */
 static bool has_op(const txn_request *rq, bool (*is)(const request_op *op))
 {
     for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {

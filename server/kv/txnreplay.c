@@ -4,7 +4,8 @@
  *
  * A put adds one change to the revision, and a delete adds one for each key
  * that it deletes. So the request and a few numbers determine the moment at
- * which each operation ran, and the history has the pairs of that moment.
+ * which each operation ran, and the history has the key-value pairs of that
+ * moment.
  */
 #include "server/kv/txn.h"
 
