@@ -1,6 +1,6 @@
 /*
- * election.c - v3electionpb.Election and pawl.v1.Election. A campaign is a wait
- * for the lock of the same name, with a value (waiters.h).
+ * election.c - v3electionpb.Election and pawl.v1.Election. A campaign is a
+ * request for the lock of the same name, with a value (waiters.h).
  */
 #include <stdlib.h>
 #include <string.h>
@@ -41,7 +41,8 @@ static void respond_campaign(struct rpc_call *c, const struct waiter_outcome *o)
         service_fail(c, o->status, o->text);
         return;
     }
-    rs.header = service_header(c, o->queued_revision); /* ELE2 */
+    /* ELE2 in docs/etcd-behaviour.md. */
+    rs.header = service_header(c, o->queued_revision);
     rs.leader = &leader;
     leader.name = bytes_of(o->name);
     leader.key = bytes_of(o->key);
@@ -172,7 +173,9 @@ static struct election election_of(const void *m)
                              is_etcd};
 }
 
-/* Returns the leader's pair, which is all zero if there is no leader. */
+/*
+ * Returns the leader's key-value pair, which is all zero if there is no leader.
+ */
 static struct kv_change find_leader(const struct service *s, struct election e)
 {
     struct kv_change pair;
@@ -271,8 +274,8 @@ static void serve_leader(struct rpc_call *c, const void *m)
 }
 
 /*
- * A call of Observe: a stream that sends the leader's key-value pair whenever
- * it has changed. It may skip pairs, so nothing accumulates for a slow client.
+ * An Observe call: a stream that sends the leader's key-value pair whenever it
+ * has changed. It may skip pairs, so nothing accumulates for a slow client.
  * Leaders are sent in the order of create_revision, and the pairs of one leader
  * in the order of mod_revision.
  */
@@ -339,7 +342,8 @@ static void pack_leader(struct election_calls *es, Mvccpb__KeyValue *kv)
     es->packed_leader = p;
 }
 
-/* Returns false if the client's share has no space for the response now. */
+/* Returns false if the response does not fit into the client's share of the
+ * memory budget now. */
 static bool send_to_observer(struct observer *o, struct leader_response *rs)
 {
     struct election_calls *es = o->owner;
@@ -503,7 +507,7 @@ void elections_fail_stale(struct election_calls *es, enum status st)
     struct observer *o, *next;
 
     for (o = LIST_FIRST(&es->observers); elections_need_in_sync(es); o = next) {
-        ASSERT(o != NULL); /* the count says that such an observer follows */
+        ASSERT(o != NULL); /* the counter guarantees another such observer */
         next = LIST_NEXT(o, link);
         if (o->requires_leader) {
             observer_fail(o, st);

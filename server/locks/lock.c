@@ -1,5 +1,6 @@
 /*
- * lock.c - pawl.v1.Lock. The calls that wait are in waiters.c.
+ * lock.c - pawl.v1.Lock. Requests that wait for a lock are handled in
+ * waiters.c.
  */
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
@@ -10,7 +11,7 @@
 #include "server/request/response.h"
 #include "server/request/write.h"
 
-#define REASON_BYTES_MAX 1024 /* also in the text of ST_BAD_REASON */
+#define REASON_BYTES_MAX 1024 /* also in the message of ST_BAD_REASON */
 #define FIELD_ITEMS 2 /* a field number in InspectResponse and ListResponse */
 #define ITEM_WORK 4   /* units of work for an item's searches */
 
@@ -28,7 +29,8 @@ static enum status check_name(ProtobufCBinaryData name)
     return name.len == 0 ? ST_BAD_LOCK_NAME : lock_check_name(slice_of(name));
 }
 
-/* A campaign is exclusive, and its value must not look like a mode. */
+/* A campaign is exclusive, and its value must not look like a lock mode
+ * (state/lock.h). */
 static bool has_valid_mode(const Pawl__V1__AcquireRequest *rq)
 {
     bool has_two_modes = rq->shared && rq->permits != 0;
@@ -202,8 +204,8 @@ static enum status check_check(struct rpc_call *c, const void *m)
 
 /* ---- Inspect, List ------------------------------------------------------- */
 
-/* A call of Inspect or List. The number of items has no limit, so a cursor
- * lists them in steps. In the call's arena. */
+/* An Inspect or List call. The number of items has no limit, so a cursor lists
+ * them in steps. It lives in the call's arena. */
 struct list_call {
     struct cursor_list list; /* must be first, for casts */
     struct rpc_call *call;

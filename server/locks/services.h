@@ -9,19 +9,19 @@
 
 extern const struct method_table lock_service, v3lock_service, election_service;
 
-/* All zero at first, except for waiters. */
+/* Initially all zero, except for waiters. */
 struct election_calls {
     struct waiters *waiters;
-    LIST_HEAD(, observer) observers;     /* the calls of Observe */
+    LIST_HEAD(, observer) observers;     /* the open Observe calls */
     LIST_HEAD(, observer) paused;        /* those that the next tick retries */
-    size_t n_requiring_leader;           /* among the observers */
+    size_t n_requiring_leader;           /* counts observers with hasleader */
     struct packed_leader *packed_leader; /* or NULL */
 };
 
 void elections_tick(struct election_calls *es);
 void elections_touch(struct election_calls *es); /* see rpc_call_touch() */
-/* Is a call of Observe open that requires a leader, and so a member that is in
- * sync? */
+/* Returns true if an open Observe call requires a leader, and therefore needs
+ * this member to be in sync. */
 bool elections_need_in_sync(const struct election_calls *es);
 /* Ends those calls with st, the result of node_check_stale(). */
 void elections_fail_stale(struct election_calls *es, enum status st);

@@ -4,21 +4,22 @@
  * A stream subscribes to one block of lease ids (subscriptions.h). It starts
  * when its read index is applied, and then sends two kinds of reports:
  *
- * - the list: one report for each lock key that the leases of the block have
- * - notices: one report for each grant or end of such a key since the start
+ * - the initial list: one report for each lock key of the block's leases
+ * - notifications: one report for each later grant or deletion of such a key
  *
- * The state machine only queues the notices. A stream sends reports in its
- * turns, each of which does a limited amount of work. A turn reads the present
- * state of a key, so no report is older than an earlier one, and the list
- * needs no fixed revision.
+ * The state machine only queues the notifications. A stream sends reports in
+ * time slices, each of which does a limited amount of work. A slice reads the
+ * present state of a key, so no report is older than an earlier one, and the
+ * list needs no fixed revision.
  *
  * A stream with something to send is in one of three queues:
  *
- *     ready      it gets a turn as soon as a loop iteration has work left
- *     gathering  its notices are not urgent; the next tick makes it ready
- *     blocked    its client had no space at its turn; a tick makes it ready
+ *     ready      it runs as soon as an event loop iteration has budget left
+ *     batching   its notifications are not urgent; the next tick makes it ready
+ *     blocked    its client had no buffer space; a tick makes it ready
  *
- * A stream that would miss a notice fails. Its client then gets a new list.
+ * A stream that would miss a notification fails. Its client then gets a new
+ * list.
  */
 #include "server/locks/subscriptions.h"
 
@@ -37,15 +38,16 @@
 /* One user may have this many streams of one block. The limit bounds the work
  * of a change. It is above 1 because two clients may choose the same block. */
 #define SAME_STREAMS_MAX 4
-/* A stream gets no turn while this size is queued for its client. */
+/* A stream does not run while this many bytes are queued for its client. */
 #define WINDOW_BYTES ((size_t)32 << 10)
-/* The units of work (task.h) of a turn: for notices, and again for the list. */
+/* The units of work (task.h) in one time slice. The limit applies separately to
+ * notifications and to the list. */
 #define SLICE_WORK 256
 #define REPORT_WORK 3      /* the searches for one report */
 #define HEARTBEAT_MS 10000 /* without pawl-progress-ms */
 #define FIELD_REPORTS 2    /* a field number in SubscribeResponse */
 
-/* A grant or an end that is not sent yet. */
+/* A grant or deletion of a lock key that has not been sent yet. */
 struct notification {
     STAILQ_ENTRY(notification) link;
     uint64_t lock_number; /* with token and lease, it identifies the key */
@@ -57,7 +59,7 @@ struct notification {
 
 TAILQ_HEAD(subscription_queue, subscription);
 
-/* A call of Subscribe. In the call's arena. */
+/* A Subscribe call. It lives in the call's arena. */
 struct subscription {
     struct index_item item; /* must be first, for casts; its key is id */
     struct {
@@ -80,8 +82,8 @@ struct subscription {
     bool is_listing;
     int64_t next_lease;
     struct buffer next_key;
-    enum status failure; /* if not ST_OK, the next turn ends the stream */
-    uint64_t end_tick;   /* subscriptions.tick when a lock key last ended */
+    enum status failure; /* if not ST_OK, the next slice ends the stream */
+    uint64_t end_tick; /* subscriptions.tick when a lock key was last deleted */
 };
 
 struct subscriptions {
@@ -114,7 +116,8 @@ static struct subscription *first_in_block(const struct subscriptions *subs,
     return in_block(index_seek(subs->started, prefix, true, cursor), block);
 }
 
-/* Moves f to the end of another queue, or out of its queue if that is NULL. */
+/* Moves a stream to the end of another queue, or out of its queue if that is
+ * NULL. */
 static void set_queue(struct subscription *sub,
                       struct subscription_queue *queue)
 {
@@ -176,8 +179,11 @@ static void fail(struct subscription *sub, enum status st)
                                            : NULL);
 }
 
-/* A user gets the lock keys of its own leases even after it has lost the
- * permission to read. Otherwise its waiter could hold a lock unawares. */
+/*
+ * A user gets the lock keys of its own leases even after it has lost the
+ * permission to read. Otherwise its waiter could hold a lock without knowing
+ * it.
+ */
 static bool may_see(const struct subscription *sub, const struct lock_key *k)
 {
     const struct leases *leases = applier_leases(sub->owner->service->applier);
@@ -192,9 +198,10 @@ static bool may_see(const struct subscription *sub, const struct lock_key *k)
                       waiters_may_read(sub->call, name));
 }
 
-/* ---- notices: these functions run inside the state machine --------------- */
+/* ---- notifications: these functions run inside the state machine --------- */
 
-/* The stream cannot end at once, because the caller walks over the streams. */
+/* Marks a stream as failed. It cannot be closed immediately, because the caller
+ * is iterating over the streams. */
 static void fail_soon(struct subscription *sub, enum status st)
 {
     ASSERT(st != ST_OK);
@@ -206,8 +213,8 @@ static void queue_notification(struct subscription *sub,
                                const struct lock_event *e)
 {
     struct notification *n = mem_alloc(1, sizeof(*n) + e->reason.size);
-    /* Most ends are the client's own releases. Those that follow each other
-     * closely wait for the next tick, and share one message. */
+    /* Most deletions are the client's own releases. Those that follow each
+     * other closely wait for the next tick, and share one message. */
     bool is_plain_end = e->has_ended && e->reason.size == 0;
     bool can_wait = is_plain_end && sub->end_tick == sub->owner->tick;
 
@@ -242,7 +249,7 @@ static void on_event(void *context, const struct lock_event *e)
 
     for (struct subscription *sub = first_in_block(subs, block, &cursor);
          sub != NULL; sub = in_block(index_next(&cursor), block)) {
-        /* The permission for an end is checked now, while its key is known.
+        /* The permission for a deletion is checked now, while its key is known.
          * add_key() checks the permission for a grant. */
         if (sub->failure == ST_OK && (!e->has_ended || may_see(sub, &e->key))) {
             queue_notification(sub, e);
@@ -250,7 +257,8 @@ static void on_event(void *context, const struct lock_event *e)
     }
 }
 
-/* A snapshot has replaced the state, so each stream may have missed notices. */
+/* A snapshot has replaced the state, so each stream may have missed
+ * notifications. */
 static void on_replaced(void *context)
 {
     struct subscriptions *subs = context;
@@ -264,7 +272,7 @@ static void on_replaced(void *context)
     }
 }
 
-/* ---- turns: these functions return their units of work ------------------- */
+/* ---- time slices: these functions return their units of work ------------- */
 
 /* Appends the report of an existing lock key. If a recovery has orphaned its
  * lease (state/lease.h), it is reported as ended. */
@@ -542,7 +550,8 @@ void subscriptions_free(struct subscriptions *subs)
     free(subs);
 }
 
-/* As in waiters_iteration(), the turns do not wait for bulk work. */
+/* As in waiters_iteration(), streams are served outside the task queue, so that
+ * they do not wait for bulk work. */
 bool subscriptions_iteration(struct subscriptions *subs)
 {
     struct tasks *tasks = node_tasks(subs->service->node);

@@ -1,6 +1,6 @@
 /*
  * subscriptions.h - the streams of pawl.v1.Lock/Subscribe. Each reports the
- * grants and ends of the lock keys whose leases are in one block of ids.
+ * grants and deletions of the lock keys whose leases are in one block of ids.
  * docs/lock-protocol.md states what a client may rely on. Main thread.
  */
 #ifndef PAWL_LOCKS_SUBSCRIPTIONS_H
@@ -8,7 +8,8 @@
 
 #include "server/request/method.h"
 
-/* A lease id, shifted right by this number of bits, is its block. */
+/* Shifting a lease id right by this number of bits gives the number of its
+ * block. */
 #define LEASE_BLOCK_SHIFT 24
 
 /* The state of subscribe_service. */
@@ -21,7 +22,8 @@ void subscriptions_free(struct subscriptions *subs); /* ends all streams */
 /* See api_iteration(). */
 bool subscriptions_iteration(struct subscriptions *subs);
 void subscriptions_tick(struct subscriptions *subs);
-/* Is any stream open? All of them need a member that is in sync. */
+/* Returns true if any stream is open. All streams need this member to be in
+ * sync. */
 bool subscriptions_need_in_sync(const struct subscriptions *subs);
 void subscriptions_fail_all(struct subscriptions *subs, enum status st);
 

@@ -1,9 +1,9 @@
 /*
  * waiters.c - the calls that wait for a lock, on the member that received them.
  *
- * A waiter joins one call to one key in the lock queue. The store decides who
- * holds the lock. The waiter only proposes the key, sends the grant when the
- * key is the holder's, and removes the key if the call ends without a grant. So
+ * A waiter links one call to one key in the lock queue. The store decides who
+ * holds the lock. The waiter only proposes the key, sends the grant when that
+ * key holds the lock, and removes the key if the call ends without a grant. So
  * it may live longer than its call.
  *
  *                applied            its key is
@@ -23,20 +23,20 @@
  *     LEAVING     LockRelease is proposed, or waits for the end of the alarm
  *                 CORRUPT. The call has ended.
  *
- * A key may become the holder's while its removal is under way. It is removed
- * all the same; otherwise the lock would stay taken until the lease ends. One
- * exception: another call with the same lease has asked for the lock too. That
- * is the same client over a new connection.
+ * A key may acquire the lock while its removal is in progress. It is removed
+ * anyway; otherwise the lock would stay held until the lease expires. The one
+ * exception is when another call with the same lease has asked for the lock
+ * too. That is the same client over a new connection.
  *
- * With the option queue_only, the client removes the key itself. The waiter
- * then ends where another one would go to LEAVING.
+ * With the option queue_only, the client removes the key itself. Such a waiter
+ * is freed instead of going to LEAVING.
  */
 #include <stdlib.h>
 #include <string.h>
 #include <sys/queue.h>
 #include <time.h>
 
-/* If uthash runs out of memory, the process ends, as everywhere else. */
+/* If uthash runs out of memory, the process aborts, as everywhere else. */
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
@@ -74,16 +74,15 @@
 #define NAME_COPIES 5
 #define VALUE_COPIES 2
 
-/* A queue gets this many units of work (task.h) before the next queue has its
- * turn. */
+/* The time slice of a queue, in units of work (task.h). Queues are served
+ * round-robin. */
 #define QUEUE_SLICE_WORK 64
 /* Searching this many bytes of a changed key for the names of queues costs one
  * unit of work. */
 #define SEARCHED_UNIT_BYTES 64
 /*
- * If that search costs more than this many work budgets (task.h) for one
- * batch of changed keys, the search is given up, and all queues are checked
- * instead.
+ * If that search costs more than this many work budgets (task.h) for one batch
+ * of changed keys, the search is abandoned, and all queues are checked instead.
  */
 #define SEARCH_BUDGETS_MAX 4
 
@@ -132,9 +131,9 @@ struct waiter {
 
 /*
  * The calls of this member that wait for one lock, or observe it. Each waiter
- * is an observer too. The observers that have not had a turn since the last
- * change are at the front of the list, and a turn moves an observer to the
- * back. So noting a change takes constant time, and no observer is skipped.
+ * is an observer too. The observers that have not been checked since the last
+ * change are at the front of the list, and a check moves an observer to the
+ * back. So recording a change takes constant time, and no observer is skipped.
  */
 struct lock_queue {
     UT_hash_handle hh;
@@ -143,11 +142,14 @@ struct lock_queue {
     TAILQ_HEAD(, lock_observer) observers;
     size_t n_others; /* the number of observers that are not waiters */
     /* The number of changes so far that may affect the lock. An observer whose
-     * own n_changes differs still needs a turn. */
+     * own n_changes differs still needs a check. */
     uint64_t n_changes;
-    /* With etcd's rule, an older key below the name that is not in the lock
-     * queue blocks the first waiter. This is that key, or its beginning if it
-     * is long. It is empty if none was found. */
+    /*
+     * In etcd's services, any older key below the name counts ("etcd's rule").
+     * So an older key below the name that is not in the lock queue blocks the
+     * first waiter. This is that key, or its beginning if it is long. It is
+     * empty if none was found.
+     */
     struct buffer blocker;
     bool changed; /* in the list waiters.changed */
     TAILQ_ENTRY(lock_queue) changed_link;
@@ -160,7 +162,7 @@ struct waiters {
     struct service *service;
     struct lock_queue *queues; /* by name */
     LIST_HEAD(, waiter) all;
-    /* Queues whose observers wait for turns. */
+    /* Queues with observers that have yet to be checked. */
     TAILQ_HEAD(, lock_queue) changed;
     /* The queue that check_queue() is using, which must not be freed. */
     struct lock_queue *checking;
@@ -456,9 +458,11 @@ static void release_applied(struct node_proposal *p, enum status st,
     }
 }
 
-/* Removes the key of a waiter whose call has ended. The proposal has no
- * deadline: it is retried until it is applied, or until this process ends.
- * With queue_only, the key stays and w is freed at once. */
+/*
+ * Removes the key of a waiter whose call has ended. The proposal has no
+ * deadline: it is retried until it is applied, or until this process ends. With
+ * queue_only, the key stays and w is freed immediately.
+ */
 static void leave(struct waiter *w)
 {
     Pawl__Command__V1__LockRelease release =
@@ -564,8 +568,11 @@ static void check_waiter(struct waiter *w, const struct lock_state *ls)
     }
 }
 
-/* Checks the waiter now if the state is settled, or else in a later turn. A
- * queue that shows only a part of an entry could grant the lock wrongly. */
+/*
+ * Checks the waiter now if the state is settled (no entry is partly applied),
+ * and otherwise later. A queue that shows only a part of an entry could grant
+ * the lock wrongly.
+ */
 static void check_again(struct waiter *w)
 {
     struct lock_state ls;
@@ -588,7 +595,7 @@ static size_t on_lock_changed(struct lock_observer *o,
     return work;
 }
 
-/* Returns the next observer that needs a turn, or NULL. */
+/* Returns the next observer that needs a check, or NULL. */
 static struct lock_observer *next_to_check(const struct lock_queue *q)
 {
     struct lock_observer *o = TAILQ_FIRST(&q->observers);
@@ -596,8 +603,7 @@ static struct lock_observer *next_to_check(const struct lock_queue *q)
     return o != NULL && o->n_changes != q->n_changes ? o : NULL;
 }
 
-/* Gives turns to the observers of q, and returns the units of work. It may free
- * q. */
+/* Checks the observers of q, and returns the units of work. It may free q. */
 static size_t check_queue(struct waiters *ws, struct lock_queue *q)
 {
     struct lock_observer *o;
@@ -623,8 +629,8 @@ static size_t check_queue(struct waiters *ws, struct lock_queue *q)
 }
 
 /*
- * The checks are not a task, because a grant must not wait for the turns of
- * bulk work. They get one work budget per event loop iteration, as do the
+ * The checks are not a task, because a grant must not wait for the tasks that
+ * do bulk work. They get one work budget per event loop iteration, as do the
  * Raft entries that cause them.
  */
 bool waiters_iteration(struct waiters *ws)
@@ -744,8 +750,8 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     lease_confirmed(w);
     if (!may_wait && !result->lock_acquire.acquired) {
         /*
-         * No key needs to be removed: if a try has found an existing key,
-         * another call with the same lease created it.
+         * No key needs to be removed: if a try_only request has found an
+         * existing key, another call with the same lease created it.
          */
         if (w->call != NULL) {
             respond_held(w);
@@ -829,8 +835,10 @@ static struct waiter *waiter_new(struct waiters *ws, struct rpc_call *c,
     return w;
 }
 
-/* Returns for how long the oldest waiting key has waited at least, or 0. Its
- * time is rounded down to seconds, so one second is subtracted. */
+/*
+ * Returns a lower bound on how long the oldest waiting key has waited, or 0.
+ * The key's timestamp is rounded down to seconds, so one second is subtracted.
+ */
 static uint64_t oldest_key_ms(const struct waiters *ws)
 {
     int64_t since_s = locks_waiting_since_s(the_locks(ws));

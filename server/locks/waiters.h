@@ -1,11 +1,11 @@
 /*
  * waiters.h - calls that wait for a lock, on the member that received them.
  * They come from pawl.v1.Lock, etcd's Lock and etcd's Election; a campaign is a
- * wait for the lock, with a value. So the calls of all three services exclude
- * each other. The lock queue is in the store (server/state/lock.h).
+ * request for the lock, with a value. So the calls of all three services
+ * exclude each other. The lock queue is in the store (server/state/lock.h).
  *
  * waiter_start() proposes the call's key. options.respond() sends the response
- * when the key holds the lock, or when the wait has failed. Main thread.
+ * when the key holds the lock, or when the request has failed. Main thread.
  */
 #ifndef PAWL_WAITERS_H
 #define PAWL_WAITERS_H
@@ -21,7 +21,9 @@
 
 struct waiters;
 
-/* The result of a wait. Its pointers are valid during respond() only. */
+/*
+ * The result of a lock request. Its pointers are valid during respond() only.
+ */
 struct waiter_outcome {
     enum status status;
     const char *text; /* more details than status_text(), or NULL */
@@ -73,10 +75,10 @@ void waiter_start_as_etcd(struct waiters *ws, struct rpc_call *c,
 void waiter_closed(struct rpc_call *c);
 
 /*
- * An observer of a lock gets a turn (a call of check()) soon after a key below
- * NAME/ has changed. One turn may cover several changes. check() is called only
- * while the state is settled (server/request/read.h), and returns its units of
- * work (task.h). It may end its own observer.
+ * An observer of a lock has its check() called soon after a key below NAME/ has
+ * changed. One call may cover several changes. check() is called only while the
+ * state is settled (server/request/read.h), and returns its units of work
+ * (task.h). It may end its own observer.
  */
 struct lock_observer {
     size_t (*check)(struct lock_observer *o, const struct lock_state *ls);
@@ -84,14 +86,15 @@ struct lock_observer {
     TAILQ_ENTRY(lock_observer) link;
     struct waiters *waiters;
     struct lock_queue *queue; /* NULL while it does not observe */
-    uint64_t n_changes; /* the queue's n_changes at this observer's last turn */
+    /* The queue's n_changes at this observer's last check. */
+    uint64_t n_changes;
     bool is_waiter;
 };
 
 void waiters_observe(struct waiters *ws, struct slice name,
                      struct lock_observer *o);
 void waiters_unobserve(struct lock_observer *o); /* may be called twice */
-/* Gives o a turn soon, even if nothing has changed. */
+/* Schedules a check of o, even if nothing has changed. */
 void waiters_check_soon(struct lock_observer *o);
 
 /*
@@ -109,8 +112,9 @@ struct waiters *waiters_new(struct service *s);
 void waiters_free(struct waiters *ws);
 bool waiters_iteration(struct waiters *ws); /* see api_iteration() */
 void waiters_tick(struct waiters *ws);
-void waiters_touch(struct waiters *ws);              /* see rpc_call_touch() */
-bool waiters_need_in_sync(const struct waiters *ws); /* is there a waiter? */
+void waiters_touch(struct waiters *ws); /* see rpc_call_touch() */
+/* True if there is any waiter. */
+bool waiters_need_in_sync(const struct waiters *ws);
 /* Fails all pending lock requests, because this member is stale. */
 void waiters_fail_all(struct waiters *ws);
 
