@@ -21,7 +21,7 @@ struct catchup {
     bool finding; /* found is not complete */
     struct changes found;
     /* Positions in found.list. The changes before `at` are encoded. The batch
-     * has the pairs of the changes from `at` up to `collected`. */
+     * has the key-value pairs of the changes from `at` up to `collected`. */
     size_t at, collected;
     struct history_batch *batch;
     /*
@@ -145,7 +145,7 @@ static bool is_full(const struct catchup *cu)
             next[-1].mod_revision != next->mod_revision);
 }
 
-/* Encode the gathered changes as events. Returns false if a value of the next
+/* Encode the collected changes as events. Returns false if a value of the next
  * event must be fetched first. */
 static bool pack(struct catchup *cu)
 {

@@ -4,7 +4,7 @@
  *
  *      .-> FIND    the next changes, in the index (kv/changes.h)
  *      |     v
- *      |   GATHER  their values, as a cursor does (kv/batch.h): from memory; or
+ *      |   COLLECT their values, as a cursor does (kv/batch.h): from memory; or
  *      |     |  ^
  *      |     v  |
  *      |   FETCH   from state.db, on the history thread

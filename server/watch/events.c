@@ -41,8 +41,8 @@ void event_set_previous(struct event_parts *p, const Mvccpb__KeyValue *kv)
     p->event.prev_kv = &p->prev_kv;
 }
 
-/* A put that creates a key has no previous pair, even if its own transaction
- * has deleted one (WAT20). */
+/* A put that creates a key has no previous key-value pair, even if its own
+ * transaction has deleted one (WAT20). */
 static Mvccpb__Event *finish(struct event_parts *p)
 {
     if (p->kv.create_revision == p->kv.mod_revision) {

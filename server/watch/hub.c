@@ -6,11 +6,11 @@
  *
  * SYNCED watchers: the node calls on_changes() for each applied entry. That
  * finds the ranges that contain the changed keys (struct match), encodes the
- * events once for each range and set of options, and sends them at once. A
- * watcher that cannot get the events at once becomes unsynced. If the revision
- * was written in several steps, or a snapshot was installed, the changes only
- * mark their ranges, whose watchers become unsynced when the revision is
- * complete.
+ * events once for each range and set of options, and sends them immediately. A
+ * watcher that cannot get the events immediately becomes unsynced. If the
+ * revision was written in several steps, or a snapshot was installed, the
+ * changes only mark their ranges, whose watchers become unsynced when the
+ * revision is complete.
  *
  * UNSYNCED watchers: the task of the stream, catch_up(), reads the missed
  * events from the history in batches (struct reader), starting at the
@@ -19,11 +19,11 @@
  * same step, so no event is lost or duplicated between the two paths.
  *
  * Invariants, which hub_check() asserts: The hub has seen no revision that the
- * store lacks, and at most one revision is in progress. Every range has a
- * watcher, and no range has changed after the newest revision. Only a watcher
- * that is unsynced is pinned. The task of a stream is ready only while one of
- * its watchers is unsynced, and its reading is for the first of these. The
- * memory of a reading counts for only one of its streams, the payer.
+ * store does not have, and at most one revision is in progress. Every range has
+ * a watcher, and no range has changed after the newest revision. Only an
+ * unsynced watcher is pinned. The task of a stream is ready only while one of
+ * its watchers is unsynced, and its reader is for the first of these. The
+ * memory of a reader is charged to only one of its streams, the payer.
  */
 #include "server/watch/hub.h"
 
@@ -41,8 +41,10 @@
 /* A response with the events of several revisions has at most this size,
  * because gRPC clients reject more than 4 MiB by default. */
 #define JOINED_BYTES_MAX ((size_t)1 << 20)
-/* The most matches (a change that falls into a range) that are handled at once.
- * If a revision has more, all watchers become unsynced, and read it in steps.
+/*
+ * The maximum number of matches (a change that falls into a range) that are
+ * handled in one step. If a revision has more, all watchers become unsynced,
+ * and read it in steps.
  */
 #define MATCHED_MAX 250000
 /* Comparing a long key with the ends of ranges takes longer, so every
@@ -61,20 +63,20 @@ struct watch_range {
     TAILQ_HEAD(, watcher) watchers;
     int64_t changed; /* no key of the range has changed after this revision */
     struct match *match; /* set only within find_matches() */
-    /* The reading that was started last for this range, which other streams may
+    /* The reader that was started last for this range, which other streams may
      * join; or NULL. */
     struct reader *reader;
     uint8_t bytes[];
 };
 
 /*
- * A reading builds the next batch of events that a watcher has missed.
- * Thousands of watchers of one key may become unsynced together, so watchers
- * that miss the same events share a reading, within a stream and among streams.
- * Whichever of these streams has its turn takes the next step. The memory of
- * the reading counts for only one stream, the payer: the stream that took the
- * last step, or another stream if that one has left. The last stream to leave
- * frees the reading.
+ * A reader builds the next batch of events that a watcher has missed. Thousands
+ * of watchers of one key may become unsynced together, so watchers that miss
+ * the same events share a reader, within a stream and among streams. Whichever
+ * of these streams runs next takes the next step. The memory of the reader is
+ * charged to only one stream, the payer: the stream that took the last step, or
+ * another stream if that one has left. The last stream to leave frees the
+ * reader.
  *
  *     FETCHING <----> BUILDING ----> COMPLETE
  *                        ^--------------' the next batch, if it is not shared
@@ -87,7 +89,7 @@ struct reader {
     bool is_pinned; /* equal to is_pinned of its watchers */
     LIST_HEAD(, hub_stream) streams;
     struct hub_stream *payer; /* one of streams; NULL until memory is counted */
-    bool is_shared;           /* more than one watcher has used this reading */
+    bool is_shared;           /* more than one watcher has used this reader */
     struct catchup *catchup;  /* NULL: the next step creates it */
     struct event_batch batch; /* valid in the state COMPLETE */
 };
@@ -98,8 +100,8 @@ struct match {
     struct watch_range *range;
     const struct kv_change **changes;
     size_t n, capacity;
-    /* The size of the keys and values of the changes, and of the pairs that
-     * they replaced. */
+    /* The size of the keys and values of the changes, and of the key-value
+     * pairs that they replaced. */
     size_t bytes, previous_bytes;
     bool has_cold_previous;
     /* The encoded events, for each set of options. A batch is encoded when the
@@ -137,7 +139,7 @@ static bool is_reader_for(const struct reader *r, const struct watcher *w)
            event_options_number(w->options) == event_options_number(r->options);
 }
 
-/* Count the memory of r for s, and no longer for another stream. */
+/* Charge the memory of r to s, and no longer to another stream. */
 static void set_payer(struct reader *r, struct hub_stream *s, size_t bytes)
 {
     if (r->payer != NULL && r->payer != s) {
@@ -224,9 +226,9 @@ static void update_pin(struct watcher *w)
 
 /*
  * Change the state of a watcher. A watcher that is set to UNSYNCED goes to the
- * end of its stream's queue, so setting UNSYNCED again lets the next watcher
- * take a turn. The stream leaves a reading that does not fit its new first
- * watcher, and its task stops if no watcher is unsynced.
+ * end of its stream's queue, so setting UNSYNCED again moves on to the next
+ * watcher. The stream leaves a reader that does not fit its new first watcher,
+ * and its task stops if no watcher is unsynced.
  */
 static void set_state(struct watcher *w, enum watcher_state state)
 {
@@ -250,8 +252,7 @@ static void set_state(struct watcher *w, enum watcher_state state)
     }
 }
 
-/* Make w a watcher that is unsynced. It has received all events up to
- * revision. */
+/* Mark w as unsynced. It has received all events up to revision. */
 static void mark_unsynced(struct watcher *w, int64_t revision)
 {
     ASSERT(w->state == WATCHER_SYNCED);
@@ -337,7 +338,8 @@ static void make_event(const struct hub *h, const struct match *m, size_t i,
         event_put(p, &pair);
     }
     if (prev_kv && old->mod_revision > 0 &&
-        c->mod_revision - 1 >= kv_compacted(the_kv(h))) { /* WAT20 */
+        /* WAT20 in docs/etcd-behaviour.md. */
+        c->mod_revision - 1 >= kv_compacted(the_kv(h))) {
         pair = pair_of(c->key, old->value);
         pair.create_revision = old->create_revision;
         pair.mod_revision = old->mod_revision;
@@ -484,7 +486,7 @@ static void mark_unsynced_if_changed(void *context, struct interval_node *node)
 
 /*
  * The node calls this after each step of an entry, and with n = 0 if any key
- * may have changed. The changes are sent at once only if they are the whole
+ * may have changed. The changes are sent immediately only if they are the whole
  * next revision. Otherwise they only mark their ranges. When the revision is
  * complete, the watchers of these ranges become unsynced, and read it from the
  * history.
@@ -530,9 +532,9 @@ static void join_reader(struct hub_stream *s, const struct watcher *w)
 }
 
 /*
- * Count the memory of the stream's reading for its client. Returns false if
- * that exceeds the client's share. Then the stream has dropped the reading, and
- * its next watcher gets a turn after hub_resume().
+ * Charge the memory of the stream's reader to its client. Returns false if that
+ * exceeds the client's share. The stream has then dropped the reader, and its
+ * next watcher is served after hub_resume().
  */
 static bool charge_reader(struct hub_stream *s)
 {
@@ -613,9 +615,9 @@ static bool has_all_events(const struct hub *h, const struct watcher *w)
 }
 
 /*
- * Send the batch to the first watcher, and end its turn. The turn continues
- * only if the reading is not shared, has found more changes than fit in one
- * batch, and the stream has space. Returns the units of work.
+ * Send the batch to the first watcher, and move on to the next one. The same
+ * watcher continues only if the reader is not shared, has found more changes
+ * than fit in one batch, and the stream has space. Returns the units of work.
  */
 static size_t send_batch(const struct hub *h, struct watcher *w)
 {
@@ -647,9 +649,9 @@ static size_t send_batch(const struct hub *h, struct watcher *w)
 }
 
 /*
- * The task of a stream: one step for its first watcher that is unsynced. Over
- * several steps the watcher joins a reading, builds the batch, and sends it. If
- * the stream must wait for space, memory or a fetch, the task stays idle until
+ * The task of a stream: one step for its first unsynced watcher. Over several
+ * steps the watcher joins a reader, builds the batch, and sends it. If the
+ * stream must wait for space, memory or a fetch, the task stays idle until
  * hub_resume().
  */
 static size_t catch_up(struct task *t, size_t work_max)
@@ -684,7 +686,7 @@ static size_t catch_up(struct task *t, size_t work_max)
         /*
          * Wait: the client has no memory left, or values are being fetched.
          * charge_reader() is called here too, because other streams may have
-         * enlarged the reading since the last step.
+         * enlarged the reader since the last step.
          */
         return work;
     } else if (s->reader->state == BUILDING) {

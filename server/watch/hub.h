@@ -33,10 +33,10 @@ struct hub;
 
 /*
  * A stream is the set of watchers whose events go to one client through one
- * queue. Its unsynced watchers take turns: the stream's task reads a
- * batch of missed events for the first one, sends it, and moves that watcher to
- * the end. So a stream needs memory for one batch however many watchers it has,
- * and a client that does not read delays no other client. The task is idle
+ * queue. Its unsynced watchers are served round-robin: the stream's task reads
+ * a batch of missed events for the first one, sends it, and moves that watcher
+ * to the end. So a stream needs memory for one batch however many watchers it
+ * has, and a client that does not read delays no other client. The task is idle
  * while the stream's queue is full or its client has no memory left.
  *
  * The owner embeds it and calls hub_stream_init(). It must exist as long as it
@@ -56,8 +56,8 @@ struct hub_stream {
     LIST_ENTRY(hub_stream) reader_link;
     struct budget *memory; /* the memory budget of the client's connection */
     /*
-     * The bytes of `reader` that count in `memory`. Several streams may share
-     * a reading; this is 0 in all except one, the payer.
+     * The bytes of `reader` that are charged to `memory`. Several streams may
+     * share a reader; this is 0 in all except one, the payer.
      */
     size_t counted;
     size_t n_pinned; /* watchers with is_pinned */
@@ -91,9 +91,11 @@ struct hub_config {
     struct node *node;         /* borrowed */
     struct kvhistory *history; /* borrowed */
     void *context;
-    /* The most bytes of events that are encoded at once for synced watchers.
-     * Watchers beyond that become unsynced, and their events are encoded in
-     * steps. 0 means 4 MiB. */
+    /*
+     * The maximum size of the events that are encoded in one step for synced
+     * watchers. Watchers beyond that become unsynced, and their events are
+     * encoded in steps. 0 means 4 MiB.
+     */
     size_t packed_bytes_max;
     /* Returns true if the stream can queue a batch that needs size bytes of
      * memory. After false, the owner must call hub_resume() when there is
@@ -115,7 +117,7 @@ struct hub_config {
 
 /* config is copied. */
 struct hub *hub_new(const struct hub_config *config);
-void hub_free(struct hub *h); /* removes all watchers. NULL is fine. */
+void hub_free(struct hub *h); /* removes all watchers; accepts NULL */
 
 /* memory is borrowed as long as s has watchers. */
 void hub_stream_init(struct hub *h, struct hub_stream *s,
