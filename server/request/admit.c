@@ -1,6 +1,6 @@
 /*
- * admit.c - checks the command of a client before it is proposed. The lists at
- * the end show the order of the checks.
+ * admit.c - checks a client's command before it is proposed. The lists at the
+ * end show the order of the checks.
  *
  * Each check returns false if it has ended the call with an error.
  */
@@ -39,8 +39,10 @@ static bool check_memory_quota(struct rpc_call *c)
     return problem == NULL || refuse(c, ST_NO_SPACE, problem);
 }
 
-/* As in etcd, the member that receives a write checks its own quota (LIM2). The
- * quota of a read replica refuses nothing: see server/node/reports/learner.c.
+/*
+ * As in etcd, the member that receives a write checks its own quota (LIM2). The
+ * quota of a read replica never causes a refusal: see
+ * server/node/reports/learner.c.
  */
 static bool check_disk_quota(struct rpc_call *c)
 {
@@ -64,7 +66,7 @@ static bool check_disk_quota(struct rpc_call *c)
                                size, used, s->config.quota_bytes));
 }
 
-/* ---- fence, user and sequence -------------------------------------------- */
+/* ---- fencing token, user and sequence number ----------------------------- */
 
 /* The hash is computed incrementally, so it does not depend on how protobuf-c
  * divides the encoding into pieces. The pieces differ between two members if
@@ -98,9 +100,11 @@ static uint64_t hash_request(const ProtobufCMessage *m)
     return XXH64_digest(&h.state);
 }
 
-/* Copies the fence, the user and the sequence of the call into the command.
- * Only their syntax is checked here: the state machine decides about all three
- * when it applies the command. */
+/*
+ * Copies the fencing token, the user and the sequence number of the call into
+ * the command. Only their syntax is checked here: the state machine validates
+ * all three when it applies the command.
+ */
 static bool add_metadata(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
 {
     const struct call_metadata *md = &caller_of(c)->metadata;
@@ -120,13 +124,13 @@ static bool add_metadata(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
         cmd->sequence->request_hash = hash_request(rpc_call_request(c));
     }
     if (who.user != NULL) {
-        cmd->user = (char *)(uintptr_t)who.user; /* only read */
+        cmd->user = (char *)(uintptr_t)who.user; /* never modified */
         cmd->auth_revision = who.revision;
     }
     return true;
 }
 
-/* ---- the shares of the client -------------------------------------------- */
+/* ---- the client's shares of leases and memory ---------------------------- */
 
 static bool refuse_lease(struct rpc_call *c)
 {
@@ -143,9 +147,11 @@ static bool refuse_lease(struct rpc_call *c)
     return false;
 }
 
-/* A lease that exists needs no free capacity, so that a client at its limit can
+/*
+ * A lease that exists needs no free capacity, so that a client at its limit can
  * retry a request. Capacity is reserved for it nevertheless, because the lease
- * may end before cmd is applied. */
+ * may expire before cmd is applied.
+ */
 static bool reserve_leases(struct rpc_call *c,
                            const Pawl__Command__V1__Command *cmd,
                            struct admission *a)
@@ -154,7 +160,8 @@ static bool reserve_leases(struct rpc_call *c,
     struct leases *leases = applier_leases(s->applier);
     const Pawl__Command__V1__Sequence *q = cmd->sequence;
     const char *user;
-    size_t n, n_needed; /* a lease and a new slot each count as one lease */
+    /* A lease and a new session slot each count as one lease. */
+    size_t n, n_needed;
 
     a->lease = command_lease_to_grant(cmd);
     a->is_acquire =
@@ -216,8 +223,8 @@ static bool check_connection_memory(struct rpc_call *c, size_t bytes)
     return true;
 }
 
-/* A slot cannot record the outcome of a wait. A request for a lock is
- * idempotent by its lease instead. */
+/* A session slot cannot record the outcome of a request that waits. A lock
+ * request is made idempotent by its lease instead. */
 static bool check_no_sequence(struct rpc_call *c)
 {
     if (caller_of(c)->metadata.has_sequence) {

@@ -1,11 +1,13 @@
 /*
- * admit.h - the checks that the command of a client passes before it is
- * proposed: quotas, its fence and sequence, and its client's share of leases
- * and of memory. Main thread.
+ * admit.h - admission control: the checks that a client's command must pass
+ * before it is proposed. They cover quotas, the fencing token, the sequence
+ * number, and the client's share of the lease limit and of the memory budget
+ * (proto/base/budget.h). Main thread.
  *
  * Each admit_ function is a list of these checks. If one fails, the function
  * ends the call with that error, reserves nothing, and returns false. Otherwise
- * cmd has the user, fence and sequence of the call, which live in its arena.
+ * cmd has the user, fencing token and sequence number of the call, which live
+ * in its arena.
  */
 #ifndef PAWL_ADMIT_H
 #define PAWL_ADMIT_H
@@ -32,7 +34,7 @@ bool admit_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
 /*
  * The checks for a LockAcquire. The argument bytes is how much of the
  * connection's memory its waiter needs. The waiter counts them itself, because
- * it outlives the proposal. A request with a sequence is refused.
+ * it outlives the proposal. A request with a sequence number is refused.
  */
 bool admit_lock_acquire(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                         size_t bytes, struct admission *a);

@@ -1,5 +1,5 @@
 /*
- * authorize.c - decides about each request before its method gets it, and about
+ * authorize.c - authorizes each request before its handler runs, and rechecks
  * open calls when permissions change.
  *
  * A permission may have been granted through another member, and not be applied
@@ -19,14 +19,14 @@
 #include "server/request/write.h"
 #include "server/state/access.h"
 
-/* A request that waits for a read index. In the call's arena. */
+/* A request that waits for a read index. It lives in the call's arena. */
 struct held_request {
     struct node_read read; /* must be first, for casts */
     struct authorizer *authorizer;
     struct rpc_call *call;
 };
 
-/* ---- permissions after a start ------------------------------------------- */
+/* ---- permissions after a restart ----------------------------------------- */
 
 static bool is_auth_change(const struct raft_entry *e, struct arena *arena)
 {
@@ -63,9 +63,11 @@ static void find_unapplied_auth_change(struct authorizer *a)
     arena_release(&arena);
 }
 
-/* A member publishes its client URLs after its first start. Until its own state
- * has them, that state may be of any age. This also covers a restart during the
- * first replay of the log. */
+/*
+ * A member publishes its client URLs after its first start. Until its own state
+ * has them, that state may be arbitrarily stale. This also covers a restart
+ * during the first replay of the log.
+ */
 static bool is_new_member(const struct service *s)
 {
     const struct member *m = service_own_member(s);
@@ -96,8 +98,8 @@ static bool has_permissions(struct authorizer *a)
 
 /* ---- logs ---------------------------------------------------------------- */
 
-/* Adds a line to the audit log. m is NULL if a stream of requests was refused
- * when it was opened. */
+/* Adds a line to the audit log. m is NULL if a client-streaming call was
+ * refused when it was opened. */
 static void record(struct rpc_call *c, const ProtobufCMessage *m,
                    enum grpc_code code, const char *text)
 {
@@ -138,7 +140,7 @@ static void log_if_invalid_token(struct authorizer *a, const struct rpc_call *c,
     }
 }
 
-/* ---- the reason of a refusal --------------------------------------------- */
+/* ---- the reason for a refusal -------------------------------------------- */
 
 struct denial {
     struct rpc_call *call;
@@ -148,7 +150,7 @@ struct denial {
     const char *what;
 };
 
-/* The text does not name the keys of a lease, because the user may lack the
+/* The message does not name the keys of a lease, because the user may lack the
  * permission to see them. */
 static enum status find_denied(void *context, const struct access *a)
 {
@@ -180,8 +182,8 @@ static enum status find_denied(void *context, const struct access *a)
     return ST_PERMISSION_DENIED;
 }
 
-/* etcd's clients compare the text of the error, so the explanation goes into
- * the detail of the call. Returns the status with which the call fails. */
+/* etcd's clients compare the error message, so the explanation goes into the
+ * error detail of the call. Returns the status with which the call fails. */
 static enum status explain_denial(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct arena *arena = rpc_call_arena(c);
@@ -203,8 +205,8 @@ static enum status explain_denial(struct rpc_call *c, const ProtobufCMessage *m)
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* Ends the call with an error. m is NULL when a stream of requests is opened.
- */
+/* Ends the call with an error. m is NULL when a client-streaming call is
+ * opened. */
 static void refuse(struct authorizer *a, struct rpc_call *c,
                    const ProtobufCMessage *m, enum status why)
 {
@@ -249,8 +251,8 @@ static void read_index_reached(struct node_read *r, enum status st)
 }
 
 /*
- * Decides about the request again after a read index. If the read index fails,
- * the call fails with the status in the argument refusal; it fails at once if
+ * Authorizes the request again after a read index. If the read index fails, the
+ * call fails with the status in the argument refusal; it fails immediately if
  * there is no leader. If refusal is ST_OK, the call waits for a leader instead.
  */
 static enum rpc_verdict hold(struct authorizer *a, struct rpc_call *c,
@@ -288,7 +290,7 @@ static enum rpc_verdict decide_stream(struct authorizer *a, struct rpc_call *c)
     return RPC_STOP;
 }
 
-/* Decides about one message of a stream: a keepalive, or a request of a watch
+/* Authorizes one message of a stream: a keepalive, or a request of a watch
  * stream. Of the latter, only the creation of a watch needs a permission. */
 static enum rpc_verdict decide_message(struct authorizer *a, struct rpc_call *c,
                                        const ProtobufCMessage *m)
@@ -324,8 +326,8 @@ static enum rpc_verdict decide_message(struct authorizer *a, struct rpc_call *c,
     return RPC_STOP;
 }
 
-/* Status never waits for current permissions, because it shows operators why a
- * member does not catch up. */
+/* The Status RPC never waits for up-to-date permissions, because it shows
+ * operators why a member does not catch up. */
 static bool needs_permissions(const struct rpc_call *c)
 {
     const ProtobufCMessageDescriptor *type = rpc_call_method(c)->request;
@@ -334,16 +336,18 @@ static bool needs_permissions(const struct rpc_call *c)
            type != &etcdserverpb__status_request__descriptor;
 }
 
-/* Handles a request that arrives before has_permissions() is true, or whose
+/*
+ * Handles a request that arrives before has_permissions() is true, or whose
  * token this member cannot check yet. A single request waits for a read index.
- * A stream of requests cannot wait, and fails. */
+ * A client-streaming call cannot wait, and fails.
+ */
 static enum rpc_verdict postpone(struct authorizer *a, struct rpc_call *c,
                                  const ProtobufCMessage *m)
 {
     enum status st = ST_NOT_CAUGHT_UP;
 
     if (method_check_kind(c, m) == ST_NOT_SUPPORTED_FOR_LEARNER) {
-        st = ST_NOT_SUPPORTED_FOR_LEARNER; /* whatever the permissions are */
+        st = ST_NOT_SUPPORTED_FOR_LEARNER; /* regardless of permissions */
     } else if (method_check_member(c) == ST_NO_LEADER) {
         st = ST_NO_LEADER;
     } else if (m != NULL) {
@@ -368,16 +372,19 @@ static void refuse_other_cluster(const struct service *s, struct rpc_call *c)
                      s->config.cluster_id));
 }
 
-/* Returns true if the caller has logged in, or need not. Its connection is then
- * admitted as a client: see rpc_call_admit(). */
+/* Returns true if the client has logged in, or does not need to. Its connection
+ * is then admitted as a client: see rpc_call_admit(). */
 static bool is_known(void *context, struct rpc_call *c)
 {
     bool is_health_check = rpc_call_method(c)->request ==
                            &grpc__health__v1__health_check_request__descriptor;
     struct caller *g;
 
-    /* A health check stays unauthenticated. So a member that has its maximum of
-     * clients still responds to it, and closes no client for it. */
+    /*
+     * A health check stays unauthenticated. So a member that has its maximum of
+     * clients still responds to it, and does not close a client connection to
+     * make space for it.
+     */
     if (is_health_check) {
         return false;
     }
@@ -390,7 +397,9 @@ static bool is_known(void *context, struct rpc_call *c)
     return g->identity == ST_OK && g->who.user != NULL;
 }
 
-/* Every request begins here. m is NULL when a stream of requests is opened. */
+/*
+ * Every request begins here. m is NULL when a client-streaming call is opened.
+ */
 static enum rpc_verdict decide(void *context, struct rpc_call *c,
                                const ProtobufCMessage *m)
 {

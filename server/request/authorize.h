@@ -15,7 +15,7 @@
 
 #include "server/request/caller.h"
 
-/* All zero at first. Only authorize.c uses the fields. */
+/* Initially all zero. Only authorize.c uses the fields. */
 struct authorizer {
     struct service *service;
     /*
@@ -31,7 +31,7 @@ struct authorizer {
 /* Intercepts all requests of s->server from now on. */
 void authorizer_start(struct authorizer *a, struct service *s);
 /* Call this after each change of permissions. It ends the open calls that are
- * no longer permitted, except for streams of requests. */
+ * no longer permitted, except for client-streaming calls. */
 void authorizer_check_calls(struct authorizer *a);
 /* Adds a line to the audit log for m, a refused part of the call's request. */
 void authorizer_record_refusal(struct rpc_call *c, const ProtobufCMessage *m,

@@ -1,6 +1,6 @@
 /*
- * caller.h - who sent a request: its metadata, its user, and what that user may
- * do. Main thread.
+ * caller.h - the sender of a request: its metadata, its user, and that user's
+ * permissions. Main thread.
  */
 #ifndef PAWL_CALLER_H
 #define PAWL_CALLER_H

@@ -1,11 +1,11 @@
 /*
- * heartbeat.c - sends heartbeats when they are due, and lets clients take
- * turns.
+ * heartbeat.c - sends heartbeats when they are due, and serves clients
+ * round-robin.
  *
  * A schedule is an index that is ordered by time. Each client has a schedule of
- * its heartbeats, and one more schedule has all clients. A turn of a client
- * sends one heartbeat. If its next one is due already, the client moves after
- * all others that are due.
+ * its heartbeats, and one more schedule has all clients. Each time a client is
+ * served, one of its heartbeats is sent. If its next one is due already, the
+ * client moves after all others that are due.
  */
 #include "server/request/heartbeat.h"
 
@@ -18,13 +18,13 @@
 #include "server/node/read.h"
 #include "server/request/caller.h"
 
-/* The units of work (task.h) for one message, which often needs a write to a
- * socket of its own. */
+/* The units of work (task.h) for one message, which often needs a separate
+ * socket write. */
 #define MESSAGE_WORK 8
 
 /* A user or an address. It exists only while its schedule is not empty. */
 struct heartbeat_client {
-    /* The time of its next turn. This must be first, for casts. */
+    /* When it is served next. This must be first, for casts. */
     struct scheduled scheduled;
     struct index_item named; /* in heartbeats.by_name; its key is name */
     char *name;              /* see client_name() */
@@ -141,7 +141,8 @@ static size_t serve_client(struct heartbeat_client *client, uint64_t now_ms)
     return work;
 }
 
-/* As in waiters_iteration(), the turns do not wait for bulk work. */
+/* As in waiters_iteration(), heartbeats are sent outside the task queue, so
+ * that they do not wait for bulk work. */
 bool heartbeats_iteration(struct heartbeats *hs)
 {
     struct tasks *tasks = node_tasks(hs->service->node);
@@ -179,7 +180,7 @@ static char *client_name(struct rpc_call *c)
                         : mem_printf("%.*s", (int)size, peer);
 }
 
-/* Finds or creates the client, and gives it a turn at due_ms or earlier. */
+/* Finds or creates the client, and schedules it for due_ms or earlier. */
 static struct heartbeat_client *open_client(struct rpc_call *c, uint64_t due_ms)
 {
     struct heartbeats *hs = service_of(c)->heartbeats;

@@ -3,9 +3,9 @@
  * member is in sync (server/node/read.h).
  *
  * Heartbeats are work like any other (task.h). An event loop iteration sends as
- * many as its work budget permits, and clients take turns. So a client that
- * asks for too many delays only its own. A client is a user, or else an
- * address. Main thread.
+ * many as its work budget permits, and serves clients round-robin. So a client
+ * that asks for too many delays only its own. A client is a user, or an address
+ * if there is no user. Main thread.
  */
 #ifndef PAWL_REQUEST_HEARTBEAT_H
 #define PAWL_REQUEST_HEARTBEAT_H
@@ -13,11 +13,11 @@
 #include "server/kv/index.h"
 #include "server/request/service.h"
 
-/* A place in a schedule, which is an index that is ordered by time. */
+/* An item in a schedule. A schedule is an index that is ordered by time. */
 struct scheduled {
     struct index_item item; /* must be first, for casts */
     uint8_t key[16];
-    uint64_t due_ms; /* by node_now_ms() */
+    uint64_t due_ms; /* in node_now_ms() time */
 };
 
 /* Embedded in the struct of its stream. Zero it, and set send. */

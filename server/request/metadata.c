@@ -32,7 +32,8 @@ static void parse_token(struct call_metadata *m, const struct rpc_call *c)
     m->has_token = rpc_call_metadata(c, "token", &m->token) ||
                    rpc_call_metadata(c, "authorization", &m->token);
     if (m->has_token) {
-        (void)slice_take_prefix(&m->token, "Bearer "); /* It is optional. */
+        /* The prefix is optional. */
+        (void)slice_take_prefix(&m->token, "Bearer ");
     }
 }
 

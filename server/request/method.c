@@ -1,6 +1,4 @@
-/*
- * method.c - takes a request through its row of the method table.
- */
+/* method.c - dispatches a request according to its row in the method table. */
 #include "server/request/method.h"
 
 #include "server/request/caller.h"
@@ -60,8 +58,8 @@ enum status method_check_kind(struct rpc_call *c,
     if (m->kind == METHOD_ANY_MEMBER) {
         return ST_OK;
     }
-    /* etcd's Go client retries a unary call at another member after the error
-     * of a learner. But it opens a watch again only after UNAVAILABLE. */
+    /* etcd's Go client retries a unary call at another member when a learner
+     * has refused it. But it opens a watch again only after UNAVAILABLE. */
     if (is_stream(m) && service_is_joining(service_of(c))) {
         return ST_NOT_CAUGHT_UP;
     }
@@ -112,10 +110,10 @@ bool method_is_serializable(const ProtobufCMessage *request)
 
 /*
  * Calls are not refused as soon as the leader is lost, because a new one is
- * normally elected soon. A client whose watch was at the killed leader opens it
- * again here at once. If that were refused, the client would have to read all
- * its keys again. etcd's followers, too, assume a leader for an election
- * timeout.
+ * normally elected soon. A client whose watch was on the failed leader opens it
+ * again here immediately. If that were refused, the client would have to read
+ * all its keys again. etcd's followers, too, assume that there is a leader for
+ * an election timeout.
  */
 enum status method_check_member(struct rpc_call *c)
 {

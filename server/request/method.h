@@ -1,10 +1,11 @@
 /*
  * method.h - the table of a gRPC service's methods. Main thread.
  *
- * A request that its user may send (authorize.h) goes through the columns of
- * its row from left to right:
+ * Once a request is authorized (authorize.h), the columns of its method's row
+ * are applied from left to right:
  *
- *   kind     may this member serve it, and may it have a fence or a sequence?
+ *   kind     may this member serve it, and may it have a fencing token or a
+ *            sequence number?
  *   check    is the request valid? If not, the client gets the error.
  *   handler  sends the response, or starts something that will send it:
  *            see read.h, write.h and response.h
@@ -24,12 +25,13 @@ enum method_kind {
     /* The handler runs after a read index; for a range, see read_keys(). */
     METHOD_READ,
     /*
-     * The handler proposes a command, with the fence and the sequence of the
-     * request. The kinds above refuse a request that has a fence or a sequence,
-     * because they would ignore it.
+     * The handler proposes a command, with the fencing token and the sequence
+     * number of the request. The kinds above refuse a request that has a
+     * fencing token or a sequence number, because they would ignore it.
      */
     METHOD_WRITE,
-    /* As METHOD_WRITE, and the request must have a fence or a sequence. */
+    /* As METHOD_WRITE, and the request must have a fencing token or a sequence
+     * number. */
     METHOD_GUARDED,
 };
 
@@ -38,14 +40,18 @@ struct method {
     enum method_kind kind;
     enum status (*check)(struct rpc_call *c, const void *request); /* or NULL */
     method_handler *handler;
-    /* For a stream of requests: responds to a message that its user may not
+    /*
+     * For a client-streaming call: responds to a message that its user may not
      * send, and keeps the stream open. If NULL, such a message ends the stream.
      */
     void (*refuse_message)(struct rpc_call *c, enum status why);
 };
 
-/* A row whose last arguments are further members of its struct rpc_method. type
- * is the name of the request in protobuf-c's functions. */
+/*
+ * Defines a row of a method table. The last arguments initialise further
+ * members of its struct rpc_method. type is the name of the request in
+ * protobuf-c's functions.
+ */
 #define METHOD_WITH(name, type, kind, check, handler, ...)                     \
     {                                                                          \
         {.path = name, .request = &type##__descriptor, __VA_ARGS__}, kind,     \
@@ -65,18 +71,22 @@ struct method_table {
     size_t n;
 };
 
-/* Adds the methods to the client port. The table and the binding are borrowed
- * as long as calls arrive. The process ends if the request of a method has no
- * row in server/state/access.c. */
+/*
+ * Adds the methods to the client port. The table and the binding are borrowed
+ * as long as calls arrive. The process aborts if the request of a method has no
+ * row in server/state/access.c.
+ */
 void method_add_table(const struct method_table *t, struct service_binding *b);
 /* The on_message of each method with a single request. */
 void method_dispatch(struct rpc_call *c, const ProtobufCMessage *request);
-/* The on_open of each method with a stream of requests. */
+/* The on_open of each client-streaming method. */
 void method_dispatch_stream(struct rpc_call *c);
 
-/* The first check of method_dispatch(): do the metadata suit the kind of the
- * method, and does this member serve it? request is NULL for a stream of
- * requests. */
+/*
+ * The first check of method_dispatch(): does the metadata suit the kind of the
+ * method, and does this member serve it? request is NULL for a client-streaming
+ * call.
+ */
 enum status method_check_kind(struct rpc_call *c,
                               const ProtobufCMessage *request);
 /* Returns true if the request is a range with the flag serializable. */

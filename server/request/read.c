@@ -6,7 +6,7 @@
 #include "server/request/caller.h"
 #include "server/request/redirect.h"
 
-/* A call that waits until it may read. In the call's arena. */
+/* A call that waits until it may read. It lives in the call's arena. */
 struct read_call {
     struct call_context context; /* must be first, for casts */
     struct node_read read;

@@ -1,12 +1,12 @@
 /*
  * read.h - decides when a call may read the state of this member. Main thread.
  *
- * The functions call serve() when that time has come, which may be at once. If
- * it does not come, they end the call with an error.
+ * The functions call serve() as soon as the read is allowed, which may be
+ * immediately. If that never happens, they end the call with an error.
  *
  * A large entry is applied in several steps, and between them the newest
  * key-value pairs show only a part of it. The state is "settled" when no entry
- * is in that condition. This module waits for a settled state, so handlers need
+ * is partly applied. This module waits for a settled state, so handlers need
  * not.
  */
 #ifndef PAWL_REQUEST_READ_H
@@ -41,20 +41,22 @@ enum read_mode {
  */
 void read_keys(struct rpc_call *c, enum read_mode mode, method_handler *serve);
 
-/* A read that continues later, as a task (task.h). task_stop() cancels it. */
+/* A read that is deferred and runs later, as a task (task.h). task_stop()
+ * cancels it. */
 struct deferred_read {
     struct task task; /* must be first, for casts */
     struct rpc_call *call;
     size_t (*read)(struct deferred_read *t); /* returns its units of work */
 };
 /*
- * Calls t->read() once, in the task's next turn in which the state is settled.
+ * Calls t->read() once, the next time that the task runs while the state is
+ * settled.
  */
 void read_defer(struct deferred_read *t);
 
 /*
  * Returns true if no entry is partly applied. The calls that wait for locks use
- * this function, because they cannot wait for a turn.
+ * this function, because they cannot be deferred behind other tasks.
  */
 bool read_is_settled(const struct service *s);
 

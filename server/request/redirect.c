@@ -36,7 +36,7 @@ static bool requires_leader(const struct rpc_call *c)
 static bool keeps_its_text(const struct rpc_call *c, enum status st)
 {
     const struct rpc_method *m = rpc_call_method(c);
-    /* The client retries a Range after any text. */
+    /* The client retries a Range whatever the error message is. */
     bool is_range =
         m != NULL && m->request == &etcdserverpb__range_request__descriptor;
     bool is_about_the_cluster =
@@ -60,7 +60,7 @@ const char *redirect_text(const struct rpc_call *c, enum status st,
 
 /*
  * A call waits a tenth of an election timeout for this member to recover. If it
- * failed at once, and no member had a leader, the client would use up its
+ * failed immediately, and no member had a leader, the client would use up its
  * attempts before an election ends.
  */
 static uint64_t redirect_ms(const struct service *s)
@@ -74,7 +74,8 @@ void redirect_set_limits(struct rpc_call *c, struct node_proposal *p)
 
     p->give_up_ms = service_give_up_ms(c);
     if (is_redirectable(c)) {
-        node_stay_in_sync(s->node); /* or it would not notice that it lags */
+        /* Otherwise it would not detect that it lags. */
+        node_stay_in_sync(s->node);
         p->redirect_ms = redirect_ms(s);
     }
 }

@@ -1,13 +1,14 @@
 /*
  * redirect.h - sends etcd's Go client to another member if this one cannot
- * serve its call, for whatever reason. Each call is used on its server's
- * thread.
+ * serve its call, for whatever reason. Call these functions on the thread of
+ * the call's server.
  *
  * That client spreads its calls over all members that it is connected to. It
- * retries a write only after UNAVAILABLE with one particular text, and makes at
- * most 100 attempts, with backoffs of 25 ms or less. So the rest of the server
- * fails a call with its real reason, and this module replaces the text if the
- * call had no effect. The trailer pawl-error still names the reason.
+ * retries a write only after UNAVAILABLE with one particular error message, and
+ * makes at most 100 attempts, with backoffs of 25 ms or less. So the rest of
+ * the server fails a call with its real reason, and this module replaces the
+ * message if the call had no effect. The trailer pawl-error still names the
+ * reason.
  */
 #ifndef PAWL_REDIRECT_H
 #define PAWL_REDIRECT_H

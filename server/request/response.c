@@ -19,7 +19,7 @@
  * its request, and is not counted. */
 #define SMALL_WORK 8
 
-/* A response that is being built. In the call's arena. */
+/* A response that is being built. It lives in the call's arena. */
 struct response {
     struct call_context context; /* must be first, for casts */
     struct rpc_call *call;
@@ -30,8 +30,8 @@ struct response {
     /* The encoded parts. For a unary call, they follow RPC_HEAD_BYTES_MAX bytes
      * that are reserved for head. */
     struct buffer packed;
-    uint64_t started_ms; /* when it was started, by node_now_ms() */
-    size_t held;         /* bytes counted with rpc_call_hold() */
+    uint64_t started_ms; /* when it was started, in node_now_ms() time */
+    size_t held;         /* bytes charged with rpc_call_hold() */
     /* Keeps the revision readable, if it was fixed at the start. */
     struct kv_pin pin;
     /*
@@ -113,7 +113,7 @@ static void fail(struct response *r, enum status st, const char *text)
     rpc_call_fail_with(c, st, text);
 }
 
-/* Counts the cursor's memory for the connection. Returns false if that is too
+/* Charges the cursor's memory to the connection. Returns false if that is too
  * much, and the call has failed. */
 static bool hold_memory(struct response *r)
 {
@@ -275,7 +275,8 @@ void response_count_work(const struct service *s, size_t work)
     }
 }
 
-/* A read that waits in response_charge_or_defer(). In the call's arena. */
+/* A read that waits in response_charge_or_defer(). It lives in the call's
+ * arena. */
 struct deferred_call {
     struct call_context context; /* must be first, for casts */
     struct deferred_read deferred;

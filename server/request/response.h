@@ -1,13 +1,14 @@
 /*
  * response.h - responses that a cursor (statedb/cursor.h) builds in steps:
- * Range and RangeStream, a transaction or a delete that returns many pairs, and
- * lists.
+ * Range and RangeStream, a transaction or a delete that returns many key-value
+ * pairs, and lists.
  *
- * After each step, the memory of the cursor is counted for the call's
- * connection. The call fails if that memory exceeds the connection's share, or
- * 256 MiB. The large responses of one connection are built one after the other,
- * so together they need little more memory than the largest. A stream sends the
- * output of each step, and pauses while its client does not read. Main thread.
+ * After each step, the memory of the cursor is charged to the call's
+ * connection. The call fails if that memory exceeds the connection's share of
+ * the memory budget, or 256 MiB. The large responses of one connection are
+ * built one after the other, so together they need little more memory than the
+ * largest. A stream sends the output of each step, and pauses while its client
+ * does not read. Main thread.
  */
 #ifndef PAWL_RESPONSE_H
 #define PAWL_RESPONSE_H
@@ -40,27 +41,27 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
 void response_count_parts(struct rpc_call *c);
 
 /*
- * A read that is served at once, without a cursor, still uses up the event loop
- * iteration's work budget (task.h). The first function returns how much
- * work such a read may do; a larger one needs a cursor. The second one counts
- * the work that was done. A small get is always served at once, and is not
- * counted.
+ * A read that is served in a single step, without a cursor, still uses up the
+ * event loop iteration's work budget (task.h). The first function returns how
+ * much work such a read may do; a larger one needs a cursor. The second one
+ * counts the work that was done. A small get is always served immediately, and
+ * is not counted.
  */
 size_t response_work_at_once(const struct service *s);
 void response_count_work(const struct service *s, size_t work);
 
 /*
- * For the handler of a read whose response is one item of the given size.
- * Returns true if the handler may send the response now, and counts that work.
- * Returns false if too little of the iteration's work budget is left. Then
- * serve() is called again later, by read_defer(), and this function returns
- * true.
+ * Charges a read to the work budget, or defers it. Use it in the handler of a
+ * read whose response is one item of the given size. Returns true if the
+ * handler may send the response now, and counts that work. Returns false if too
+ * little of the iteration's work budget is left. Then serve() is called again
+ * later, by read_defer(), and this function returns true.
  */
 bool response_charge_or_defer(struct rpc_call *c, size_t bytes,
                               method_handler *serve);
 
 /* The handler of Range and of RangeStream, once the state may be read. A small
- * range is sent at once, without a cursor. */
+ * range is sent immediately, without a cursor. */
 void response_send_range(struct rpc_call *c, const void *request);
 /* The on_sent of RangeStream. */
 void response_on_sent(struct rpc_call *c);

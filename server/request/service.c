@@ -1,5 +1,5 @@
 /*
- * service.c - the condition of this member, and the parts of responses that all
+ * service.c - the status of this member, and the parts of responses that all
  * methods share.
  */
 #include "server/request/service.h"
@@ -14,7 +14,7 @@
  * client still receives the reason, and learns that a write was not applied. */
 #define RESPONSE_MS 200
 
-/* ---- the condition of this member ---------------------------------------- */
+/* ---- the status of this member ------------------------------------------- */
 
 const struct member *service_own_member(const struct service *s)
 {
@@ -25,8 +25,11 @@ bool service_is_learner(const struct service *s)
 {
     const struct member *m = service_own_member(s);
 
-    /* Before the first entry is applied, the list of members is empty, so the
-     * log decides. Requests to an initial member should wait then. */
+    /*
+     * Before the first entry is applied, the list of members is empty, so the
+     * configuration in the log is used. Requests to an initial member should
+     * wait during that time.
+     */
     if (applier_member_set(s->applier)->n == 0) {
         return !node_is_voter(s->node, s->config.member_id);
     }

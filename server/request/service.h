@@ -1,6 +1,6 @@
 /*
  * service.h - what the handlers of all gRPC methods share: the configuration,
- * the node, the condition of this member, response headers and errors.
+ * the node, the status of this member, response headers and errors.
  *
  * State that belongs to one service is not here: see service_state().
  * server/api/api.h creates all of it. Main thread.
@@ -92,7 +92,7 @@ static inline const struct auth *service_auth(const struct rpc_call *c)
     return applier_auth(service_of(c)->applier);
 }
 
-/* ---- the condition of this member ---------------------------------------- */
+/* ---- the status of this member ------------------------------------------- */
 
 /* Returns NULL if this member is not in the configuration (yet). */
 const struct member *service_own_member(const struct service *s);
@@ -119,7 +119,7 @@ bool service_member_is_full(const struct service *s, raft_id id);
 /* ---- requests and responses ---------------------------------------------- */
 
 /* request has the type of the method, and is valid as long as the call. For a
- * stream of requests, the handler is called once with NULL when it opens. */
+ * client-streaming call, the handler is called once with NULL when it opens. */
 typedef void method_handler(struct rpc_call *c, const void *request);
 
 /* Returns ST_OK, or ST_REQUEST_TOO_LARGE and sets details for the client. */
@@ -140,9 +140,9 @@ void service_fill_header(const struct service *s,
                          Etcdserverpb__ResponseHeader *h, int64_t revision);
 
 /*
- * Ends a call with an error. text has more details than status_text(), or is
- * NULL. Errors of etcd's Lock and Election services get the code Unknown, as in
- * etcd, except those that clients should retry.
+ * Ends a call with an error. text is a more detailed message than
+ * status_text(), or is NULL. Errors of etcd's Lock and Election services get
+ * the code Unknown, as in etcd, except those that clients should retry.
  */
 void service_fail(struct rpc_call *c, enum status st, const char *text);
 
@@ -159,8 +159,8 @@ uint64_t service_give_up_ms(const struct rpc_call *c);
  */
 struct call_context {
     void (*cancel)(struct call_context *w);
-    /* The log decides the outcome of the call, so a later change of permissions
-     * must not end it. */
+    /* The Raft log determines the outcome of the call, so a later change of
+     * permissions must not end it. */
     bool is_decided;
 };
 /* The rpc_method.on_close of methods whose calls have such a context. */

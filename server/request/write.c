@@ -1,5 +1,6 @@
 /*
- * write.c - from a request to a proposal, and from its outcome to the response.
+ * write.c - turns a request into a proposal, and the proposal's outcome into
+ * the response.
  */
 #include "server/request/write.h"
 
@@ -12,7 +13,9 @@
 #include "server/request/caller.h"
 #include "server/request/redirect.h"
 
-/* A call that waits until its command is applied. In the call's arena. */
+/*
+ * A call that waits until its command is applied. It lives in the call's arena.
+ */
 struct write_call {
     struct call_context context; /* must be first, for casts */
     struct node_proposal proposal;
@@ -22,7 +25,7 @@ struct write_call {
     const Pawl__Command__V1__Sequence *sequence; /* or NULL */
     write_reply *reply;
     bool takes_any_result; /* see write_with_any_result() */
-    /* A change of the members uses these two fields instead of reply. */
+    /* A membership change uses these two fields instead of reply. */
     void (*reply_members)(struct rpc_call *c, raft_id member);
     raft_id member;
 };

@@ -8,17 +8,17 @@
 #include "server/request/service.h"
 
 /* The writes that were sent to the leader, and whose calls have ended since.
- * All zero at first. */
+ * Initially all zero. */
 struct writes {
     LIST_HEAD(, canceled_write) canceled;
 };
-/* Gives up the canceled writes, as if they had timed out. */
+/* Abandons the canceled writes, as if they had timed out. */
 void writes_stop(struct writes *ws);
 
 /*
  * A pointer to a command that has the message in one field of its oneof, as in
  * COMMAND_WITH(PUT, put, request). The command lives until the end of the
- * enclosing block. The message is only read.
+ * enclosing block. The message is not modified.
  */
 #define COMMAND_WITH(CASE, field, message)                                     \
     (&(Pawl__Command__V1__Command){                                            \
@@ -51,12 +51,13 @@ void write_with_any_result(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
 void write_reply_header(struct rpc_call *c, const struct applied *result);
 
 /*
- * Proposes a change of the members. change is borrowed. reply() gets the id of
- * the member that was added; for other changes, of the changed member.
+ * Proposes a membership change. change is borrowed. reply() gets the id of the
+ * member that was added; for other changes, of the changed member.
  *
  * A configuration takes effect when it is in the log, before it is applied. So
- * neither a fence nor permissions can be checked at apply time. The method must
- * be a METHOD_READ, which refuses a fence and has current permissions.
+ * neither a fencing token nor permissions can be checked at apply time. The
+ * method must be a METHOD_READ, which refuses a fencing token and has
+ * up-to-date permissions.
  */
 void write_members(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
                    void (*reply)(struct rpc_call *c, raft_id member));
@@ -78,9 +79,9 @@ bool write_is_sent(const struct rpc_call *c);
 void write_set_outcome(struct rpc_call *c, enum status st,
                        const struct applied *result);
 /*
- * Sets the outcome of a call whose command was executed, but did not reach the
- * goal of the request. A retry with the same sequence would not reach it
- * either.
+ * Sets the outcome of a call whose command was executed, but did not achieve
+ * what the request asked for. A retry with the same sequence number would not
+ * achieve it either.
  */
 void write_set_failed(struct rpc_call *c);
 
