@@ -16,13 +16,14 @@
 
 #define TOUCH_MS 20000
 
-/* etcd's defaults. */
+/* These defaults are the same as etcd's. */
 #define PROGRESS_INTERVAL_MS 600000
 #define AUTH_TOKEN_TTL_S 300
 #define BCRYPT_COST 10
 
 #define BULK_BYTES ((size_t)4 << 10)
-#define FRAGMENT_OVERHEAD ((size_t)512 << 10) /* WAT22 */
+/* WAT22 in docs/etcd-behaviour.md. */
+#define FRAGMENT_OVERHEAD ((size_t)512 << 10)
 
 #define SET_DEFAULT(field, value) ((field) = (field) ? (field) : (value))
 
@@ -162,9 +163,11 @@ bool api_iteration(struct api *api)
     return waiters_iteration(api->waiters) || more;
 }
 
-/* Returns true if a call is open whose client concludes from the absence of
- * messages that nothing has changed. That is right only if the member is in
- * sync (node/read.h). */
+/*
+ * Returns true if a call is open whose client concludes from the absence of
+ * messages that nothing has changed. That conclusion is valid only if the
+ * member is in sync (node/read.h).
+ */
 static bool calls_need_in_sync(const struct api *api)
 {
     return keep_alives_need_in_sync(&api->keep_alives) ||
@@ -179,8 +182,9 @@ static bool calls_need_in_sync(const struct api *api)
  * these calls fail, so that their clients try another member before their
  * leases expire.
  *
- * A member that starts, or has no leader, needs a confirmation even without
- * such calls. So it refuses the first call at once if the outage lasts.
+ * A member that starts, or has no leader, tries to confirm that it is in sync
+ * even without such calls, so that it can refuse the first one immediately if
+ * the outage lasts.
  */
 static void end_calls_if_stale(struct api *api)
 {

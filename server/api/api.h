@@ -1,6 +1,6 @@
 /*
- * api.h - all gRPC services of the client port together, as the rest of pawld
- * sees them. Main thread.
+ * api.h - the interface through which the rest of pawld drives all gRPC
+ * services of the client port. Main thread.
  *
  *     api_new(), api_serve()
  *     api_iteration(), api_tick()   after the same steps of the node
@@ -30,8 +30,8 @@ struct api_config {
     struct member_parts parts;
 };
 
-/* The parts of the client port. None of them sees this struct: a part gets the
- * service, and the parts below it that it needs. */
+/* The components of the client port. None of them sees this struct: each one
+ * gets the struct service, and the lower-level components that it needs. */
 struct api {
     struct service service;
     /* server/request/ */
@@ -64,7 +64,7 @@ struct api {
 /* config is copied. */
 struct api *api_new(struct rpc_loop *loop, struct node *node,
                     const struct api_config *config);
-void api_free(struct api *api); /* NULL is fine */
+void api_free(struct api *api); /* accepts NULL */
 /* Adds the methods of all services to the client port. */
 void api_serve(struct api *api, struct rpc_server *server);
 /* Call this after each node_iteration(), before the responses are sent. Returns

@@ -14,8 +14,9 @@
 #include "server/login/passwords.h"
 #include "server/request/write.h"
 
-/* In a backup, the name of a user or role is a key of bbolt, which has this
- * limit. */
+/*
+ * In a backup, the name of a user or role is a bbolt key, which has this limit.
+ */
 #define NAME_BYTES_MAX 32768
 
 /* ---- the renewal of logins ----------------------------------------------- */
@@ -97,7 +98,7 @@ void logins_tick(struct logins *l)
 /* ---- changes ------------------------------------------------------------- */
 
 /* Defines the handler propose_FIELD(), which proposes an AuthChange that has
- * the message m in this field. m is only read. */
+ * the message m in this field. m is not modified. */
 #define DEFINE_PROPOSE(field, FIELD)                                           \
     static void propose_##field(struct rpc_call *c, const void *m)             \
     {                                                                          \
@@ -149,7 +150,7 @@ static void on_enable(struct rpc_call *c, const void *m)
     Pawl__Command__V1__AuthEnable rq = PAWL__COMMAND__V1__AUTH_ENABLE__INIT;
     uint64_t key[4];
 
-    (void)m; /* has no fields */
+    (void)m; /* the request has no fields */
     for (size_t i = 0; i < ARRAY_LENGTH(key); i++) {
         key[i] = random_u64();
     }
@@ -159,7 +160,7 @@ static void on_enable(struct rpc_call *c, const void *m)
 
 /* ---- passwords ----------------------------------------------------------- */
 
-/* A call that waits for a password hash. In the call's arena. */
+/* A call that waits for a password hash. It lives in the call's arena. */
 struct password_call {
     struct call_context context;
     struct password_task *task;
@@ -168,7 +169,7 @@ struct password_call {
      * function that proposes the request then. */
     char **hash;
     method_handler *propose;
-    /* For a login: */
+    /* The following fields are used for a login. */
     struct auth_subject who;
     const char *expected; /* the stored hash of the user's password */
     /*
@@ -375,7 +376,7 @@ static void serve_status(struct rpc_call *c, const void *m)
     Etcdserverpb__AuthStatusResponse rs =
         ETCDSERVERPB__AUTH_STATUS_RESPONSE__INIT;
 
-    (void)m; /* has no fields */
+    (void)m; /* the request has no fields */
     rs.header = service_header_now(c);
     rs.enabled = auth_is_enabled(a);
     rs.authrevision = auth_revision(a);
@@ -430,7 +431,7 @@ static void serve_user_list(struct rpc_call *c, const void *m)
         ETCDSERVERPB__AUTH_USER_LIST_RESPONSE__INIT;
     const struct auth_user *users = auth_users(service_auth(c), &rs.n_users);
 
-    (void)m; /* has no fields */
+    (void)m; /* the request has no fields */
     if (!may_see(c, NULL, NULL)) {
         return;
     }
@@ -475,7 +476,7 @@ static void serve_role_list(struct rpc_call *c, const void *m)
         ETCDSERVERPB__AUTH_ROLE_LIST_RESPONSE__INIT;
     const struct auth_role *roles = auth_roles(service_auth(c), &rs.n_roles);
 
-    (void)m; /* has no fields */
+    (void)m; /* the request has no fields */
     if (!may_see(c, NULL, NULL)) {
         return;
     }
@@ -487,8 +488,8 @@ static void serve_role_list(struct rpc_call *c, const void *m)
     rpc_call_reply(c, &rs.base);
 }
 
-/* A change is a METHOD_VOTER, so that it refuses a fence and a sequence. All
- * reads are linearizable, as in etcd. */
+/* Changes have the kind METHOD_VOTER, so they refuse a fencing token and a
+ * sequence number. All reads are linearizable, as in etcd. */
 #define CHANGE(name, type, handler)                                            \
     ETCD_METHOD("Auth/" name, auth_##type##_request, METHOD_VOTER,             \
                 service_check_request_size, handler)

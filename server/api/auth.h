@@ -9,9 +9,9 @@
 #include "server/request/method.h"
 
 struct login_config {
-    const char *token;    /* borrowed; see tokens_new(); NULL: "simple" */
-    uint64_t token_ttl_s; /* 0: 300 */
-    unsigned bcrypt_cost; /* 0: 10 */
+    const char *token; /* borrowed; see tokens_new(); NULL selects "simple" */
+    uint64_t token_ttl_s; /* 0 selects 300 */
+    unsigned bcrypt_cost; /* 0 selects 10 */
 };
 
 /* Only auth.c uses the fields. */

@@ -53,8 +53,8 @@ static void on_remove(struct rpc_call *c, const void *m)
     change(c, rq->prefix, (ProtobufCBinaryData){0, NULL});
 }
 
-/* A call of List. list.next is the last prefix that was listed. In the call's
- * arena. */
+/* The state of a List call. list.next is the last prefix that was listed. It
+ * lives in the call's arena. */
 struct list_call {
     struct cursor_list list; /* must be first, for casts */
     const struct applier *applier;
@@ -87,7 +87,7 @@ static void serve_list(struct rpc_call *c, const void *m)
 {
     struct list_call *lc = arena_alloc(rpc_call_arena(c), sizeof(*lc));
 
-    (void)m; /* has no fields */
+    (void)m; /* the request has no fields */
     lc->list.step = list_step;
     lc->applier = service_of(c)->applier;
     pawl__v1__list_guards_response__init(&lc->head);

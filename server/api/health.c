@@ -10,14 +10,14 @@
 #include "server/node/read.h"
 #include "server/node/recovery.h"
 
-/* A call of Check that waits for the status. In the call's arena. */
+/* A Check call that waits for the status. It lives in the call's arena. */
 struct health_check {
     struct call_context context; /* must be first, for casts */
     struct node_read read;
     struct rpc_call *call;
 };
 
-/* A call of Watch for the empty service name. In the call's arena. */
+/* A Watch call for the empty service name. It lives in the call's arena. */
 struct health_watch {
     LIST_ENTRY(health_watch) link;
     struct rpc_call *call;
@@ -88,8 +88,8 @@ static void on_check(struct rpc_call *c, const void *m)
     struct health_check *check;
     serving_status status;
 
-    /* pawl's clients probe a member with an unknown service. That must not
-     * cost a request to the leader, as find_status() may. */
+    /* pawl's clients probe a member by asking for an unknown service. A probe
+     * must not cause a request to the leader, which find_status() may send. */
     if (rq->service[0] != '\0') {
         rpc_call_finish(c, GRPC_NOT_FOUND, "unknown service");
         return;
@@ -158,7 +158,9 @@ void health_watches_tick(struct health_watches *hw, const struct service *s)
     serving_status status;
     struct health_watch *w;
 
-    /* find_status() keeps the member in sync, which is not free. */
+    /*
+     * find_status() keeps the member in sync, which costs read index requests.
+     */
     if (LIST_EMPTY(&hw->all)) {
         return;
     }

@@ -9,7 +9,7 @@
 
 typedef Grpc__Health__V1__HealthCheckResponse__ServingStatus serving_status;
 
-/* The calls of Watch. All zero at first. */
+/* The open Watch calls. Initially all zero. */
 struct health_watches {
     LIST_HEAD(, health_watch) all;
     serving_status sent; /* all calls have this status, unless it is UNKNOWN */

@@ -13,9 +13,10 @@
 #include "server/request/response.h"
 
 /*
- * The most changes in one response (a page). The changes of a page are listed
- * at once; only their values are read in steps. So a page has fewer changes if
- * little of the event loop iteration's work budget is left.
+ * The maximum number of changes in one response (a page). The changes of a page
+ * are listed in a single step; only their values are read in steps. So a page
+ * has fewer changes if little of the event loop iteration's work budget is
+ * left.
  */
 #define PAGE_CHANGES_MAX 100
 /* The units of work (task.h) for one change, without the copies of its key and
@@ -47,7 +48,7 @@ static bool find_change(const struct service *s, struct slice key,
     }
     record = revmeta_find(applier_revmeta(s->applier), change->revision);
     change->time = record.time_s;
-    change->user = (char *)(uintptr_t)record.user.data; /* only read */
+    change->user = (char *)(uintptr_t)record.user.data; /* never modified */
     return true;
 }
 

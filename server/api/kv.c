@@ -1,6 +1,6 @@
 /*
- * kv.c - etcdserverpb.KV, and pawl.v1.KV, whose writes require a fence or a
- * sequence. Txn is in txn.c, and Compact in storage.c.
+ * kv.c - etcdserverpb.KV, and pawl.v1.KV, whose writes require a fencing token
+ * or a sequence number. Txn is in txn.c, and Compact in storage.c.
  */
 #include "server/api/services.h"
 #include "server/request/read.h"
@@ -13,8 +13,8 @@ static enum status check_range(struct rpc_call *c, const void *m)
     return kv_check_range(m);
 }
 
-/* Returns etcd's error text if the request has an option that RangeStream does
- * not support, or else NULL. */
+/* Returns etcd's error message if the request has an option that RangeStream
+ * does not support, or else NULL. */
 static const char *unsupported_in_stream(const Etcdserverpb__RangeRequest *rq)
 {
     bool by_key =
@@ -44,8 +44,11 @@ static void on_range_stream(struct rpc_call *c, const void *m)
     }
 }
 
-/* Sends rs, the response to a put or a delete, whose header is *header. Large
- * previous pairs are read in steps, so rs must be in the call's arena. */
+/*
+ * Sends rs, the response to a put or a delete, whose header is *header. Large
+ * previous key-value pairs (prev_kv) are read in steps, so rs must be in the
+ * call's arena.
+ */
 static void reply_with_prev_kvs(struct rpc_call *c, const ProtobufCMessage *rs,
                                 Etcdserverpb__ResponseHeader **header,
                                 const struct applied *result)

@@ -104,7 +104,8 @@ struct keep_alive_stream {
     struct keep_alives *all;
     struct rpc_call *call;
     struct keep_alive_list list;
-    /* The keepalives in the list: all, and those that the node is serving. */
+    /* The number of keepalives in the list, and how many of them the node is
+     * serving. */
     size_t n, n_started;
     /* The first keepalive that is not started, or NULL. No later one is started
      * either. */
@@ -318,17 +319,22 @@ void keep_alives_fail_stale(struct keep_alives *all, enum status st)
 
 /* ---- LeaseTimeToLive, LeaseLeases ---------------------------------------- */
 
-/* There may be a million leases, or a million keys of one lease, so a cursor
- * lists them in steps. A lease that is granted or ends meanwhile may or may not
- * be listed. */
+/*
+ * There may be a million leases, or a million keys of one lease, so a cursor
+ * lists them in steps. A lease that is granted or revoked in the meantime may
+ * or may not be listed.
+ */
 #define STEP_ITEMS 128
 #define FIELD_LEASES 2 /* a field number in LeaseLeasesResponse */
 
-/* A call of LeaseTimeToLive. The remaining TTL comes from the leader. The keys
- * are read from the state of this member, after a read index. In the call's
- * arena. */
+/*
+ * A LeaseTimeToLive call. The remaining TTL comes from the leader. The keys are
+ * read from the state of this member, after a read index. It lives in the
+ * call's arena.
+ */
 struct ttl_call {
-    struct call_context context; /* first; used while the leader is asked */
+    /* Must be first; used during the query to the leader. */
+    struct call_context context;
     struct node_lease_query query;
     struct rpc_call *call;
     Etcdserverpb__LeaseTimeToLiveResponse head;
@@ -408,7 +414,8 @@ static void on_time_to_live(struct rpc_call *c, const void *m)
     t->context.cancel = cancel_time_to_live;
     t->call = c;
     t->query.id = rq->id;
-    /* The TTL is new, so the permission to see it must not be old. */
+    /* The TTL comes from the leader and is up to date, so the permission check
+     * must not use stale state either. */
     t->query.needs_in_sync = auth_is_enabled(service_auth(c));
     t->query.read.give_up_ms = redirect_give_up_ms(c);
     t->query.done = time_to_live_done;
@@ -416,9 +423,11 @@ static void on_time_to_live(struct rpc_call *c, const void *m)
     node_lease_query(service_of(c)->node, &t->query);
 }
 
-/* A call of LeaseLeases. It is a linearizable read, because the request has no
- * field "serializable"; etcd reads the local state instead (LEA12). In the
- * call's arena. */
+/*
+ * A LeaseLeases call. It is a linearizable read, because the request has no
+ * field "serializable"; etcd reads the local state instead (LEA12). It lives in
+ * the call's arena.
+ */
 struct leases_call {
     struct cursor_list leases; /* must be first, for casts */
     struct rpc_call *call;
@@ -478,7 +487,7 @@ static void on_leases(struct rpc_call *c, const void *m)
 {
     struct leases_call *lc = arena_alloc(rpc_call_arena(c), sizeof(*lc));
 
-    (void)m; /* has no fields */
+    (void)m; /* the request has no fields */
     lc->leases.step = list_leases;
     lc->leases.sorter.compare = compare_expiry;
     lc->call = c;

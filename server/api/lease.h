@@ -8,8 +8,8 @@
 
 /*
  * The first keepalives of a stream, up to this number, need less memory than
- * the stream itself. They are not counted in the client's share, so they are
- * served even when memory is short.
+ * the stream itself. They are not counted in the client's share of the memory
+ * budget, so they are served even when memory is short.
  */
 #define OWN_KEEP_ALIVES 16
 /*
@@ -17,19 +17,21 @@
  * event loop iteration. To keep iterations short and fair, it gets only about
  * this many at a time. A stream may always have one keepalive at the node, and
  * more as long as the capacity left for other streams exceeds its own number.
- * The other keepalives wait in their stream. The calls of Renew count too.
+ * The other keepalives wait in their stream. Renew calls count toward this
+ * limit too.
  */
 #define STARTED_KEEP_ALIVES_MAX 16384
 
-/* The keepalive streams of this member. All zero at first. */
+/* The keepalive streams of this member. Initially all zero. */
 struct keep_alives {
-    LIST_HEAD(, keep_alive_stream) leader_streams; /* they require a leader */
+    LIST_HEAD(, keep_alive_stream) leader_streams; /* streams with hasleader */
     size_t n_started; /* keepalives of all streams that the node is serving */
 };
 
 extern const struct method_table lease_service, pawl_lease_service;
 
-/* Is a stream open that requires a leader, and so a member that is in sync? */
+/* Returns true if an open stream requires a leader, and therefore needs this
+ * member to be in sync. */
 bool keep_alives_need_in_sync(const struct keep_alives *all);
 /* Ends those streams with st, the result of node_check_stale(). */
 void keep_alives_fail_stale(struct keep_alives *all, enum status st);

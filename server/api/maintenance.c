@@ -43,9 +43,11 @@ static bool has_no_space_alarm(const struct alarm *alarms, size_t n,
     return false;
 }
 
-/* Lists the alarms that clients have activated, and NOSPACE for each member
- * that reports that it is full. The type NONE selects all alarms. The list
- * needs no read index, because a full member may be unable to get one. */
+/*
+ * Lists the alarms that clients have activated, and NOSPACE for each member
+ * that reports that it is out of space. The type NONE selects all alarms. The
+ * list needs no read index, because such a member may be unable to get one.
+ */
 static void list_alarms(const struct service *s, struct rpc_call *c,
                         Etcdserverpb__AlarmType type,
                         Etcdserverpb__AlarmResponse *rs)
@@ -115,7 +117,8 @@ static void on_alarm(struct rpc_call *c, const void *m)
 /* ---- status -------------------------------------------------------------- */
 
 /*
- * Adds text to the errors of the status, unless it is NULL. text is only read.
+ * Adds text to the errors of the status, unless it is NULL. text is not
+ * modified.
  */
 static void add_error(Etcdserverpb__StatusResponse *rs, const char *text)
 {
@@ -135,11 +138,12 @@ static void on_status(struct rpc_call *c, const void *m)
     Etcdserverpb__AlarmResponse alarms = ETCDSERVERPB__ALARM_RESPONSE__INIT;
     struct arena *arena = rpc_call_arena(c);
 
-    (void)m; /* has no fields */
-    /* The response does not wait, but a later one reports a stale member. */
+    (void)m; /* the request has no fields */
+    /* This response does not wait for the confirmation, but a later one will
+     * report it if the member is stale. */
     node_stay_in_sync(s->node);
     rs.header = service_header_now(c);
-    rs.version = (char *)ETCD_VERSION; /* only read */
+    rs.version = (char *)ETCD_VERSION; /* never modified */
     rs.storageversion = (char *)SERVICE_STORAGE_VERSION;
     rs.dbsize = (int64_t)statedb_bytes(s->config.statedb);
     rs.dbsizeinuse = (int64_t)statedb_bytes_in_use(s->config.statedb);
@@ -227,7 +231,7 @@ static void on_snapshot(struct rpc_call *c, const void *m)
 {
     struct service *s = service_of(c);
 
-    (void)m; /* has no fields */
+    (void)m; /* the request has no fields */
     if (s->parts->snapshots == NULL) {
         rpc_call_finish(c, GRPC_UNIMPLEMENTED,
                         "pawl: this member cannot send backups");
@@ -271,7 +275,7 @@ static enum status check_move(struct rpc_call *c, const void *m)
 {
     const struct service *s = service_of(c);
 
-    (void)m; /* the core checks the target */
+    (void)m; /* the Raft core checks the target */
     return raft_role(node_raft(s->node)) == RAFT_LEADER ? ST_OK : ST_NOT_LEADER;
 }
 

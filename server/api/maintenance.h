@@ -7,7 +7,7 @@
 
 #include "server/request/method.h"
 
-/* The calls of MoveLeader that wait for the transfer. All zero at first. */
+/* The MoveLeader calls that wait for the transfer. Initially all zero. */
 struct leader_moves {
     LIST_HEAD(, move_call) calls;
 };

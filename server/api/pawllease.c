@@ -1,19 +1,19 @@
 /*
  * pawllease.c - pawl.v1.Lease. etcd's service of that name is in lease.c.
  *
- * One call of Renew renews many leases. Each lease has its own query to the
- * node, so it cannot fail the others, or delay them for long. The queries are
- * started in the order of the request, as far as the limits of lease.h allow.
- * The call ends in one of these ways:
+ * One Renew call renews many leases. Each lease has its own query to the node,
+ * so it cannot fail the others, or delay them for long. The queries are started
+ * in the order of the request, as far as the limits of lease.h allow. The call
+ * ends in one of these ways:
  *
  * - All queries have succeeded. It responds.
  * - A query fails, or none ends for STALL_MS, after another one has succeeded.
  *   It responds with the results that it has.
  * - A query fails before any has succeeded. The call fails with that status.
  *
- * The response is a liveness signal. So results that have waited for other
- * queries are sent only if the member is still in sync; otherwise they do not
- * count.
+ * Clients treat the response as a liveness signal, so results that have waited
+ * for other queries are sent only if the member is still in sync; otherwise
+ * they do not count.
  */
 #include <stdlib.h>
 
@@ -42,14 +42,15 @@ struct renewal {
     int64_t *result; /* its element of owner->ttls */
 };
 
-/* A call of Renew. In the call's arena. */
+/* The state of a Renew call. It lives in the call's arena. */
 struct renew_call {
     struct call_context context; /* must be first, for casts */
     struct rpc_call *call;
     const Pawl__V1__RenewRequest *request;
-    struct keep_alives *all; /* its n_started includes ours */
+    struct keep_alives *all; /* its n_started includes this call's queries */
     int64_t
-        *ttls;   /* in seconds, for each lease of the request; 0: it is gone */
+        /* In seconds, for each lease of the request; 0 if it does not exist. */
+        *ttls;
     size_t next; /* the first lease that is not started */
     LIST_HEAD(, renewal) started;
     size_t n_started;    /* the length of that list */
@@ -76,7 +77,7 @@ static void renewal_free(struct renewal *r)
     free(r);
 }
 
-/* Stops all work of the call. Each way in which a call ends runs this once. */
+/* Stops all work of the call. It runs exactly once, however the call ends. */
 static void cancel(struct call_context *context)
 {
     struct renew_call *rc = (struct renew_call *)context;
@@ -104,7 +105,8 @@ static void respond(struct renew_call *rc)
     rpc_call_reply(rc->call, &rs.base);
 }
 
-/* May the call respond now, although its last query has not succeeded? */
+/* Returns true if the call may send a partial response now, although its last
+ * query has not succeeded. */
 static bool may_respond_in_part(const struct renew_call *rc)
 {
     return rc->has_result && node_is_in_sync(service_of(rc->call)->node);
@@ -150,7 +152,8 @@ static void renewal_done(struct node_lease_query *q, enum status st,
     if (st == ST_OK && q->renew) {
         *r->result = ttl_s;
     } else if (st == ST_OK && granted_ttl_s == 0) {
-        *r->result = 0; /* a lease that the user may not renew is gone */
+        /* The user may not renew it, but it does not exist anyway. */
+        *r->result = 0;
     }
     renewal_free(r);
     is_complete = rc->n_started == 0 && !has_unstarted(rc);
@@ -265,7 +268,8 @@ static void start_call(struct rpc_call *c, const void *m)
     }
 }
 
-/* The call waits as a whole, so that may_renew() has current permissions. */
+/* The whole call waits until the member is in sync, so that may_renew() sees
+ * up-to-date permissions. */
 static void on_renew(struct rpc_call *c, const void *m)
 {
     read_when_in_sync(c, m, start_call);

@@ -8,7 +8,7 @@
 #include "server/node/proposal.h"
 #include "server/request/service.h"
 
-/* All zero at first. Only publish.c uses the fields. */
+/* Initially all zero. Only publish.c uses the fields. */
 struct publisher {
     struct node_proposal proposal; /* must be first, for casts */
     struct arena arena;

@@ -10,8 +10,8 @@
 extern const struct method_table kv_service, guard_service, history_service,
     cluster_service;
 
-/* The check and the handler of Txn. They are in txn.c, and kv.c has their rows.
- */
+/* The validation function and the handler of Txn. They are defined in txn.c,
+ * and listed in the method table of kv.c. */
 enum status txn_method_check(struct rpc_call *c, const void *m);
 void txn_method_handler(struct rpc_call *c, const void *m);
 

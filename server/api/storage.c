@@ -10,10 +10,10 @@
  * written early for the call, without the usual delay. A physical compaction is
  * complete after this phase.
  *
- * Then a hash takes steps on the state thread, between that thread's writes.
- * Only one call at a time has a step there, so that many calls cannot delay the
- * writes. The others try again at the next tick. Defragment waits until the
- * state thread has packed the file.
+ * Then a hash is computed in steps on the state thread, between that thread's
+ * writes. Only one call at a time has a step there, so that many calls cannot
+ * delay the writes. The others try again at the next tick. Defragment waits
+ * until the state thread has defragmented the file.
  */
 #include "server/api/storage.h"
 
@@ -315,7 +315,7 @@ static void on_hash_kv(struct rpc_call *c, const void *m)
 
 static void on_hash(struct rpc_call *c, const void *m)
 {
-    (void)m; /* has no fields */
+    (void)m; /* the request has no fields */
     start_hash(c, 0, true);
 }
 
@@ -345,10 +345,10 @@ static void on_defragment(struct rpc_call *c, const void *m)
     uint64_t deadline_ms = rpc_call_deadline(c);
     uint64_t end_ms = UINT64_MAX;
 
-    (void)m; /* has no fields */
+    (void)m; /* the request has no fields */
     if (deadline_ms > 0) {
-        /* This is now + (deadline - now) * 3/4, also if the deadline is past.
-         */
+        /* This is now + (deadline - now) * 3/4, also if the deadline has
+         * passed. */
         end_ms = clock_ms() / 4 + deadline_ms / 4 * 3;
     }
     call_new(c, start_defragment)->end_ms = end_ms;

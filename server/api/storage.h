@@ -7,7 +7,7 @@
 
 #include "server/request/method.h"
 
-/* All zero at first. Only storage.c uses the fields. */
+/* Initially all zero. Only storage.c uses the fields. */
 struct storage_calls {
     LIST_HEAD(, storage_call) list;
     bool has_step; /* one of the calls has a step on the state thread */

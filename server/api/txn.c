@@ -4,8 +4,8 @@
  * A transaction that writes goes through the log. One that only reads is
  * executed here, after a read index like any read.
  *
- * Large ranges, old revisions and large previous pairs are read afterwards, in
- * steps (response.h).
+ * Large ranges, old revisions and large previous key-value pairs are read
+ * afterwards, in steps (response.h).
  */
 #include "server/api/services.h"
 #include "server/kv/cache.h"
@@ -19,13 +19,14 @@
  * log. The reason is that an event loop iteration serves all waiting reads, but
  * spends only a limited amount of work on entries. */
 #define READ_COMPARED_KEYS_MAX 1000
-/* The lower limit that applies if the iteration has little work left. */
+/* The lower limit that applies if little of the iteration's work budget is
+ * left. */
 #define LATE_COMPARED_KEYS_MAX 64
 
 /*
- * A read-only transaction also goes through the log if the cache still lacks
- * some of its values after this many fetches from disk. The values of an entry
- * stay in memory even if the cache is too small for them.
+ * A read-only transaction also goes through the log if the cache is still
+ * missing some of its values after this many fetches from disk. The values of
+ * an entry stay in memory even if the cache is too small for them.
  */
 #define FETCHES_MAX 64
 
@@ -47,7 +48,7 @@ static const ProtobufCMessage *message_of(const Etcdserverpb__ResponseOp *op)
 
 /*
  * Adds the responses of the operations to the cursor, in their order. *deferred
- * is the next range whose key-value pairs are not read yet, and belong into one
+ * is the next range whose key-value pairs are not read yet, and belong in one
  * of these responses.
  */
 static void add_responses(struct cursor *cursor,
@@ -125,8 +126,10 @@ static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
     write_keys(c, COMMAND_WITH(TXN, txn, (void *)rq), reply);
 }
 
-/* A read-only transaction that waits until the values that it compares are
- * fetched from disk, and is then executed again. In the call's arena. */
+/*
+ * A read-only transaction that waits until the values that it compares are
+ * fetched from disk, and is then executed again. It lives in the call's arena.
+ */
 struct cold_txn {
     struct call_context context; /* must be first, for casts */
     struct deferred_read deferred;
@@ -236,8 +239,8 @@ enum status txn_method_check(struct rpc_call *c, const void *m)
     return st;
 }
 
-/* A fence and a sequence are checked at apply time, so a read-only transaction
- * that has one of them goes through the log. */
+/* A fencing token and a sequence number are checked at apply time, so a
+ * read-only transaction that has one of them goes through the log. */
 void txn_method_handler(struct rpc_call *c, const void *m)
 {
     const Etcdserverpb__TxnRequest *rq = m;

@@ -13,7 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-/* If uthash runs out of memory, the process ends, as everywhere else. */
+/* If uthash runs out of memory, the process aborts, as everywhere else. */
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
@@ -24,7 +24,7 @@
 #include "server/request/heartbeat.h"
 #include "server/watch/hub.h"
 
-/* etcd's texts, which clients compare. */
+/* etcd's error messages, which clients compare literally. */
 #define RANGE_EMPTY "mvcc: watcher range is empty"
 #define DUPLICATE_ID "mvcc: duplicate watch ID provided on the WatchStream"
 
@@ -39,7 +39,7 @@
 /* If a stream has more watches than this, all its progress requests of one
  * event loop iteration share one pass over the watches. */
 #define FEW_WATCHES 100
-#define HEADER_BYTES_MAX 64 /* tag, length and four numbers */
+#define HEADER_BYTES_MAX 64 /* a tag, a length and four numbers */
 /* The memory that the hub needs for a watch whose range no other watch has. */
 #define RANGE_BYTES ((size_t)192)
 
@@ -90,8 +90,8 @@ struct watch_streams {
     /* The header of the last events that were sent. */
     struct packed_header header;
     LIST_HEAD(, watch_stream) streams;
-    size_t n_needing_in_sync; /* among the streams */
-    /* A pass checks all streams, in steps. */
+    size_t n_needing_in_sync; /* the number of streams with needs_in_sync */
+    /* A periodic pass over all streams, done in steps. */
     struct task checker;
     struct watch_stream *next_to_check; /* NULL between the passes */
     uint64_t checked_ms;                /* when the last pass began */
@@ -142,7 +142,7 @@ static void reject(struct watch_stream *st, const char *reason)
 
     rs.watch_id = -1;
     rs.created = rs.canceled = true;
-    rs.cancel_reason = (char *)(uintptr_t)reason; /* only read */
+    rs.cancel_reason = (char *)(uintptr_t)reason; /* never modified */
     send_plain(st, &rs, revision_now(st->owner));
 }
 
@@ -413,7 +413,7 @@ static void end_watch(struct watch *w, const char *reason)
 
     rs.watch_id = w->id;
     rs.canceled = true;
-    rs.cancel_reason = (char *)(uintptr_t)reason; /* only read */
+    rs.cancel_reason = (char *)(uintptr_t)reason; /* never modified */
     watch_free(w);
     send_plain(st, &rs, revision_now(st->owner));
 }
@@ -431,7 +431,7 @@ static void cancel(struct watch_stream *st, int64_t id)
  * The hub calls this function if the events of one revision do not fit into the
  * stream. These events must be queued together, even as fragments. If they need
  * more than half of the memory that the connection may queue, and the stream
- * has nothing queued, waiting for memory is useless: the watch is canceled.
+ * has nothing queued, waiting for memory cannot help, so the watch is canceled.
  */
 static void on_refused(void *context, struct watcher *watcher, size_t bytes)
 {
@@ -486,9 +486,11 @@ static void await_in_sync(struct watch_streams *ws)
     }
 }
 
-/* Responds to the progress requests of a stream, if all its watches are in
- * sync. The response follows all queued events, so its revision holds for the
- * whole stream. */
+/*
+ * Responds to the progress requests of a stream, if all its watches are synced.
+ * The response follows all queued events, so its revision holds for the whole
+ * stream.
+ */
 static void respond_progress(struct watch_stream *st)
 {
     int64_t revision = revision_now(st->owner);
@@ -534,8 +536,11 @@ static void request_progress(struct watch_stream *st)
 
 /* ---- permissions --------------------------------------------------------- */
 
-/* etcd's text has the prefix "rpc error" by mistake, and clients search for the
- * whole text. The caller frees the result. */
+/*
+ * Returns the cancel reason for a refused watch. etcd's message has the prefix
+ * "rpc error" by mistake, and clients search for the whole message. The caller
+ * frees the result.
+ */
 static char *refusal_text(enum status why)
 {
     const char *code =
@@ -629,7 +634,8 @@ static size_t send_heartbeat(struct heartbeat *h)
         bool is_unsynced = w->watcher.state != WATCHER_SYNCED;
 
         if (w->is_compacted) {
-            continue; /* A client of the JSON API may be unable to cancel it. */
+            /* Skip it: a JSON API client may be unable to cancel it. */
+            continue;
         }
         if (w->start > now + 1) {
             return work;
@@ -805,7 +811,7 @@ void watch_streams_fail_stale(struct watch_streams *ws, enum status status)
     struct watch_stream *st, *next;
 
     for (st = LIST_FIRST(&ws->streams); ws->n_needing_in_sync > 0; st = next) {
-        ASSERT(st != NULL); /* the count says that such a stream follows */
+        ASSERT(st != NULL); /* the counter guarantees another such stream */
         next = LIST_NEXT(st, link);
         if (st->needs_in_sync) {
             fail_stream(st, status);

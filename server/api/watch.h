@@ -11,10 +11,10 @@
 struct watch_streams;
 
 struct watch_config {
-    /* The interval of progress notifications. 0: ten minutes. */
+    /* The interval of progress notifications. 0 selects ten minutes. */
     uint64_t progress_interval_ms;
-    /* The size of the events in one response, if the watch allows fragments.
-     * 0: request_bytes_max plus 512 KiB. */
+    /* The size of the events in one response, if the watch allows fragments. 0
+     * selects request_bytes_max plus 512 KiB. */
     size_t fragment_bytes;
     size_t event_bytes_max; /* see hub_config.packed_bytes_max */
 };
@@ -27,8 +27,8 @@ struct watch_streams *watch_streams_new(struct service *s,
 void watch_streams_free(struct watch_streams *ws); /* ends all streams */
 void watch_streams_tick(struct watch_streams *ws);
 void watch_streams_touch(struct watch_streams *ws); /* see rpc_call_touch() */
-/* Is a stream open that requires a leader or has heartbeats? Such a stream
- * needs a member that is in sync. */
+/* Returns true if an open stream requires a leader or has heartbeats. Such a
+ * stream needs this member to be in sync. */
 bool watch_streams_need_in_sync(const struct watch_streams *ws);
 /* Ends those streams with st, the result of node_check_stale(). */
 void watch_streams_fail_stale(struct watch_streams *ws, enum status st);
