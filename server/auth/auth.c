@@ -1,6 +1,7 @@
 /*
- * auth.c - decisions. A user's roles are merged into two lists of ranges when
- * they change, so a decision is two binary searches: the user, and the range.
+ * auth.c - permission checks (RBAC). Whenever a user's roles change, they are
+ * merged into two lists of key ranges. A check then takes two binary searches:
+ * one for the user, and one for the range.
  */
 #include "server/auth/auth.h"
 
@@ -37,7 +38,7 @@ static struct auth_range range_of(struct slice key, struct slice range_end,
     return r;
 }
 
-/* Compare two ends of ranges: is a before b, or the same? */
+/* Compares two range ends. Returns true if a is before b or equal to it. */
 static bool ends_within(struct slice a, struct slice b)
 {
     return b.data == NULL || (a.data != NULL && slice_compare(a, b) <= 0);
@@ -134,7 +135,7 @@ static bool covers(const struct auth_ranges *rs, struct slice key,
             ends_within(range_of(key, range_end, key).end, r->end));
 }
 
-/* ---- decisions ----------------------------------------------------------- */
+/* ---- permission checks --------------------------------------------------- */
 
 /*
  * Set *u to the user of a request. If there is no such user, returns the status

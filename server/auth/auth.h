@@ -6,15 +6,15 @@
  *     auth_apply()                                         change something
  *
  * Part of the replicated state machine, so it is deterministic: no clock, no
- * randomness. Passwords are hashed, and tokens made and checked, by
+ * randomness. Passwords are hashed, and tokens are issued and verified, by
  * server/login/.
  *
- * How a request is decided:
+ * How a request is authorized:
  * 1. When it arrives, its user becomes a struct auth_subject.
- * 2. A read is decided when its read index is applied, on the state that it
+ * 2. A read is checked when its read index is applied, on the state that it
  *    reads.
  * 3. A write carries its subject in the command (user, auth_revision), and is
- *    decided when it is applied, so that permissions and writes have one order.
+ *    checked when it is applied, so that permissions and writes have one order.
  *
  * Main thread.
  */
@@ -47,7 +47,7 @@ struct auth_subject {
     uint64_t revision;
 };
 
-/* ---- decisions: ST_OK at once while authentication is off ---------------- */
+/* ---- permission checks: always ST_OK while authentication is off --------- */
 
 /*
  * May this user access all of these keys? access is AUTH_READ, AUTH_WRITE, or
@@ -61,10 +61,11 @@ struct auth_subject {
 enum status auth_check(const struct auth *a, struct auth_subject who,
                        struct slice key, struct slice range_end,
                        enum auth_access access);
-/* For requests that any user may send. The same statuses. */
+/* Checks a request that any user may send. It returns the same statuses as
+ * auth_check(). */
 enum status auth_check_user(const struct auth *a, struct auth_subject who);
-/* For requests that need the role root. The same statuses, but
- * ST_USER_NOT_FOUND if the user does not exist. */
+/* Checks a request that needs the role root. It returns the same statuses as
+ * auth_check(), but ST_USER_NOT_FOUND if the user does not exist. */
 enum status auth_check_root(const struct auth *a, struct auth_subject who);
 
 /* ---- users and roles ----------------------------------------------------- */
@@ -93,7 +94,7 @@ struct auth_ranges {
 
 struct auth_user {
     char *name;
-    char *password; /* a hash of crypt(3); "": nobody can log in as this user */
+    char *password; /* a crypt(3) hash; if "", nobody can log in as this user */
     bool no_password; /* created for client certificates only */
     uint64_t since;   /* subjects with an older revision are invalid */
     uint64_t created; /* the auth revision at creation; 0: from a backup */
@@ -180,7 +181,7 @@ bool auth_change_adds(const Pawl__Command__V1__AuthChange *change);
 
 /* The arguments that all changes of logins share. */
 struct auth_login_change {
-    uint64_t uptime_s; /* of the cluster, at this entry */
+    uint64_t uptime_s; /* the cluster's uptime at this entry */
     uint64_t ttl_s;
     struct arena *arena; /* for the records */
     /* Receives each record that has changed. */

@@ -1,7 +1,7 @@
 /*
  * change.c - commands that change users, roles and permissions. Each function
- * finds every reason to refuse before it changes anything, and notes the
- * records that it changed.
+ * completes all validation before it changes anything, and reports the records
+ * that it changed.
  */
 #include <limits.h>
 #include <string.h>
@@ -259,7 +259,7 @@ revoke_permission(struct changed *c,
     return ST_OK;
 }
 
-/* ---- on and off ---------------------------------------------------------- */
+/* ---- enabling and disabling ---------------------------------------------- */
 
 static enum status enable(struct changed *c,
                           const Pawl__Command__V1__AuthEnable *rq)
@@ -281,7 +281,7 @@ static enum status enable(struct changed *c,
 }
 
 /* The two switches below have no default, so that the build fails if one of
- * them lacks a kind of change. protobuf-c adds INT_MAX to each enum. */
+ * them is missing a kind of change. protobuf-c adds INT_MAX to each enum. */
 #pragma GCC diagnostic error "-Wswitch"
 #define CHANGE(name) PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_##name
 

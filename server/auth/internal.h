@@ -1,6 +1,6 @@
 /*
- * internal.h - what the files of server/auth/ share: the tables of users and
- * roles.
+ * internal.h - the tables of users and roles, which the files of server/auth/
+ * share.
  */
 #ifndef PAWL_AUTH_INTERNAL_H
 #define PAWL_AUTH_INTERNAL_H
@@ -8,8 +8,8 @@
 #include "server/auth/auth.h"
 
 struct auth_login {
-    uint64_t index;    /* of its log entry */
-    uint64_t expiry_s; /* an uptime of the cluster */
+    uint64_t index;    /* the index of its log entry */
+    uint64_t expiry_s; /* in cluster uptime */
 };
 
 struct auth {
@@ -41,8 +41,8 @@ void auth_remove_role(struct auth *a, struct auth_role *r);
 void auth_set_password(struct auth_user *u, const char *hash);
 void auth_set_token_key(struct auth *a, struct slice key);
 /*
- * To be added, the role must be new to u; to be removed, u must have it. Call
- * auth_update_ranges() afterwards.
+ * Add a role to u, or remove one. u must not have a role that is added, and
+ * must have a role that is removed. Call auth_update_ranges() afterwards.
  */
 void auth_user_add_role(struct auth_user *u, const char *role);
 void auth_user_remove_role(struct auth_user *u, const char *role);

@@ -1,6 +1,6 @@
 /*
- * record.c - users, roles and the rest, to and from the messages that state.db
- * keeps (command.proto).
+ * record.c - converts users, roles and the other auth state to and from the
+ * messages that are stored in state.db (command.proto).
  */
 #include <stdlib.h>
 #include <string.h>
