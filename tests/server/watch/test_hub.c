@@ -442,7 +442,7 @@ TEST(H5_watcher_of_compacted_revisions_is_removed)
     clients[0].is_full = false;
     hub_resume(&clients[0].stream);
     one_node_iteration();
-    ck_assert(subjects[1].n > 0 || clients[0].stream.reading != NULL);
+    ck_assert(subjects[1].n > 0 || clients[0].stream.reader != NULL);
     ck_assert_int_eq(s->compacted, 20);
     ck_assert_uint_eq(s->n, 0);
 }
@@ -598,42 +598,42 @@ TEST(watchers_that_miss_the_same_events_share_one_batch)
     ck_assert_uint_eq(n_batches, 1);
 }
 
-/* Two clients share a reading, and nothing is sent yet. */
-static void share_a_reading(void)
+/* Two clients share a reader, and nothing is sent yet. */
+static void share_a_reader(void)
 {
     write_history(100);
     one_node.in_steps = true;
     watch_all(&clients[0], &subjects[0], 5);
     watch_all(&clients[1], &subjects[1], 5);
-    one_node_until(clients[1].stream.reading != NULL);
-    ck_assert_ptr_eq(clients[0].stream.reading, clients[1].stream.reading);
+    one_node_until(clients[1].stream.reader != NULL);
+    ck_assert_ptr_eq(clients[0].stream.reader, clients[1].stream.reader);
 }
 
 static void expect_events_for_the_second_only(void)
 {
     one_node_until(subjects[1].covered == revision_now() &&
-                   clients[0].stream.reading == NULL);
+                   clients[0].stream.reader == NULL);
     ck_assert_uint_eq(subjects[0].n, 0);
     ck_assert_uint_eq(clients[0].memory.used, clients[0].others);
 }
 
-TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_is_removed)
+TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reader_is_removed)
 {
-    share_a_reading();
+    share_a_reader();
     hub_remove(&subjects[0].watcher);
     expect_events_for_the_second_only();
 }
 
-TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_has_no_space)
+TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reader_has_no_space)
 {
-    share_a_reading();
+    share_a_reader();
     clients[0].is_full = true;
     expect_events_for_the_second_only();
 }
 
-TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reading_has_no_memory)
+TEST(H5_watcher_catches_up_if_the_first_watcher_of_its_reader_has_no_memory)
 {
-    share_a_reading();
+    share_a_reader();
     set_space(&clients[0], 0);
     expect_events_for_the_second_only();
 }
@@ -650,7 +650,7 @@ TEST(H5_batch_above_the_share_is_dropped_and_read_again_later)
     settle();
 }
 
-TEST(watcher_of_unchanged_keys_becomes_current_without_a_reading)
+TEST(watcher_of_unchanged_keys_becomes_synced_without_a_reader)
 {
     snprintf(subjects[0].from, sizeof(subjects[0].from), "x");
     snprintf(subjects[1].from, sizeof(subjects[1].from), "x");
