@@ -37,7 +37,7 @@ static void *allocator_alloc(void *data, size_t size)
 
 static void allocator_free(void *data, void *p)
 {
-    (void)data; /* the arena frees all at once */
+    (void)data; /* the arena frees all immediately */
     (void)p;
 }
 

@@ -31,8 +31,8 @@ struct arena {
 
 void arena_init(struct arena *a);
 /*
- * Count all blocks of the arena in this budget (budget.h) from now on. With
- * NULL they are no longer counted.
+ * Charge all blocks of the arena to this budget (budget.h) from now on. With
+ * NULL they are no longer charged.
  */
 void arena_count_in(struct arena *a, struct budget *memory);
 /*

@@ -23,7 +23,10 @@
         (n)++;                                                                 \
     } while (0)
 
-/* Insert at index place into a short array, which has no spare capacity. */
+/*
+ * Insert an item at the given index of a short array, which has no spare
+ * capacity.
+ */
 #define ARRAY_INSERT(items, n, place, ...)                                     \
     do {                                                                       \
         (items) = mem_realloc((items), (n) + 1, sizeof((items)[0]));           \
@@ -35,7 +38,7 @@
 
 #define ARRAY_APPEND(items, n, ...) ARRAY_INSERT(items, n, n, __VA_ARGS__)
 
-/* Remove the item at index place. The other items keep their order. */
+/* Remove the item at the given index. The other items keep their order. */
 #define ARRAY_REMOVE(items, n, place)                                          \
     do {                                                                       \
         (n)--;                                                                 \

@@ -5,7 +5,10 @@
 #ifndef PAWL_BACKUP_H
 #define PAWL_BACKUP_H
 
-/* Metadata of Maintenance/Snapshot. With "true", no quorum is asked. */
+/*
+ * The metadata key for Maintenance/Snapshot. With the value "true", the member
+ * does not contact a quorum, so the backup may be stale.
+ */
 #define BACKUP_STALE_METADATA "pawl-stale"
 
 #define BACKUP_NOTE                                                            \

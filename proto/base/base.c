@@ -93,8 +93,10 @@ static void set_capacity(struct buffer *b, size_t capacity)
     budget_count(b->memory, &b->capacity, capacity);
 }
 
-/* A counted buffer grows in smaller steps, because its client pays for the
- * unused part too. */
+/*
+ * A buffer with a budget grows in smaller steps, because its client is charged
+ * for the unused capacity too.
+ */
 void buffer_reserve(struct buffer *b, size_t more)
 {
     size_t capacity = b->capacity > 0 ? b->capacity : 256;

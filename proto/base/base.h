@@ -1,6 +1,6 @@
 /*
- * base.h - what proto, server and client use: ASSERT, memory allocation that
- * never fails, slices, a growable buffer, clocks. All functions are
+ * base.h - utilities for proto, server and client: ASSERT, memory allocation
+ * that never fails, slices, a growable buffer, clocks. All functions are
  * thread-safe.
  */
 #ifndef PAWL_BASE_H
@@ -14,7 +14,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-/* An invariant of the code. Never for input from a peer or client. */
+/*
+ * ASSERT states an invariant of the code. Never use it to validate input from a
+ * peer or client.
+ */
 #define ASSERT(claim) assert(claim)
 
 /* These may evaluate an argument twice. <sys/param.h> has the same two. */
@@ -24,12 +27,14 @@
 #endif
 
 #define ARRAY_LENGTH(a) (sizeof(a) / sizeof((a)[0]))
-/* The struct of this type that has *pointer as its member. */
+/* Returns the struct of the given type whose member pointer points to. */
 #define CONTAINER_OF(pointer, type, member)                                    \
     ((type *)(void *)((char *)(pointer)-offsetof(type, member)))
 
-/* Never NULL: out of memory aborts the process. Free with free(). mem_alloc()
- * zeroes the memory, mem_realloc() does not. */
+/*
+ * These never return NULL: running out of memory aborts the process. Free with
+ * free(). mem_alloc() zeroes the memory, mem_realloc() does not.
+ */
 void *mem_alloc(size_t n, size_t size);
 void *mem_realloc(void *old, size_t n, size_t size);
 char *mem_strdup(const char *s);
@@ -65,7 +70,8 @@ void buffer_count_in(struct buffer *b, struct budget *memory);
 /* Reserve capacity for `more` bytes after the content. */
 void buffer_reserve(struct buffer *b, size_t more);
 void buffer_append(struct buffer *b, const void *data, size_t size);
-void buffer_consume(struct buffer *b, size_t size); /* drop from the front */
+/* removes size bytes from the front */
+void buffer_consume(struct buffer *b, size_t size);
 void buffer_shrink(struct buffer *b); /* free the unused capacity */
 void buffer_release(struct buffer *b);
 
@@ -86,7 +92,7 @@ uint64_t clock_boot_ms(void);
 /* CLOCK_REALTIME, since 1970. It may jump in both directions. */
 int64_t clock_wall_ms(void);
 
-/* From the system's random number generator, for ids. */
+/* Returns a number from the system's random number generator, for ids. */
 uint64_t random_u64(void);
 
 #endif

@@ -133,9 +133,9 @@ void budget_move(struct budget *b, struct budget *parent)
 }
 
 /*
- * A level may hold as much as is left for others. After n more bytes, it holds
- * used + n, and left - n remains for others. These are equal when n is half of
- * the difference.
+ * A level may hold as much as remains free for others. After n more bytes, it
+ * holds used + n, and left - n remains for others. These are equal when n is
+ * half of the difference.
  */
 size_t budget_available(const struct budget *b)
 {

@@ -1,30 +1,32 @@
 /*
- * budget.h - the memory that clients make a server hold, and the share that
- * each of them may have.
+ * budget.h - hierarchical accounting of the memory that a server holds for its
+ * clients, and each client's fair share of it.
  *
  *     server --- [user] --- address of a client --- connection
  *
- * Each node of this tree is a level, a struct budget. It counts its own memory
- * and that of all levels below it. There is one rule: a client may hold as much
- * as is left for others. So one address gets at most half of the memory, and
- * the next one at most half of the rest. No number has to be chosen for each
- * kind of thing: connections, streams, watches, requests and responses are all
- * memory.
+ * Each node of this tree is a struct budget, and is called a level. It counts
+ * its own memory and that of all levels below it. There is one rule: a client
+ * may hold at most as much as remains free for others. So one address gets at
+ * most half of the memory, and the next one at most half of the rest. No
+ * separate limit is needed for each kind of resource: connections, streams,
+ * watches, requests and responses are all memory.
  *
  * The same rule divides the share of an address among its connections, which
  * may belong to many clients behind a proxy. BUDGET_OWN_BYTES are always
  * allowed on each connection: a keepalive, a lock or a small read is served
- * however much other connections hold. If the sum exceeds the limit then, the
- * server closes the largest connections (proto/rpc/admission.c).
+ * however much other connections hold. If that makes the total exceed the
+ * limit, the server closes the largest connections (proto/rpc/admission.c).
  *
- * Some things outlive the connection that made them: a write that is in the log
- * when its client disconnects, for example. So a level exists while it is open
- * or counts anything, and a client that comes back finds its level by name.
+ * Some allocations outlive the connection that made them: a write that is in
+ * the log when its client disconnects, for example. So a level exists while it
+ * is open or counts anything, and a client that reconnects finds its level by
+ * name.
  *
  * Memory is counted where it is allocated: a buffer (base.h) or an arena
  * (arena.h) that has a level counts each block in it. See also shared.h.
  *
- * The unit need not be bytes: leases are divided by the same rule. One thread.
+ * The unit need not be bytes: leases are divided by the same rule. Not
+ * thread-safe.
  */
 #ifndef PAWL_BUDGET_H
 #define PAWL_BUDGET_H
@@ -48,7 +50,7 @@ struct budget {
     /* The part of used that does not count against BUDGET_OWN_BYTES. */
     size_t overhead;
     /* Private: */
-    struct budget_name *parts; /* the levels below it that have names */
+    struct budget_name *parts; /* its child levels that have names */
     /* This level's item in parent->parts; NULL: it has no name. */
     struct budget_name *name;
     bool is_allocated; /* budget_open() has allocated this struct */
@@ -84,9 +86,12 @@ void budget_transfer(struct budget *from, struct budget *to, size_t bytes);
 /* Move the unnamed level b, with all that it holds, below another parent. */
 void budget_move(struct budget *b, struct budget *parent);
 
-/* How much more this level may hold. */
+/* Returns how many more bytes this level may hold. */
 size_t budget_available(const struct budget *b);
-/* How much this level could hold if no other level held anything. */
+/*
+ * Returns the maximum share: how much this level could hold if no other level
+ * held anything.
+ */
 size_t budget_share_max(const struct budget *b);
 /* Returns true if b, the level of a connection, has space for `more` bytes. */
 bool budget_allows(const struct budget *b, size_t more);

@@ -1,6 +1,6 @@
 /*
- * bytes.h - the same bytes as a slice, as a field of a protobuf message, or as
- * a string. Nothing is copied: the result borrows from the argument.
+ * bytes.h - conversions between slices, bytes fields of protobuf messages, and
+ * strings. Nothing is copied: the result borrows from the argument.
  */
 #ifndef PAWL_BYTES_H
 #define PAWL_BYTES_H

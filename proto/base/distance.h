@@ -1,5 +1,5 @@
 /*
- * distance.h - how similar two words are, to find the one that was meant. Pure.
+ * distance.h - the edit distance of two words, for "did you mean" suggestions.
  */
 #ifndef PAWL_DISTANCE_H
 #define PAWL_DISTANCE_H

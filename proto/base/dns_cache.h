@@ -11,7 +11,8 @@
 #include <stdint.h>
 
 /*
- * The most names in the cache. Beyond it, the name set longest ago is dropped.
+ * The maximum number of names in the cache. Beyond it, the name set longest ago
+ * is dropped.
  */
 #define DNS_CACHE_MAX 64
 
@@ -28,13 +29,21 @@ const char *dns_cache_find(const struct dns_cache *c, const char *name);
 /* Replaces the addresses of that name. Both strings are copied. */
 void dns_cache_set(struct dns_cache *c, const char *name,
                    const char *addresses);
-/* A counter that rises whenever an address changes; shows when to save. */
+/*
+ * Returns a counter that increases whenever an address changes, so the caller
+ * knows when to save the cache.
+ */
 uint64_t dns_cache_version(const struct dns_cache *c);
 
-/* One line for each name, "NAME ADDRESS...\n". The caller frees the text with
- * free(). */
+/*
+ * Serialize the cache, with one line for each name: "NAME ADDRESS...\n". The
+ * caller frees the text with free().
+ */
 char *dns_cache_format(const struct dns_cache *c);
-/* Adds the names of such a text. Malformed lines are skipped. */
+/*
+ * Adds the names in a string from dns_cache_format(). Malformed lines are
+ * skipped.
+ */
 void dns_cache_parse(struct dns_cache *c, const char *text);
 
 #endif

@@ -1,6 +1,4 @@
-/*
- * duration.c - times in flags, as Go writes them.
- */
+/* duration.c - parses durations in Go's syntax. */
 #include "proto/base/duration.h"
 
 #include <stdlib.h>

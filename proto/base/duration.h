@@ -1,6 +1,6 @@
 /*
- * duration.h - times in flags, as Go writes them: 90m, 1h30m, 1.5s.
- * Unlike Go, it also accepts days of 24 hours: 3d. Thread-safe.
+ * duration.h - parses durations in Go's syntax: 90m, 1h30m, 1.5s. Unlike Go, it
+ * also accepts days of 24 hours: 3d. Thread-safe.
  */
 #ifndef PAWL_DURATION_H
 #define PAWL_DURATION_H

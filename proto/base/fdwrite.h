@@ -1,6 +1,4 @@
-/*
- * fdwrite.h - write() without short writes and interruptions. Any thread.
- */
+/* fdwrite.h - a write() that handles short writes and EINTR. Thread-safe. */
 #ifndef PAWL_FDWRITE_H
 #define PAWL_FDWRITE_H
 

@@ -2,8 +2,8 @@
  * lookup.h - resolves a host name without blocking the event loop.
  *
  * Each lookup has a thread that calls the system's resolver, so nsswitch.conf,
- * hosts and resolv.conf apply. After lookup_cancel() the thread ends by itself.
- * These functions belong to the thread of the event base.
+ * hosts and resolv.conf apply. After lookup_cancel() the thread ends
+ * automatically. These functions belong to the thread of the event base.
  */
 #ifndef PAWL_LOOKUP_H
 #define PAWL_LOOKUP_H

@@ -50,7 +50,7 @@ int net_listen(const struct addrinfo *ai, int backlog, evutil_socket_t *fd,
  * errno. */
 int net_connect_numeric(const char *address, evutil_socket_t *fd);
 
-/* TCP_NODELAY: send small frames at once. */
+/* TCP_NODELAY: send small frames immediately. */
 void net_set_nodelay(evutil_socket_t fd);
 
 /*

@@ -1,13 +1,13 @@
 /*
- * outfile.h - a file that a program writes for its user. It appears under its
- * name only when it is complete and synced.
+ * outfile.h - writes an output file atomically. It appears under its name only
+ * when it is complete and synced.
  *
  *     outfile_open() or outfile_create(), outfile_write()..., outfile_commit()
  *     outfile_close()      always; discards what was not committed
  *
- * Until the commit the file has no name (O_TMPFILE), so nothing is left however
- * the process ends. Where that is not possible, as on NFS, it has a temporary
- * name, and the caller should handle signals.
+ * Until the commit the file has no name (O_TMPFILE), so nothing is left behind,
+ * however the process exits. Where that is not possible, as on NFS, it has a
+ * temporary name, and the caller should handle signals.
  *
  * If a function returns false, errno has the reason. Any thread; the functions
  * block.
@@ -47,6 +47,6 @@ bool outfile_open(struct outfile *f, const char *path, mode_t mode);
 bool outfile_create(struct outfile *f, const char *path, mode_t mode);
 bool outfile_write(struct outfile *f, const void *data, size_t size);
 bool outfile_commit(struct outfile *f);
-void outfile_close(struct outfile *f); /* keeps errno */
+void outfile_close(struct outfile *f); /* preserves errno */
 
 #endif

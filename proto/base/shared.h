@@ -1,10 +1,11 @@
 /*
- * shared.h - bytes that are queued for many clients, and exist once.
+ * shared.h - reference-counted bytes that are queued for many clients, but
+ * stored only once.
  *
- * The creator and each reference keep the bytes alive. They are counted once,
- * in the budget of the oldest reference. When that reference is dropped, the
- * next one takes over the count. So the budget has the true sum, and a client
- * that does not read pays for what it keeps alive. One thread.
+ * The creator and each reference keep the bytes alive. They are charged once,
+ * to the budget of the oldest reference. When that reference is dropped, the
+ * next one takes over the charge. So the budget has the true sum, and a client
+ * that does not read pays for what it keeps alive. Not thread-safe.
  */
 #ifndef PAWL_SHARED_H
 #define PAWL_SHARED_H
@@ -33,8 +34,9 @@ struct slice shared_bytes(const struct shared *s);
 
 /*
  * The space that a client's share must have for one more reference. Bytes that
- * are counted already need little. But a client that has used up its share must
- * not add references, because it may have to take over their count.
+ * are already charged to a budget need little. But a client that has used up
+ * its share must not add references, because it may have to take over the
+ * charge.
  */
 size_t shared_bytes_needed(const struct shared *s);
 

@@ -67,7 +67,7 @@ static bool add_urls(const unsigned char *response, int size,
     return true;
 }
 
-/* Returns an error text, or NULL. A name without records is not an error. */
+/* Returns an error message, or NULL. A name without records is not an error. */
 static char *look_up(const char *name, const char *scheme, struct buffer *urls)
 {
     struct __res_state resolver = {0};

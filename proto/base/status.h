@@ -1,8 +1,8 @@
 /*
  * status.h - the table of all errors that pawl returns: name, gRPC code, class
- * and text. Clients and members decide by the name and the class. Texts that
- * begin with "pawl:" may change. The others are exactly those of etcd, since
- * its clients compare them. All functions are thread-safe.
+ * and text. Clients and members act on the name and the class, never on the
+ * text. Texts that begin with "pawl:" may change. The others are exactly those
+ * of etcd, since its clients compare them. All functions are thread-safe.
  *
  * A temporary condition has the code UNAVAILABLE, also where etcd sends
  * UNKNOWN, because clients retry no other code. etcd's Go client never retries
@@ -305,7 +305,7 @@ enum status { STATUS_TABLE(STATUS_ENUM) STATUS_COUNT };
 
 const char *status_name(enum status st); /* such as "FENCED" */
 enum status_class status_class(enum status st);
-/* Can another attempt help, at another member or later? */
+/* Returns true if a retry can help, at another member or later. */
 bool status_may_retry(enum status st);
 enum grpc_code status_code(enum status st);
 const char *status_text(enum status st);

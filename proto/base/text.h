@@ -1,6 +1,6 @@
 /*
- * text.h - builds a text in a buffer, reads a number from one, and compares
- * strings. The size of the buffer includes no terminating zero. Thread-safe.
+ * text.h - builds strings in a buffer, parses numbers, and compares strings.
+ * The size of the buffer does not include a terminating zero. Thread-safe.
  */
 #ifndef PAWL_TEXT_H
 #define PAWL_TEXT_H

@@ -1,6 +1,7 @@
 /*
- * timers.h - a libevent timer for a time on clock_ms(), embedded in the struct
- * of its owner. It belongs to the thread of its event base.
+ * timers.h - a libevent timer that fires at an absolute time of clock_ms(),
+ * embedded in the struct of its owner. It belongs to the thread of its event
+ * base.
  */
 #ifndef PAWL_TIMERS_H
 #define PAWL_TIMERS_H
@@ -15,7 +16,7 @@ struct timer {
     struct event event;
     uint64_t due_ms;
     bool is_set;
-    /* Called once for each timer_set(), when is_set is false again. */
+    /* Called once for each timer_set(); is_set is already false by then. */
     void (*fire)(struct timer *t);
 };
 

@@ -7,7 +7,10 @@
 #include <fcntl.h>
 #include <stdbool.h>
 
-/* Pipes have no writeback, and some sandboxes lack or forbid the call. */
+/*
+ * Pipes have no writeback, and some sandboxes do not support or forbid the
+ * call.
+ */
 static bool is_unsupported(int error)
 {
     return error == ESPIPE || error == ENOSYS || error == EPERM ||

@@ -22,7 +22,7 @@ struct bolt {
     struct slice pages; /* the used part of the file; borrowed */
     size_t page_bytes;
     uint64_t root;     /* the page id of the tree of buckets */
-    const char *error; /* why a function has failed; a constant */
+    const char *error; /* why a function failed; a constant string */
 };
 
 /* True if these bytes begin as a bbolt file does. */
@@ -58,8 +58,8 @@ struct bolt_header {
 
 /*
  * A writer appends pages to a buffer, which the caller may drain at any time.
- * The file begins with its header, but that is known only at the end. So a file
- * is written twice, with the same calls: first without output, to get the
+ * The file begins with its header, but that is known only at the end. So the
+ * writer runs twice, with the same calls: first without output, to get the
  * header.
  */
 struct bolt_writer;

@@ -369,7 +369,7 @@ static bool read_change(void *context, struct slice key, struct slice value)
     if (!parse_revision(key, &c)) {
         return false;
     }
-    if (value.size == 0) { /* a mark of etcdutl's --bump-revision, not a key */
+    if (value.size == 0) { /* a marker from etcdutl --bump-revision */
         raise_compacted(f, c.revision);
         return true;
     }

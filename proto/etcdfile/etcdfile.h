@@ -48,7 +48,10 @@ extern const char *const etcdfile_buckets[BUCKET_COUNT];
 #define ETCDFILE_GUARD "guard/"
 #define ETCDFILE_REVMETA "stamp/" /* the name in existing backups */
 
-/* The value of ETCDFILE_FORMAT. It rises if an older pawl would lose data. */
+/*
+ * The value of ETCDFILE_FORMAT. It is raised if an older pawl would lose data
+ * when it reads the file.
+ */
 #define ETCDFILE_FORMAT_NOW "1"
 
 #define ETCDFILE_HASH_BYTES 32
@@ -89,14 +92,15 @@ struct etcdfile {
      * update it.
      */
     bool is_of_pawl;
-    bool is_stale; /* see BACKUP_NOTE */
+    /* it was saved without a quorum: see BACKUP_NOTE in proto/base/backup.h */
+    bool is_stale;
     /*
      * The revision of the store and its compacted revision. Both are final
      * after etcdfile_each_change(). compacted is -1 if the store was never
      * compacted.
      */
     int64_t revision, compacted;
-    char error[256]; /* after a failure: a sentence about "it", the file */
+    char error[256]; /* the error message; it calls the file "it" */
 
     struct bolt bolt;
     bool is_mapped;

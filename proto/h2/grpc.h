@@ -26,7 +26,9 @@ bool grpc_parse_timeout(struct slice text, uint64_t *ms);
 /* Format a timeout, with a NUL, into GRPC_TIMEOUT_BYTES. Returns its length. */
 size_t grpc_format_timeout(char *out, uint64_t ms);
 
-/* The most bytes that percent-encoding may produce, without a NUL. */
+/*
+ * The maximum number of bytes that percent-encoding may produce, without a NUL.
+ */
 #define GRPC_PERCENT_BYTES(size) (3 * (size))
 /*
  * Encode '%' and all bytes except printable ASCII as %XX. Returns the length.

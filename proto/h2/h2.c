@@ -2,7 +2,7 @@
  * h2.c - an HTTP/2 connection on a non-blocking socket: handshake, input,
  * keepalive, close.
  *
- *   server: [HANDSHAKE ->] PREFACE --24 right bytes--> OPEN ---> gone
+ *   server: [HANDSHAKE ->] PREFACE --HTTP/2 preface--> OPEN ---> gone
  *                             |------HTTP/1 request--> OPEN, with http1
  *                             `------the same, if config.http1 is NULL-->
  *                                                      LINGER -> gone
@@ -16,7 +16,7 @@
  *
  * When the socket is readable it is read once, into the loop's buffer, and
  * nghttp2 passes the input to the owner. Output is taken from nghttp2 into
- * another buffer of the loop, and written at once. What the socket does not
+ * another buffer of the loop, and written immediately. What the socket does not
  * accept stays in rest, and no more is taken from nghttp2 until rest is
  * written. So unsent data stays in the streams, and control frames do not wait
  * behind bulk data.
@@ -90,7 +90,10 @@ void h2_fail(struct h2 *c, const char *reason)
          */
         reason = tls_error(c->tls);
     }
-    /* No budget would count the output that a closed socket keeps. */
+    /*
+     * Discard unsent output, because no budget would account for what a closed
+     * socket keeps.
+     */
     if (c->config.counts_socket && !c->draining && net_has_unsent(c->fd)) {
         net_discard_at_close(c->fd);
     }
@@ -107,8 +110,10 @@ void h2_free(struct h2 *c)
     free(c);
 }
 
-/* Write the session's pending frames, such as GOAWAY, if the socket accepts
- * them at once. */
+/*
+ * Write the session's pending frames, such as GOAWAY, if the socket accepts
+ * them immediately.
+ */
 static void send_pending(struct h2 *c)
 {
     if (c->rest.size == 0) {
@@ -145,7 +150,7 @@ static bool looks_like_http1(const uint8_t *data, size_t size)
 /*
  * Keep input for later. If the input exceeds the connection's memory budget,
  * close the connection. Only a faulty client sends that much without reading
- * responses, so the client gets no error text.
+ * responses, so the client gets no error message.
  */
 static void keep_input(struct h2 *c, const uint8_t *data, size_t size)
 {
@@ -254,8 +259,8 @@ static void receive_first(struct h2 *c, const uint8_t *data, size_t size)
             receive_http1(c, seen, data, size);
         } else if (data[0] == TLS_FIRST_BYTE) {
             /*
-             * Respond in clear text, so that the client reports that the port
-             * lacks TLS.
+             * Respond in plaintext, so that the client reports that the port
+             * does not use TLS.
              */
             (void)h2_write(c, (const uint8_t *)http1_answer,
                            sizeof(http1_answer) - 1);

@@ -3,10 +3,10 @@
  * connection may also be HTTP/1.1: see struct h2_http1.
  *
  * It handles frames, headers and flow control, but not gRPC. Received data is
- * passed to the owner's struct h2_events at once. Output is queued until
+ * passed to the owner's struct h2_events immediately. Output is queued until
  * h2_loop_flush(), which writes once to each connection. Each event loop
- * iteration ends with one flush. Large responses are written in parts, the
- * connections taking turns. Only this folder uses nghttp2.
+ * iteration ends with one flush. Large responses are written in parts,
+ * round-robin among the connections. Only this folder uses nghttp2.
  *
  * Everything here belongs to the thread of the event base. A connection can be
  * lost in h2_loop_flush() and when its socket is read, but not inside any other
@@ -28,7 +28,7 @@
 
 struct h2;
 
-/* ---- what the connections of one thread share ---------------------------- */
+/* ---- state shared by the connections of one thread ----------------------- */
 
 TAILQ_HEAD(h2_list, h2);
 
@@ -44,8 +44,8 @@ struct h2_loop {
     /* Input is being handled or a flush is running, so no flush may start. */
     bool busy;
     /*
-     * The number of connections with shares_input that had much input: since
-     * the last flush, and in the iteration before.
+     * The number of connections with shares_input that had a large amount of
+     * input: since the last flush, and in the previous iteration.
      */
     size_t n_bulk_readers, n_bulk_readers_before;
     /*
@@ -61,8 +61,9 @@ void h2_loop_init(struct h2_loop *l, struct event_base *base);
 void h2_loop_release(struct h2_loop *l);
 void h2_loop_flush(struct h2_loop *l);
 /*
- * Count the socket buffers of connections with counts_socket again. Call it
- * regularly, because these buffers also change without a read or write.
+ * Measure the kernel socket buffers of connections with counts_socket, and
+ * update their budgets. Call it regularly, because these buffers also change
+ * without a read or write.
  */
 void h2_loop_measure_sockets(struct h2_loop *l);
 /* The next flush closes each connection that fails tls_check_again(). */
@@ -83,8 +84,8 @@ struct h2_header {
 #define H2_STREAM_OWN_BYTES ((size_t)4 << 10)
 
 /*
- * Output of a stream that is not in its buffer, because other streams send the
- * same bytes. It is sent between two bytes of the buffer:
+ * A part is output of a stream that is not in its buffer, because other streams
+ * send the same bytes. It is sent between two bytes of the buffer:
  *
  *     out    [ before ]         [ before ]         [ the rest ]
  *     parts            [ bytes ]          [ bytes ]
@@ -99,8 +100,8 @@ struct h2_part {
 };
 
 /*
- * Embedded in the owner's struct of a request. Zero-initialised: on no
- * connection.
+ * A stream is embedded in the owner's request struct. A zeroed stream belongs
+ * to no connection.
  *
  *   our side:   nothing -> headers submitted -> [data] -> ended
  *   their side: open -> remote_ended
@@ -113,8 +114,8 @@ struct h2_stream {
     /* Our headers were taken from the session for the socket. */
     bool headers_sent;
     bool deferred;     /* the session waits until more output is queued */
-    bool ended;        /* nothing follows what is in out */
-    bool remote_ended; /* nothing follows from the peer */
+    bool ended;        /* no output follows what is in out */
+    bool remote_ended; /* the peer has half-closed the stream */
     bool reset;        /* RST_STREAM is queued */
     bool is_finite; /* set by the owner: the stream answers a single request */
     bool stalled;   /* no output was taken since the last h2_reset_stalled() */
@@ -197,7 +198,7 @@ struct h2_events {
  */
 void h2_stream_headers(struct h2_stream *s, const struct h2_header *headers,
                        size_t n, bool end);
-/* Queue size bytes; the caller fills them in at once. */
+/* Queue size bytes, which the caller must fill in immediately. */
 uint8_t *h2_stream_reserve(struct h2_stream *s, size_t size);
 /* Server: queue bytes, which are a part of shared, without a copy. */
 void h2_stream_share(struct h2_stream *s, struct shared *shared,
@@ -215,7 +216,7 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start);
  */
 void h2_stream_touch(struct h2_stream *s);
 /*
- * Returns true if an endless stream may queue a message that needs size bytes
+ * Returns true if a long-lived stream may queue a message that needs size bytes
  * of memory. It may not if bytes_max are queued on it already, or if its
  * connection has no space for the message and a second copy of the stream's
  * buffer. So streams queue less when memory becomes scarce, but each stream
@@ -223,8 +224,7 @@ void h2_stream_touch(struct h2_stream *s);
  */
 bool h2_stream_has_space(const struct h2_stream *s, size_t bytes_max,
                          size_t size);
-/* There is no more to send. n trailers (server) are borrowed until on_closed.
- */
+/* End the stream's output. n trailers (server) are borrowed until on_closed. */
 void h2_stream_end(struct h2_stream *s, const struct h2_header *trailers,
                    size_t n);
 /* For translate: drop size bytes of the queued output. */
@@ -244,9 +244,9 @@ void h2_stream_release(struct h2_stream *s);
 /* ---- connections --------------------------------------------------------- */
 
 /*
- * HTTP/1.0 and 1.1 on a server's connection. The first bytes of the client
- * decide. The same events are called as for HTTP/2, with names of headers in
- * lower case, and ":method" and ":path" first. One stream is open at a time.
+ * HTTP/1.0 and 1.1 on a server's connection. The client's first bytes determine
+ * the protocol. The same events are called as for HTTP/2, with names of headers
+ * in lower case, and ":method" and ":path" first. One stream is open at a time.
  * Trailers are not sent.
  *
  * It is a pointer in h2_config, so that a program that does not need it, such
@@ -259,7 +259,8 @@ struct h2_config {
     const struct h2_events *events;
     struct net_traffic *traffic; /* borrowed */
     struct budget *memory;       /* the budget of this connection; borrowed */
-    bool counts_socket;          /* the kernel's buffers count in that budget */
+    /* the kernel's socket buffers are charged to that budget */
+    bool counts_socket;
     /*
      * Called after each read and each flush of the connection, also if it was
      * lost. It may evict any connection.
@@ -269,21 +270,22 @@ struct h2_config {
         void *context;
     } after_io;
     void *owner;
-    struct tls *tls; /* borrowed; NULL: clear text */
+    struct tls *tls; /* borrowed; NULL: plaintext */
     /*
      * Client: the host that the server's certificate must contain. Borrowed
      * during h2_new_client().
      */
     const char *tls_host;
     const struct h2_http1 *http1; /* server; NULL: HTTP/1 requests get 400 */
-    size_t streams_max;           /* the most streams that the peer may open */
+    /* the maximum number of streams that the peer may open */
+    size_t streams_max;
     size_t header_bytes_max;
     bool shares_input, has_large_window; /* see struct rpc_limits */
     bool is_one_of_many; /* server: its address has many new connections */
     /*
-     * Server: send nothing to grpc-go until the drain. That library then treats
-     * the connection as not ready: it uses other servers, or waits for this
-     * one.
+     * Server: send nothing to grpc-go until h2_drain(). That library then
+     * treats the connection as not ready: it uses other servers, or waits for
+     * this one.
      */
     bool is_starting;
     uint64_t ping_interval_ms, ping_timeout_ms;
@@ -300,42 +302,44 @@ struct h2_config {
     uint64_t client_timeout_ms;
 };
 
-/* A connection that was accepted. Takes fd. */
+/* Create the connection for an accepted socket. Takes ownership of fd. */
 struct h2 *h2_new_server(struct h2_loop *l, const struct h2_config *config,
                          evutil_socket_t fd);
-/* A connection whose connect() is under way. Takes fd. */
+/* Create a connection whose connect() is in progress. Takes ownership of fd. */
 struct h2 *h2_new_client(struct h2_loop *l, const struct h2_config *config,
                          evutil_socket_t fd);
 /*
- * Close at once. Streams get on_closed(H2_LOST), but on_lost is not called. Do
- * not call this from inside an event.
+ * Close immediately. Streams get on_closed(H2_LOST), but on_lost is not called.
+ * Do not call this from inside an event.
  */
 void h2_free(struct h2 *c);
 
 /*
- * Send GOAWAY and close at once, to make room for another connection. on_lost
- * is called. Do not call this from inside an event of c, or of a flush.
+ * Send GOAWAY and close immediately, to make room for another connection.
+ * on_lost is called. Do not call this from inside an event of c, or of a flush.
  */
 void h2_evict(struct h2 *c);
 
 void *h2_owner(const struct h2 *c);
 /*
- * The TLS session, or NULL for clear text. Its handshake is complete before
+ * The TLS session, or NULL for plaintext. Its handshake is complete before
  * on_request and on_up.
  */
 const struct tls_session *h2_tls(const struct h2 *c);
 /* In on_lost: did TLS or its handshake fail, or did only one side use TLS? */
 bool h2_is_rejected(const struct h2 *c);
 bool h2_is_http1(const struct h2 *c);
-/* Has the peer left much output unread in the last flush? */
+/*
+ * Returns true if the peer left a large amount of output unread in the last
+ * flush.
+ */
 bool h2_is_unread(const struct h2 *c);
 size_t h2_queued(const struct h2 *c); /* bytes that were not written yet */
 /*
- * Reset streams with much output if the peer has accepted none of it since the
- * last call. Streams with little output may wait only because others have used
- * up the connection's flow control window.
- * Streams that have not ended and are not finite are reset only if memory is
- * scarce.
+ * Reset streams with a large amount of queued output if the peer has accepted
+ * none of it since the last call. Streams with little output may wait only
+ * because others have used up the connection's flow control window. Streams
+ * that have not ended and are not finite are reset only if memory is scarce.
  */
 void h2_reset_stalled(struct h2 *c);
 
@@ -346,8 +350,10 @@ void h2_each_stream(const struct h2 *c,
 
 /* The time since the last bytes were received. */
 uint64_t h2_idle_ms(const struct h2 *c);
-/* Has anything arrived since that time, on clock_ms()? Also sends a ping, so
- * that a peer that is alive will respond. */
+/*
+ * Returns true if anything has arrived since that time, by clock_ms(). Also
+ * sends a ping, so that a peer that is alive will respond.
+ */
 bool h2_is_active_since(struct h2 *c, uint64_t ms);
 /*
  * Returns the round trip of the ping that the previous call sent, or 0 if there

@@ -19,7 +19,7 @@
 
 #define READ_BYTES ((size_t)256 << 10)
 #define WRITE_BYTES ((size_t)128 << 10)
-/* The most bytes that one nghttp2_session_mem_send() returns. */
+/* The maximum number of bytes that one nghttp2_session_mem_send() returns. */
 #define FRAME_BYTES_MAX ((size_t)64 << 10)
 #define FRAME_HEAD_BYTES 9
 
@@ -42,12 +42,14 @@ struct h2_input {
 
 struct http1;
 
-/* What the other files call on a connection with HTTP/1. */
+/* The functions that the other files call for an HTTP/1 connection. */
 struct h2_http1 {
     void (*open)(struct h2 *c);
     void (*close)(struct h2 *c); /* frees c->http1 */
-    /* Returns the bytes that were used: less than size while a response is in
-     * progress. */
+    /*
+     * Returns the number of bytes consumed, which is less than size while a
+     * response is in progress.
+     */
     size_t (*receive)(struct h2 *c, const uint8_t *data, size_t size);
     void (*send_headers)(struct h2 *c, const struct h2_header *headers,
                          size_t n);
@@ -67,7 +69,7 @@ struct h2 {
     bool up;         /* client: the server's SETTINGS came */
     bool draining;   /* no new streams: this side or the peer sent GOAWAY */
     bool drain_ping; /* a drain waits for the response to its ping */
-    bool last_named; /* the final GOAWAY, with the last stream, was sent */
+    bool last_named; /* the final GOAWAY, with the last stream id, was sent */
     bool paused;     /* not reading, because the socket accepts no output */
     /*
      * The connection is congested because the peer does not open its flow
@@ -76,9 +78,9 @@ struct h2 {
     bool window_blocked;
     bool pinged;      /* a keepalive ping is unanswered */
     bool probed;      /* a ping of h2_probe() is unanswered */
-    bool write_armed; /* waiting for the socket */
+    bool write_armed; /* waiting for the socket to become writable */
     evutil_socket_t fd;
-    struct tls_session *tls; /* NULL: clear text */
+    struct tls_session *tls; /* NULL: plaintext */
     /* Only one side uses TLS, or the TLS handshake was not completed. */
     bool rejected;
     struct event *readable, *writable;
@@ -90,7 +92,11 @@ struct h2 {
     size_t counted;          /* bytes that h2_count_memory() has counted */
     size_t socket_bytes;     /* the kernel's buffers, when last measured */
     size_t unmeasured_bytes; /* read and written since then */
-    bool may_fill;           /* the socket is not empty, or is not being read */
+    /*
+     * Its socket buffers may grow, because they are not empty or the socket is
+     * not being read.
+     */
+    bool may_fill;
     TAILQ_HEAD(h2_streams, h2_stream) streams;
     size_t n_streams;
     size_t queued; /* bytes that the streams have queued */
@@ -109,8 +115,8 @@ struct h2 {
     struct buffer held; /* input that was not yet passed to the session */
     struct h2_input input;
     /*
-     * The number of received GOAWAY frames, and of SETTINGS whose
-     * acknowledgement is not sent yet.
+     * The frames that are expensive for nghttp2: the number of received GOAWAY
+     * frames, and of SETTINGS whose acknowledgement is not sent yet.
      */
     unsigned n_costly_frames;
     size_t header_bytes; /* size of the header block that is being received */
@@ -123,7 +129,10 @@ struct h2 {
 
 /* ---- h2.c ---------------------------------------------------------------- */
 
-/* The connection is lost: closes its streams, calls on_lost, frees c. */
+/*
+ * Handle the loss of the connection: close its streams, call on_lost, and free
+ * c.
+ */
 void h2_fail(struct h2 *c, const char *reason);
 
 /* ---- session.c ----------------------------------------------------------- */
@@ -145,13 +154,18 @@ ssize_t h2_gather(struct h2 *c, uint8_t *out, size_t size_max);
 /* ---- stream.c ------------------------------------------------------------ */
 
 void h2_add_stream(struct h2 *c, struct h2_stream *s, int32_t id);
-/* The stream has ended. The owner may reuse s in on_closed. */
+/* Close a stream that has ended. The owner may reuse s in on_closed. */
 void h2_close_stream(struct h2_stream *s, uint32_t error);
-/* Take queued output: at most size bytes. *more: see translate. */
+/*
+ * Take at most size bytes of queued output. *more is set as for translate in
+ * struct h2_stream.
+ */
 size_t h2_take_output(struct h2_stream *s, uint8_t *out, size_t size,
                       bool *more);
 /* How much output one write should have: at most WRITE_BYTES. */
 size_t h2_write_bytes_max(const struct h2 *c);
+/* Returns true if unfinished responses hold more than a quarter of the
+ * connection's maximum share of memory. */
 bool h2_is_congested(const struct h2 *c);
 /* Returns true if the queued output is too large to handle more input. */
 bool h2_is_backed_up(const struct h2 *c);
@@ -204,7 +218,7 @@ void h2_arm_write(struct h2 *c);
 bool h2_write(struct h2 *c, const uint8_t *data, size_t size);
 bool h2_write_rest(struct h2 *c);
 void h2_release_rest(struct h2 *c);
-/* Send the last bytes of TLS, if the socket accepts them at once. */
+/* Send the last bytes of TLS, if the socket accepts them immediately. */
 void h2_shut_down_tls(struct h2 *c);
 /*
  * Close our side. The rest of the input is discarded, because closing a socket

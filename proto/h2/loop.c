@@ -1,6 +1,7 @@
 /*
- * loop.c - what the connections of one thread share, and their flush: it writes
- * their frames, and stops reading a connection whose peer does not read.
+ * loop.c - the state that the connections of one thread share, and the flush,
+ * which writes their frames, and stops reading a connection whose peer does not
+ * read.
  */
 #include <errno.h>
 #include <stdlib.h>
@@ -9,7 +10,7 @@
 #include "proto/h2/internal.h"
 
 /*
- * One flush writes this many bytes for connections with much output. That takes
+ * One flush writes this many bytes for connections with bulk output. That takes
  * about a millisecond.
  */
 #define FLUSH_BYTES ((size_t)1 << 20)
@@ -17,16 +18,16 @@
 #define FLUSH_BYTES_MAX (4 * FLUSH_BYTES)
 #define SMALL_BYTES ((size_t)4 << 10)
 /*
- * Empty sockets that are being read take turns to be measured, this many at a
+ * Empty sockets that are being read are measured round-robin, this many at a
  * time. Only segments that arrive out of order can fill them unnoticed.
  */
 #define IDLE_SOCKETS 100
 
 /*
- * Back-pressure. If a limit is exceeded and the socket is full, a server does
+ * Backpressure. If a limit is exceeded and the socket is full, a server does
  * not read the connection: more requests would only queue more responses. If
  * the socket is not full, the flow control windows are closed. WINDOW_UPDATE
- * frames open them, so we must go on reading; requests are refused when the
+ * frames open them, so we must keep reading; requests are refused when the
  * client's share of memory is used up (window_blocked). A client always reads:
  * if both sides stopped reading, they would wait forever.
  */
@@ -106,11 +107,11 @@ static size_t flush(struct h2 *c)
 }
 
 /*
- * Connections with much output take turns until FLUSH_BYTES are written. Then
- * they wait for the next flush, in the same order, and only connections with
- * little output are written. Their output can add up, since one shared event is
- * queued for many connections at almost no cost. So FLUSH_BYTES_MAX limits them
- * too.
+ * Connections with bulk output are written round-robin until FLUSH_BYTES are
+ * written. Then they wait for the next flush, in the same order, and only
+ * connections with little output are written. Their output can add up, since
+ * one shared event is queued for many connections at almost no cost. So
+ * FLUSH_BYTES_MAX limits them too.
  */
 void h2_loop_flush(struct h2_loop *l)
 {

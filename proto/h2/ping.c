@@ -86,7 +86,7 @@ void h2_drain(struct h2 *c)
         return;
     }
     if (was_withheld) {
-        h2_finish_drain(c); /* no request is on its way */
+        h2_finish_drain(c); /* no request is in flight */
         return;
     }
     (void)nghttp2_submit_shutdown_notice(c->session);

@@ -9,9 +9,9 @@
 #include "proto/h2/internal.h"
 
 /*
- * Flow control. Received data is handled at once, so a window needs no memory
- * here: it only limits what is in the network. A round trip carries one window
- * at most. The large window exceeds what Linux lets TCP have in flight.
+ * Flow control. Received data is handled immediately, so a window needs no
+ * memory here: it only limits the data in flight. A round trip carries one
+ * window at most. The large window exceeds what Linux lets TCP have in flight.
  */
 #define WINDOW_BYTES (1 << 20)
 #define LARGE_WINDOW_BYTES (16 << 20)
@@ -23,7 +23,7 @@
 /*
  * The rate limit for stream resets. Clients reset a stream when a deadline
  * passes or a call is cancelled. In an outage that is every call, so nghttp2's
- * 33 a second are too few.
+ * default of 33 per second is too low.
  */
 #define RESETS_AT_ONCE 200000
 #define RESETS_PER_S 20000
@@ -38,7 +38,10 @@
 static int on_begin_headers(nghttp2_session *session,
                             const nghttp2_frame *frame, void *context)
 {
-    /* Responses take turns. By default the oldest one would be sent first. */
+    /*
+     * Interleave the responses round-robin. By default the oldest one would be
+     * sent first.
+     */
     static const nghttp2_extpri in_turns = {NGHTTP2_EXTPRI_DEFAULT_URGENCY, 1};
     struct h2 *c = context;
     struct h2_stream *s = NULL;
@@ -303,15 +306,15 @@ void h2_sessions_init(struct h2_loop *l)
      * all CPU time. rpc/request.c and rpc/channel.c check gRPC's rules.
      */
     nghttp2_option_set_no_http_messaging(option, 1);
-    /* Against rapid reset (CVE-2023-44487). */
+    /* Mitigate the rapid reset attack (CVE-2023-44487). */
     nghttp2_option_set_stream_reset_rate_limit(option, RESETS_AT_ONCE,
                                                RESETS_PER_S);
-    /* Against floods of CONTINUATION frames (CVE-2024-28182). */
+    /* Mitigate floods of CONTINUATION frames (CVE-2024-28182). */
     nghttp2_option_set_max_continuations(option, CONTINUATIONS_MAX);
     /*
      * Allow sending large header blocks, so that the server can refuse them
-     * with an error text. nghttp2 would fail the request without one, as if a
-     * retry could help.
+     * with an error message. nghttp2 would fail the request without one, as if
+     * a retry could help.
      */
     nghttp2_option_set_max_send_header_block_length(option, HEADER_BLOCK_BYTES);
     /* h2.c reads the client's preface itself. */

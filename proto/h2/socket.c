@@ -76,8 +76,8 @@ void h2_measure_socket(struct h2 *c)
 /*
  * One full read can be thousands of requests. If hundreds of clients got a full
  * read in each iteration, heartbeats and small requests would wait for seconds.
- * So clients that send much divide one read among them. The rest stays in their
- * sockets.
+ * So clients with bulk input divide the size of one read among them. The rest
+ * stays in their sockets.
  */
 static size_t read_bytes_max(const struct h2 *c)
 {

@@ -11,13 +11,15 @@
 #define RESPONSE_HEADERS_MAX 12
 #define REQUEST_HEADERS_FEW 24
 /*
- * The most frames that may wait in the session. A response without a body does
- * not count in queued, but it keeps its call in memory.
+ * The maximum number of frames that may wait in the session. A response without
+ * a body does not count in queued, but it keeps its call in memory.
  */
 #define FRAMES_MAX 1000
-/* A connection is congested if its unfinished responses hold a quarter of its
- * largest share. Their sent parts count too: streams take turns, so many of
- * them can be almost sent. */
+/*
+ * A connection is congested if its unfinished responses hold a quarter of its
+ * maximum share (budget_share_max()). Their sent parts count too: streams are
+ * sent round-robin, so many of them can be almost sent.
+ */
 #define CONGESTED_PART 4
 /*
  * A stream with less queued output never counts as stalled, because it may only
@@ -62,10 +64,10 @@ static void release_idle_buffer(struct h2_stream *s)
 }
 
 /*
- * A stream that sends much in each event loop iteration needs its large buffer
- * again at once, and new pages would halve its rate. But the stream may be idle
- * for long. So the buffer stays only until h2_reset_stalled(), and only if the
- * connection still has most of its largest share.
+ * A stream that sends a lot in each event loop iteration needs its large buffer
+ * again immediately, and new pages would halve its rate. But the stream may be
+ * idle for a long time. So the buffer stays only until h2_reset_stalled(), and
+ * only if the connection still has most of its maximum share.
  */
 static void keep_idle_buffer(struct h2_stream *s)
 {
@@ -285,7 +287,7 @@ void h2_stream_headers(struct h2_stream *s, const struct h2_header *headers,
     h2_mark_dirty(s->h2);
 }
 
-/* There is new data in out, or the stream was ended. */
+/* Resume the stream, because out has new data or the stream was ended. */
 static void wake(struct h2_stream *s)
 {
     if (s->deferred) {
@@ -482,7 +484,7 @@ bool h2_stream_has_space(const struct h2_stream *s, size_t bytes_max,
  * Output that the socket does not accept is copied for the connection.
  * Thousands of connections may send the same shared bytes, so those copies
  * could be huge. Therefore a connection that holds little memory of its own
- * writes one frame at a time, unless most of its largest share is available.
+ * writes one frame at a time, unless most of its maximum share is available.
  */
 size_t h2_write_bytes_max(const struct h2 *c)
 {
@@ -527,8 +529,10 @@ static bool has_time_limit(const struct h2_stream *s)
     return s->ended || s->is_finite || is_memory_scarce(s->h2);
 }
 
-/* Does the client read nothing of a response? TCP has a timeout only for
- * clients whose host does not respond. */
+/*
+ * Returns true if the client has stopped reading a response. TCP has a timeout
+ * only for clients whose host does not respond.
+ */
 static bool is_http1_stalled(const struct h2 *c)
 {
     const struct h2_stream *s = TAILQ_FIRST(&c->streams);

@@ -1,14 +1,14 @@
 /*
  * json.h - protobuf messages as JSON, in both directions, by their descriptors.
  *
- * The mapping is that of protobuf, as etcd's gateway has it: bytes are base64,
- * integers of 64 bits are strings, enums have names, fields with default values
- * are left out. Fields have the names of the .proto file; their lowerCamelCase
- * form is accepted too.
+ * The mapping is that of protobuf, as etcd's gateway implements it: bytes are
+ * base64, integers of 64 bits are strings, enums have names, fields with
+ * default values are left out. Fields have the names of the .proto file; their
+ * lowerCamelCase form is accepted too.
  *
  * Messages are used in their packed form. So a large one is written in parts,
- * without a copy of all of it. Only this folder and pawlctl use json-c. Pure
- * functions.
+ * without a copy of all of it. Only this folder and pawlctl use json-c. The
+ * functions do no I/O.
  */
 #ifndef PAWL_JSON_H
 #define PAWL_JSON_H

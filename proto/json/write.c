@@ -2,7 +2,7 @@
  * write.c - packed messages to JSON.
  *
  * The writer walks over the packed bytes with a stack of open messages. It can
- * stop between two fields and within long bytes, and go on later.
+ * stop between two fields and within long bytes, and continue later.
  */
 #include <inttypes.h>
 #include <json-c/json.h>

@@ -1,16 +1,18 @@
 /*
- * admission.c - which connections a server keeps.
+ * admission.c - admission control: which connections a server keeps, and which
+ * it evicts.
  *
  *     accepted ---> unauthenticated ---a call of a known caller---> client
  *
- * Shares (share.c) refuse requests. But a connection also grows without a
- * request: in OpenSSL, in nghttp2 and in its socket. So the sum is checked
- * after each read and write, and connections are closed until it fits.
+ * A client that exceeds its memory share (share.c) has its requests refused.
+ * But a connection also grows without a request: in OpenSSL, in nghttp2 and in
+ * its socket. So the sum is checked after each read and write, and connections
+ * are closed until it fits.
  *
- * Unauthenticated connections have a budget of their own, so they do not reduce
- * any share. A part of the limit is reserved for them, and they may borrow what
+ * Unauthenticated connections have a separate budget, so they do not reduce any
+ * share. A part of the limit is reserved for them, and they may borrow what
  * clients do not use. With a small fixed budget, thousands of clients that
- * reconnect at once would close each other's handshakes.
+ * reconnect at the same time would close each other's handshakes.
  *
  * While all connections together exceed the limit, these are closed:
  *
@@ -25,15 +27,16 @@
 
 /*
  * The memory that is reserved for each client connection. Others may use it
- * meanwhile, but only larger connections are closed to keep the limit.
+ * meanwhile, but only larger connections are closed to enforce the limit.
  */
 #define RESERVED_BYTES ((size_t)52 << 10)
 /* The longest and the shortest time between two measurements of sockets. */
 #define MEASURE_MS 100
 #define MEASURE_MS_MIN 10
 /*
- * A search for large clients visits all clients. It frees this much extra for
- * each, the slack, or every read of a full server would need another search.
+ * A search for large clients visits all clients. It frees this much extra
+ * memory (the slack) for each client; otherwise every read on a full server
+ * would need another search.
  */
 #define SLACK_BYTES 1024
 /* How many of the oldest unauthenticated connections are candidates to be
@@ -41,7 +44,7 @@
 #define UNAUTHENTICATED_SEARCHED 256
 /*
  * Free memory is returned to the system when the use by unauthenticated
- * connections has fallen by this part of the limit.
+ * connections has fallen by the limit divided by this number.
  */
 #define RETURNED_PART 4
 
@@ -228,7 +231,8 @@ void server_keep_limit(void *server)
     close_old_unauthenticated(s);
     /*
      * The last search may have found too few large clients to reach the limit.
-     * Another one is worth its time only after the use has grown by the slack.
+     * Another one is worthwhile only after the memory use has grown by the
+     * slack.
      */
     has_grown = used_bytes(s) > s->lowest_bytes + slack_bytes;
     if (exceeds_limit(s) && has_grown) {
@@ -287,9 +291,9 @@ static bool close_client_for(const struct server_connection *connection)
 }
 
 /*
- * Returns true if the server has a place and memory for one more client, or has
- * closed a client for it. The searches visit all clients, so a refused
- * connection must not repeat them with each call.
+ * Returns true if the server has a connection slot and memory for one more
+ * client, or has closed a client for it. The searches visit all clients, so a
+ * refused connection must not repeat them with each call.
  */
 static bool find_capacity_for_client(struct server_connection *connection)
 {

@@ -6,7 +6,10 @@
 
 #include "proto/rpc/internal.h"
 
-/* The most freed calls kept for reuse: about as many as are open under load. */
+/*
+ * The maximum number of freed calls kept for reuse: about as many as are open
+ * under load.
+ */
 #define SPARE_CALLS_MAX ((size_t)1024 * KEEPS_SPARE_CALLS)
 /* A server queues a message up to this size even beyond the client's share. */
 #define UNCHECKED_BYTES_MAX (BUDGET_OWN_BYTES / 4)
@@ -104,10 +107,11 @@ const struct tls_session *rpc_call_tls(const struct rpc_call *c)
 }
 
 /*
- * A browser presents its certificate with requests that a page of another site
- * makes. The browser marks the requests of this server's web UI, with a header
- * that no script can set. A program marks its requests with Pawl-Client. A page
- * can add that header only to a request to which the browser adds Origin.
+ * This protects against CSRF: a browser presents its client certificate even
+ * for requests that a page from another site makes. The browser marks the
+ * requests of this server's web UI, with a header that no script can set. A
+ * program marks its requests with Pawl-Client. A page can add that header only
+ * to a request to which the browser adds Origin.
  */
 bool rpc_call_ignores_certificate(const struct rpc_call *c)
 {

@@ -4,13 +4,14 @@
  * A channel has at most one connection for new calls. Calls wait while it is
  * being opened, or while the server's limit of streams is reached. They belong
  * to one attempt to connect, and fail with it. A connection that received
- * GOAWAY is retired: its calls go on, and the next call opens another
+ * GOAWAY is retired: its calls continue, and the next call opens another
  * connection.
  *
  * Each attempt resolves the host name. If that fails, or takes longer than
  * KNOWN_ADDRESS_MS, the last known addresses are used (dns_cache.h). So members
  * and clients that were connected once can connect again while DNS fails. A
- * late lookup goes on, and its result is used by the next attempt (resolve.c).
+ * late lookup continues, and its result is used by the next attempt
+ * (resolve.c).
  */
 #include <errno.h>
 #include <stdio.h>
@@ -51,7 +52,7 @@ struct rpc_channel {
     char *next;      /* the next address to try; NULL: none */
     struct call_list waiting;
     uint64_t attempt; /* the number of the current attempt to connect */
-    bool up;          /* current can take calls */
+    bool up;          /* the current connection can take calls */
     bool has_unknown_ca;
     bool has_peer_key;
     uint8_t peer_key[32]; /* see rpc_channel_peer_key() */
@@ -436,7 +437,7 @@ static void on_fail(struct timer *t)
     struct rpc_channel *ch = CONTAINER_OF(t, struct rpc_channel, fail);
     const char *known = dns_cache_find(ch->loop->dns_cache, ch->config.address);
 
-    resolve_cancel(&ch->lookup); /* stop waiting; the lookup itself goes on */
+    resolve_cancel(&ch->lookup); /* stop waiting; the lookup itself continues */
     if (ch->resolving && known != NULL) {
         ch->unresolved = true;
         use_addresses(ch, known);
@@ -575,15 +576,15 @@ static bool try_next_address(struct rpc_channel *ch)
 }
 
 /*
- * Returns a copy of addresses that begins where the last channel to this name
- * has stopped. A caller may give up on an unresponsive address before the
+ * Returns a copy of addresses, rotated to begin where the last channel to this
+ * name has stopped. A caller may give up on an unresponsive address before the
  * connect timeout, and its next channel must not wait for the same address
  * again.
  */
 static char *rotate(const struct rpc_channel *ch, const char *addresses)
 {
     const char *untried = dns_cache_find(ch->loop->untried, ch->config.address);
-    size_t first_bytes; /* of untried; spaces separate the addresses */
+    size_t first_bytes; /* length of the first address in untried */
 
     if (untried == NULL) {
         return mem_strdup(addresses);

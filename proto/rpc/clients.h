@@ -10,8 +10,9 @@
  * The module also keeps the levels of struct budget: a connection's memory
  * counts for its address, and that of the address counts for the server. Once a
  * connection has a user, it is counted for that user instead, whose share is
- * divided among the addresses. So a user gains nothing by many addresses, and
- * one faulty program does not stop others that have the same user. One thread.
+ * divided among the addresses. So a user gains nothing by using many addresses,
+ * and one faulty program does not stop others that have the same user. Not
+ * thread-safe.
  */
 #ifndef PAWL_CLIENTS_H
 #define PAWL_CLIENTS_H
@@ -32,7 +33,7 @@
  */
 #define CLIENT_NAME_BYTES 128
 
-struct client; /* an address */
+struct client; /* the connections from one address */
 struct user;
 struct user_address; /* the connections of a user from one address */
 
@@ -47,7 +48,7 @@ struct client_link {
     TAILQ_ENTRY(client_link) user_link;
 };
 
-/* A zeroed struct is empty. */
+/* The set of connections. A zeroed struct is empty. */
 struct clients {
     struct client *by_address;
     struct user *by_user;
@@ -65,14 +66,20 @@ void clients_remove(struct clients *cs, struct client_link *l);
 /* The connection counts for this user from now on. name is copied. */
 void clients_set_user(struct clients *cs, struct client_link *l,
                       const char *name);
-/* Move a connection that has an open call and no user, with its memory. */
+/*
+ * Move a connection that has an open call and no user to another set, together
+ * with its memory.
+ */
 void clients_move(struct clients *from, struct clients *to,
                   struct client_link *l);
 /* The connection's address, without a port; IPv4 is mapped. */
 struct sockaddr_in6 clients_address(const struct client_link *l);
 /* The number of connections that have the address of l. */
 size_t clients_count_at_address(const struct client_link *l);
-/* The first call of a connection has started, or the last one has ended. */
+/*
+ * Record that the first call of a connection has started, or that the last one
+ * has ended.
+ */
 void clients_set_idle(struct client_link *l, bool idle);
 
 /*

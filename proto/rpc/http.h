@@ -1,10 +1,10 @@
 /*
- * http.h - HTTP/1.1 on the port of a server, beside gRPC.
+ * http.h - HTTP/1.1 on the port of a server, alongside gRPC.
  *
  * Each request is a struct rpc_call. When its headers are complete,
  * on_request() of struct rpc_http gets it, and does one of two things:
  *
- *     rpc_http_respond()   the response, at once or later
+ *     rpc_http_respond()   the response, immediately or later
  *     rpc_http_call()      call a method, as a gRPC client would; then pass the
  *                          request's messages with rpc_http_message()
  *

@@ -3,7 +3,7 @@
  *
  * Each file calls only those in the lines after it:
  *
- *     server.h, channel.c  the side of a server; that of a client
+ *     server.h, channel.c  the server side; the client side
  *     call.c               messages and deadlines, for both sides
  *     loop.c               what the connections of one thread share
  */
@@ -41,7 +41,8 @@ struct rpc_loop {
     /* Memory for a stream's message while its handler runs. */
     struct arena scratch;
     struct dns_cache *dns_cache; /* last known addresses */
-    struct dns_cache *untried;   /* what the last freed channel has not tried */
+    /* addresses that the last freed channel did not try */
+    struct dns_cache *untried;
     LIST_HEAD(, resolution) resolutions; /* running lookups: resolve.c */
     /* Ended calls, to be used again with their arena and output buffer. */
     struct call_list spare_calls;
@@ -53,7 +54,7 @@ struct metadata {
     struct slice name, value;
 };
 
-/* What differs between the calls of a server and those of a channel. */
+/* The operations that differ between server calls and client calls. */
 struct call_side {
     /* A complete message was received. */
     void (*deliver)(struct rpc_call *c, const uint8_t *data, size_t size);
@@ -100,7 +101,9 @@ struct rpc_call {
 
     /* Only for a server's call: */
     struct server_connection *connection; /* NULL: a client's call */
-    /* The called method; NULL: not known yet, or there is no such method. */
+    /*
+     * The method being called; NULL: not known yet, or there is no such method.
+     */
     struct method_entry *entry;
     /* Bytes of this call that are counted in the connection's budget. */
     size_t counted;
@@ -114,9 +117,10 @@ struct rpc_call {
     bool is_post;
     enum rpc_outcome outcome; /* see rpc_call_set_outcome() */
     struct slice path; /* the requested path, if it names no known method */
-    struct slice content_type; /* for the response; empty: not acceptable */
+    /* to echo in the response; empty: not acceptable */
+    struct slice content_type;
     int bad_status; /* the HTTP status to send if a header is wrong; or 0 */
-    const char *bad_text;  /* the error text for bad_status */
+    const char *bad_text;  /* the error message for bad_status */
     struct slice encoding; /* the request's grpc-encoding; empty for identity */
     /* The decoded request of a call that has only one. */
     ProtobufCMessage *request;
@@ -131,8 +135,9 @@ struct rpc_call {
 
     /* Only for a client's call: */
     struct rpc_channel *channel;
-    uint64_t attempt; /* the channel's attempt when the call began to wait */
-    bool waiting;     /* in the channel's list, not on a connection */
+    /* the channel's connection attempt when the call began to wait */
+    uint64_t attempt;
+    bool waiting; /* in the channel's list, not on a connection */
     const char *request_path;
     const struct rpc_call_events *events;
     struct h2_header *request_metadata;
@@ -219,9 +224,9 @@ struct resolve_waiter {
  */
 bool resolve_wait(struct rpc_loop *l, const char *name,
                   struct resolve_waiter *w);
-/* done will not be called, but the lookup goes on. w need not be waiting. */
+/* done will not be called, but the lookup continues. w need not be waiting. */
 void resolve_cancel(struct resolve_waiter *w);
-/* End all lookups of the loop. Its channels were freed before. */
+/* Cancel all lookups of the loop. Its channels must already be freed. */
 void resolve_release(struct rpc_loop *l);
 
 #endif

@@ -1,12 +1,12 @@
 /*
- * rpc.h - gRPC calls and streams over HTTP/2, both sides.
+ * rpc.h - gRPC calls and streams over HTTP/2, for servers and clients.
  *
  * It serves etcd's API, pawl's own API, and the streams between peers. It
  * handles protobuf messages, but has no logic for keys or Raft. It uses nghttp2
  * (HTTP/2), libevent (sockets, timers) and protobuf-c.
  *
  * Everything belongs to one thread: that of the event base. Received messages
- * are passed to handlers at once. Output is queued until rpc_loop_flush(),
+ * are passed to handlers immediately. Output is queued until rpc_loop_flush(),
  * which writes once to each connection. This makes small requests cheap:
  *
  *     for (;;) {
@@ -35,7 +35,7 @@ struct dns_cache;   /* proto/base/dns_cache.h */
 struct rpc_loop;    /* shared by the connections of one event base */
 struct rpc_server;  /* listeners, methods, accepted connections */
 struct rpc_channel; /* a client's connection to one address */
-struct rpc_call;    /* one call, of either side */
+struct rpc_call;    /* one call, on a server or a client */
 struct tls;         /* proto/tls/tls.h */
 struct tls_session;
 
@@ -93,7 +93,10 @@ enum rpc_outcome {
 /* Server: the outcome that is sent if the call fails from now on, for whatever
  * reason. A call that no handler has received is always "not applied". */
 void rpc_call_set_outcome(struct rpc_call *c, enum rpc_outcome outcome);
-/* Client, during on_close. A value of a later version counts as unknown. */
+/*
+ * Client: returns the outcome during on_close. A value from a later version
+ * counts as unknown.
+ */
 enum rpc_outcome rpc_call_outcome(const struct rpc_call *c);
 
 /* ---- limits -------------------------------------------------------------- */
@@ -104,20 +107,22 @@ struct rpc_limits {
     size_t header_bytes_max; /* the size of one header block */
     size_t streams_max;      /* concurrent streams on one connection */
     /*
-     * Beyond this number a client is closed; clients.h chooses which. Without
-     * limits_unauthenticated, there is capacity for a sixteenth more
-     * connections, if they are unauthenticated.
+     * Beyond this number of connections, one is evicted; clients.h chooses
+     * which. Without limits_unauthenticated, there is capacity for a sixteenth
+     * more connections, if they are unauthenticated.
      */
     size_t connections_max;
     /*
-     * Server: the budget for all memory that clients make it hold; each client
+     * Server: the budget for all memory that it holds for clients; each client
      * gets a share. Borrowed. With NULL the server has its own budget of 1 GiB.
      */
     struct budget *memory;
     /* Server: the kernel's socket buffers count in that budget. */
     bool counts_sockets;
-    /* Server: its connections divide the input of one event loop iteration
-     * among them. */
+    /*
+     * Server: its connections share a limit on the input that is read in one
+     * event loop iteration.
+     */
     bool shares_input;
     /*
      * The other side may have 16 MiB in flight instead of 1 MiB, for bulk data
@@ -143,7 +148,7 @@ struct rpc_limits {
     /* The time limit from accept to the HTTP/2 preface. */
     uint64_t handshake_ms;
     /*
-     * Server: a new connection replaces one of its own address only if the old
+     * Server: a new connection evicts one from the same address only if the old
      * one has had no call for this time. Some clients reconnect at once, and
      * would otherwise close each other's connections continuously.
      */
@@ -155,7 +160,10 @@ struct rpc_limits {
  * 10,000 connections, and so on.
  */
 void rpc_limits_defaults(struct rpc_limits *l);
-/* The number of clients for which a budget of this size has a reserve. */
+/*
+ * Returns the number of client connections for which a budget of this size can
+ * reserve memory.
+ */
 size_t rpc_connections_max(size_t memory_bytes);
 
 /* ---- server -------------------------------------------------------------- */
@@ -265,8 +273,10 @@ int rpc_server_listen(struct rpc_server *s, const char *address, int *port);
  * different threads, if only one accepts connections at a time. */
 void rpc_server_share_ports(struct rpc_server *s,
                             const struct rpc_server *other);
-/* The ports that are opened from now on use TLS; NULL: clear text. tls is
- * borrowed until the server is freed. */
+/*
+ * The ports that are opened from now on use TLS; NULL: plaintext. tls is
+ * borrowed until the server is freed.
+ */
 void rpc_server_use_tls(struct rpc_server *s, struct tls *tls);
 /* Called when a client, "127.0.0.1:51234", was rejected because of TLS: by its
  * certificate, because its handshake failed or was not completed, or because
@@ -278,8 +288,8 @@ void rpc_server_on_rejected(struct rpc_server *s,
                             void *context);
 /*
  * Stop listening, send GOAWAY on every connection, and let open calls finish.
- * on_drained is called when the last connection is closed, which may be at
- * once.
+ * on_drained is called when the last connection is closed, which may be
+ * immediately.
  */
 void rpc_server_drain(struct rpc_server *s, void (*on_drained)(void *),
                       void *context);
@@ -290,8 +300,8 @@ void rpc_server_set_accepting(struct rpc_server *s, bool accepts);
 /*
  * Adds a text, such as "no quorum", to each call that ends with UNAVAILABLE. It
  * is sent as the trailer pawl-detail, because clients of etcd compare the error
- * text itself. detail() returns NULL for none; the string must stay valid until
- * the next call of detail().
+ * message itself. detail() returns NULL for none; the string must stay valid
+ * until the next call of detail().
  */
 void rpc_server_set_detail(struct rpc_server *s,
                            const char *(*detail)(void *context), void *context);
@@ -310,7 +320,7 @@ struct rpc_stats {
     /* The address or user of the last such client. */
     char last_over_share[CLIENT_NAME_BYTES];
     size_t queued_bytes;     /* bytes of responses that are not yet written */
-    size_t memory_bytes;     /* all memory that clients make the server hold */
+    size_t memory_bytes;     /* all memory that the server holds for clients */
     uint64_t at_streams_max; /* how often a connection reached streams_max */
     /* The address and port of the last such connection. */
     char last_at_streams_max[NET_NAME_BYTES];
@@ -318,7 +328,7 @@ struct rpc_stats {
 };
 void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *f);
 
-/* The buckets of grpc_server_handling_seconds, as in etcd. */
+/* The number of bucket bounds of grpc_server_handling_seconds, as in etcd. */
 #define RPC_TIME_LIMITS 11
 static const uint64_t rpc_time_limits_ms[RPC_TIME_LIMITS] = {
     5, 10, 25, 50, 100, 250, 500, 1000, 2500, 5000, 10000};
@@ -354,8 +364,10 @@ void rpc_server_each_call(const struct rpc_server *s,
 size_t rpc_server_largest_client(const struct rpc_server *s, char *name);
 /* The same for the client that uses the most memory. Returns its bytes. */
 size_t rpc_server_largest_memory(const struct rpc_server *s, char *name);
-/* Called for each request that was refused because that client has used its
- * share. text is the error that the client gets. */
+/*
+ * Set a callback for each request that was refused because that client has used
+ * up its memory share. text is the error that the client gets.
+ */
 void rpc_server_set_refused(struct rpc_server *s,
                             void (*on_refused)(void *context,
                                                const char *client,
@@ -398,7 +410,7 @@ void rpc_call_admit(struct rpc_call *c);
 /* Pass a request to its method after RPC_HOLD. */
 void rpc_call_pass(struct rpc_call *c);
 /*
- * Take the call from its method, which gets on_close as if the client had
+ * Withdraw the call from its method, which gets on_close as if the client had
  * disconnected. The caller of this function must end the call.
  */
 void rpc_call_withdraw(struct rpc_call *c);
@@ -426,9 +438,10 @@ void rpc_call_set_blocked(struct rpc_call *c, bool is_blocked);
  * c must not be used afterwards. */
 void rpc_call_reply(struct rpc_call *c, const ProtobufCMessage *m);
 /*
- * The same for a large message that was packed before, except its first fields,
- * which are in head. The first RPC_HEAD_BYTES_MAX bytes of rest are reserved
- * for them. The memory of rest is taken over; rest is empty afterwards.
+ * Like rpc_call_reply(), for a large message that was packed before, except its
+ * first fields, which are in head. The first RPC_HEAD_BYTES_MAX bytes of rest
+ * are reserved for them. The memory of rest is taken over; rest is empty
+ * afterwards.
  */
 #define RPC_HEAD_BYTES_MAX 128
 void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
@@ -440,13 +453,19 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
 void rpc_call_finish(struct rpc_call *c, enum grpc_code code,
                      const char *message);
 /*
- * The same with code and text of status.h. The other side gets the name and
- * the class of the status as well: rpc_call_status(), rpc_call_retry().
+ * Like rpc_call_finish(), with the code and text from status.h. The other side
+ * also gets the name and the class of the status: see rpc_call_status() and
+ * rpc_call_retry().
  */
 void rpc_call_fail(struct rpc_call *c, enum status st);
-/* The same with a more detailed text; NULL: that of status.h. */
+/*
+ * Like rpc_call_fail(), with a more detailed message; NULL: the one from
+ * status.h.
+ */
 void rpc_call_fail_with(struct rpc_call *c, enum status st, const char *text);
-/* Name the error of a call that is about to end without rpc_call_fail(). */
+/*
+ * Set the error name for a call that is about to end without rpc_call_fail().
+ */
 void rpc_call_set_status(struct rpc_call *c, enum status st);
 /*
  * Set the trailer pawl-detail. Call this before the call fails; detail is
@@ -474,17 +493,18 @@ struct rpc_call_events {
 };
 
 /*
- * A connection to "host:port". The first call opens it; after it was lost, the
- * next call opens another. Calls wait while it is being opened. Each attempt
- * resolves the host name. If DNS does not respond within 100 ms, the last known
- * addresses are used. If none are known, the attempt waits for DNS for
- * connect_timeout_ms; a later response is kept for the next attempt of any
- * channel of the loop. on_state (may be NULL) is called when the connection is
- * up, and when it was lost or could not be opened, with the reason.
+ * A channel is a client's connection to "host:port". The first call opens it;
+ * after it was lost, the next call opens another. Calls wait while it is being
+ * opened. Each attempt resolves the host name. If DNS does not respond within
+ * 100 ms, the last known addresses are used. If none are known, the attempt
+ * waits for DNS for connect_timeout_ms; a later response is kept for the next
+ * attempt of any channel of the loop. on_state (may be NULL) is called when the
+ * connection is up, and when it was lost or could not be opened, with the
+ * reason.
  */
 struct rpc_channel_config {
     const char *address; /* copied */
-    struct tls *tls;     /* borrowed; NULL: clear text */
+    struct tls *tls;     /* borrowed; NULL: plaintext */
     uint64_t connect_timeout_ms;
     struct rpc_limits limits;
     void (*on_state)(void *context, bool up, const char *reason);
@@ -541,11 +561,11 @@ void rpc_call_cancel(struct rpc_call *c);
 
 /* ---- both sides ---------------------------------------------------------- */
 
-/* Queue a message. It is encoded at once; m is borrowed. */
+/* Queue a message. It is encoded immediately; m is borrowed. */
 void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m);
 /*
- * The same for a message of size bytes that the caller encodes into the
- * returned memory at once. Returns NULL if the call has ended.
+ * Like rpc_call_send(), for a message of size bytes that the caller encodes
+ * into the returned memory immediately. Returns NULL if the call has ended.
  *
  * A server's stream asks rpc_call_has_space() first. If it queues a large
  * message that exceeds its client's share, the stream is reset, and on_close
@@ -553,9 +573,10 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m);
  */
 uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size);
 /*
- * Server: the same for a message that ends with tail. The caller encodes only
- * the size bytes before it, which are whole fields. If shared is not NULL, tail
- * is a part of it, and a long tail is queued without a copy.
+ * Server: like rpc_call_reserve(), for a message that ends with tail. The
+ * caller encodes only the size bytes before it, which are whole fields. If
+ * shared is not NULL, tail is a part of it, and a long tail is queued without a
+ * copy.
  */
 uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
                                     struct slice tail, struct shared *shared);
@@ -565,11 +586,11 @@ uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
  * has no such thing, so it gets nothing.
  */
 void rpc_call_touch(struct rpc_call *c);
-/* Bytes that are queued and not yet written: for back-pressure. */
+/* Bytes that are queued and not yet written: for backpressure. */
 size_t rpc_call_queued(const struct rpc_call *c);
 /*
- * Server: the most bytes that the call's connection could queue if there were
- * no other connections.
+ * Server: the maximum number of bytes that the call's connection could queue if
+ * there were no other connections.
  */
 size_t rpc_call_queue_max(const struct rpc_call *c);
 /*
@@ -608,8 +629,10 @@ bool rpc_call_ignores_certificate(const struct rpc_call *c);
 /* Memory that lives as long as the call. A server counts it for the client. */
 struct arena *rpc_call_arena(struct rpc_call *c);
 
-/* The TLS session of the call's connection. NULL: clear text, or the call is on
- * no connection. */
+/*
+ * The TLS session of the call's connection. NULL: plaintext, or the call is on
+ * no connection.
+ */
 const struct tls_session *rpc_call_tls(const struct rpc_call *c);
 /* Get tls_peer_key() of that session. Returns false without TLS or a key. */
 bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32]);
@@ -626,10 +649,13 @@ void rpc_call_drop(struct rpc_call *c, size_t bytes);
 struct budget *rpc_call_memory(struct rpc_call *c);
 /*
  * Record, for the metrics and the log, that a request is refused because its
- * client exceeds its share. Returns the error text, in the call's arena.
+ * client exceeds its share. Returns the error message, in the call's arena.
  */
 const char *rpc_call_over_share(struct rpc_call *c);
-/* The same for a share of something else, with a text of the caller. */
+/*
+ * Like rpc_call_over_share(), for a share of another resource, with the
+ * caller's message.
+ */
 void rpc_call_report_refused(struct rpc_call *c, const char *text);
 
 #endif

@@ -16,8 +16,9 @@
 /* How long a listener pauses after running out of file descriptors. */
 #define ACCEPT_PAUSE_MS 100
 /*
- * libevent would accept connections as long as they arrive. A flood would stop
- * the loop, and close new connections before their first read.
+ * The limit on accepts per event loop iteration. libevent would accept
+ * connections as long as they arrive. A flood would stop the loop, and close
+ * new connections before their first read.
  */
 #define ACCEPTS_PER_ITERATION 16
 #define MEMORY_BYTES ((size_t)1 << 30) /* the default budget of all clients */
@@ -29,11 +30,11 @@ struct listener {
     LIST_ENTRY(listener) link;
     struct rpc_server *server;
     struct evconnlistener *ev;
-    struct tls *tls; /* NULL: clear text */
+    struct tls *tls; /* NULL: plaintext */
     char *path;      /* the Unix socket that this listener created; or NULL */
 };
 
-/* ---- what the owner sets ------------------------------------------------- */
+/* ---- configuration ------------------------------------------------------- */
 
 void rpc_server_set_interceptor(struct rpc_server *s,
                                 const struct rpc_interceptor *interceptor,
@@ -132,9 +133,9 @@ static void end_if_incomplete(void *context, struct h2_stream *stream)
 }
 
 /*
- * Is the connection closed unless it is admitted within client_timeout_ms?
- * Other unauthenticated connections may stay: a client may connect long before
- * its first call.
+ * Returns true if the connection must be admitted within client_timeout_ms, or
+ * be closed. Other unauthenticated connections may stay: a client may connect
+ * long before its first call.
  */
 static bool has_admission_deadline(const struct server_connection *connection)
 {

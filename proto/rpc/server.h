@@ -20,10 +20,12 @@
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
-/* The part of the memory limit and of the connection limit that is reserved for
- * unauthenticated connections. */
+/*
+ * The divisor that gives the fraction of the memory limit and of the connection
+ * limit that is reserved for unauthenticated connections.
+ */
 #define UNAUTHENTICATED_PART 16
-/* A member or a client opens no more connections than this at once. */
+/* A member or a client opens no more connections than this at the same time. */
 #define FEW_UNAUTHENTICATED 8
 
 struct listener;
@@ -60,7 +62,10 @@ struct rpc_server {
     struct method_entry *methods;
     LIST_HEAD(, listener) listeners;
     TAILQ_HEAD(, server_connection) connections;
-    /* The connections by address, after and before rpc_call_admit(). */
+    /*
+     * The admitted and the not yet admitted connections (rpc_call_admit()), by
+     * address.
+     */
     struct clients clients, unauthenticated;
     struct budget *memory; /* used if limits.memory is NULL */
     /*
@@ -117,7 +122,7 @@ extern const struct h2_events request_events;
 
 /* ---- admission.c --------------------------------------------------------- */
 
-/* Close the connection at once. Returns false if l is NULL. */
+/* Close the connection immediately. Returns false if l is NULL. */
 bool server_evict(struct client_link *l);
 /*
  * The unauthenticated connection to close first, or NULL. Addresses with few
@@ -130,7 +135,7 @@ struct client_link *server_oldest_unauthenticated(const struct rpc_server *s,
 void server_return_memory(struct rpc_server *s, struct budget *b, size_t bytes);
 /* Close connections until the remaining ones fit into the memory limit. */
 void server_keep_limit(void *server);
-/* Measure the buffers of the sockets, keep the limit, and set t again. */
+/* Measure the socket buffers, enforce the memory limit, and set t again. */
 void server_on_measure(struct timer *t);
 /* Returns false if the server is full, and has no unauthenticated connection to
  * close. */
@@ -138,24 +143,26 @@ bool server_find_capacity_for_unauthenticated(struct rpc_server *s);
 /* Do the headers of c show that its connection has a known caller? */
 bool server_should_admit(struct rpc_call *c);
 /*
- * Make the connection of c a client. This may close another connection. Returns
- * false if the server has no capacity; the connection then stays
+ * Admit the connection of c as a client. This may close another connection.
+ * Returns false if the server has no capacity; the connection then stays
  * unauthenticated.
  */
 bool server_admit(struct rpc_call *c);
 
 /* ---- share.c ------------------------------------------------------------- */
 
-/* Count the call itself, and what its handler holds. Its arena and its buffers
- * count themselves. */
+/*
+ * Charge the call itself, and what its handler holds, to the budget. Its arena
+ * and its buffers do their own accounting.
+ */
 void server_call_count(struct rpc_call *c);
 bool server_call_exceeds_share(const struct rpc_call *c);
 /* Have the clients used up all memory except the part that is reserved for
  * unauthenticated connections? */
 bool server_lacks_memory(const struct rpc_server *s);
 /*
- * Returns true if a new call must get only REFUSED_STREAM, and records that
- * refusal.
+ * Returns true if a new call must be refused with only REFUSED_STREAM, without
+ * a gRPC status, and records that refusal.
  */
 bool server_refuses_at_once(const struct server_connection *connection);
 

@@ -1,6 +1,4 @@
-/*
- * share.c - the memory of a server's calls, as a part of their client's share.
- */
+/* share.c - charges the memory of a server's calls to their client's share. */
 #include <stdio.h>
 
 #include "proto/rpc/server.h"
@@ -68,10 +66,10 @@ bool server_lacks_memory(const struct rpc_server *s)
 }
 
 /*
- * An error text needs memory until it is sent. So if a connection is over its
- * share and has many open calls, a new call gets only REFUSED_STREAM. The few
- * calls of very many connections add up, so the same holds for any number of
- * calls once the memory of the whole server is used up.
+ * An error message needs memory until it is sent. So if a connection is over
+ * its share and has many open calls, a new call gets only REFUSED_STREAM. The
+ * few calls of very many connections add up, so the same holds for any number
+ * of calls once the memory of the whole server is used up.
  */
 bool server_refuses_at_once(const struct server_connection *connection)
 {
@@ -82,7 +80,7 @@ bool server_refuses_at_once(const struct server_connection *connection)
     }
     if (connection->n_calls < FEW_CALLS &&
         !server_lacks_memory(connection->server)) {
-        return false; /* the call gets an error with a text */
+        return false; /* the call gets a gRPC error with a message */
     }
     report_over_share(connection, text);
     return true;

@@ -24,7 +24,7 @@
 #define SERIAL_BITS 127
 /*
  * A certificate is valid from an hour before it was created, for clients whose
- * clocks are late.
+ * clocks are behind.
  */
 #define EARLIER_S 3600
 
@@ -396,7 +396,7 @@ static bool change_issuer(X509 *x, X509 *issuer)
     int at = X509_get_ext_by_NID(x, NID_authority_key_identifier, -1);
     X509V3_CTX context;
 
-    /* Does nothing if x lacks the extension. */
+    /* Does nothing if x does not have the extension. */
     X509_EXTENSION_free(X509_delete_ext(x, at));
     X509V3_set_ctx(&context, issuer, x, NULL, NULL, 0);
     return X509_set_issuer_name(x, X509_get_subject_name(issuer)) == 1 &&

@@ -3,7 +3,7 @@
  * by a CA. Keys are ECDSA P-256, which every TLS client supports.
  *
  * Certificates and keys are PEM text, as in files. Functions that can fail set
- * *error, a text that the caller frees. Thread-safe.
+ * *error, a message that the caller frees. Thread-safe.
  */
 #ifndef PAWL_CERT_H
 #define PAWL_CERT_H
@@ -18,7 +18,7 @@ struct cert {
     char *key; /* PKCS #8 */
 };
 
-/* Overwrite the key in memory, and free both texts. A zeroed c is fine. */
+/* Overwrite the key in memory, and free both strings. A zeroed c is fine. */
 void cert_release(struct cert *c);
 
 /* These return PEM text that the caller frees, or NULL if OpenSSL fails. */

@@ -221,7 +221,7 @@ static const char *translate_suite(const char *name)
 {
     /*
      * Names that OpenSSL may not know: two short names of etcd, and weak
-     * suites. If OpenSSL lacks such a suite, it skips it.
+     * suites. If OpenSSL does not have such a suite, it skips it.
      */
     static const char *const others[][2] = {
         {"TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305", "ECDHE-RSA-CHACHA20-POLY1305"},

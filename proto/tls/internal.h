@@ -11,9 +11,7 @@
 
 #include "proto/tls/tls.h"
 
-/*
- * The identity of a file's content: if it differs, the file has changed.
- */
+/* The metadata by which a change of a file is detected. */
 struct file_state {
     dev_t device;
     ino_t inode;
@@ -31,7 +29,7 @@ enum {
     N_FILES
 };
 
-/* The contents of the files. */
+/* The loaded contents of the files. */
 struct contents {
     SSL_CTX *ctx;
     SSL_CTX *client_ctx; /* like ctx, but with CLIENT_CERT_FILE; or NULL */
@@ -91,7 +89,7 @@ void tls_expect_host(SSL *ssl, const char *host);
 /* For SSL_CTX_set_cert_verify_callback(); context: the struct tls. */
 int tls_verify(X509_STORE_CTX *store, void *context);
 /*
- * Check an already verified chain against the present CAs and revocation lists.
+ * Check an already verified chain against the current CAs and revocation lists.
  * Returns X509_V_OK, or the reason to reject it.
  */
 int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain);

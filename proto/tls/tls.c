@@ -13,8 +13,8 @@
 #include "proto/tls/internal.h"
 
 /*
- * The most pending output. Only a peer that requests new keys without reading
- * the responses exceeds it.
+ * The limit on pending output. Only a peer that requests new keys without
+ * reading the responses exceeds it.
  */
 #define UNREAD_BYTES_MAX ((size_t)64 << 10)
 
@@ -379,7 +379,7 @@ static const char clear_text_answer[] = "HTTP/1.1 400 Bad Request\r\n"
                                         "\r\n"
                                         "This port needs TLS: use https://.\n";
 
-/* A client in clear text gets a response that it can read. */
+/* A plaintext client gets a response that it can read. */
 static bool check_first_byte(struct tls_session *s, const uint8_t *received)
 {
     s->has_begun = true;

@@ -1,15 +1,15 @@
 /*
- * tls.h - TLS 1.2 and 1.3, both sides. Only this folder uses OpenSSL's libssl.
+ * tls.h - TLS 1.2 and 1.3, for servers and clients. Only this folder uses
+ * OpenSSL's libssl.
  *
  *     tls_new()                  certificates and rules; for many connections
  *     tls_accept(), _connect()   one connection
  *     tls_decrypt()              what was read from the socket
  *     tls_encrypt()              what is to be written to the socket
  *
- * This module does no input or output. So the owner decides when the socket is
- * read and written, and the records of a large response are written at once.
- * Neither side must wait until the other direction of the connection makes
- * progress.
+ * This module does no I/O. So the owner decides when the socket is read and
+ * written, and the records of a large response are written together. Neither
+ * side must wait until the other direction of the connection makes progress.
  *
  * Each struct belongs to one thread, but any thread may call tls_connect().
  */
@@ -23,9 +23,9 @@
 struct tls;         /* opaque */
 struct tls_session; /* opaque */
 
-/* What the certificate of the other side must fulfil. */
+/* How the other side's certificate is verified. */
 enum tls_check {
-    TLS_CHECK_NONE, /* a server asks for none, a client accepts any */
+    TLS_CHECK_NONE, /* a server requests none; a client accepts any */
     /*
      * A CA of ca_file must have signed it. A client also checks that it is for
      * the name that the client connects to.
@@ -52,8 +52,8 @@ struct tls_config {
     const char *key_file; /* its private key */
     /* The CAs to trust, which need not be roots; NULL: the system's CAs. */
     const char *ca_file;
-    const char *cert, *key; /* texts, instead of cert_file and key_file */
-    const char *ca;         /* a text, instead of ca_file */
+    const char *cert, *key; /* PEM strings, instead of cert_file and key_file */
+    const char *ca;         /* a PEM string, instead of ca_file */
     /*
      * The certificate and key for tls_connect(); NULL: cert_file and key_file.
      */
@@ -64,8 +64,10 @@ struct tls_config {
     /* Revocation lists, in PEM or DER format, for TLS_CHECK_CA. NULL: none. */
     const char *crl_file;
     bool any_host; /* a client accepts a certificate for another name */
-    /* The error of a session in which one side does not know the CA of the
-     * other. NULL: a text about certificates. */
+    /*
+     * The error of a session in which one side does not know the CA of the
+     * other. NULL: a generic message about certificates.
+     */
     const char *unknown_ca_error;
     /* Common names, and host names or IP addresses, separated by commas: the
      * other side's certificate must have one of each. NULL: any. For
@@ -152,8 +154,8 @@ void tls_encrypt(struct tls_session *s, const void *data, size_t size,
  */
 bool tls_has_output(const struct tls_session *s);
 /*
- * Queue the alert that nothing follows. Without it the other side cannot detect
- * whether an attacker has truncated the data.
+ * Queue the close_notify alert. Without it the other side cannot detect whether
+ * an attacker has truncated the data.
  */
 void tls_shutdown(struct tls_session *s);
 
@@ -161,7 +163,7 @@ void tls_shutdown(struct tls_session *s);
  * Call this after tls_refresh() has returned true. Returns false if the
  * certificate of the other side is revoked now, or its CA is no longer trusted;
  * the session has failed. It checks no signatures, so it is fast enough for all
- * connections at once.
+ * connections together.
  */
 bool tls_check_again(struct tls_session *s);
 
