@@ -20,7 +20,7 @@
  * maximum share (budget_share_max()). Their sent parts count too: streams are
  * sent round-robin, so many of them can be almost sent.
  */
-#define CONGESTED_PART 4
+#define CONGESTED_DIVISOR 4
 /*
  * A stream with less queued output never counts as stalled, because it may only
  * be waiting for the connection's window.
@@ -452,7 +452,7 @@ bool h2_request(struct h2 *c, struct h2_stream *s,
 bool h2_is_congested(const struct h2 *c)
 {
     return c->queued + c->kept >
-           budget_share_max(c->config.memory) / CONGESTED_PART;
+           budget_share_max(c->config.memory) / CONGESTED_DIVISOR;
 }
 
 bool h2_is_backed_up(const struct h2 *c)

@@ -46,12 +46,12 @@
  * Free memory is returned to the system when the use by unauthenticated
  * connections has fallen by the limit divided by this number.
  */
-#define RETURNED_PART 4
+#define RETURNED_DIVISOR 4
 
 /* The part of a limit that is reserved for unauthenticated connections. */
 static size_t unauthenticated_part(size_t whole)
 {
-    return whole / UNAUTHENTICATED_PART;
+    return whole / UNAUTHENTICATED_DIVISOR;
 }
 
 size_t rpc_connections_max(size_t memory_bytes)
@@ -241,7 +241,7 @@ void server_keep_limit(void *server)
     /* The large blocks of clients cannot reuse the small ones of
      * unauthenticated connections. */
     server_return_memory(s, s->unauthenticated_memory,
-                         limit_bytes / RETURNED_PART);
+                         limit_bytes / RETURNED_DIVISOR);
 }
 
 void server_on_measure(struct timer *t)

@@ -24,7 +24,7 @@
  * The divisor that gives the fraction of the memory limit and of the connection
  * limit that is reserved for unauthenticated connections.
  */
-#define UNAUTHENTICATED_PART 16
+#define UNAUTHENTICATED_DIVISOR 16
 /* A member or a client opens no more connections than this at the same time. */
 #define FEW_UNAUTHENTICATED 8
 

@@ -62,7 +62,7 @@ const char *rpc_call_over_share(struct rpc_call *c)
 bool server_lacks_memory(const struct rpc_server *s)
 {
     return budget_available(s->clients.memory) <
-           s->clients.memory->max / UNAUTHENTICATED_PART;
+           s->clients.memory->max / UNAUTHENTICATED_DIVISOR;
 }
 
 /*
