@@ -29,7 +29,7 @@ struct lookup {
     void *context;
 };
 
-static void let_go(struct lookup *l)
+static void release_reference(struct lookup *l)
 {
     if (atomic_fetch_sub(&l->references, 1) > 1) {
         return;
@@ -49,11 +49,11 @@ static void *run(void *context)
     if (eventfd_write(l->event_fd, 1) != 0) {
         abort(); /* adding 1 to an eventfd cannot fail */
     }
-    let_go(l);
+    release_reference(l);
     return NULL;
 }
 
-static void on_rung(evutil_socket_t fd, short what, void *context)
+static void on_eventfd(evutil_socket_t fd, short what, void *context)
 {
     struct lookup *l = context;
     lookup_done *done = l->done;
@@ -99,7 +99,7 @@ struct lookup *lookup_start(struct event_base *base, const char *address,
     l->address = mem_strdup(address);
     l->done = done;
     l->context = context;
-    l->event = event_new(base, event_fd, EV_READ, on_rung, l);
+    l->event = event_new(base, event_fd, EV_READ, on_eventfd, l);
     if (l->event == NULL) {
         abort();
     }
@@ -115,5 +115,5 @@ void lookup_cancel(struct lookup *l)
 {
     event_free(l->event);
     l->event = NULL;
-    let_go(l);
+    release_reference(l);
 }

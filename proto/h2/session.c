@@ -42,7 +42,8 @@ static int on_begin_headers(nghttp2_session *session,
      * Interleave the responses round-robin. By default the oldest one would be
      * sent first.
      */
-    static const nghttp2_extpri in_turns = {NGHTTP2_EXTPRI_DEFAULT_URGENCY, 1};
+    static const nghttp2_extpri round_robin = {NGHTTP2_EXTPRI_DEFAULT_URGENCY,
+                                               1};
     struct h2 *c = context;
     struct h2_stream *s = NULL;
 
@@ -62,7 +63,7 @@ static int on_begin_headers(nghttp2_session *session,
     h2_add_stream(c, s, frame->hd.stream_id);
     (void)nghttp2_session_set_stream_user_data(session, s->id, s);
     (void)nghttp2_session_change_extpri_stream_priority(session, s->id,
-                                                        &in_turns, 1);
+                                                        &round_robin, 1);
     return 0;
 }
 

@@ -208,7 +208,7 @@ static void close_old_unauthenticated(struct rpc_server *s)
     }
 }
 
-void server_keep_limit(void *server)
+void server_enforce_limit(void *server)
 {
     struct rpc_server *s = ((struct rpc_server *)server)->main;
     size_t limit_bytes = s->clients.memory->max;
@@ -249,7 +249,7 @@ void server_on_measure(struct timer *t)
     struct rpc_server *s = CONTAINER_OF(t, struct rpc_server, measure);
 
     measure(s);
-    server_keep_limit(s);
+    server_enforce_limit(s);
     timer_set(s->loop->h2.base, t, clock_ms() + MEASURE_MS);
 }
 
@@ -306,7 +306,7 @@ static bool find_capacity_for_client(struct server_connection *connection)
     }
     connection->next_search_ms = clock_ms() + s->limits.own_idle_ms;
     /*
-     * server_keep_limit() will free memory if there is a large client. But
+     * server_enforce_limit() will free memory if there is a large client. But
      * writes outlive their connections, so there may be nothing to close.
      */
     if (!has_memory && !has_large_client(s)) {

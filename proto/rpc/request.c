@@ -571,7 +571,7 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
 
     (void)error;
     if (!c->over) {
-        server_call_note_end(c, GRPC_CANCELLED, NULL);
+        server_call_record_end(c, GRPC_CANCELLED, NULL);
         server_call_report_closed(c);
     }
     if (c->http_passed) {

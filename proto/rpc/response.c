@@ -193,8 +193,8 @@ static void count_end(struct rpc_call *c, enum grpc_code code)
     }
 }
 
-void server_call_note_end(struct rpc_call *c, enum grpc_code code,
-                          const char *text)
+void server_call_record_end(struct rpc_call *c, enum grpc_code code,
+                            const char *text)
 {
     const struct rpc_server *s = c->connection->server;
 
@@ -213,7 +213,7 @@ static void send_end(struct rpc_call *c, enum grpc_code code, const char *text)
 {
     struct h2_header trailers[H2_TRAILERS_MAX];
 
-    server_call_note_end(c, code, text);
+    server_call_record_end(c, code, text);
     if (c->http != NULL) {
         c->http->on_finish(c, code, text != NULL ? text : "");
         return;
@@ -355,7 +355,7 @@ void server_call_deadline(struct rpc_call *c)
      */
     if (c->stream.headers_submitted && (rpc_call_queued(c) > 0 || c->over)) {
         if (!c->over) {
-            server_call_note_end(c, GRPC_DEADLINE_EXCEEDED, NULL);
+            server_call_record_end(c, GRPC_DEADLINE_EXCEEDED, NULL);
         }
         h2_stream_reset(&c->stream, H2_CANCEL);
     } else if (!c->over) {

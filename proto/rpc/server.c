@@ -181,7 +181,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
         .events = &s->events,
         .tls = tls,
         .is_starting = s->starting != NULL,
-        .after_io = {server_keep_limit, s},
+        .after_io = {server_enforce_limit, s},
         .counts_socket = s->main->limits.counts_sockets,
         .traffic = &s->stats.traffic,
         .http1 = s->http != NULL ? s->http->protocol : NULL,
@@ -223,7 +223,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     }
     connection->number = ++s->stats.connections;
     s->stats.connections_now++;
-    server_keep_limit(s);
+    server_enforce_limit(s);
 }
 
 static void pause_accepting(struct listener *l, uint64_t ms)

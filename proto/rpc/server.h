@@ -134,7 +134,7 @@ struct client_link *server_oldest_unauthenticated(const struct rpc_server *s,
 /* Return free memory to the system, if b has fallen by more than bytes. */
 void server_return_memory(struct rpc_server *s, struct budget *b, size_t bytes);
 /* Close connections until the remaining ones fit into the memory limit. */
-void server_keep_limit(void *server);
+void server_enforce_limit(void *server);
 /* Measure the socket buffers, enforce the memory limit, and set t again. */
 void server_on_measure(struct timer *t);
 /* Returns false if the server is full, and has no unauthenticated connection to
@@ -177,8 +177,8 @@ void server_call_send_trailers_only(struct rpc_call *c, int http_status,
 /*
  * Record the end of a call in its method's stats, and call the interceptor.
  */
-void server_call_note_end(struct rpc_call *c, enum grpc_code code,
-                          const char *text);
+void server_call_record_end(struct rpc_call *c, enum grpc_code code,
+                            const char *text);
 /* See struct call_side. */
 void server_call_abort(struct rpc_call *c, enum grpc_code code,
                        const char *text);

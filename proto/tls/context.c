@@ -13,7 +13,7 @@
 
 /* ---- certificates and keys ----------------------------------------------- */
 
-static void note_expiry(int64_t *expires, const X509 *cert)
+static void record_expiry(int64_t *expires, const X509 *cert)
 {
     struct tm tm = {0};
     int64_t ends = ASN1_TIME_to_tm(X509_get0_notAfter(cert), &tm) == 1
@@ -66,12 +66,12 @@ static bool use_certificate(SSL_CTX *ctx, BIO *pem, int64_t *expires)
     bool ok = cert != NULL && SSL_CTX_use_certificate(ctx, cert) == 1;
 
     if (ok) {
-        note_expiry(expires, cert);
+        record_expiry(expires, cert);
     }
     X509_free(cert);
     while (ok &&
            (cert = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL)) != NULL) {
-        note_expiry(expires, cert);
+        record_expiry(expires, cert);
         ok = SSL_CTX_add0_chain_cert(ctx, cert) == 1;
     }
     return ok && ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
@@ -102,7 +102,7 @@ static bool use_authorities(SSL_CTX *ctx, BIO *pem, int64_t *expires)
 
     while ((ca = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL)) != NULL) {
         n += X509_STORE_add_cert(store, ca) == 1;
-        note_expiry(expires, ca);
+        record_expiry(expires, ca);
         X509_free(ca);
     }
     return n > 0 &&
