@@ -35,13 +35,14 @@ E2E_TESTS := $(E2E_PROGRAMS) $(call test_files,e2e,sh)
 E2E_JOBS ?= 3
 E2E_ALONE := $(filter %/test_failover %/test_stalls,$(E2E_TESTS))
 
-# DIR=server/kv selects the tests below tests/server/kv/. A variable of the environment
-# with this common name is ignored.
+# DIR=server/kv selects the tests below tests/server/kv/. It may list several folders, and
+# single programs such as raft/test_log. An environment variable with this common name is ignored.
 ONLY := $(if $(filter command,$(origin DIR)),$(patsubst %/,%,$(DIR:tests/%=%)))
-selected = $(if $(ONLY),$(filter $(B)/tests/$(ONLY)/% tests/$(ONLY)/%,$(1)),$(1))
+tests_in = $(filter $(foreach t,$(B)/tests tests,$(t)/$(1)/% $(t)/$(1) $(t)/$(1).sh),$(2))
+selected = $(if $(ONLY),$(foreach d,$(ONLY),$(call tests_in,$(d),$(1))),$(1))
 folders_of = $(sort $(patsubst tests/%/,%,$(dir $(1:$(B)/%=%))))
-require_tests = $(if $(call selected,$(1)),,$(error make $@ has no tests in tests/$(ONLY)/. \
-	DIR can be: $(call folders_of,$(1))))
+require_tests = $(strip $(foreach d,$(ONLY),$(if $(call tests_in,$(d),$(1)),,\
+	$(error make $@ has no tests in tests/$(d). DIR can be: $(call folders_of,$(1))))))
 
 # A run fails if more tests than this are skipped. The limit is higher where the tests
 # cannot install the tools that they need.
