@@ -16,10 +16,10 @@
 export OUT_PREFIX :=
 -include $(OUT_PREFIX)config.mk
 
-# These goals use all CPUs, unless the command line has its own -j. The tests wait for
-# a part of their time, so there is one more job than CPUs.
+# These goals use all CPUs, unless the command line has its own -j. Many tests spend
+# most of their time waiting, so there are twice as many jobs as CPUs.
 ifeq ($(MAKELEVEL) $(words $(MAKECMDGOALS)),0 1)
-MAKEFLAGS += $(if $(filter check check-asan check-tsan,$(MAKECMDGOALS)),-j$(shell expr $$(nproc) + 1))
+MAKEFLAGS += $(if $(filter check check-asan check-tsan,$(MAKECMDGOALS)),-j$(shell expr 2 \* $$(nproc)))
 endif
 
 PREFIX ?= /usr/local
@@ -30,6 +30,9 @@ DOCDIR ?= $(PREFIX)/share/doc/pawl
 MANDIR ?= $(PREFIX)/share/man
 DESTDIR ?=
 CC ?= cc
+# The compiler runs under ccache if that is installed. `make CCACHE=` turns it off.
+CCACHE ?= $(if $(shell command -v ccache),ccache)
+CCACHE := $(CCACHE)
 AR ?= ar
 OBJCOPY ?= objcopy
 INSTALL ?= install

@@ -76,10 +76,10 @@ $(B)/gen/%.pb-c.c $(B)/gen/%.pb-c.h: proto/%.proto
 	$(call say,PROTOC)$(PROTOC) -Iproto --c_out=$(B)/gen $<
 
 $(B)/gen/%.o: $(B)/gen/%.c $(B)/flags | $(GEN_H)
-	$(call say,CC)$(CC) -std=c11 -w $(CPPFLAGS_ALL) $(CFLAGS) $(SAN) $(PIC) -MD -MP \
+	$(call say,CC)$(CCACHE) $(CC) -std=c11 -w $(CPPFLAGS_ALL) $(CFLAGS) $(SAN) $(PIC) -MD -MP \
 		-c -o $@ $<
 
-COMPILE = $(call say,CC)$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(WERROR) \
+COMPILE = $(call say,CC)$(CCACHE) $(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(WERROR) \
 	$(EXTRA_CFLAGS) -MD -MP -c -o $@ $<
 
 $(B)/%.o: %.c $(B)/flags | $(GEN_H)
