@@ -2,10 +2,10 @@
  * internal.h - what the files of this folder share.
  *
  *     store.c       identity, errors, stats
- *     sql.c         helpers for any SQL statement, also for state.db
+ *     sql/sql.c     helpers for any SQL statement, also for state.db
  *     statements.c  the prepared statements on raft.db
  *     open.c        tables and settings; open and close
- *     file.c        repairs of SQLite files, also for state.db
+ *     sql/file.c    repairs of SQLite files, also for state.db
  *     wal.c         the WAL: checkpoints, its size, recovery
  *     rows.c        the tables with one row
  *     row.c         entries to rows and back
