@@ -23,24 +23,24 @@
 #include "server/base/worker.h"
 #include "server/state/access.h"
 
-/* The limit for the lines that wait to be written. Each client gets a share of
- * it, so one client cannot displace the lines of others. */
+/*
+ * The limit for lines that are queued for writing. Each client gets a share of
+ * it, so one client cannot displace the lines of others.
+ */
 #define WAITING_BYTES_MAX ((size_t)32 << 20)
 #define COMPLAIN_MS 60000
 
 /* The size of a line is limited, because any client can cause one, and the main
  * thread formats it. */
 #define STRING_BYTES_MAX 512 /* the limit for a string, before escaping */
-#define LIST_BYTES_MAX                                                         \
-    ((size_t)32 << 10) /* a longer list gets no more items                     \
-                        */
+#define LIST_BYTES_MAX ((size_t)32 << 10) /* a key list is truncated here */
 
 struct batch {
     struct job job; /* must be first, for casts */
     struct audit *audit;
     struct buffer text;
     uint64_t n_lines;
-    uint64_t missing; /* lost lines that text reports */
+    uint64_t missing; /* number of lost lines reported in text */
     bool reopen;
     int error, reopen_error; /* values of errno, or 0 */
 };
@@ -55,12 +55,12 @@ struct audit {
     char *path; /* NULL for standard error */
     int fd;     /* only the worker thread uses it */
     struct buffer text;
-    struct budget waiting; /* the bytes of text, by client */
+    struct budget waiting; /* the bytes in text, per client */
     struct line *lines;    /* one element for each line in text */
     size_t n_lines, lines_capacity;
     bool is_writing, is_stopping, reopen;
     uint64_t missing;  /* lost lines that are not reported yet */
-    uint64_t reported; /* lost lines that text reports */
+    uint64_t reported; /* number of lost lines reported in text */
     /* clock_ms() when lost lines were last logged as an error; 0: never. */
     uint64_t complained_ms;
     struct audit_stats stats;
@@ -82,7 +82,7 @@ static int write_batch(int fd, const struct buffer *text)
     int error = fdwrite_all(fd, text->data, text->size);
 
     if (error != 0 && is_file && ftruncate(fd, before.st_size) != 0) {
-        return error; /* the file may end with a part of a line */
+        return error; /* the file may end with a partial line */
     }
     return error;
 }
@@ -244,9 +244,11 @@ struct audit_stats audit_stats(const struct audit *a)
 
 /* ---- lines --------------------------------------------------------------- */
 
-/* Appends a JSON string. As in log lines, each byte that is not plain ASCII
- * becomes \xNN. So does a backslash, so that no client can imitate the mark of
- * a truncated string. */
+/*
+ * Appends a JSON string. As in log lines, each byte that is not plain ASCII
+ * becomes \xNN. So does a backslash, so that no client can imitate the marker
+ * that ends a truncated string.
+ */
 static void add_string(struct buffer *b, const void *data, size_t size)
 {
     static const char hex[] = "0123456789abcdef";
@@ -310,7 +312,7 @@ static enum status add_access(void *context, const struct access *a)
     size_t start = b->size;
 
     if (a->kind == 0) {
-        return ST_OK; /* this access is not to keys */
+        return ST_OK; /* this access does not involve keys */
     }
     if (*bytes >= (is_read ? LIST_BYTES_MAX : list->write_bytes_max)) {
         list->n_omitted++;

@@ -21,13 +21,14 @@ struct event_base;
  * NULL and sets errno if the file cannot be opened. */
 struct audit *audit_new(struct event_base *base, const char *path);
 /*
- * Sets the limit for the lines that wait to be written. The default is 32 MiB.
+ * Sets the limit, in bytes, for lines that are queued for writing. The default
+ * is 32 MiB.
  */
 void audit_set_waiting_max(struct audit *a, size_t bytes);
 /* Opens the file again, after it was renamed. If that fails, the old file stays
  * in use. */
 void audit_reopen(struct audit *a);
-void audit_free(struct audit *a); /* writes what is left. NULL is fine */
+void audit_free(struct audit *a); /* flushes queued lines; NULL is fine */
 
 /* All pointers are borrowed during audit_record(). */
 struct audit_entry {
@@ -36,8 +37,10 @@ struct audit_entry {
     const char *method;
     /* NULL if a stream of requests was refused when it was opened. */
     const ProtobufCMessage *request;
-    /* The lease of the session and the sequence of an exactly-once write. They
-     * are the same for all its attempts. session is 0 for other requests. */
+    /*
+     * The session's lease and the sequence number of an exactly-once write.
+     * They are the same for all its retries. session is 0 for other requests.
+     */
     int64_t session, sequence;
     bool is_refused; /* it is certain that nothing was written */
     enum grpc_code code;

@@ -13,7 +13,8 @@
 #include "server/kv/pack.h"
 #include "server/statedb/dump.h"
 
-#define ROW_BYTES 64 /* the work for a row, besides its key and value */
+/* Work charged per row, in addition to its key and value. */
+#define ROW_BYTES 64
 
 struct exporter {
     char *path;
@@ -21,7 +22,7 @@ struct exporter {
     struct statedb_dump *dump; /* NULL: not open yet */
     struct changeset state;
     struct bolt_header header;  /* zero until the first pass has ended */
-    struct bolt_writer *writer; /* NULL: no pass is under way */
+    struct bolt_writer *writer; /* NULL: no pass is in progress */
     struct buffer key, value;   /* the next key-value pair */
     struct arena arena;         /* the memory for one row */
     size_t work_bytes; /* the work done in this step of export_measure() */
@@ -202,7 +203,7 @@ static bool put_row(struct exporter *e, const struct changeset_row *row)
     case CHANGESET_REVMETA:
         return put_revmeta(e, &row->revmeta);
     default:
-        return true; /* a backup omits what describes the cluster */
+        return true; /* backups omit cluster metadata */
     }
 }
 
@@ -212,8 +213,10 @@ static bool put_compacted(struct exporter *e, const char *name)
     return put_named(e, BUCKET_META, name);
 }
 
-/* etcd's file does not store the current revision. A reader takes that of the
- * last change, or the compacted revision if that is higher. */
+/*
+ * etcd's file does not store the current revision. A reader uses the revision
+ * of the last change, or the compacted revision if that is higher.
+ */
 static void begin_pass(struct exporter *e)
 {
     bool is_measured = e->header.n_pages > 0, ok;

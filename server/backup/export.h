@@ -1,14 +1,14 @@
 /*
- * export.h - makes a backup, which is a snapshot file of etcd, from a copy of
- * state.db. It needs no space on a disk. import.h does the reverse.
+ * export.h - makes a backup, which is an etcd snapshot file, from a copy of
+ * state.db. It needs no disk space. import.h does the reverse.
  *
  *     export_new()
  *     export_measure()   until export_size() is not 0
  *     export_read()      until that many bytes are read
  *
  * The file begins with its size, so the rows are read twice. Long values are
- * read and checked only the second time. One thread at a time, which waits for
- * the disk.
+ * read and checked only the second time. Only one thread may use an exporter at
+ * a time, and the calls block on disk I/O.
  */
 #ifndef PAWL_EXPORT_H
 #define PAWL_EXPORT_H

@@ -9,10 +9,12 @@
 #include "server/base/logger.h"
 #include "server/recovery/replace.h"
 
-/* Returns false if this member is removed once all configurations in its log
+/*
+ * Returns false if this member is removed once all configurations in its log
  * are applied. The member cannot continue then, because the id of a removed
- * member is never used again. *identity gets the values that the cluster got at
- * its creation, as the newest configuration records them. */
+ * member is never used again. *identity is set to the cluster's identity, which
+ * is fixed at bootstrap and recorded in the newest configuration.
+ */
 static bool stays_member(const struct datadir *d,
                          struct cluster_identity *identity)
 {

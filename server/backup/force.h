@@ -10,7 +10,8 @@
  * BOOTSTRAP_FORCING. A crash before it has changed nothing; after it, the next
  * start finishes the change.
  *
- * Functions that return text return NULL, or an error, from malloc.
+ * Functions that return a string return NULL on success, or an error message
+ * that the caller frees.
  */
 #ifndef PAWL_FORCE_H
 #define PAWL_FORCE_H

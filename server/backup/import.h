@@ -1,6 +1,6 @@
 /*
- * import.h - the content of a backup as rows of state.db; the reverse of
- * export.h. The file may be one of pawl or of etcd. Any thread.
+ * import.h - reads the content of a backup as rows of state.db; the reverse of
+ * export.h. The backup may have been written by pawl or by etcd. Any thread.
  */
 #ifndef PAWL_IMPORT_H
 #define PAWL_IMPORT_H
@@ -13,8 +13,8 @@ typedef void import_visit(void *context, const struct changeset_row *row);
 
 /*
  * Visit the rows in this order: leases (with a granted_index of 1 or
- * LEASE_ORPHANED), users and roles, levels, guards, revision metadata, and the
- * changes of keys. The rows are not checked against each other. Returns false
+ * LEASE_ORPHANED), users and roles, feature levels, guards, revision metadata,
+ * and key revisions. The rows are not checked against each other. Returns false
  * if the file is damaged; f->error has the reason.
  */
 bool import_rows(struct etcdfile *f, import_visit *visit, void *context);

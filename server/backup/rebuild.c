@@ -5,8 +5,8 @@
  *                            ├─► take_row() ─► changesets ─► state.db ─► load
  *     a state.db ── dump.h ──┘
  *
- * Members, alarms, remaining TTLs and the slots of sessions belong to the old
- * cluster, and are never copied.
+ * Members, alarms, remaining TTLs and session slots belong to the old cluster,
+ * and are never copied.
  */
 #include "server/backup/rebuild.h"
 
@@ -145,8 +145,8 @@ static void add_row(struct rebuild *r, const struct changeset_row *row)
 /*
  * A restored lease gets RESTORED_INDEX as the index of its grant. A session is
  * identified by its lease and that index, and no cluster grants a lease at this
- * index. So the new cluster knows no session of the old one: it refuses a
- * retried write, and never applies it twice.
+ * index. So the new cluster recognizes none of the old cluster's sessions: it
+ * refuses a retried write, and never applies it twice.
  *
  * Unless --keep-revisions is set, the bootstrap entries will orphan every
  * lease.
@@ -200,8 +200,10 @@ static void free_leased_keys(struct rebuild *r)
     }
 }
 
-/* A backup of etcd may have a key whose lease is missing. etcd never deletes
- * such a key, so the lease is created here with the longest TTL. */
+/*
+ * An etcd backup may have a key whose lease is missing. etcd never deletes such
+ * a key, so the lease is created here with the longest TTL.
+ */
 static void add_missing_leases(struct rebuild *r)
 {
     struct arena arena;
@@ -221,9 +223,11 @@ static void add_missing_leases(struct rebuild *r)
     arena_release(&arena);
 }
 
-/* Raise the revision, and mark all older ones as compacted. Clients may have
- * seen other changes with the same revisions, so a watch that continues from
- * one of them must be canceled. */
+/*
+ * Raise the revision, and mark all older ones as compacted. Clients may have
+ * seen different changes under the same revision numbers, so a watch that
+ * continues from one of them must be canceled.
+ */
 static void move_revision_on(struct rebuild *r)
 {
     int64_t step = r->options->revision_step;
@@ -334,7 +338,10 @@ static bool warn_of_guard(void *context, struct slice key, struct slice lock)
     return true;
 }
 
-/* Log what the backup may lack. Returns false if the file is damaged. */
+/*
+ * Log which data the backup may be missing. Returns false if the file is
+ * damaged.
+ */
 static bool warn_of_losses(struct rebuild *r, struct etcdfile *f)
 {
     if (f->is_stale) {
@@ -412,9 +419,9 @@ static void read_source(struct rebuild *r)
 /* ---- checking ------------------------------------------------------------ */
 
 /*
- * etcd does not enforce the rules of lock queues (lock.h). A breach in the
- * history does no harm. But two live keys of a queue must not have the
- * same token, unless their leases are orphaned, so that their tokens are
+ * etcd does not enforce the rules of lock queues (lock.h). A violation in the
+ * history is harmless. But two live keys of a queue must not have the same
+ * fencing token, unless their leases are orphaned, so that their tokens are
  * refused.
  */
 static bool check_token(void *context, const struct kv_change *pair)
@@ -450,8 +457,10 @@ static void check_users(const struct rebuild *r, const struct auth *auth)
     }
 }
 
-/* Load the new file as a member does. A member would set a faulty file aside at
- * its first start, and would then have no data at all. */
+/*
+ * Load the new file as a member does. A member would quarantine an invalid file
+ * at its first start, and would then have no data at all.
+ */
 static void check_state(struct rebuild *r)
 {
     struct applier *a = applier_new();
@@ -463,7 +472,7 @@ static void check_state(struct rebuild *r)
     }
     check_users(r, applier_auth(a));
     if (r->options->keeps_revisions) {
-        /* check_token() ends the process if it finds a fault. */
+        /* check_token() terminates the process if it finds a fault. */
         (void)kv_each(applier_kv(a), check_token, a);
     }
     log_line(LOG_INFO,

@@ -1,6 +1,6 @@
 /*
- * rebuild.h - writes the state.db of a new cluster, from a backup of pawl or
- * etcd or from another state.db. restore.h makes a data directory of it.
+ * rebuild.h - writes the state.db of a new cluster, from a pawl or etcd backup
+ * or from another state.db. restore.h turns it into a data directory.
  */
 #ifndef PAWL_REBUILD_H
 #define PAWL_REBUILD_H
@@ -18,9 +18,11 @@ struct rebuilt {
     uint64_t digest;
 };
 
-/* Fill the empty file at path from o->restore_from, and check that a member can
- * load it. The file gets the ids of o. This function logs its progress, and
- * ends the process if it fails. */
+/*
+ * Fill the empty file at path from o->restore_from, and check that a member can
+ * load it. The file gets the cluster id and member id in o. This function logs
+ * its progress, and terminates the process if it fails.
+ */
 struct rebuilt rebuild_state(const struct options *o, const char *path);
 
 #endif

@@ -33,12 +33,17 @@ static void adopt(const char *path, const struct options *o)
     buffer_release(&c);
 }
 
-/* Create the draft before any other step can fail: from then on no member
- * starts in the directory. */
+/*
+ * Create the draft (RESTORE_DRAFT, the temporary state.db) before any other
+ * step can fail. Once it exists, no member starts in the directory.
+ */
 static void begin(const char *member_dir, const char *draft)
 {
     static const char *const ends[] = {"-wal", "-shm", "-journal"};
-    /* The marker for etcd may stay: a restore is the answer to lost data. */
+    /*
+     * The marker file that keeps etcd out may remain, because a restore is the
+     * expected response to lost data.
+     */
     static const char *const before[] = {RESTORE_DRAFT ".new", ETCD_MARKER,
                                          NULL};
     static const char *const begun[] = {RESTORE_DRAFT "*", ETCD_MARKER, NULL};
@@ -61,8 +66,10 @@ static void begin(const char *member_dir, const char *draft)
     }
 }
 
-/* The rename is the last step. It is refused if a WAL is left, which would have
- * content that the file lacks. */
+/*
+ * The rename is the last step. It is refused if a WAL is left, which would have
+ * content that the file does not have.
+ */
 static void put_in_place(const char *draft, const char *path)
 {
     char *wal = mem_printf("%s-wal", draft);

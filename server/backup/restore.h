@@ -9,20 +9,28 @@
 #include "server/options/options.h"
 #include "server/state/members.h"
 
-/* Restore into o->member_dir. The directory must exist and be locked, and must
- * be unused or contain an unfinished restore. A failure ends the process, and
- * no member starts in the directory afterwards. */
+/*
+ * Restore into o->member_dir. The directory must exist and be locked, and must
+ * be unused or contain an unfinished restore. A failure terminates the process,
+ * and no member starts in the directory afterwards.
+ */
 void restore_backup(const struct options *o);
 
-/* What restore_backup() has left for the first start. */
+/* The data that restore_backup() has prepared for the first start. */
 struct restored {
     uint64_t member_id;
-    struct members initial_members; /* without keys */
-    /* The first log: it has no entries, and starts after the restored state. */
+    struct members initial_members; /* without member keys */
+    /*
+     * The initial Raft log, which has no entries and starts after the restored
+     * state.
+     */
     struct raft_store_content log;
 };
 
-/* r must be zero-initialised. Returns NULL, or an error from malloc. */
+/*
+ * r must be zero-initialised. Returns NULL, or an error message that the caller
+ * frees.
+ */
 char *restored_read(struct restored *r, const char *member_dir);
 void restored_release(struct restored *r);
 

@@ -43,8 +43,8 @@ static char *read_error(gzFile in)
     int error = errno, code;
 
     /*
-     * zlib's error text is not used, because it names a descriptor and not the
-     * file.
+     * zlib's error text is not used, because it names a file descriptor and not
+     * the file.
      */
     (void)gzerror(in, &code);
     switch (code) {
@@ -66,7 +66,10 @@ static char *copy(gzFile in, int out, const char *path)
     int n;
 
     while (error == NULL && (n = gzread(in, chunk, CHUNK_BYTES)) > 0) {
-        /* A file that is smaller than one chunk needs no spare space. */
+        /*
+         * A file that is smaller than one chunk is exempt from the free space
+         * check.
+         */
         if ((unsigned)n == CHUNK_BYTES &&
             !files_have_space(path, CHUNK_BYTES, why, sizeof(why))) {
             error = mem_printf("the disk of %s is nearly full: free some "

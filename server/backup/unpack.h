@@ -1,6 +1,6 @@
 /*
- * unpack.h - gives a restore a plain file to read, if --restore-from names a
- * pipe, standard input ("-") or a file that gzip has compressed. The copy is
+ * unpack.h - provides an uncompressed regular file for a restore if
+ * --restore-from names a pipe, standard input ("-") or a gzip file. The copy is
  * needed because neither a backup nor a state.db can be read in one pass. Main
  * thread; it blocks.
  */
@@ -14,8 +14,8 @@
 bool unpack_is_needed(const char *source);
 /*
  * Read source to its end, and write its plain content to path, which is created
- * or overwritten, and is not synced. Returns NULL, or an error from malloc;
- * then path is removed.
+ * or overwritten, and is not synced. Returns NULL, or an error message that the
+ * caller frees; then path is removed.
  */
 char *unpack_to(const char *source, const char *path);
 

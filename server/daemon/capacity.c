@@ -12,16 +12,24 @@
 #include "server/node/state.h"
 #include "server/node/transfer.h"
 
-/* A learner that is too small exits after this time and two election timeouts.
- * By then it has the reports of the voters, which may be full too. */
+/*
+ * A learner without enough capacity exits after this time plus two election
+ * timeouts. By then it has received the status reports of the voters, which may
+ * be full too.
+ */
 #define TOO_SMALL_MS 3000
 
-/* Packing is still wanted for this time after a lack of space. A compaction may
- * end the lack with the pages that it frees, but leave most space in holes. */
+/*
+ * Packing remains requested for this long after a space shortage. A compaction
+ * may free enough pages to end the shortage, and still leave most of the unused
+ * space in partly filled pages.
+ */
 #define PACKING_MS 10000
 
-/* Old revisions are never cheap in a state.db above this size, because each
- * backup and each snapshot has to copy them. */
+/*
+ * Above this size of state.db, keeping old revisions always counts as
+ * expensive, because each backup and each snapshot has to copy them.
+ */
 #define CHEAP_BYTES_MAX ((uint64_t)1 << 30)
 
 /*
@@ -84,8 +92,10 @@ double capacity_disk_load(uint64_t data_bytes, uint64_t free_bytes,
     return (double)data_bytes / (double)(cheap + 1);
 }
 
-/* Returns what this learner lacks, or NULL. The node also reports a lack of
- * space for a disk that is only slow, but then the learner may still catch up.
+/*
+ * Returns the resource that this learner is short of, or NULL. The node also
+ * reports a space shortage when the disk is merely slow, but then the learner
+ * may still catch up.
  */
 static const char *find_shortage(const struct capacity *c,
                                  const struct snapshots *s)

@@ -18,9 +18,9 @@ struct capacity {
     struct space *space;
     uint64_t quota_bytes; /* --quota-backend-bytes; 0: no limit */
     bool is_over_quota;
-    /* Ticks in a row in which this learner lacked space. */
+    /* Consecutive ticks in which this learner was short of space. */
     uint64_t too_small_ticks;
-    uint64_t packing_end_ms; /* packing is wanted until this time */
+    uint64_t packing_end_ms; /* packing is requested until this time */
 };
 
 /*
@@ -32,8 +32,10 @@ bool capacity_is_exhausted(struct capacity *c, bool has_refused_write);
 /* Returns true, and logs the reason, if this member is a learner that must
  * exit. */
 bool capacity_is_too_small(struct capacity *c, const struct snapshots *s);
-/* Returns true if space is so scarce that state.db should be packed. Call this
- * function regularly. */
+/*
+ * Returns true if space is so scarce that state.db should be packed
+ * (defragmented; see statedb/pack.c). Call this function regularly.
+ */
 bool capacity_wants_packing(struct capacity *c, bool has_refused_write);
 /* Returns the value for node_set_disk_load(), from the data in state.db, the
  * free space of its disk, and --quota-backend-bytes (0: none). */

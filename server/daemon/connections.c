@@ -1,5 +1,5 @@
 /*
- * connections.c - computes the limits of connections, and reports when they are
+ * connections.c - computes the connection limits, and reports when they are
  * reached.
  */
 #include "server/daemon/connections.h"
@@ -17,17 +17,23 @@
 #define METRICS_CONNECTIONS_MAX 200
 /* Each history thread has state.db, its WAL and an eventfd open. */
 #define HISTORY_FILES (3L * STATEDB_READERS)
-/* The other files are divided among the ports. The rest is for the data, and
- * for the connections to other members. */
+/*
+ * These percentages divide the remaining file descriptors among the ports. What
+ * is left is for data files and for outgoing connections to other members.
+ */
 #define CLIENTS_PERCENT 70
 #define MEMBERS_PERCENT 12
 #define METRICS_PERCENT 2
-/* With fewer files than this, a port would get no connection at all. */
+/*
+ * With fewer file descriptors than this, a port would get no connection at all.
+ */
 #define DIVIDED_FILES_MIN 50
 #define REPORT_MS 60000
 
-/* Lower connections_max to this many percent of the files that the process may
- * open. Returns false if it is low enough already. */
+/*
+ * Lower connections_max to this percentage of the open file limit. Returns
+ * false if it is low enough already.
+ */
 static bool bound(struct rpc_limits *limits, size_t percent)
 {
     long files = sysconf(_SC_OPEN_MAX);
@@ -75,7 +81,7 @@ connections_new_metrics_server(struct rpc_loop *loop,
 
     own.connections_max = METRICS_CONNECTIONS_MAX;
     (void)bound(&own, METRICS_PERCENT);
-    own.counts_sockets = false; /* the server of the clients measures them */
+    own.counts_sockets = false; /* the client port's server counts them */
     s = rpc_server_new(loop, &own);
     rpc_server_share_limit(s, clients);
     return s;

@@ -1,6 +1,6 @@
 /*
  * connections.h - limits the connections on the client port and the peer port,
- * and makes the log lines for limits that were reached. Each kind of line
+ * and formats the log lines that report reaching a limit. Each kind of line
  * appears at most once a minute. Main thread.
  */
 #ifndef PAWL_CONNECTIONS_H
@@ -8,13 +8,18 @@
 
 #include "proto/rpc/rpc.h"
 
-/* Set limits->connections_max. Each port gets a share of the files that the
- * process may open, so clients cannot use up the descriptors that the other
- * members and the databases need. Clients must also fit into memory_bytes. */
+/*
+ * Set limits->connections_max. Each port gets a share of the open file limit,
+ * so clients cannot use up the descriptors that the other members and the
+ * databases need. Clients must also fit into memory_bytes.
+ */
 void connections_limit_clients(struct rpc_limits *limits, size_t memory_bytes);
 void connections_limit_members(struct rpc_limits *limits);
-/* A server with few connections, which count in the memory of clients. limits
- * are those of that server. Free the new server first. */
+/*
+ * Create the server for the metrics port. It allows few connections, and shares
+ * its memory limit with clients, the server of the client port. limits are
+ * those of that server. Free the new server first.
+ */
 struct rpc_server *
 connections_new_metrics_server(struct rpc_loop *loop,
                                struct rpc_server *clients,
@@ -28,9 +33,9 @@ struct connections_report {
 
 /*
  * Returns true if a log line is due, because connections were refused, or were
- * closed to make room for others. text gets the line. It names the client that
- * has the most connections, or that uses the most memory if memory was the
- * reason.
+ * closed to make room for others. The line is written to text. It names the
+ * client that has the most connections, or that uses the most memory if memory
+ * was the reason.
  */
 bool connections_report(struct connections_report *r,
                         const struct rpc_server *clients, uint64_t now_ms,
@@ -47,8 +52,10 @@ bool connections_report_streams(struct connections_report *r,
                                 const struct rpc_stats *f, size_t streams_max,
                                 uint64_t now_ms, char *text, size_t size);
 
-/* The subjects of the log lines of the last minute: reasons of TLS failures, or
- * addresses of clients. Zero-initialise it. */
+/*
+ * The subjects that were logged in the last minute (TLS failure reasons or
+ * client addresses), for rate limiting. Zero-initialise it.
+ */
 #define REJECTIONS_MAX 16
 struct rejections {
     struct rejection {

@@ -93,10 +93,11 @@ static void on_statedb_damage(void *context)
 }
 
 /*
- * The process must end if it cannot make a valid copy of state.db: as a leader
+ * The process must exit if it cannot make a valid copy of state.db: as a leader
  * it would block each member that needs a snapshot. The marker for the next
- * start (markers.h) asks for a rewrite, not for a new file, because the file
- * may still be readable, and may be the only copy of the state.
+ * start (markers.h) requests that the content be copied to a new file, not
+ * discarded, because the file may still be readable, and may be the only copy
+ * of the state.
  */
 static void on_state_damaged(void *context, const char *why)
 {
@@ -126,8 +127,11 @@ static uint32_t env_wall_s(void *context)
     return (uint32_t)(clock_wall_ms() / 1000);
 }
 
-/* A member that has lost its files drops the batch. The core then never learns
- * that it is synced, and so sends no acknowledgement and no vote. */
+/*
+ * A member whose database files were deleted or moved drops the batch. The core
+ * then never learns that it is synced, and so sends no acknowledgement and no
+ * vote.
+ */
 static void env_log_append(void *context, const struct raft_ready *rd)
 {
     const struct daemon *d = context;
@@ -142,8 +146,10 @@ static void env_log_compact(void *context, raft_index index,
 {
     const struct daemon *d = context;
 
-    /* A lost raft.db may lack that entry. At shutdown, the log thread ends
-     * first. */
+    /*
+     * A raft.db that was deleted or moved may not have that entry. At shutdown,
+     * the log thread exits first.
+     */
     if (!d->scrub.has_lost_files && d->logthread != NULL) {
         logthread_compact(d->logthread, index, configuration);
     }
@@ -241,8 +247,9 @@ struct level_marker {
 };
 
 /*
- * Runs on the state thread, before it writes data of that level. A failure is
- * harmless, because an older version also finds the level in state.db.
+ * Runs on the state thread, before it writes data of that feature level. A
+ * failure is harmless, because an older version also finds the level in
+ * state.db.
  */
 static void write_level_marker(void *context, struct statedb *db)
 {
@@ -511,8 +518,10 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
 
 /* ---- the loop ------------------------------------------------------------ */
 
-/* The expected use of the disk is updated in each event loop iteration, because
- * clients can fill a disk between two ticks. */
+/*
+ * The expected disk usage is updated in each event loop iteration, because
+ * clients can fill a disk between two ticks.
+ */
 static void expect_disk_use(struct daemon *d)
 {
     space_expect(d->start->space, applier_delete_bytes(node_applier(d->node)),

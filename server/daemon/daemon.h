@@ -8,7 +8,7 @@
  *     daemon_tick()        every node.tick_ms
  *     daemon_scrub()       every DAEMON_SCRUB_MS
  *     daemon_iteration()   after all input: requests, messages, ticks
- *     daemon_stop()        the threads write what is left, and end
+ *     daemon_stop()        the threads flush their writes and exit
  *     daemon_free()
  *
  * Main thread.
@@ -40,12 +40,13 @@ struct daemon_config {
     struct service_ports ports;
 
     void *context;
-    /* on_diverged is called if the state of this member differs from that of a
+    /*
+     * on_diverged is called if the state of this member differs from that of a
      * majority, at this entry or earlier. on_state_damaged is called if no
      * valid copy of state.db can be made. In both cases a marker file was
      * written, so the next start rebuilds the file. The process must not serve
-     * any more requests: end it at once, or as soon as daemon_iteration()
-     * returns.
+     * any more requests: terminate it immediately, or as soon as
+     * daemon_iteration() returns.
      */
     void (*on_diverged)(void *context, raft_index index);
     void (*on_state_damaged)(void *context, const char *why);
@@ -71,7 +72,7 @@ struct daemon {
     struct api *api;
     struct service *service; /* a part of api */
     struct removal removal;
-    /* Why the process must end; 0 if it may continue. */
+    /* Why the process must exit; 0 if it may continue. */
     enum peers_refusal refusal;
     struct splitbrain splitbrain;
     struct scrub scrub;
@@ -88,16 +89,19 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
 /* Returns true if work is left, so that the caller must not wait for events
  * before the next iteration. */
 bool daemon_iteration(struct daemon *d);
-/* Returns the reason for which the process must end, or 0. */
+/* Returns the reason for which the process must exit, or 0. */
 enum peers_refusal daemon_tick(struct daemon *d);
 /* Take the next step of server/recovery/scrub.h, and pack state.db if space
  * is scarce. */
 void daemon_scrub(struct daemon *d);
 
-/* Call this after both servers were freed. If write is true, all applied
- * changes are written to state.db first; pass false if the disk has failed. */
+/*
+ * Call this after the RPC servers of the client port and the peer port were
+ * freed. If write is true, all applied changes are written to state.db first;
+ * pass false if the disk has failed.
+ */
 void daemon_stop(struct daemon *d, bool write);
-/* Waiting requests end with ST_STOPPED. */
+/* Pending requests fail with ST_STOPPED. */
 void daemon_free(struct daemon *d);
 
 #endif

@@ -49,29 +49,31 @@
 /* A gRPC message may exceed --max-request-bytes by this many bytes, as in
  * etcd. */
 #define REQUEST_OVERHEAD ((size_t)512 << 10)
-/* How often the files for TLS are checked for changes. */
+/* How often the TLS files are checked for changes. */
 #define CERTIFICATES_MS 1000
 /* A check that lasts for this many intervals is logged. */
 #define CERTIFICATES_LATE_TICKS 5
-/* How often the stats of the connections are checked. That visits all
- * connections, which is too slow for each tick. */
+/*
+ * How often the connection stats are checked. That visits all connections,
+ * which is too slow for each tick.
+ */
 #define CONNECTIONS_CHECK_MS 500
 /* At most this much of state.db, or a quarter of the memory, is read ahead. It
  * is the largest size that etcd recommends, and etcd reads all of its file. */
 #define READAHEAD_BYTES_MAX ((uint64_t)8 << 30)
 
 /*
- * After the start has waited this long for other members, the service manager
- * is told that the start is complete. A script may start those members only
- * after `systemctl start` has returned. Members that are running respond
- * sooner, so most errors of a join still make that command fail.
+ * After startup has waited this long for other members, the service manager is
+ * told that startup is complete. A script may start those members only after
+ * `systemctl start` has returned. Members that are running respond sooner, so
+ * most join errors still make that command fail.
  */
 #define READY_WHILE_WAITING_MS 3000
 
 /*
- * Exit statuses for problems that need the operator, so that scripts and units
- * can distinguish them. A member that diverged repairs itself at the next
- * start. The help in options/flags.c lists them.
+ * Exit statuses for problems that need the operator, so that scripts and
+ * systemd units can distinguish them. A member that diverged repairs itself at
+ * the next start. The help in options/flags.c lists them.
  */
 enum {
     EXIT_REMOVED = 3,
@@ -92,7 +94,7 @@ struct pawld {
     struct gateway *gateway, *metrics_gateway;
     struct peertls peertls;
     struct start *start;
-    struct waiting *waiting; /* serves the clients until the start ends */
+    struct waiting *waiting; /* serves clients during startup */
     struct daemon *daemon;   /* NULL: not started yet */
     struct audit *audit;     /* NULL: no --audit-log */
     struct event *hangup;    /* SIGHUP reopens the audit log */
@@ -101,10 +103,10 @@ struct pawld {
     struct notifier *notifier;    /* NULL: no service manager */
     struct tls *tls;              /* for https:// URLs; or NULL */
     uint64_t expiry_warned_ms[2]; /* for tlsoptions_warn(): clients, members */
-    struct worker *tls_reader;    /* reads the files for TLS, after the start */
+    struct worker *tls_reader;    /* rereads the TLS files after startup */
     struct job tls_job;
-    bool is_reading_tls;    /* tls_reader has tls_job */
-    unsigned tls_job_ticks; /* for how many intervals it has had that job */
+    bool is_reading_tls;    /* tls_reader is running tls_job */
+    unsigned tls_job_ticks; /* intervals since tls_job began */
     /* The last log line about client connections. */
     struct connections_report reported;
     struct connections_report reported_streams, reported_members;
@@ -122,7 +124,7 @@ struct pawld {
     bool has_logged_ready;
     bool stopping;
     uint64_t stop_requested_ms; /* when the first signal came; 0: not yet */
-    bool transfers_leadership;  /* the signal has started a transfer */
+    bool transfers_leadership;  /* the signal started a leadership transfer */
     bool clients_drained;       /* all client requests are completed */
     time_t start_time;
     int exit_status;
@@ -174,13 +176,13 @@ static void on_signal(evutil_socket_t number, short what, void *arg)
     (void)what;
     log_line(LOG_INFO, "stopping: signal %d", (int)number);
     if (p->stop_requested_ms != 0) {
-        p->stopping = true; /* A second signal stops the process at once. */
+        p->stopping = true; /* A second signal stops the process immediately. */
     } else {
         begin_shutdown(p);
     }
 }
 
-/* These handlers replace those of waiting.h, which apply during the start. */
+/* These handlers replace those of waiting.h, which apply during startup. */
 static void listen_to_signals(struct pawld *p)
 {
     p->interrupt = evsignal_new(p->base, SIGINT, on_signal, p);
@@ -295,8 +297,10 @@ static void on_slow(void *context, const struct rpc_call *c,
                 took_ms, grpc_code_name((int)code), p->options.slow_request_ms);
 }
 
-/* Use the certificates that were read. Open connections are then checked again,
- * so that a revoked certificate loses its access at once. */
+/*
+ * Use the certificates that were read. Open connections are then checked again,
+ * so that a revoked certificate loses its access immediately.
+ */
 static void check_certificates(struct pawld *p)
 {
     if (p->tls != NULL && tls_refresh(p->tls)) {
@@ -313,8 +317,10 @@ static void check_certificates(struct pawld *p)
     tlsoptions_warn(p->peertls.tls, &p->expiry_warned_ms[1]);
 }
 
-/* Runs on its own thread, because a mount of secrets may hang while the disk of
- * the data works. */
+/*
+ * Runs on its own thread, because a secrets volume may hang while the data disk
+ * still works.
+ */
 static void read_certificates(void *context, const struct job_list *jobs)
 {
     const struct pawld *p = context;
@@ -398,7 +404,10 @@ static void listen_to_clients(struct pawld *p)
     connections_limit_clients(&limits, p->options.memory_bytes_max);
     limits.message_bytes_max = p->options.request_bytes_max + REQUEST_OVERHEAD;
     limits.streams_max = p->options.streams_max;
-    /* Until begin(), the thread of waiting.h has the other half. */
+    /*
+     * Until begin(), the other half of the memory budget belongs to the thread
+     * that serves clients during startup (waiting.h).
+     */
     p->memory.max = p->options.memory_bytes_max / 2;
     limits.counts_sockets = true;
     limits.memory = &p->memory;
@@ -418,13 +427,17 @@ static void listen_to_clients(struct pawld *p)
     rpc_server_on_rejected(p->metrics, connections_log_rejected, &p->rejected);
     listen_on(p, p->metrics, p->options.listen_metrics_urls,
               "listen-metrics-urls");
-    /* Warn of certificates now, because the start may wait forever. */
+    /*
+     * Warn about the certificates now, because startup may wait indefinitely.
+     */
     check_certificates(p);
     serve_ports(p, &limits);
 }
 
-/* The peer port opens before all other steps of the start, because initial
- * members that start at the same time need responses from each other. */
+/*
+ * The peer port opens before all other startup steps, because initial members
+ * that start at the same time need responses from each other.
+ */
 static void listen_to_members(struct pawld *p)
 {
     struct rpc_limits limits;
@@ -499,8 +512,10 @@ static enum start_status wait_for_members(struct pawld *p)
 
 static void exit_unstarted(struct pawld *p, enum start_status status)
 {
-    /* First end the thread that serves clients during the start (waiting.h),
-     * because exit() frees data that this thread uses. */
+    /*
+     * First stop the thread that serves clients during startup (waiting.h),
+     * because exit() frees data that this thread uses.
+     */
     waiting_free(p->waiting);
     if (status == START_REMOVED) {
         exit_removed();
@@ -544,8 +559,10 @@ static void start(struct pawld *p)
     claim_mark(p->options.member_dir);
 }
 
-/* The process ends at once, so that it serves no request and gives no vote with
- * a wrong state. A marker file makes the next start rebuild state.db. */
+/*
+ * The process exits immediately, so that it serves no request and casts no vote
+ * with a diverged state. A marker file makes the next start rebuild state.db.
+ */
 static void on_diverged(void *context, raft_index index)
 {
     (void)context;
@@ -628,7 +645,7 @@ static void begin(struct pawld *p)
 
 /* ---- the loop ------------------------------------------------------------ */
 
-/* Log why the process must end, and return its exit status. */
+/* Log why the process must exit, and return its exit status. */
 static int report_refusal(const struct pawld *p, enum peers_refusal why)
 {
     switch (why) {
@@ -827,8 +844,10 @@ static void shut_down(struct pawld *p)
     event_base_free(p->base);
 }
 
-/* Raise the limit of open files as far as the system allows. The usual limit of
- * 1,024 is too low for the connections of many clusters. */
+/*
+ * Raise the open file limit as far as the system allows. The usual limit of
+ * 1,024 is too low for the connections of many clusters.
+ */
 static void raise_file_limit(void)
 {
     struct rlimit limit;
@@ -840,16 +859,18 @@ static void raise_file_limit(void)
     }
 }
 
-/* Give up the rights that pawld never needs. Errors are ignored, because an old
- * kernel or a container may not allow these calls. */
+/*
+ * Drop the privileges that pawld never needs. Errors are ignored, because an
+ * old kernel or a container may not allow these calls.
+ */
 static void drop_privileges(struct pawld *p)
 {
     /* Except for sockets, only this user may access the files of pawld. */
     p->socket_mode = 0777 & ~umask(077);
     (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
     /*
-     * PR_SET_DUMPABLE is used, because a limit on the size of core dumps would
-     * not stop every handler of core dumps.
+     * PR_SET_DUMPABLE is used, because some core dump handlers ignore the size
+     * limit for core dumps.
      */
     if (!p->options.dumpable) {
         (void)prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
@@ -939,7 +960,7 @@ static void configure_sqlite(void)
 
 static int restore(struct options *o)
 {
-    int lock; /* the lock is held until the process ends */
+    int lock; /* the lock is held until the process exits */
     char *error = claim_check_data_dir(o->data_dir, o->member_dir);
 
     if (error == NULL) {
@@ -998,7 +1019,8 @@ int main(int argc, char **argv)
                 "OpenSSL");
     }
     /*
-     * Ignore SIGHUP for now; later it reopens the audit log, if there is one.
+     * Ignore SIGHUP for now; later the signal reopens the audit log, if there
+     * is one.
      */
     signal(SIGHUP, SIG_IGN);
     parsed = options_parse(&p.options, argc, argv);
@@ -1020,9 +1042,12 @@ int main(int argc, char **argv)
              ETCD_VERSION);
     signal(SIGPIPE, SIG_IGN);
     raise_file_limit();
-    /* Large blocks get pages of their own, which return to the system when they
-     * are freed. By default glibc soon keeps such blocks in its heap, which
-     * then needs up to twice the memory that --client-memory-bytes counts. */
+    /*
+     * Large blocks are allocated with mmap(), so they return to the system when
+     * they are freed. By default glibc soon keeps such blocks in its heap,
+     * which then needs up to twice the memory that --client-memory-bytes
+     * counts.
+     */
     (void)mallopt(M_MMAP_THRESHOLD, 256 << 10);
     divide_memory(&p);
     configure_sqlite();

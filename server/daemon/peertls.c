@@ -15,13 +15,16 @@ static const char *given(const char *value)
     return value != NULL && value[0] != '\0' ? value : NULL;
 }
 
-/* ---- a key of its own ---------------------------------------------------- */
+/* ---- member keys --------------------------------------------------------- */
 
 /* The secret must be long and random, because anybody who can connect can try
  * to guess it. */
 #define SECRET_CHARACTERS_MIN 32
 
-/* Returns the first line of the file, from malloc, or NULL and an error. */
+/*
+ * Returns the first line of the file, which the caller frees, or NULL and an
+ * error.
+ */
 static char *read_secret(const char *path, char **error)
 {
     char text[1024], *secret = NULL;
@@ -46,8 +49,10 @@ static char *read_secret(const char *path, char **error)
     return secret;
 }
 
-/* The cluster secret works as a CA. The operator has never seen that CA, so the
- * errors speak of the secret. */
+/*
+ * The cluster secret works as a CA. The operator has never seen that CA, so the
+ * errors refer to the secret.
+ */
 static bool use_own_key(struct peertls *p, const struct options *o,
                         char **error)
 {
@@ -82,7 +87,7 @@ static bool use_own_key(struct peertls *p, const struct options *o,
     return p->tls != NULL;
 }
 
-/* ---- certificates of a CA ------------------------------------------------ */
+/* ---- CA certificates ----------------------------------------------------- */
 
 static void on_reload(void *context, const char *error)
 {
@@ -98,11 +103,11 @@ static void on_reload(void *context, const char *error)
 }
 
 /*
- * Must the certificate of a member be valid for servers (serverAuth)? The same
- * CA may sign the certificates of clients. Unless a flag lists the allowed
- * names, only serverAuth then keeps a client from connecting as a member. But a
- * --peer-client-cert-file usually lacks serverAuth, so with that flag it is
- * enough that the clients have another CA.
+ * Must a member certificate be valid for servers (serverAuth)? The same CA may
+ * sign client certificates. Unless a flag lists the allowed names, only
+ * serverAuth then keeps a client from connecting as a member. But a
+ * --peer-client-cert-file usually does not have serverAuth, so with that flag
+ * it is enough that the clients have a different CA.
  */
 static bool needs_server_usage(const struct options *o)
 {
@@ -115,8 +120,10 @@ static bool needs_server_usage(const struct options *o)
            (given(o->peer_client_cert_file) == NULL || is_of_clients);
 }
 
-/* Returns the first flag that is set and asks for certificates of a CA, or
- * NULL. */
+/*
+ * Returns the first flag that is set and implies CA-signed certificates, or
+ * NULL.
+ */
 static const char *certificate_flag(const struct options *o)
 {
     const char *const flags[][2] = {

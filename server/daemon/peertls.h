@@ -1,8 +1,8 @@
 /*
- * peertls.h - sets up the way in which members authenticate each other. The
- * flags choose one of three:
+ * peertls.h - sets up mTLS between members. The flags choose one of three
+ * authentication modes:
  *
- *     no flag                each member has a key of its own, see
+ *     no flag                each member has its own member key, see
  *                            server/peers/trust.h
  *     --cluster-secret-file  likewise, and each certificate is signed with a
  *                            key that is computed from the secret
@@ -19,15 +19,20 @@
 
 struct peertls {
     struct tls *tls;
-    struct peer_key
-        key; /* The key of the data directory. A new key is not saved yet. */
+    /* The member key. A newly generated key is not saved yet. */
+    struct peer_key key;
     struct trust *trust;
-    /* The handshake requires the secret, or a certificate of the CA. */
+    /*
+     * True if the handshake requires the cluster secret or a certificate from
+     * the CA.
+     */
     bool rejects_outsiders;
 };
 
-/* Returns false on a failure. Then *error is a text for the operator, which the
- * caller frees. */
+/*
+ * Returns false on a failure. Then *error is a message for the operator, which
+ * the caller frees.
+ */
 bool peertls_init(struct peertls *p, const struct options *o, char **error);
 void peertls_release(struct peertls *p);
 

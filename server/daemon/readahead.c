@@ -8,9 +8,11 @@
 
 #include "server/base/worker.h"
 
-/* Each step waits for its bytes. Advice to the kernel would not wait, and would
- * fill the queue of the disk, in front of the reads of clients and the syncs of
- * the log. */
+/*
+ * Each step is a blocking read of this size. Read-ahead advice to the kernel
+ * would not block, and would fill the disk's I/O queue ahead of client reads
+ * and log syncs.
+ */
 #define STEP_BYTES (128 << 10)
 
 struct readahead {

@@ -1,6 +1,6 @@
 /*
- * start.h - the start of a member, before its node runs: find its member id,
- * lock and check its data directory, and repair that from the other members.
+ * start.h - member startup, before the node runs: determines the member id,
+ * locks and checks the data directory, and repairs it from the other members.
  *
  *     start_new()               the peer port is open already
  *     start_step()              repeated; the loop runs in between
@@ -8,7 +8,7 @@
  *         START_IDENTIFIED          once: the member id is known, and no
  *                                   database was opened yet
  *         START_READY               the data directory is loaded: daemon_new()
- *         anything else             the start has failed: start_error()
+ *         anything else             startup has failed: start_error()
  *     start_free()              after daemon_free()
  *
  *     INSPECTING ── has data ─────────► IDENTIFIED ── loaded ──► READY
@@ -16,8 +16,8 @@
  *         └─ no data ──► JOINING ────────┘  │   └─────────────┐
  *                                           └─ corrupt ──► REPAIRING
  *
- * No function here ends the process or waits for anything but a disk, so the
- * simulator starts its members with the same code. Main thread.
+ * No function here terminates the process or waits for anything but a disk, so
+ * the simulator starts its members with the same code. Main thread.
  */
 #ifndef PAWL_START_H
 #define PAWL_START_H
@@ -51,7 +51,7 @@ struct start_config {
     struct rpc_loop *loop;         /* borrowed */
     struct rpc_server *members;    /* the peer port; borrowed */
     uint64_t incarnation;          /* identifies this process; never 0 */
-    /* The key of this data directory: see peer_key_load(). Borrowed. */
+    /* The member key: see peer_key_load(). Borrowed. */
     struct peer_key *key;
     struct trust *trust; /* borrowed */
     /* For a simulator: see struct datadir_config. */
@@ -78,12 +78,16 @@ struct start {
     char **peer_urls; /* this member's URLs; dir borrows them */
     size_t n_peer_urls;
 
-    /* These services of the peer port run during the start too, because the
-     * other members may be starting at the same time. */
+    /*
+     * These peer services run during startup too, because the other members may
+     * be starting at the same time.
+     */
     struct identify identify;
     struct repair *repair;
 
-    /* The file "bootstrap", as the start has found or written it. */
+    /*
+     * The marker file "bootstrap", as it was found or written during startup.
+     */
     struct bootstrap_marker marker;
     /* These fields are used only in the first start of a member. */
     struct restored restored;

@@ -1,5 +1,5 @@
 /*
- * waiting.c - the thread that serves the client ports during a start.
+ * waiting.c - the thread that serves the client ports during startup.
  */
 #include "server/daemon/waiting.h"
 
@@ -17,17 +17,21 @@
 #include "server/daemon/connections.h"
 #include "server/request/redirect.h"
 
-/* Connections are accepted only after this time. Most starts are shorter, so
- * their clients wait in the kernel's queue and get no error. */
+/*
+ * Connections are accepted only after this time. Startup is usually shorter, so
+ * clients wait in the listen backlog and get no error.
+ */
 #define ACCEPT_AFTER_MS 250
-#define DRAIN_MS 200 /* how long clients get to confirm a GOAWAY */
-#define TICK_MS 10   /* how soon a signal or the end of the start is noticed */
+#define DRAIN_MS 200 /* time for clients to acknowledge a GOAWAY */
+#define TICK_MS                                                                \
+    10 /* polling interval for signals and for the end of startup              \
+        */
 #define LOG_MS 10000
 
 struct waiting {
-    struct job job; /* must be first; runs for the whole start */
+    struct job job; /* must be first; runs throughout startup */
     struct worker *worker;
-    /* The servers of the main loop. */
+    /* The servers of the main loop, which take the ports back after startup. */
     struct rpc_server *successors[WAITING_PORTS];
     atomic_bool has_started;
 
@@ -97,7 +101,7 @@ static void on_tick(void *context)
         log_progress(w);
     }
     /*
-     * The service manager gets a status message even if the start makes no
+     * The service manager gets a status message even if startup makes no
      * progress. If it restarted the process, the same work would only begin
      * again.
      */

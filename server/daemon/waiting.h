@@ -1,14 +1,14 @@
 /*
  * waiting.h - serves the client ports until the member has started.
  *
- * During a start the main thread waits for disks, for minutes if state.db is
- * large. So another thread accepts the connections, with an event loop and
- * servers of its own. These have no methods and no access to the state: /livez
- * succeeds, and all else fails with startup_text(). etcd's Go client waits
- * instead: see rpc_server_set_starting().
+ * During startup the main thread blocks on disk I/O, for minutes if state.db is
+ * large. So another thread accepts the connections, with a separate event loop
+ * and separate servers. These have no methods and no access to the state:
+ * /livez succeeds, and all else fails with startup_text(). etcd's Go client
+ * waits instead: see rpc_server_set_starting().
  *
- * SIGINT and SIGTERM end the process at once, with status 0. A start may be
- * interrupted at any point, as by a crash. Main thread.
+ * SIGINT and SIGTERM terminate the process immediately, with status 0. Startup
+ * may be interrupted at any point, as by a crash. Main thread.
  */
 #ifndef PAWL_WAITING_H
 #define PAWL_WAITING_H
@@ -24,7 +24,7 @@ struct waiting_port {
     struct gateway_config gateway;
 };
 
-#define WAITING_PORTS 2 /* for clients, and for metrics */
+#define WAITING_PORTS 2 /* the client port and the metrics port */
 
 struct waiting;
 

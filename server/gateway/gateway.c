@@ -1,6 +1,6 @@
 /*
- * gateway.c - passes each request of HTTP/1.1 to the JSON API or to the handler
- * of its route.
+ * gateway.c - passes each HTTP/1.1 request to the JSON API or to the handler of
+ * its route.
  */
 #include "server/gateway/gateway.h"
 

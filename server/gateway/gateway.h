@@ -1,9 +1,9 @@
 /*
- * gateway.h - what the client port serves beside gRPC: health checks, metrics,
- * the JSON API and the web UI, over HTTP/1.1.
+ * gateway.h - what the client port serves in addition to gRPC: health checks,
+ * metrics, the JSON API and the web UI, over HTTP/1.1.
  *
  * A path is served by the function in its row of routes[] (gateway.c), which
- * responds through http_request.h, at once or later. Main thread.
+ * responds through http_request.h, immediately or later. Main thread.
  */
 #ifndef PAWL_GATEWAY_H
 #define PAWL_GATEWAY_H

@@ -178,8 +178,8 @@ void serve_health(struct http_request *r)
 /*
  * Each check returns why it has failed, or NULL if it has passed.
  *
- * The alarm CORRUPT always comes from a client: a member whose data differs
- * from that of the others stops instead.
+ * A CORRUPT alarm can only have been raised by a client: a member whose data
+ * differs from that of the others stops instead.
  */
 static const char *check_data(const struct service *s)
 {

@@ -1,6 +1,5 @@
 /*
- * http_request.c - the responses to requests of HTTP/1.1, and the parameters of
- * their queries.
+ * http_request.c - sends HTTP/1.1 responses, and parses query parameters.
  */
 #include "server/gateway/http_request.h"
 

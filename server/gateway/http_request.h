@@ -1,5 +1,5 @@
 /*
- * http_request.h - one request of HTTP/1.1, and how to respond to it. The
+ * http_request.h - one HTTP/1.1 request, and how to respond to it. The
  * functions that serve the paths are declared here too. Main thread.
  */
 #ifndef PAWL_GATEWAY_HTTP_REQUEST_H

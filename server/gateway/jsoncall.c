@@ -1,10 +1,10 @@
 /*
  * jsoncall.c - etcd's JSON API.
  *
- * The body of a request is one JSON object, or for methods with a stream of
- * requests any number of them, each of which is passed on when it is complete.
- * A response is one object; each message of a stream is a line
- * {"result":...}, and an error that ends the stream is a line {"error":...}.
+ * The body of a request is one JSON object, or for client-streaming methods any
+ * number of them, each of which is passed on when it is complete. A response is
+ * one object; each message of a stream is a line {"result":...}, and an error
+ * that ends the stream is a line {"error":...}.
  */
 #include "server/gateway/jsoncall.h"
 
@@ -23,8 +23,8 @@
 #include "server/base/startup.h"
 
 /*
- * About this many bytes of a response are translated to JSON before the socket
- * takes them. The size is well below BUDGET_OWN_BYTES.
+ * About this many bytes of a response are translated to JSON at a time, ahead
+ * of the socket. The size is well below BUDGET_OWN_BYTES (proto/base/budget.h).
  */
 #define TEXT_BYTES ((size_t)8 << 10)
 /* measure_more() counts about this many bytes of a message before it lets other
@@ -136,7 +136,7 @@ struct json_call {
 
     struct json_scan scan;
     struct buffer value; /* the incomplete JSON value of the body */
-    bool has_request;    /* the method has got a message */
+    bool has_request;    /* a message was passed to the method */
 
     bool has_started; /* the headers of the response are sent */
     bool is_finished;
@@ -238,8 +238,10 @@ static void respond_with_error(struct http_request *r, int status,
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* Counts the incomplete JSON value as memory of the call, so that the RPC layer
- * ends a request that needs too much. */
+/*
+ * Counts the incomplete JSON value as memory of the call, so that the RPC layer
+ * cancels a request that needs too much.
+ */
 static void count_memory(struct json_call *j)
 {
     size_t bytes = j->value.capacity;

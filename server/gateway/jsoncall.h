@@ -1,6 +1,6 @@
 /*
- * jsoncall.h - etcd's JSON API: a request of HTTP/1.1 becomes the call of a
- * gRPC method. The paths are in the table of jsoncall.c. Main thread.
+ * jsoncall.h - etcd's JSON API: an HTTP/1.1 request becomes a gRPC call. The
+ * paths are in the table of jsoncall.c. Main thread.
  */
 #ifndef PAWL_GATEWAY_JSONCALL_H
 #define PAWL_GATEWAY_JSONCALL_H

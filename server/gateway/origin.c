@@ -1,5 +1,6 @@
 /*
- * origin.c - refuses requests that a foreign web page makes a browser send.
+ * origin.c - refuses cross-site requests, which another site's page makes a
+ * browser send.
  *
  * A browser sends a POST to any address, and only hides the response if the
  * CORS headers are missing. That is too late for a write, so the request is

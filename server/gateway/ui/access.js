@@ -1,4 +1,4 @@
-// access.js - who may write what: guarded prefixes, and users with their permissions.
+// access.js - who may write what: shows guarded prefixes, and users with their permissions.
 
 import {call, readEach, user} from './api.js';
 import {h} from './dom.js';
@@ -41,7 +41,8 @@ export const showGuards = (view, path, signal) => showList(view, path, signal, {
 
 const VERBS = {READ: 'read', WRITE: 'write', READWRITE: 'read and write'};
 
-// Returns the words for a permission, and between them its keys: [words, key, words, key].
+// Returns a description of a permission as an array in which words and keys alternate: [words, key,
+// words, key].
 function describePermission({permType = 'READ', key = '', range_end: rangeEnd = ''}) {
   const verb = VERBS[permType], from = atob(key), end = atob(rangeEnd);
   return end === '' ? [`${verb} the key `, textOf(from)]

@@ -53,7 +53,7 @@ async function request(url, options, makeSignal) {
     if (!failure.needsUser) {
       throw failure;
     }
-    if (token === used) { // one login for all requests that failed
+    if (token === used) { // one login serves all requests that failed
       renewal ??= logIn().finally(() => { renewal = undefined; });
       await renewal;
     }
@@ -99,7 +99,7 @@ async function logIn() {
   loginTime = performance.now();
 }
 
-export const ALL_KEYS = [['\0', '\0']]; // as in the API, this end has no limit
+export const ALL_KEYS = [['\0', '\0']]; // as in the API, the end '\0' means no limit
 
 // Returns the ranges that the user may read, as [[first key, end]...], in order and without
 // overlaps.
@@ -159,8 +159,8 @@ export async function* keysOf(ranges, limit) {
   }
 }
 
-// Converts a pair of the API: the key and the value become bytes (text.js), and revisions
-// become numbers.
+// Converts a key-value pair from the API: the key and the value become bytes (text.js), and
+// revisions become numbers.
 export const pairOf = kv => ({
   key: atob(kv.key),
   value: atob(kv.value ?? ''),

@@ -9,10 +9,10 @@ import {count, idOf, milliseconds, number, size} from './text.js';
 const READS_KEPT = 60;
 
 export const cluster = {
-  members: [], // as the API has them, and what readStats() adds
-  problems: [], // as the API has them
+  members: [], // from the API, plus the fields that readStats() adds
+  problems: [], // from the API
   readsMs: [], // the durations of the last linearizable reads
-  failure: undefined, // of the last linearizable read
+  failure: undefined, // the error of the last linearizable read
 };
 
 // Polls the members and their stats until the page is closed. changed() is called after each
@@ -50,15 +50,15 @@ function setMembers(list) {
   const addresses = members => members.flatMap(m => m.clientURLs ?? []);
   const known = addresses(cluster.members);
   if (known.length > 0 && addresses(list).some(url => !known.includes(url))) {
-    loadPageAgain(); // the browser may connect only to addresses that the page came with
+    loadPageAgain(); // the Content-Security-Policy allows only the addresses known at page load
   }
-  cluster.members = list.map(m => // the API leaves out what is false
+  cluster.members = list.map(m => // the API omits false fields
     Object.assign(cluster.members.find(({ID}) => ID === m.ID) ?? {}, {isLearner: false}, m),
   ).sort((a, b) => (a.name ?? '').localeCompare(b.name ?? '', 'en', {numeric: true}));
   applyReports();
 }
 
-let reports = []; // of the last readStats()
+let reports = []; // the result of the last readStats()
 
 // Each member has the stats of all. If the current member does not respond, the web UI
 // switches to another one.
@@ -119,8 +119,8 @@ export const leader = () => cluster.members.find(m => m.ID === newest()?.stats.l
 
 const lagOf = member => leader()?.stats?.lags?.find(({member: id}) => id === member.ID);
 
-// Returns the number of entries that a member lacks, or undefined if the leader has not
-// reported it.
+// Returns the number of entries by which a member lags, or undefined if the leader has not reported
+// it.
 const lag = member => lagOf(member) && !lagOf(member).is_unknown ? Number(lagOf(member).entries ?? 0) : undefined;
 
 function lagText(member) {

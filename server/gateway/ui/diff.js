@@ -44,9 +44,9 @@ export function drawDifference(from, to) {
   return [h('pre', {class: 'difference', tabindex: 0}, rows), drawLimit(from, to)];
 }
 
-// difference() compares the lines of two texts by their longest common subsequence, and
-// returns [[' ' | '-' | '+', line]...]. Large texts with many changes are shown as replaced.
-// An undefined text has no lines.
+// difference() compares the lines of two texts by their longest common subsequence, and returns [['
+// ' | '-' | '+', line]...]. Large texts with many changes are shown as replaced. An undefined input
+// has no lines.
 const CELLS_MAX = 4e6;
 function difference(from, to) {
   const a = from?.split('\n') ?? [], b = to?.split('\n') ?? [];

@@ -106,7 +106,7 @@ function remove(pair) {
 function breakLock(name, {key, token}) {
   const reason = h('input', {required: true});
   ask(`Break ${name}?`, [
-    h('p', {}, `The holder with token ${token} loses it at once, and receives the reason. It may work on for a moment.`),
+    h('p', {}, `The holder with token ${token} loses it at once, and receives the reason. It may keep working for a moment.`),
     h('label', {}, 'Reason', reason),
   ], 'Break', async () => {
     if (!(await call('pawl/lock/break', {key, token, reason: reason.value})).released) {

@@ -46,7 +46,8 @@ export function findHealth() {
   return {level, word, title, problems};
 }
 
-// With a problem, such as a broken link, the number of members does not tell what the cluster survives.
+// With a problem, such as a broken link, the number of members does not show how many failures the
+// cluster tolerates.
 function describeMembers(isHealthy) {
   const {members} = cluster, voters = members.filter(m => !m.isLearner);
   const spare = voters.filter(isUp).length - (Math.floor(voters.length / 2) + 1);
@@ -71,8 +72,8 @@ const drawProblem = ({title, advice, serious}) =>
   h('div', {key: title, class: `problem ${serious ? 'bad' : 'warn'}`},
     h('strong', {}, title), h('p', {}, drawAdvice(advice)));
 
-// The view of the cluster begins with the verdict and all problems. The other views begin with
-// the serious problems only.
+// The cluster view begins with the overall health and all problems. The other views begin with the
+// serious problems only.
 export function drawHealth({level, title, problems}, isInFull) {
   return !isInFull ? problems.filter(({serious}) => serious).map(drawProblem) : [
     h('div', {key: 'verdict', class: `verdict ${level}`},

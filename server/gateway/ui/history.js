@@ -34,7 +34,7 @@ async function readNewChanges(key, state, max) {
     list.push(...page.list);
   }
   if (known === 0 && list.length > 0 && list[0].version !== 1) {
-    state.open.add(list[0].revision); // the last change is shown at once
+    state.open.add(list[0].revision); // the last change is shown immediately
   }
   versions.unshift(...list.filter(version => version.revision > known));
   if (versions.length > max || page.more && list.at(-1).revision > known) {
@@ -53,7 +53,7 @@ async function follow(key, signal, state, max, draw) {
       draw();
       for await (const response of watch(key, undefined, revision + 1, signal)) {
         if (response.canceled) {
-          break; // the next read has the reason
+          break; // the next read reports the error
         }
         if (response.events?.at(-1).kv.mod_revision > revision) {
           revision = await readNewChanges(key, state, max);

@@ -54,7 +54,8 @@ async function listRange(prefix, [from, end], children, revision) {
   for (;;) {
     const page = await range(from, end, {limit: PAGE_KEYS, keys_only: true, revision});
     revision ??= page.revision;
-    if (folder) { // `size` keys were left at the folder's start, and `count` are left now
+    // The folder has the keys that were left at its start (`size`), minus those left now (`count`).
+    if (folder) {
       folder.size -= page.count;
     }
     page.pairs.forEach(({key}, i) => {
@@ -196,7 +197,7 @@ async function searchKeys(element, text, selected, signal) {
   const found = [], wanted = text.toLowerCase();
   let total = 0, isComplete = true, failure;
 
-  await sleep(200); // wait for the next letter
+  await sleep(200); // debounce typing
   if (signal.aborted || text === '') {
     update(element);
     return;

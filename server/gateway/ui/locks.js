@@ -46,7 +46,7 @@ async function readLocks({filter, open}) {
 const kindOf = ({campaign, shared, permits}) => campaign ? 'election'
   : shared ? 'shared lock' : permits ? `semaphore of ${number(permits)}` : 'lock';
 
-// A client is shown by the value that it stored with its campaign or lock. Many clients store
+// A client is identified by the value that it stored with its campaign or lock. Many clients store
 // no value; then the lease is shown.
 const clientOf = ({owner, lease}) => owner ? textOf(atob(owner)) : `lease ${idOf(lease)}`;
 
@@ -54,7 +54,7 @@ const clientLink = lockKey => keyLink(atob(lockKey.key), clientOf(lockKey));
 
 const sinceOf = ({since}) => since ? timeAgo(since) : '–';
 
-// The cells get a lock together with the state of the list.
+// Each cell function receives a lock together with the state of the list.
 const LOCK_COLUMNS = [
   {name: 'Name', order: (a, b) => a.place - b.place, cell: ({id, name, state}) =>
     h('button', {class: 'opener', 'aria-expanded': String(state.open.has(id)), onclick: () => state.toggle(id)}, name)},

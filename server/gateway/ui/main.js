@@ -1,4 +1,4 @@
-// main.js - chooses the view by the address, and shows the health of the cluster above it.
+// main.js - chooses the view by the URL, and shows the health of the cluster above it.
 
 import {showGuards, showUsers} from './access.js';
 import {hasPassword, onUserNeeded, signIn, user} from './api.js';

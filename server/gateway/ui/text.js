@@ -21,7 +21,7 @@ export function textOf(bytes) {
 
 const hex = c => '\\x' + c.charCodeAt(0).toString(16).padStart(2, '0');
 
-// These two functions encode a key for the address of a view, and decode it.
+// These two functions encode a key for the URL of a view, and decode it.
 export const pathOf = key => key.replace(/[^\w/.:@-]/g, c =>
   '%' + c.charCodeAt(0).toString(16).toUpperCase().padStart(2, '0'));
 export const keyOf = path => bytesOf(path).replace(/%([0-9a-f]{2})/gi, (_, digits) =>
@@ -69,8 +69,8 @@ export function ago(s) {
     : s < 172800 ? `${whole(3600)} h ago` : `${whole(86400)} days ago`;
 }
 
-// Formats JSON with one member per line. Its tokens stay as they are, because JSON.parse()
-// would change large numbers. Other text is returned unchanged.
+// Formats JSON with one field per line. Its tokens stay as they are, because JSON.parse() would
+// change large numbers. Other text is returned unchanged.
 export function lines(text) {
   try {
     if (typeof JSON.parse(text) !== 'object') {
