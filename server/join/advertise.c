@@ -1,6 +1,6 @@
 /*
- * advertise.c - notices that a member runs at another peer URL than the listed
- * one.
+ * advertise.c - detects that a member's peer URL differs from the one in the
+ * member list.
  */
 #include "server/join/advertise.h"
 
@@ -14,8 +14,10 @@
 #include "server/node/member.h"
 #include "server/state/members.h"
 
-/* A member of a larger cluster waits this many election timeouts before the
- * check, so that it has received the changes of the list that it missed. */
+/*
+ * A member of a larger cluster waits this many election timeouts before the
+ * check, so that it has received the membership changes that it missed.
+ */
 #define CATCH_UP_ELECTIONS 3
 
 /* Does a server that listens on listen_url receive the connections to url? Host

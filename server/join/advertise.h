@@ -1,9 +1,9 @@
 /*
  * advertise.h - once after each start, compares the peer URLs that the member
- * list has for this member with its flags. If they differ, the only member of a
- * cluster changes the list; a member of a larger cluster logs what the operator
- * should do. The only member also logs if its key is not the listed one,
- * because no other member can report that. Main thread.
+ * list has for this member with its flags. If they differ, a single-member
+ * cluster updates the list; a member of a larger cluster logs what the operator
+ * should do. The member of a single-member cluster also logs if its key is not
+ * the listed one, because no other member can report that. Main thread.
  */
 #ifndef PAWL_ADVERTISE_H
 #define PAWL_ADVERTISE_H

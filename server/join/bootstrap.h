@@ -3,12 +3,12 @@
  * member. Main thread. A first start takes these steps:
  *
  *     markers_write_bootstrap()    BOOTSTRAP_FIRST_START; then the key is saved
- *     bootstrap_create_log()     once the member id is known (join.h)
+ *     bootstrap_create_log()       once the member id is known (join.h)
  *     markers_remove_bootstrap()   before the member runs
  *
- * A key without a raft.db is used only while the marker file has the step
- * BOOTSTRAP_FIRST_START. So a key that has voted never gets a new, empty log
- * (F6).
+ * A member key without a raft.db is used only while the marker file has the
+ * step BOOTSTRAP_FIRST_START. So a member that has voted with this key never
+ * gets a new, empty log (F6).
  */
 #ifndef PAWL_BOOTSTRAP_H
 #define PAWL_BOOTSTRAP_H
@@ -24,7 +24,7 @@
 /*
  * The data of the bootstrap entries. The first is a configuration with all
  * member keys. After a recovery, a command that raises the revision follows.
- * After a restore, another command has the key that signs tokens. A
+ * After a restore, another command has the token signing key. A
  * zero-initialised struct has no entries.
  */
 struct bootstrap {
@@ -33,18 +33,20 @@ struct bootstrap {
 };
 
 /*
- * Make the entries of a new cluster, with a random cookie (a number that only
- * members know) in its identity. Unless revision is 0, the cluster skips ahead
- * from that revision. Returns the id of the new cluster, which is random.
+ * Build the bootstrap entries of a new cluster, with a random cookie (a number
+ * that only members know) in its identity. Unless revision is 0, the cluster's
+ * revision is raised above that one. Returns the id of the new cluster, which
+ * is random.
  */
 uint64_t bootstrap_make(struct bootstrap *f, const struct member *voters,
                         size_t n, struct cluster_identity identity,
                         int64_t revision);
 /* Returns the hash of an --initial-cluster-token, which is never 0. */
 uint64_t bootstrap_token_hash(const char *token);
-/* Add the key that signs tokens, after bootstrap_make() for restored data. A
- * backup does not contain that key, and all members need the same random
- * one. */
+/*
+ * Add the token signing key, after bootstrap_make() for restored data. A backup
+ * does not contain that key, and all members need the same random one.
+ */
 void bootstrap_add_token_key(struct bootstrap *f);
 /* Copy the entries that another member has sent. f stays empty if they are not
  * valid. */
@@ -62,12 +64,14 @@ size_t bootstrap_find(const struct raft *r,
 /* Encode a configuration with these voters. */
 void bootstrap_encode(const struct member *voters, size_t n,
                       struct cluster_identity identity, struct buffer *out);
-/* Returns the revision with which a cluster continues if it is recovered at
+/*
+ * Returns the revision with which a cluster continues if it is recovered at
  * this time (CLOCK_REALTIME). The result is negative before 2025, and below
- * 10^14 until 2088. Pure. */
+ * 10^14 until 2088. This is a pure function.
+ */
 int64_t bootstrap_clock_revision(struct timespec now);
 
-/* These functions return NULL, or an error from malloc. */
+/* These functions return NULL, or an error message that the caller frees. */
 
 /* Change the cluster id in state.db, which must be closed. Idempotent. */
 char *bootstrap_set_cluster(const char *member_dir, uint64_t cluster_id);

@@ -19,13 +19,18 @@
 #include "server/state/membership.h"
 
 #define PATH "/pawl.peer.v1.Peer/Identify"
-/* The deadline of a request, in units of peers_attempt_ms(). The server may
- * need a read index, or for a rejoin a member change. */
+/*
+ * The deadline of a request, in units of peers_attempt_ms(). The server may
+ * need a read index, or a membership change for a rejoin.
+ */
 #define ASK_ATTEMPTS 2
 #define REJOIN_ATTEMPTS 5
-/* The delay between two rounds while this member needs a list of members. */
+/* The delay between two rounds while this member needs a member list. */
 #define INTRODUCTION_MS 1000
-/* The delay between two checks of the flags grows in these steps. */
+/*
+ * The delay between two checks of the --initial-cluster servers grows by this
+ * step.
+ */
 #define CHECK_STEP_MS 1000
 #define CHECK_MS_MAX 60000
 
@@ -39,8 +44,10 @@ static const struct members *applied_members(const struct identify *s)
     return applier_member_set(node_applier(s->node));
 }
 
-/* Returns the member that has one of the caller's URLs, or 0. If a member and
- * its replacement share the URL, it returns the replacement. */
+/*
+ * Returns the member that has one of the URLs in the request, or 0. If a member
+ * and its replacement share the URL, it returns the replacement.
+ */
 static raft_id find_caller(const struct identify *s, const request *rq)
 {
     const struct members *ms = applied_members(s);
@@ -95,7 +102,7 @@ static void respond_without_data(struct identify *s, struct rpc_call *c,
     rpc_call_reply(c, &rs.base);
 }
 
-/* A request that waits for a member change or for a read index. */
+/* A request that waits for a membership change or for a read index. */
 struct waiting {
     struct node_proposal change; /* must be first: see on_changed() */
     struct node_read read;
@@ -337,8 +344,10 @@ static void use_newest_list(struct identify *s)
     members_release(&list);
 }
 
-/* Does the list of members lack this server of --initial-cluster? An empty list
- * shows nothing. */
+/*
+ * Is this server of --initial-cluster missing from the member list? An empty
+ * member list is inconclusive.
+ */
 static bool is_unlisted(const struct identify *s, const struct member *server)
 {
     const struct members *ms = applied_members(s);
@@ -415,7 +424,10 @@ static bool is_round_due(const struct identify *s)
     if (peers_needs_introduction(s->peers)) {
         return elapsed_ms >= INTRODUCTION_MS;
     }
-    /* One more round ends the warning after that server was added. */
+    /*
+     * After that server has been added as a member, one more round clears the
+     * warning.
+     */
     return elapsed_ms >= s->check_ms &&
            (flags_name_others(s) || has_foreign_server(s));
 }
@@ -435,8 +447,10 @@ void identify_tick(struct identify *s)
     if (s->round == NULL) {
         return;
     }
-    /* The lists of the responses are used only if this member needs one,
-     * because an old address in the flags may belong to an attacker by now. */
+    /*
+     * The member lists in the responses are used only if this member needs one,
+     * because an old address in the flags may belong to an attacker by now.
+     */
     if (peers_needs_introduction(s->peers)) {
         s->is_introduction = true;
     }

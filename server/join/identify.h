@@ -1,7 +1,7 @@
 /*
  * identify.h - both sides of Peer.Identify, with which a server asks others for
- * their cluster and its members. For a server without data, join.h decides what
- * follows from the responses. Main thread.
+ * their cluster and its members. For a server without data, join.h interprets
+ * the responses. Main thread.
  */
 #ifndef PAWL_IDENTIFY_H
 #define PAWL_IDENTIFY_H
@@ -17,12 +17,14 @@ struct identify {
     struct rpc_loop *loop;
     struct trust *trust;
     const struct options *options;
-    /* While this server has no data, this is the member that it would be as an
-     * initial member. Otherwise it is NULL. */
+    /*
+     * While this server has no data, this describes it as a prospective initial
+     * member. Otherwise it is NULL.
+     */
     const struct member *initial_member;
     /* These are valid while initial_member is set; see peer.proto. */
     uint64_t flags_hash, backup_hash;
-    uint64_t n_creates; /* responses to requests that had `creates` set */
+    uint64_t n_creates; /* number of responses to requests with `creates` set */
     /* The operator has asked this server for a new cluster. The start may set
      * this at any time. */
     bool is_requested;
@@ -30,7 +32,7 @@ struct identify {
     struct peers *peers;
     /* The requests of identify_tick(); NULL: none. */
     struct identify_round *round;
-    bool is_introduction; /* this member needs the lists of that round */
+    bool is_introduction; /* use the member lists that the round returns */
     uint64_t asked_ms;    /* when the last round began */
     uint64_t check_ms;    /* the delay before the next check of the flags */
     /* A server of --initial-cluster that is not a member here, and that was in
@@ -44,7 +46,7 @@ void identify_serve(struct identify *s, struct rpc_server *server);
  * Call this on each tick of a running member. It asks the servers of
  * --initial-cluster for their cluster and its members, in two cases:
  *
- *   - Its list of members is empty, or so old that it rejects a caller as
+ *   - Its member list is empty, or so old that it rejects a peer as
  *     unknown. It asks once a second, until it is connected and has a leader.
  *   - One of these servers is not a member. It asks less and less often, and
  *     warns if that server is in another cluster.
@@ -63,7 +65,7 @@ struct identify_call {
     struct rpc_channel *channel;
 };
 
-/* A round sends one request to each address of several servers, all at once. */
+/* A round sends one request to each address of several servers, in parallel. */
 struct identify_round {
     struct identify_call *calls;
     size_t n;

@@ -14,9 +14,10 @@
 #include "server/base/startup.h"
 
 #define RETRY_DELAY_MS 100
-#define UNLISTED_MS 15000 /* how long a server waits for 'member add' */
-#define LOG_MS_MIN 1000   /* the interval between two log lines that differ */
-#define LOG_MS 10000      /* the interval between two equal log lines */
+/* How long a server waits to be added by 'member add'. */
+#define UNLISTED_MS 15000
+#define LOG_MS_MIN 1000 /* minimum interval between different log lines */
+#define LOG_MS 10000    /* interval between identical log lines */
 
 typedef Pawl__Peer__V1__IdentifyResponse response;
 
@@ -29,8 +30,9 @@ struct joiner {
     struct identify_round *round; /* NULL: the next round begins at next_ms */
     uint64_t next_ms;
     uint64_t n_creates; /* config.identify->n_creates when the round began */
-    size_t n_rejoins;   /* requests to rejoin; they rotate over the servers */
-    /* Since when no member has this server's URLs; or 0. */
+    /* Rejoin requests so far; selects the server, round-robin. */
+    size_t n_rejoins;
+    /* The time since which no member has had this server's URLs, or 0. */
     uint64_t unlisted_ms;
     uint64_t logged_ms;
     char logged[512];
@@ -102,10 +104,10 @@ static struct slice listed_key(const response *rs, raft_id id)
 }
 
 /*
- * Does the response show that the member has had a log, which this server
- * lacks? Then this server must not take its id (F6). The same key does not rule
- * that out, because an old copy of a data directory has the key too. But only a
- * running member publishes its client URLs.
+ * Does the response show that the member has had a log, while this server has
+ * none? Then this server must not take its id (F6). The same key does not rule
+ * that out, because an old copy of a data directory contains the member key
+ * too. But only a running member publishes its client URLs.
  */
 static bool has_lost_log(const struct joiner *j, const response *rs, raft_id id)
 {
@@ -258,7 +260,10 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
     return JOIN_DONE;
 }
 
-/* Returns the reason why this call does not allow a bootstrap, or NULL. */
+/*
+ * Returns the reason why the result of this call rules out a bootstrap, or
+ * NULL.
+ */
 static const char *find_obstacle(const struct joiner *j,
                                  const struct identify_call *call)
 {
@@ -268,8 +273,11 @@ static const char *find_obstacle(const struct joiner *j,
         return call->error;
     }
     ASSERT(!rs->has_data);
-    /* The restore has left this server out, so it will be added later. If it
-     * has a backup too, only the operator can tell which one should count. */
+    /*
+     * The restore did not name this server as an initial member, so it will be
+     * added later. If it has a backup too, only the operator can tell which
+     * backup to use.
+     */
     if (members_find(&j->initial_members, call->server->id) == NULL) {
         return rs->backup_hash != 0
                    ? "it was restored as a separate cluster: restore all "
@@ -287,8 +295,11 @@ static const char *find_obstacle(const struct joiner *j,
                : NULL;
 }
 
-/* Returns a call to that server, if possible one without an obstacle. A server
- * may have several addresses. Returns NULL for this server itself. */
+/*
+ * Returns a call to that server, preferably one for which find_obstacle()
+ * returns NULL. A server may have several addresses. Returns NULL for this
+ * server itself.
+ */
 static const struct identify_call *
 find_call(const struct joiner *j, const struct identify_round *r, raft_id id)
 {
@@ -320,8 +331,10 @@ static bool have_all_confirmed(const struct joiner *j,
         if (call != NULL && find_obstacle(j, call) == NULL) {
             n_ready++;
         } else if (call != NULL && (missing == NULL || call->response)) {
-            /* A wrong response is reported before a missing one, because it
-             * needs the operator. */
+            /*
+             * A response that rules out a bootstrap is reported before a
+             * missing one, because it needs the operator.
+             */
             missing = call;
         }
     }
@@ -371,9 +384,10 @@ static const struct member *find_creator(const struct joiner *j,
 }
 
 /*
- * This is the only way to a new cluster, apart from --force-new-cluster. It
- * needs a request, and two rounds in a row in which the other servers had no
- * data. Equal keys prove that no initial member had data between the rounds.
+ * This is the only way to create a cluster, apart from --force-new-cluster. It
+ * needs a request from the operator, and two rounds in a row in which the other
+ * servers had no data. Unchanged member keys prove that no initial member had
+ * data between the rounds.
  */
 static enum join_outcome bootstrap(struct joiner *j,
                                    const struct identify_round *r,
@@ -406,9 +420,10 @@ static enum join_outcome bootstrap(struct joiner *j,
 
 /* ---- an initial member --------------------------------------------------- */
 
-/* What the servers with data report about this initial member. */
+/* A summary of what the servers with data report about this initial member. */
 struct findings {
-    const struct identify_call *with_data; /* one of them; NULL: none */
+    /* A call to one such server, or NULL. */
+    const struct identify_call *with_data;
     /* A response that lists this member with this server's key; or NULL. */
     const response *own;
     bool has_lost_log, is_removed, has_successor;
@@ -465,7 +480,10 @@ static enum join_outcome judge_bootstrap(struct joiner *j,
                       f.with_data->server->name, f.with_data->address,
                       f.with_data->response->cluster);
     }
-    /* With "existing", the operator intends to add this server again. */
+    /*
+     * With --initial-cluster-state existing, the operator intends to add this
+     * server again.
+     */
     if (f.is_removed && !f.has_successor && !j->config.joins_existing) {
         return JOIN_REMOVED;
     }
@@ -534,9 +552,12 @@ static enum join_outcome judge(struct joiner *j, const struct identify_round *r,
                             r->calls[0].address, r->calls[0].error)
                    : JOIN_WAITING;
     }
-    /* During this round, the creator has counted this server as one without
-     * data. So the round is discarded: a response that was under way may come
-     * from an earlier cluster that is lost. */
+    /*
+     * During this round, the server that is bootstrapping the cluster has
+     * counted this server as one without data. So the round is discarded: a
+     * response that was in flight may come from an earlier cluster that no
+     * longer exists.
+     */
     if (j->n_creates != j->config.identify->n_creates) {
         return JOIN_WAITING;
     }

@@ -1,7 +1,7 @@
 /*
  * join.h - decides which member a server is at its first start. The server asks
- * the others, in rounds, until one of these cases applies (README.md). Main
- * thread.
+ * the others, in rounds (identify.h), until one of these cases applies
+ * (README.md). Main thread.
  *
  *     no listed server is in a cluster    on request, one of them bootstraps it
  *     a cluster lists this server as a member that
@@ -17,7 +17,7 @@
 
 /* All pointers are borrowed until joiner_free(). */
 struct join_config {
-    /* This server's Identify service, which will report "no data". */
+    /* This server's Identify service, which reports that it has no data. */
     struct identify *identify;
     /* The servers to ask, including this one, ascending by id. */
     const struct member *servers;

@@ -25,7 +25,9 @@ bool removal_is_due(struct removal *s, const struct raft *r, uint64_t now_ms,
         log_line(LOG_WARN, "this member is removed from the cluster");
     }
     if (raft_has_active_leader(r)) {
-        /* Forget the report of a removal; a true report would be repeated. */
+        /*
+         * Clear the reported removal; if it is true, it will be reported again.
+         */
         s->is_reported = false;
         s->leaderless_ms = 0;
     } else if (s->leaderless_ms == 0) {

@@ -1,5 +1,5 @@
 /*
- * removal.h - decides when a member that was removed exits. Pure.
+ * removal.h - decides when a member that was removed exits. It does no I/O.
  */
 #ifndef PAWL_REMOVAL_H
 #define PAWL_REMOVAL_H

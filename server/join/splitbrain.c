@@ -1,7 +1,7 @@
 /*
  * splitbrain.c - the reasons for which a running member stops: its history
- * conflicts with that of its cluster, or its cluster is empty and has taken the
- * place of one with data.
+ * conflicts with that of its cluster, or its cluster is empty and has replaced
+ * one with data.
  */
 #include "server/join/splitbrain.h"
 
@@ -17,8 +17,10 @@
  * Clients wait for one more, which is enough unless the network is very
  * slow. */
 #define WAIT_ELECTIONS 2
-/* A peer from another cluster is reported until it has not connected for this
- * multiple of peers_attempt_ms(). */
+/*
+ * A peer from another cluster is reported until this multiple of
+ * peers_attempt_ms() has passed since its last connection.
+ */
 #define REPORT_ATTEMPTS 2
 
 /* Does this member have client data? The log is searched too, for commands that
@@ -132,8 +134,10 @@ void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h,
 
 /* ---- the decision -------------------------------------------------------- */
 
-/* This member has now applied all that its cluster had committed at the time of
- * the Hello. That includes the entry that added any member which can connect.
+/*
+ * This member has now applied everything that its cluster had committed at the
+ * time of the Hello. That includes the entry that added any member which can
+ * connect.
  */
 static bool is_suspicion_confirmed(const struct splitbrain *s)
 {
@@ -176,7 +180,10 @@ bool splitbrain_tick(struct splitbrain *s)
     }
     switch (s->state) {
     case SPLITBRAIN_IDLE:
-        /* In the other states the first clients keep waiting. */
+        /*
+         * In the other states the countdown pauses, so the first clients keep
+         * waiting.
+         */
         s->wait_ticks -= s->wait_ticks > 0 ? 1 : 0;
         break;
     case SPLITBRAIN_SUSPECTS:

@@ -3,8 +3,8 @@
  * intervenes, and reports peers from other clusters. README.md has the
  * invariants. Main thread.
  *
- * A peer can suggest that this member has the wrong data, but the member may
- * also just lag. So it decides only after a linearizable read:
+ * A peer's Hello can indicate that this member has the wrong data, but the
+ * member may also just lag. So it decides only after a linearizable read:
  *
  *          suspicious Hello            tick           read is done
  *     IDLE ----------------> SUSPECTS -----> READING -------------> HAS_READ
@@ -33,7 +33,7 @@ struct splitbrain {
     /* The sender of the suspicious Hello, unless the state is IDLE. */
     uint64_t peer_cluster;
     raft_id peer;
-    uint64_t wait_ticks; /* for how much longer clients wait */
+    uint64_t wait_ticks; /* ticks for which clients are still delayed */
     /* Describes a recent peer from another cluster; or is empty. */
     char foreign_peer[128];
     uint64_t foreign_peer_ms; /* when it last connected */
@@ -53,7 +53,7 @@ bool splitbrain_is_waiting(const struct splitbrain *s);
  * or not. */
 void splitbrain_on_hello(struct splitbrain *s, const Pawl__Peer__V1__Hello *h,
                          const char *peer_address);
-/* Returns true if the member must stop at once. The reason is logged. */
+/* Returns true if the member must stop immediately. The reason is logged. */
 bool splitbrain_tick(struct splitbrain *s);
 
 #endif

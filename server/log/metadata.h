@@ -4,8 +4,8 @@
  *
  * The file is written after raft.db, and before any message depends on the term
  * or vote. So the member has sent no message in a higher term than this file
- * has. Term and vote change only with elections: writes of the log need no
- * additional sync.
+ * has. Term and vote change only with elections: log writes need no additional
+ * sync.
  *
  * Any thread; reads and writes block.
  */
@@ -30,8 +30,8 @@ enum smallfile_status metadata_read(const char *member_dir, struct metadata *m);
 int metadata_write(const char *member_dir, const struct metadata *m);
 
 /*
- * Returns true if m has a term or vote that hs lacks. Then raft.db is an old
- * copy, or a write to it was lost.
+ * Returns true if m has a term or vote that hs does not have. Then raft.db is
+ * an old copy, or a write to it was lost.
  */
 bool metadata_is_newer(const struct metadata *m,
                        const struct raft_hard_state *hs);

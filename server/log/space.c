@@ -1,6 +1,5 @@
 /*
- * space.c - the disk reserve, and the free space beside it.
- *
+ * space.c - manages the disk reserve, and measures the remaining free space.
  */
 #include "server/log/space.h"
 
@@ -22,7 +21,7 @@
 
 /* The reserve is at most the size of the file system divided by this number. */
 #define RESERVE_DIVISOR 8
-/* The default sizes of the WALs need a reserve of at least this size. */
+/* The default WAL sizes need a reserve of at least this size. */
 #define USUAL_BYTES ((uint64_t)32 << 20)
 /* The reserve is allocated in pieces, because btrfs frees only whole pieces
  * when a file shrinks. */
@@ -30,9 +29,9 @@
 
 struct space {
     char *directory;
-    char *path;     /* the path of the reserve file */
-    int fd;         /* -1: not open */
-    uint64_t bytes; /* the reserve's basic size; 0: no reserve is wanted */
+    char *path;           /* the path of the reserve file */
+    int fd;               /* -1: not open */
+    uint64_t bytes;       /* the reserve's base size; 0: no reserve */
     uint64_t total_bytes; /* the size of the file system; 0: unknown */
     pthread_mutex_t mutex;
     /* The next three fields are guarded by mutex. */
@@ -144,7 +143,7 @@ static void release_file(struct space *s)
 }
 
 /*
- * Allocate bytes for the reserve, and test that beside_bytes more would fit. If
+ * Allocate bytes for the reserve, and test that extra_bytes more would fit. If
  * they do not fit, release the reserve and return false.
  */
 static bool fill_file(struct space *s, uint64_t bytes, uint64_t beside_bytes)
@@ -183,7 +182,7 @@ static void set_low(struct space *s, const char *why)
 
 /*
  * The size that the reserve should have. delete_bytes is rounded down to a
- * multiple of step; the basic size covers the remainder.
+ * multiple of step; the base size covers the remainder.
  */
 static uint64_t wanted_bytes(const struct space *s)
 {
@@ -193,7 +192,8 @@ static uint64_t wanted_bytes(const struct space *s)
 }
 
 /*
- * The space that will be free besides the reserve once all changes are written.
+ * The space that will be free in addition to the reserve once all changes are
+ * written.
  */
 static uint64_t available_bytes(const struct space *s)
 {
@@ -376,7 +376,7 @@ static void begin(struct space *s)
         (void)fill_file(s, s->bytes, s->bytes / 2);
     }
     if (s->held_bytes == 0 || space_is_low(s)) {
-        /* The start needs space, so release even an incomplete reserve. */
+        /* Startup needs space, so release even an incomplete reserve. */
         release_file(s);
         set_low(s, "not enough for the disk reserve");
     }

@@ -14,17 +14,17 @@
  *
  * A delete adds a row for each key, and frees space only after a compaction. So
  * the reserve grows with the keys: it always has the space to delete them all.
- * The space for changes that are not written yet, also for deletes, does not
- * count as free.
+ * Space that pending changes, including deletes, will need does not count as
+ * free.
  *
- * The file system does not report how much space a quota leaves. So at a start,
- * and after a refused write, this module tests for a quota by making the
- * reserve larger for a moment.
+ * The file system does not report how much space is left under a disk quota. So
+ * at startup, and after a refused write, this module tests for a quota by
+ * making the reserve larger for a moment.
  *
  * The process exits if the mount or the permissions forbid writing the reserve.
  *
- * Any thread. NULL is allowed everywhere: the disk is not watched, and there is
- * no reserve.
+ * Any thread. Every function accepts a NULL struct space: then the disk is not
+ * watched, and there is no reserve.
  */
 #ifndef PAWL_SPACE_H
 #define PAWL_SPACE_H
@@ -35,10 +35,10 @@
 struct space;
 
 /*
- * The directory must exist and be locked. reserve_bytes is the basic size of
- * the reserve; at most an eighth of the file system is used. With 0 there is no
- * reserve, so a full disk ends the process. If the disk is low already, an
- * existing reserve is released, because the start needs space.
+ * The directory must exist and be locked. reserve_bytes is the base size of the
+ * reserve; at most an eighth of the file system is used. With 0 there is no
+ * reserve, so a full disk terminates the process. If the disk is low already,
+ * an existing reserve is released, because startup needs space.
  */
 struct space *space_new(const char *member_dir, uint64_t reserve_bytes);
 void space_free(struct space *s); /* the reserve stays on disk */
@@ -51,8 +51,10 @@ void space_free(struct space *s); /* the reserve stays on disk */
  */
 bool space_release_reserve(struct space *s, const char *doing);
 
-/* Measure the free space, and make the reserve again if there is enough.
- * Blocks. */
+/*
+ * Measure the free space, and allocate the reserve again if there is enough.
+ * Blocks.
+ */
 void space_check(struct space *s);
 /* Only measure the free space, unless another thread is doing that. */
 void space_measure(struct space *s);
@@ -61,7 +63,7 @@ void space_measure(struct space *s);
  * Report how much space will be needed. delete_bytes is how much state.db would
  * grow if all keys and leases were deleted. unwritten_bytes is how much the
  * files will grow for the writes that were accepted so far. The disk may count
- * as low at once. Does not block.
+ * as low immediately. Does not block.
  */
 void space_expect(struct space *s, uint64_t delete_bytes,
                   uint64_t unwritten_bytes);

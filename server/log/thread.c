@@ -25,9 +25,9 @@
 #define SCRUB_STEP 500
 #define MEASURE_BYTES ((size_t)128 << 10)
 /*
- * Checkpoints are postponed while entries arrive at this rate, and this much
- * space is free. A disk that keeps up with the rate needs less than a second
- * for the larger checkpoint.
+ * Checkpoints are postponed while entries arrive at this rate, and PLENTY_BYTES
+ * are free. A disk that keeps up with the rate needs less than a second for the
+ * larger checkpoint.
  */
 #define BUSY_BYTES_PER_MS 8000
 #define PLENTY_BYTES ((uint64_t)2 << 30)
@@ -119,8 +119,10 @@ static void copy_configuration(struct raft_configuration *to,
     raft_mem_free(bytes);
 }
 
-/* The log restarts after a snapshot: delete the entries before it in small
- * steps. */
+/*
+ * When the log restarts after an installed snapshot, delete the entries before
+ * it in small steps.
+ */
 static void compact_before_restore(struct logthread *t,
                                    const struct raft_snapshot *s)
 {
@@ -274,7 +276,7 @@ static void run(void *context, const struct job_list *jobs)
 }
 
 /*
- * A full disk does not release the reserve here: the write of the marker is
+ * A full disk does not release the reserve here: raft_store_write_marker() is
  * retried in a second anyway.
  */
 static void write_marker(struct logthread *t)
@@ -308,9 +310,9 @@ static bool shrink(struct logthread *t)
  *
  * The file shrinks only at a checkpoint, but a checkpoint needs space if the
  * WAL has pages beyond the end of the file, and state.db may take all space. So
- * on a low disk each batch is checkpointed at once. And each step of compaction
- * is followed by shrink(), which moves such pages into the freed ones while the
- * WAL still has space for that.
+ * when disk space is low, each batch is checkpointed immediately. And each step
+ * of compaction is followed by shrink(), which moves such pages into the freed
+ * ones while the WAL still has space for that.
  */
 static bool background_step(struct logthread *t)
 {

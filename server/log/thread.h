@@ -1,5 +1,5 @@
 /*
- * thread.h - the log thread: it alone uses raft.db while the node runs.
+ * thread.h - the log thread: the only user of raft.db while the node runs.
  *
  *     logthread_new(), logthread_set_…()
  *     logthread_append()    for each batch of the core; on_stable() follows
@@ -7,11 +7,11 @@
  *     logthread_free()
  *
  * All batches that were queued during the last sync are written in one
- * transaction (group commit), up to the size of a WAL. A failed write or sync
- * ends the process: the content of the disk is unknown then, and a retry could
- * acknowledge a lost write. Only a write that finds no space is retried, once,
- * after the disk reserve is released (space.h). If the data directory is gone,
- * the process continues, but on_stable() is not called again.
+ * transaction (group commit), up to the WAL size limit. A failed write or sync
+ * terminates the process: the content of the disk is unknown then, and a retry
+ * could acknowledge a lost write. Only a write that finds no space is retried,
+ * once, after the disk reserve is released (space.h). If the data directory is
+ * gone, the process continues, but on_stable() is not called again.
  *
  * Main thread, except for the callback of logthread_set_on_damage().
  */
@@ -46,8 +46,10 @@ void logthread_set_metadata(struct logthread *t, const char *member_dir,
  * Set the disk reserve, which is borrowed. Call this before the first append.
  */
 void logthread_set_space(struct logthread *t, struct space *s);
-/* on_damage is called on the log thread before the process ends because raft.db
- * is damaged, to leave a marker file for the next start. */
+/*
+ * on_damage is called on the log thread before the process exits because
+ * raft.db is damaged, to leave a marker file for the next start.
+ */
 void logthread_set_on_damage(struct logthread *t,
                              void (*on_damage)(void *context), void *context);
 /* Write a batch; rd.batch is not 0. The entries are borrowed until
@@ -57,14 +59,16 @@ void logthread_append(struct logthread *t, const struct raft_ready *rd);
 void logthread_compact(struct logthread *t, raft_index index,
                        const struct raft_configuration *configuration);
 /*
- * Check some entries on disk when the thread is idle; damage ends the process.
- * Call this regularly, also because it runs raft_store_write_marker().
+ * Check some entries on disk when the thread is idle; damage terminates the
+ * process. Call this regularly, because it also runs raft_store_write_marker().
  */
 void logthread_scrub(struct logthread *t);
 /* The durations of the writes to raft.db, each including its sync. */
 const struct histogram *logthread_write_times(const struct logthread *t);
-/* Finish all queued jobs and end the thread. The store stays open and is the
- * caller's again. */
+/*
+ * Finish all queued jobs and stop the thread. The store stays open and returns
+ * to the caller.
+ */
 void logthread_free(struct logthread *t);
 
 #endif

@@ -45,7 +45,7 @@ struct jwt_key {
     const struct method *method;
     EVP_PKEY *key;
     bool can_sign;
-    char *head; /* the encoded header of all tokens, with the dot */
+    char *head; /* the encoded header of all tokens, including the dot */
     size_t head_size;
 };
 
@@ -248,8 +248,8 @@ static EVP_MD_CTX *begin(const struct jwt_key *k, bool sign)
 }
 
 /*
- * A token has the two numbers of an ECDSA signature side by side, OpenSSL has
- * them in DER. Returns the new size, or 0 on failure.
+ * A token has the two numbers of an ECDSA signature concatenated, whereas
+ * OpenSSL encodes them in DER. Returns the new size, or 0 on failure.
  */
 static size_t ecdsa_from_der(const struct method *m, uint8_t *signature,
                              size_t size)
@@ -281,7 +281,10 @@ static size_t ecdsa_to_der(const struct method *m, struct slice signature,
     return size > 0 ? (size_t)size : 0;
 }
 
-/* signature has SIGNATURE_BYTES_MAX. Returns its size, or 0 on failure. */
+/*
+ * signature has space for SIGNATURE_BYTES_MAX bytes. Returns its size, or 0 on
+ * failure.
+ */
 static size_t sign(const struct jwt_key *k, const uint8_t *data, size_t size,
                    uint8_t *signature)
 {

@@ -1,6 +1,6 @@
 /*
- * jwt.h - JSON Web Tokens (RFC 7519) with the claims of etcd's: username and
- * revision. Signed and verified by OpenSSL. All functions are thread-safe.
+ * jwt.h - JSON Web Tokens (RFC 7519) with etcd's claims: username and revision.
+ * Signed and verified by OpenSSL. All functions are thread-safe.
  */
 #ifndef PAWL_JWT_H
 #define PAWL_JWT_H
@@ -35,8 +35,8 @@ void jwt_key_free(struct jwt_key *k); /* NULL is fine */
 /* Returns a token that the caller frees, or NULL if the key cannot sign. */
 char *jwt_encode(const struct jwt_key *k, const struct jwt_claims *claims);
 /*
- * Returns false if the token was not signed with this key and method, or lacks
- * a claim. Times are not checked. claims->user is in the arena.
+ * Returns false if the token was not signed with this key and method, or does
+ * not have a claim. Times are not checked. claims->user is in the arena.
  */
 bool jwt_decode(const struct jwt_key *k, struct slice token,
                 struct arena *arena, struct jwt_claims *claims);

@@ -12,7 +12,7 @@
 #include "proto/base/base.h"
 #include "server/base/worker.h"
 
-/* The most logins that may wait: about two seconds of work. */
+/* The maximum number of queued logins, which is about two seconds of work. */
 #define WAITING_MAX 40
 
 struct password_task {
@@ -53,7 +53,9 @@ static void run(void *context, const struct job_list *jobs)
         struct password_task *t = (struct password_task *)j;
         const char *hash = NULL;
 
-        /* Only bcrypt is run: other methods may need any time and memory. */
+        /*
+         * Only bcrypt is run: other methods may need unbounded time and memory.
+         */
         if (!atomic_load(&t->is_cancelled) &&
             strncmp(t->setting, "$2", 2) == 0) {
             hash = crypt_r(t->password, t->setting, &p->scratch);

@@ -1,5 +1,5 @@
 /*
- * passwords.h - hashes passwords with bcrypt, on a thread of its own: one hash
+ * passwords.h - hashes passwords with bcrypt, on a dedicated thread: one hash
  * takes 50 ms at the default cost.
  *
  * Main thread.
@@ -35,10 +35,10 @@ struct password_login {
  * compare the result with it; with NULL, a new salt is used. The strings are
  * copied. done() gets the result, which is "" if old is not a bcrypt hash.
  *
- * login is NULL for a request that is already authorized. Two waiting logins
- * are rivals if they have the same address or the same user, and the login with
- * the fewest rivals runs next. So a client that guesses passwords delays only
- * itself. When too many logins wait, the one with the most rivals is refused:
+ * login is NULL for a request that is already authorized. For fairness, the
+ * next login to run is the one that shares its address or user with the fewest
+ * other queued logins. So a client that guesses passwords delays only itself.
+ * When too many logins wait, the one that shares them with the most is refused:
  * its done() gets NULL. If the new login is refused, this function returns NULL
  * instead.
  */

@@ -44,7 +44,8 @@ struct tokens {
     /* For simple tokens, NULL until there is a state_key. */
     struct jwt_key *key;
     /*
-     * The token key of the replicated state from which `key` was made; owned.
+     * The token signing key in the replicated state from which `key` was
+     * derived; owned.
      */
     struct slice state_key;
     uint64_t *used; /* ascending; see tokens_take_used() */
@@ -240,8 +241,10 @@ uint64_t tokens_renewal_interval_ms(const struct tokens *t)
     return t->ttl_s * 1000 / RENEWALS_PER_TTL;
 }
 
-/* A login outlasts the TTL by two intervals, so that a use at the very end of
- * the TTL still reaches the log in time. */
+/*
+ * A login stays valid for two renewal intervals beyond the TTL, so that a use
+ * at the very end of the TTL still reaches the log in time.
+ */
 uint64_t tokens_login_ttl_s(const struct tokens *t)
 {
     uint64_t grace_s = (2 * tokens_renewal_interval_ms(t) + 999) / 1000;
@@ -280,7 +283,8 @@ void tokens_note_use(struct tokens *t, uint64_t index)
 /* ---- tokens -------------------------------------------------------------- */
 
 /*
- * Follow the key in the replicated state, which changes with each AuthEnable.
+ * Keep up with the signing key in the replicated state, which changes with each
+ * AuthEnable.
  */
 static void update_key(struct tokens *t, const struct auth *a)
 {

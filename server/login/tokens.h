@@ -1,5 +1,6 @@
 /*
- * tokens.h - what a client gets for its password, and sends with each request.
+ * tokens.h - auth tokens, which a client gets by logging in and sends with each
+ * request.
  *
  * A token is a signed JSON Web Token, so every member can check it:
  * - simple: signed with the key that AuthEnable put into the replicated state.
@@ -36,7 +37,7 @@ struct tokens_time {
     uint64_t unconfirmed_ms; /* see node_unconfirmed_ms() */
 };
 
-/* The interval at which the caller must renew the logins that are in use. */
+/* The interval at which the server must renew the logins that are in use. */
 uint64_t tokens_renewal_interval_ms(const struct tokens *t);
 /* The TTL for the commands Login and LoginRenewal. It is 0 for jwt. */
 uint64_t tokens_login_ttl_s(const struct tokens *t);
@@ -56,8 +57,8 @@ char *tokens_issue(struct tokens *t, const struct auth *a,
 /*
  * Find the user of this token. The name is in the arena.
  *
- * Returns ST_INVALID_AUTH_TOKEN if the token is not genuine or has expired, or
- * if its user has a new password or was deleted. The cause may also be that
+ * Returns ST_INVALID_AUTH_TOKEN if the token fails verification or has expired,
+ * or if its user has a new password or was deleted. The cause may also be that
  * this member has not yet applied the entry that makes the token valid, so the
  * error is certain only after a read index.
  *

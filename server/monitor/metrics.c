@@ -168,7 +168,7 @@ static void print_delays(struct buffer *out, const struct service *s,
             "Requests for /health that failed.", health.failures);
 }
 
-/* Only the leader has the progress of the other members. */
+/* Only the leader knows the replication progress of the other members. */
 static void print_lag(struct buffer *out, const struct service *s,
                       const struct member_stats *stats)
 {
@@ -229,8 +229,8 @@ static double size_limit(const struct service *s, double size)
     }
     if (m.own_quota_bytes > 0 && m.own_quota_bytes < m.quota_bytes) {
         /*
-         * Use the member's own quota if it is lower, because a learner stops
-         * there.
+         * Use the member's own quota if it is lower, because a learner exits
+         * when it reaches that quota.
          */
         m.quota_bytes = m.own_quota_bytes;
     }

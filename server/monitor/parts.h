@@ -7,8 +7,9 @@
 
 #include <stdbool.h>
 
-/* How the ports are protected. StatsResponse of pawl.proto explains the
- * flags. */
+/*
+ * How the ports are protected. StatsResponse in pawl.proto explains the flags.
+ */
 struct service_ports {
     const struct tls *client_tls; /* borrowed; NULL without TLS */
     bool admits_any_client, has_clear_text, admits_any_peer;
@@ -24,7 +25,10 @@ struct member_parts {
     struct peers *peers;              /* NULL only in tests */
     struct snapshots *snapshots;      /* if NULL, backups are refused */
     struct service_ports ports;
-    /* As in StatsResponse. The texts change in place. May be NULL. */
+    /*
+     * These strings are described in StatsResponse. They change in place, and
+     * may be NULL.
+     */
     const char *foreign_server, *foreign_peer;
 };
 

@@ -43,8 +43,10 @@ struct checkup {
     size_t n_problems;
 };
 
-/* Adds a problem. The texts are literals, or in the arena. member is 0 for a
- * problem of the whole cluster. */
+/*
+ * Adds a problem. The strings are literals, or in the arena. member is 0 for a
+ * problem of the whole cluster.
+ */
 static void add(struct checkup *c, Pawl__V1__Problem__Severity severity,
                 const char *check, raft_id member, const char *title,
                 const char *advice)
@@ -54,7 +56,8 @@ static void add(struct checkup *c, Pawl__V1__Problem__Severity severity,
     pawl__v1__problem__init(p);
     p->severity = severity;
     p->member = member;
-    p->check = (char *)(uintptr_t)check; /* the three texts are only read */
+    /* The three strings are not modified. */
+    p->check = (char *)(uintptr_t)check;
     p->title = (char *)(uintptr_t)title;
     p->advice = (char *)(uintptr_t)advice;
     ARRAY_APPEND(c->problems, c->n_problems, p);
@@ -79,7 +82,7 @@ static const char *join(const struct checkup *c, const char *list,
     return list != NULL ? TEXT("%s, %s", list, item) : item;
 }
 
-/* Returns a text such as "5 hours". */
+/* Returns a string such as "5 hours". */
 static const char *duration_text(const struct checkup *c, int64_t s)
 {
     return s >= 2 * DAY_S    ? TEXT("%" PRId64 " days", s / DAY_S)
@@ -271,7 +274,10 @@ static void check_lag(struct checkup *c, raft_id id, const stats *f)
     bool is_far_behind =
         lag != NULL && (lag->entries > LAG_ENTRIES_MAX || lag->ms > LAG_MS_MAX);
     bool is_unready = f->waits_for[0] != '\0';
-    /* For a stale member, waiting does not help, and the leader knows more. */
+    /*
+     * If the member has fallen far behind while running, advice to wait would
+     * not help, and the leader's report of its lag is more informative.
+     */
     bool leader_knows_more = f->is_only_stale && is_far_behind;
 
     if (is_unready && !leader_knows_more) {
@@ -340,7 +346,7 @@ static void check_reader(struct checkup *c, raft_id id, const stats *f)
                  name_of(c, id), f->pinned_wal_bytes / 1000000),
             "The WAL grows until that read ends, and can fill the disk. End "
             "the process that the member's log names, such as sqlite3. The "
-            "member then frees the space by itself.");
+            "member then frees the space automatically.");
     }
 }
 

@@ -1,6 +1,6 @@
 /*
- * problems.h - what is wrong with the cluster, and what to do about it. The
- * web UI and `pawlctl doctor` only show these texts.
+ * problems.h - what is wrong with the cluster, and what to do about it. The web
+ * UI and `pawlctl doctor` only show these messages.
  *
  * The checks need no quorum. They use the state of this member, and the stats
  * that the other members have sent (stats.h). Main thread.

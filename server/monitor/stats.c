@@ -2,8 +2,9 @@
  * stats.c - pawl.v1.Maintenance: what `pawlctl top`, `pawlctl doctor` and the
  * web UI show of the members.
  *
- * The report of each member has its stats. So every member has the stats of
- * all, and a browser needs a connection to only one member.
+ * Each member includes its stats in the report that it sends to the others. So
+ * every member has the stats of all, and a browser needs a connection to only
+ * one member.
  */
 #include "server/monitor/stats.h"
 
@@ -29,7 +30,7 @@
 #include "server/snapshot/snapshot.h"
 #include "server/state/members.h"
 
-/* How often the links and the writes of the log are measured. */
+/* How often the links and the log writes are measured. */
 #define MEASURE_MS 1000
 /*
  * A link (the connection to another member) is reported only after it has been
@@ -55,8 +56,8 @@ struct member_stats {
     size_t n_links;
     uint64_t measured_ms; /* see MEASURE_MS */
     /*
-     * These fields describe the last measurement before which the Raft log was
-     * written: the number and total duration of all writes until then, its
+     * These fields describe the last measurement that saw new writes to the
+     * Raft log: the number and total duration of all writes until then, its
      * time, and the average duration of the new writes.
      */
     uint64_t log_writes, log_writes_us, log_written_ms, log_write_ms;
@@ -89,8 +90,10 @@ static const char *failure_of(const struct member_stats *stats, raft_id id,
                             1000);
 }
 
-/* Notes for each other member since when it has been responding, or not
- * responding. */
+/*
+ * Records, for each other member, since when it has been responsive or
+ * unresponsive.
+ */
 static void watch_links(struct member_stats *stats, struct arena *arena)
 {
     const struct service *s = stats->service;
@@ -135,7 +138,8 @@ static void add_links(const struct member_stats *stats, struct arena *arena,
         pawl__v1__stats_response__link__init(link);
         link->member = k->id;
         if (failure != NULL) {
-            link->failure = (char *)(uintptr_t)failure; /* only read */
+            /* The string is not modified. */
+            link->failure = (char *)(uintptr_t)failure;
         }
         f->links[f->n_links++] = link;
     }
@@ -246,13 +250,15 @@ static void keep_first_expiry(void *context, const char *file, int64_t expires)
 
     if (f->certificate_expires == 0 || expires < f->certificate_expires) {
         f->certificate_expires = expires;
-        f->certificate_file = (char *)(uintptr_t)file; /* only read */
+        /* The string is not modified. */
+        f->certificate_file = (char *)(uintptr_t)file;
     }
 }
 
 /*
- * Adds the first expiry of the certificates, and a URL that they do not cover.
- * tls may be NULL. If always is true, TLS is used also for URLs with http://.
+ * Adds the earliest expiry of the certificates, and a URL that they do not
+ * cover. tls may be NULL. If always is true, TLS is used also for URLs with
+ * http://.
  */
 static void add_certificates(const struct tls *tls, bool always,
                              char *const *urls, size_t n,
@@ -304,7 +310,8 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
     const char *awaited = stats_waits_for(s, arena);
 
     if (awaited != NULL) {
-        f->waits_for = (char *)(uintptr_t)awaited; /* only read */
+        /* The string is not modified. */
+        f->waits_for = (char *)(uintptr_t)awaited;
         f->is_only_stale = service_check_local(s) == ST_OK &&
                            snapshot_progress(s, arena) == NULL;
     }
@@ -349,7 +356,7 @@ Pawl__V1__StatsResponse *stats_of_self(const struct member_stats *stats,
     f->header = arena_alloc(arena, sizeof(*f->header));
     service_fill_header(s, f->header, kv_revision(kv));
     f->clock_ms = node_now_ms(s->node);
-    f->version = (char *)ETCD_VERSION; /* only read */
+    f->version = (char *)ETCD_VERSION; /* the string is not modified */
     f->pawl_version = (char *)PAWL_VERSION;
     f->level = node_levels(s->node).supported;
     f->cluster_level = node_levels(s->node).cluster;
@@ -394,8 +401,8 @@ static void measure_log_writes(struct member_stats *stats)
 }
 
 /*
- * Keeps the time of the newest backup. The members send it to each other, so it
- * survives the restart of any one of them. A time in the future comes from a
+ * Records the time of the newest backup. The members send it to each other, so
+ * it survives the restart of any one of them. A time in the future comes from a
  * wrong clock. It is dropped, because it would hide that backups have stopped.
  */
 static void note_backup(struct member_stats *stats, int64_t time_s)
@@ -479,7 +486,8 @@ static Pawl__V1__MemberStats *describe(const struct member_stats *stats,
     }
     failure = failure_of(stats, id, arena);
     if (failure != NULL) {
-        m->failure = (char *)(uintptr_t)failure; /* only read */
+        /* The string is not modified. */
+        m->failure = (char *)(uintptr_t)failure;
     } else if (r != NULL) {
         m->stats = r->last->stats;
     }

@@ -1,7 +1,7 @@
 /*
- * stats.h - the stats and condition of all members: those of this member, and
- * the last report of each other member. It is the state of pawl.v1.Maintenance.
- * Main thread.
+ * stats.h - the stats and health of all members: those of this member, and the
+ * last report of each other member. This is the state behind the service
+ * pawl.v1.Maintenance. Main thread.
  */
 #ifndef PAWL_MONITOR_STATS_H
 #define PAWL_MONITOR_STATS_H
@@ -22,14 +22,17 @@ void stats_tick(struct member_stats *stats);
  * valid until the end of the event loop iteration. */
 Pawl__V1__StatsResponse *stats_of_self(const struct member_stats *stats,
                                        struct arena *arena);
-/* Returns a text in the arena: what this member waits for before it can serve
- * reads, and its progress. A stale member is included. Returns NULL if it needs
- * nothing, or only a quorum.
+/*
+ * Returns a message, in the arena, that says what this member waits for before
+ * it can serve reads, and its progress. This also covers a member whose state
+ * is stale. Returns NULL if it needs nothing, or only a quorum.
  */
 const char *stats_waits_for(const struct service *s, struct arena *arena);
-/* On the leader: sets *entries to the number of log entries that another member
- * lacks. Returns false if that is unknown, because the member has been down
- * since this process started. */
+/*
+ * On the leader: sets *entries to the number of log entries by which another
+ * member lags. Returns false if that is unknown, because the member has been
+ * down since this process started.
+ */
 bool stats_lag_entries(const struct member_stats *stats,
                        const struct raft_progress *p, uint64_t *entries);
 

@@ -8,9 +8,9 @@
 #include <stdbool.h>
 
 /*
- * section is the key above this one, or NULL. value is never empty; it is NULL
- * for a mapping, or for a list with items other than strings. All are borrowed
- * for the call. Return false to report an error.
+ * section is the parent key, or NULL. value is never empty; it is NULL for a
+ * mapping, or for a list with items other than strings. All are borrowed for
+ * the call. Return false to report an error.
  */
 typedef bool (*configfile_set)(void *context, const char *section,
                                const char *name, const char *value);

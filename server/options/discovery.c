@@ -153,8 +153,8 @@ bool discovery_set_cluster(struct options *o)
     bool ok;
 
     /*
-     * Wait while this member has no record. Two records are an error at once,
-     * because waiting would not fix that.
+     * Wait while this member has no record. Two records are an error
+     * immediately, because waiting would not fix that.
      */
     for (unsigned i = 0;
          a.error != NULL && a.n_own == 0 && o->restore_from == NULL; i++) {
@@ -176,7 +176,7 @@ bool discovery_set_cluster(struct options *o)
     return ok;
 }
 
-/* ---- asking again -------------------------------------------------------- */
+/* ---- repeated lookups ---------------------------------------------------- */
 
 void discovery_free(struct discovery *d)
 {
@@ -192,7 +192,10 @@ void discovery_free(struct discovery *d)
     free(d);
 }
 
-/* The thread. A lookup that fails, or lacks this member's URL, is ignored. */
+/*
+ * The main function of the lookup thread. A lookup is ignored if it fails or
+ * does not return this member's URL.
+ */
 static void *keep_asking(void *context)
 {
     struct discovery *d = context;

@@ -2,7 +2,8 @@
  * discovery.h - turns --discovery-srv into --initial-cluster.
  *
  * The records may be published while the members start. So a first start waits
- * for its own record, and asks again until it has a member id. Main thread.
+ * for its own record, and repeats the lookup until it has a member id. Main
+ * thread.
  */
 #ifndef PAWL_DISCOVERY_H
 #define PAWL_DISCOVERY_H
@@ -18,8 +19,8 @@
 bool discovery_set_cluster(struct options *o);
 
 /*
- * Repeats the lookup on a thread of its own, after discovery_set_cluster(). o
- * is copied. Returns NULL if no thread could be created.
+ * Repeats the lookup on a dedicated thread, after discovery_set_cluster(). o is
+ * copied. Returns NULL if no thread could be created.
  */
 struct discovery *discovery_new(const struct options *o);
 /* This function does not wait for the thread. NULL is fine. */

@@ -89,7 +89,7 @@ static const struct etcd_flag flags[] = {
 
     /*
      * Discovery. The first flags are refused, because without the service each
-     * member would bootstrap a cluster of its own.
+     * member would bootstrap a separate cluster.
      */
     REFUSED("discovery", "", NO_DISCOVERY),
     REFUSED("discovery-token", "", NO_DISCOVERY),
@@ -120,7 +120,8 @@ static const struct etcd_flag flags[] = {
      */
     IGNORED_SWITCH("peer-skip-client-san-verification", "false",
                    "names of clients are not compared with their addresses"),
-    IGNORED_SWITCH("skip-client-san-verification", "false", /* in a file */
+    /* The name in a config file. */
+    IGNORED_SWITCH("skip-client-san-verification", "false",
                    "names of clients are not compared with their addresses"),
 
     /* Logging and tracing. */

@@ -1,6 +1,6 @@
 /*
  * etcdflags.h - etcd's flags that have no effect in pawld, or that it rejects.
- * Pure.
+ * This module does no I/O.
  *
  * A command line for etcd 3.4 to 3.7 works without changes: flags for what
  * pawld does differently are accepted with a warning. A flag for a discovery

@@ -35,8 +35,10 @@ struct flag {
 /* Returns flag number i of the table, or NULL if i is past its end. */
 const struct flag *flags_at(size_t i);
 
-/* Returns the flag with this name, or NULL. The prefix "experimental-" is
- * ignored, because some flags of etcd had it before 3.6. */
+/*
+ * Returns the flag with this name, or NULL. The prefix "experimental-" is
+ * ignored, because some etcd flags had it before 3.6.
+ */
 const struct flag *flags_find(const char *name);
 
 /* Print the text of --help to standard output. scripts/reference generates the

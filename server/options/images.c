@@ -23,9 +23,11 @@ const char *images_own_volume(void)
     return getenv("PAWLD_IMAGE_VOLUME"); /* see the Containerfile */
 }
 
-/* pawl's image has none of these paths, so one that exists is a volume. pawld
- * does not use it unasked: a volume that is added later would then hide the
- * member's data. */
+/*
+ * pawl's image has none of these paths, so one that exists is a volume. pawld
+ * does not use it by default: a volume that is added later would then hide the
+ * member's data.
+ */
 static bool check_no_volume(const struct options *o, const char *path,
                             const char *instead)
 {

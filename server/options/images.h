@@ -1,7 +1,7 @@
 /*
- * images.h - containers that were set up for an image of etcd, and now run
- * pawld. These images have defaults and settings that are not flags of etcd. If
- * pawld ignored them, the container could lose its data or its protection.
+ * images.h - checks for containers that were set up for an etcd image, and now
+ * run pawld. Those images have defaults and settings that are not etcd flags.
+ * If pawld ignored them, the container could lose its data or its protection.
  *
  * The checks report their error (report.h), and then return false.
  */
@@ -15,7 +15,7 @@
 const char *images_own_volume(void);
 
 /*
- * In pawl's image, check that no volume is mounted where an image of etcd would
+ * In pawl's image, check that no volume is mounted where an etcd image would
  * store the data, unless --data-dir is an absolute path. is_default says that
  * --data-dir was not set.
  */
@@ -24,8 +24,10 @@ bool images_check_volumes(const struct options *o, bool is_default);
 /* Check that no variable asks for authentication, a restore or a configuration
  * file in a way that only the start script of Bitnami's image understands. */
 bool images_check_variables(void);
-/* Check that the configuration file does not exist which that script reads
- * unasked. It may set up TLS. */
+/*
+ * Check that the configuration file which that script reads by default does not
+ * exist. It may set up TLS.
+ */
 bool images_check_no_config_file(void);
 
 /* Is this a value with which a variable turns its feature off? */

@@ -90,7 +90,7 @@ static bool has_url_twice(const struct options *o)
     return false;
 }
 
-/* Without --initial-cluster, this member bootstraps a cluster alone. */
+/* Without --initial-cluster, this member bootstraps a single-member cluster. */
 static char *cluster_of_one(const struct options *o)
 {
     size_t n;
@@ -109,7 +109,7 @@ static char *cluster_of_one(const struct options *o)
 }
 
 /*
- * Warn of advertised peer URLs that --initial-cluster lacks. URLs of
+ * Warn of advertised peer URLs that --initial-cluster does not have. URLs of
  * --listen-peer-urls get no warning: they are the flag's default, and often
  * differ from the list.
  */
@@ -176,7 +176,8 @@ static bool complete_list(struct options *o, bool is_first_start)
     if (uses_dns) {
         /*
          * Treat the flag as not given. The member list has the URL of the DNS
-         * record; if the flag differs from that URL, the member has not moved.
+         * record; if the flag differs from that URL, that does not mean that
+         * the member's address has changed.
          */
         o->peer_urls_given = false;
     }
@@ -219,7 +220,7 @@ static bool parse_list(struct options *o, bool is_first_start)
 /* The kernel chooses a free port for this URL. */
 #define URL_OF_ANY_PORT "http://127.0.0.1:0"
 
-/* Do the flags describe a new cluster of only this member? */
+/* Do the flags describe a new single-member cluster? */
 static bool is_alone(const struct options *o)
 {
     bool lists_others =

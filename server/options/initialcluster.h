@@ -9,7 +9,7 @@
 /*
  * Test suites give a single etcd a Unix socket as its peer URL, so that it
  * needs no fixed port. Members do not use Unix sockets. So if the flags
- * describe a member that is alone, this replaces such a URL by a free port on
+ * describe a single-member cluster, this replaces such a URL by a free port on
  * loopback. Call it before the URLs are checked.
  */
 void initialcluster_replace_peer_sockets(struct options *o);
@@ -20,8 +20,8 @@ void initialcluster_replace_peer_sockets(struct options *o);
  */
 bool initialcluster_parse(struct options *o);
 /*
- * Like initialcluster_parse(), for another list at a first start.
- * initial_cluster is from malloc, and is taken over.
+ * Like initialcluster_parse(), for another list at a first start. This function
+ * takes ownership of initial_cluster.
  */
 bool initialcluster_replace(struct options *o, char *initial_cluster);
 void initialcluster_release(struct options *o);

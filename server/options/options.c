@@ -36,7 +36,7 @@ static void set(struct options *o, const struct flag *f, const char *value)
     *p = *value != '\0' ? mem_strdup(value) : NULL;
 }
 
-/* Handle a flag of etcd that has no effect, or is rejected. */
+/* Handle an etcd flag that has no effect, or is rejected. */
 static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
                            const char *value)
 {
@@ -108,7 +108,7 @@ static bool is_misspelled_protection(const char *name)
 
 /*
  * Report an unknown setting. Its value is not printed, since it may be a
- * password. Returns !stops.
+ * password. Returns false if stops is true, which makes the setting an error.
  */
 static bool report_unknown(const char *setting, const char *nearest, bool stops)
 {
@@ -142,9 +142,10 @@ static char *flag_of_variable(const char *variable, const char *prefix)
 }
 
 /*
- * variable has the form NAME=VALUE. Images and installers of etcd have invented
- * many variables, so any word about security counts after ETCD_. After PAWL_,
- * only a misspelled flag does, because the variable may be meant for a client.
+ * variable has the form NAME=VALUE. etcd's images and installers have invented
+ * many variables, so an ETCD_ variable is an error if it contains any
+ * security-related word. A PAWL_ variable is an error only if it is a
+ * misspelled security flag, because the variable may be meant for a client.
  */
 static bool report_variable(const char *variable, const char *prefix,
                             const char *name)
@@ -168,8 +169,8 @@ static bool report_variable(const char *variable, const char *prefix,
 
 /*
  * As in etcd, an empty variable is ignored. An unknown variable may be meant
- * for another program, so it is an error only if it looks like a setting for
- * security.
+ * for another program, so it is an error only if it looks like a security
+ * setting.
  */
 static bool read_environment(struct options *o, const char *prefix)
 {

@@ -14,7 +14,8 @@
 
 struct options {
     /*
-     * The text of each flag, as set by the user, or the default; from malloc.
+     * The text of each flag, as set by the user, or the default. The struct
+     * owns the strings.
      */
     char *name;
     char *data_dir; /* the files are not here, but in member_dir */
@@ -54,7 +55,7 @@ struct options {
     char *auth_token, *auth_token_ttl, *bcrypt_cost_text;
     char *config_file;
 
-    /* Parsed and checked. */
+    /* The remaining fields have the parsed and checked values. */
     char *member_dir; /* options_member_dir() of data_dir */
     unsigned heartbeat_ms, election_ms;
     unsigned priority; /* --leader-priority */
@@ -69,7 +70,8 @@ struct options {
     uint64_t snapshot_rate; /* bytes a second */
     uint64_t disk_reserve_bytes;
     /*
-     * See the same fields of struct node_config. Only the default sets both.
+     * See the same fields of struct node_config. Both are set only by the
+     * default configuration.
      */
     uint64_t compact_keep_ms;
     int64_t compact_keep_revisions;
@@ -121,9 +123,9 @@ enum options_result options_parse(struct options *o, int argc, char **argv);
 void options_release(struct options *o);
 
 /*
- * Returns the member directory of a data directory, from malloc. As in etcd,
- * this subdirectory has all files of the member, so a copy of it is complete,
- * and nothing is left of the member if it is deleted.
+ * Returns the member directory of a data directory, which the caller frees. As
+ * in etcd, this subdirectory has all files of the member, so a copy of it is
+ * complete, and nothing is left of the member if it is deleted.
  */
 char *options_member_dir(const char *data_dir);
 

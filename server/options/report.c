@@ -1,5 +1,5 @@
 /*
- * report.c - writes or keeps messages about flags.
+ * report.c - writes or buffers messages about flags.
  */
 #include "server/options/report.h"
 

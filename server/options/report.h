@@ -1,8 +1,8 @@
 /*
  * report.h - messages about flags, on standard error. Main thread.
  *
- * Their format depends on a flag too, which may be read last. So they are held
- * back while the flags are read.
+ * Their format depends on a flag too, which may be read last. So they are
+ * buffered while the flags are read.
  */
 #ifndef PAWL_OPTIONS_REPORT_H
 #define PAWL_OPTIONS_REPORT_H
@@ -15,7 +15,9 @@ void report_line(enum log_level level, const char *format, ...)
 /* Report an error about the value of a flag. Always returns false. */
 bool report_bad(const char *flag, const char *value, const char *why);
 
-/* Keep lines until report_release(), which writes those up to the first error.
+/*
+ * Buffer all lines until report_release(), which writes them up to the first
+ * error.
  */
 void report_hold(void);
 void report_release(void);

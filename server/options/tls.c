@@ -105,7 +105,7 @@ static bool parse_years(const struct options *o, unsigned long *years)
 
 /*
  * With a trusted CA, a URL without TLS is allowed only on a loopback address,
- * and only besides a URL with TLS.
+ * and only in addition to a URL with TLS.
  */
 static bool check_clear_text(const struct options *o, const char *flag,
                              const char *urls)
@@ -192,9 +192,9 @@ bool options_check_tls(const struct options *o)
 /* ---- the certificates ---------------------------------------------------- */
 
 /*
- * The certificate of --auto-tls has the hosts of all client URLs, as far as a
- * certificate can have them. It has no common name: the name of a member may be
- * longer than the 64 bytes that X.509 allows there.
+ * The certificate of --auto-tls has the hosts of all client URLs, where a
+ * certificate can represent them. It has no common name: the name of a member
+ * may be longer than the 64 bytes that X.509 allows there.
  */
 static bool create_certificate(const struct options *o, struct cert *out,
                                char **error)

@@ -14,7 +14,7 @@ bool options_check_tls(const struct options *o);
 
 /*
  * The certificates for https:// URLs, or NULL if there are no such URLs. If a
- * file cannot be used, the process ends.
+ * file cannot be used, the process exits.
  */
 struct tls *tlsoptions_load(const struct options *o);
 
@@ -25,9 +25,9 @@ struct tls *tlsoptions_load(const struct options *o);
  */
 void tlsoptions_warn(const struct tls *tls, uint64_t *warned_ms);
 /*
- * Logs a warning for each advertised URL of a list whose host the certificate
- * lacks. flag is the flag of the certificate's file. With always, http:// URLs
- * are checked too, because the port uses TLS anyway.
+ * Logs a warning for each advertised URL in a list whose host the certificate
+ * does not cover. flag is the flag of the certificate's file. With always,
+ * http:// URLs are checked too, because the port uses TLS anyway.
  */
 void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,
                              bool always, const char *list);

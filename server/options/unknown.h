@@ -1,7 +1,7 @@
 /*
  * unknown.h - names of settings that pawld does not know: which one was meant,
  * and is it safe to start without it? Names are written as flags, without the
- * dashes in front. Pure.
+ * dashes in front. This module does no I/O.
  */
 #ifndef PAWL_UNKNOWN_H
 #define PAWL_UNKNOWN_H

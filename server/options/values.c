@@ -425,8 +425,10 @@ static bool check_name(const char *name)
                       "characters");
 }
 
-/* A restore creates a cluster of one member and exits. Flags that ask for
- * something else must not be ignored. */
+/*
+ * A restore creates a new cluster. Flags that ask for something else must not
+ * be ignored.
+ */
 static bool check_restore(const struct options *o)
 {
     if (o->keeps_revisions &&
@@ -461,7 +463,7 @@ static bool check_restore(const struct options *o)
 
 /*
  * Accept etcd's additional names too. Its levels above error, for messages that
- * end the process, count as error.
+ * terminate the process, count as error.
  */
 static bool parse_level(const char *text, enum log_level *level)
 {

@@ -7,8 +7,8 @@
 #include "server/options/options.h"
 
 /*
- * Sets what options.h calls "parsed and checked". All flags must have a value
- * or their default. Returns false after reporting an error.
+ * Sets the parsed and checked fields of struct options. All flags must have a
+ * value or their default. Returns false after reporting an error.
  */
 bool values_parse(struct options *o);
 

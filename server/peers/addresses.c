@@ -31,7 +31,7 @@ struct addressfile *addressfile_new(const char *member_dir,
     size_t size;
     /*
      * If names were resolved before this call, as at a first start, the file
-     * lacks them and must be written.
+     * does not have them and must be written.
      */
     bool has_new_names = dns_cache_version(names) > 0;
     int error;

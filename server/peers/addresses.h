@@ -1,6 +1,6 @@
 /*
  * addresses.h - DATA-DIR/addresses: the addresses to which the members' host
- * names resolved last (proto/base/dns_cache.h), so that a member can start
+ * names last resolved (proto/base/dns_cache.h), so that a member can start
  * while DNS is down.
  *
  * A text file with one line per name: "n2.example:2380 10.0.0.2:2380". A wrong

@@ -1,5 +1,5 @@
 /*
- * hello.c - makes the Hello of this member, which is the first message of each
+ * hello.c - builds the Hello of this member, which is the first message of each
  * stream, and checks the Hello of another member: its cluster, member ids and
  * key, and whether its sender was removed, or another process has the same id.
  */
@@ -32,7 +32,10 @@ static const char *listed_address(const struct peers *p, raft_id id)
     return k != NULL && k->kind == LINK_MEMBER ? k->listed_address : NULL;
 }
 
-/* Add the fields that may stop the receiver (server/join/README.md). */
+/*
+ * Add the fields from which the receiver detects a split brain, and may decide
+ * to stop (server/join/README.md).
+ */
 static void add_identity_fields(const struct peers *p, raft_id to,
                                 const struct raft_configuration *c,
                                 Pawl__Peer__V1__Hello *h)
@@ -46,7 +49,7 @@ static void add_identity_fields(const struct peers *p, raft_id to,
     h->has_data = kv_revision(applier_kv(node_applier(p->node))) > 1;
     /* A member without a key has never run, so its address may be a mistake. */
     if (address != NULL && peers_key_of(p, to).size > 0) {
-        h->to_address = (char *)address; /* only read */
+        h->to_address = (char *)address; /* the string is not modified */
     }
 }
 
@@ -57,9 +60,9 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
 
     pawl__peer__v1__hello__init(h);
     /*
-     * After --force-new-cluster, a member still calls the members that it has
-     * left, and so does a new member while it reads the old part of the log.
-     * They may be a healthy cluster, which must not stop.
+     * After --force-new-cluster, a member still connects to the members of its
+     * former cluster, and so does a new member while it reads the old part of
+     * the log. They may be a healthy cluster, which must not stop.
      */
     if (members_is_configured(c, to) &&
         members_is_configured(c, p->config.self)) {
@@ -176,8 +179,10 @@ void peers_check_runs_twice(struct link *k, enum status why)
         k->twice_since_ms = 0;
         return;
     }
-    /* Each rejection needs a new connection. After a gap that is longer than
-     * one attempt to connect, a new series of rejections begins. */
+    /*
+     * Each rejection needs a new connection. After a gap that is longer than
+     * one connection attempt, a new series of rejections begins.
+     */
     if (k->twice_since_ms == 0 ||
         now_ms - k->twice_last_ms > peers_attempt_ms(c->election_ms)) {
         k->twice_since_ms = now_ms;

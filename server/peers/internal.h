@@ -12,7 +12,7 @@
 
 #define ROUND_TRIP_MS 4000 /* time between measurements of the round trip */
 #define RECONNECT_MS 100
-/* The least time between two log lines about rejections. */
+/* The minimum time between two log lines about rejections. */
 #define REFUSED_LOG_MS 60000
 
 /* Messages that are collected until peers_flush(). */
@@ -24,7 +24,7 @@ struct batch_buffer {
 
 /*
  * One of the streams that this member opens to another member, each on a
- * connection of its own.
+ * separate connection.
  */
 struct peer_stream {
     struct link *link;
@@ -32,7 +32,10 @@ struct peer_stream {
     const ProtobufCMessageDescriptor *answer;
     struct rpc_channel *channel;
     struct rpc_call *call; /* NULL while the stream is closed */
-    /* When the last attempt to open it began; 0 allows the next one at once. */
+    /*
+     * When the last attempt to open it began; 0 allows the next one
+     * immediately.
+     */
     uint64_t opened_ms;
     unsigned n_unknown; /* consecutive refusals because of an unknown key */
     bool hello_sent;    /* this member's Hello was sent */
@@ -67,10 +70,13 @@ struct link {
      */
     char failure[192];
 
-    /* The incarnation of the process that has opened the inbounds. */
+    /* The incarnation of the process that has opened the inbound streams. */
     uint64_t incarnation;
 
-    /* The highest level that the member supports, while raft.up. */
+    /*
+     * The highest feature level that the member supports, valid while raft.up
+     * is set.
+     */
     unsigned level;
 
     uint64_t timed_ms; /* when round_trips was updated last */
@@ -78,17 +84,17 @@ struct link {
     uint64_t n_unsent, sent_bytes, received_bytes; /* see struct peers_state */
 
     /*
-     * When the inbounds were last pinged. They are pinged if another process
-     * connects with the id of this link.
+     * When the inbound streams were last pinged. They are pinged if another
+     * process connects with the id of this link.
      */
     uint64_t probed_ms;
 
     uint64_t refused_ms; /* when a refusal on any stream was logged last */
     uint64_t dropped_ms; /* when an impossible message was last logged, or 0 */
-    bool is_alive;       /* an inbound has answered the ping at probed_ms */
+    bool is_alive;       /* an inbound stream answered the last ping */
     /*
-     * Since when the other member rejects this process because another process
-     * is connected with the same member id; 0 if it does not.
+     * The time since which the other member has been rejecting this process,
+     * because another process is connected with the same member id; or 0.
      */
     uint64_t twice_since_ms;
     uint64_t twice_last_ms; /* the last rejection for that reason */
@@ -96,8 +102,10 @@ struct link {
     /* log_other_key() has warned; reset when the Raft stream is up. */
     bool other_key_logged;
 
-    /* The stream `raft` has all Raft messages except for the appends. It also
-     * stands for the whole link in log lines and metrics. */
+    /*
+     * The stream `raft` has all Raft messages except for the appends. It also
+     * represents the whole link in log lines and metrics.
+     */
     struct peer_stream raft, appends, forward, lease;
 
     struct batch_buffer forwards; /* Pawl__Peer__V1__Forward */
@@ -124,7 +132,7 @@ struct peers {
 
     /* When a rejection for each reason was last logged, or 0. */
     uint64_t refused_ms[STATUS_COUNT];
-    uint64_t hurry_until_ms; /* until then, connect every RECONNECT_MS */
+    uint64_t hurry_until_ms; /* until then, reconnect every RECONNECT_MS */
     struct arena arena;
 };
 
@@ -151,9 +159,9 @@ const struct members *peers_known_members(const struct peers *p);
 /* The id and name of the member at the other end, for log lines. */
 struct member_label link_label(const struct link *k);
 /*
- * Returns true if the Hello names another key than the known key of its sender.
- * This applies only with certificates of a CA, where the connection itself does
- * not show the key.
+ * Returns true if the Hello names a key other than the known key of its sender.
+ * This applies only with CA-signed certificates, where the connection itself
+ * does not show the key.
  */
 bool peers_names_other_key(const struct peers *p,
                            const Pawl__Peer__V1__Hello *h);
@@ -196,11 +204,13 @@ void peers_check_runs_twice(struct link *k, enum status why);
 struct link *link_new(struct peers *p, raft_id id, const char *address);
 /* Remove the stream from its link, if it has one. */
 void inbound_leave(struct inbound *in);
-/* End the streams that the other member has opened, with that status. */
+/* Close the streams that the other member has opened, with that status. */
 void link_end_inbounds(struct link *k, enum status why);
-/* Open those of the two Raft streams that are closed, unless their last attempt
- * began less than retry_delay_ms ago. The stream for appends waits for the
- * other. */
+/*
+ * Open those of the two Raft streams that are closed, unless their last attempt
+ * began less than retry_delay_ms ago. The stream for appends opens only after
+ * the other one is up.
+ */
 void link_connect(struct link *k, uint64_t retry_delay_ms);
 /* Send the collected items. Without a stream they are dropped. */
 void link_flush_forwards(struct link *k);
@@ -211,7 +221,7 @@ void link_flush_replies(struct link *k);
  * callback of the loop.
  */
 
-/* Free a link, and end its inbound streams with the status why. */
+/* Free a link, and close its inbound streams with the status why. */
 void link_free(struct link *k, enum status why);
 /* Connect to another address. All other fields keep their values. */
 void link_set_address(struct link *k, const char *address);

@@ -1,6 +1,6 @@
 /*
- * key.h - the key pair of a data directory, which identifies a member
- * to the others (README.md, "Authentication"). Ed25519.
+ * key.h - the member key: the key pair of a data directory, which identifies a
+ * member to the others (README.md, "Authentication"). It is an Ed25519 key.
  *
  * The private key is in two files, DATA-DIR/peerkey and peerkey.copy, because
  * without it the member has to be replaced. One intact file is enough; the

@@ -20,8 +20,8 @@
 #define PING_INTERVAL_MS 2000
 #define PING_TIMEOUT_MS 4000
 /*
- * A rejection for an unknown key is logged only after this many attempts in a
- * row. At first, the other member may not know yet that this member has
+ * A rejection for an unknown key is logged only after this many consecutive
+ * attempts. At first, the other member may not know yet that this member has
  * started.
  */
 #define UNKNOWN_MAX 20
@@ -86,8 +86,11 @@ struct rpc_channel *peers_open_channel(const struct peers *p, raft_id id)
 
 /* ---- streams ------------------------------------------------------------- */
 
-/* Record the key of the server if the stream goes to the listed address of the
- * member. A caller with that key is then accepted as the member (trust.h). */
+/*
+ * Record the key of the server if the stream goes to the listed address of the
+ * member. A peer that connects with that key is then accepted as the member
+ * (trust.h).
+ */
 static void note_server(const struct peer_stream *s)
 {
     const struct link *k = s->link;
@@ -102,7 +105,7 @@ static bool is_expected_server(const struct peer_stream *s)
     return peers_is_server(s->link->peers, s->link->id, s->channel);
 }
 
-/* Report a rejection that means that this process must end. */
+/* Report a rejection that means that this process must exit. */
 static void report_refusal(const struct peers_config *c, enum status why)
 {
     if ((why == ST_REMOVED || why == ST_OTHER_KEY) && c->on_refused != NULL) {
@@ -111,9 +114,11 @@ static void report_refusal(const struct peers_config *c, enum status why)
     }
 }
 
-/* Is the loss of this stream logged? That of the stream `raft` stands for the
- * whole link. A leader also logs the loss of its appends while `raft` is up,
- * because the network may block only the appends. */
+/*
+ * Is the loss of this stream logged? The loss of the stream `raft` represents
+ * the whole link. A leader also logs the loss of the stream for appends while
+ * `raft` is up, because the network may block only the appends.
+ */
 static bool is_loss_logged(const struct peer_stream *s, enum status why)
 {
     const struct link *k = s->link;
@@ -129,7 +134,7 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
                           const char *text, enum status why)
 {
     uint64_t now_ms = clock_ms();
-    /* A loss is not logged if this member has ended the stream. */
+    /* A loss is not logged if this member has closed the stream. */
     bool lost = s->up && code != GRPC_CANCELLED && is_loss_logged(s, why);
     bool stays_unknown, refused;
 
@@ -140,7 +145,7 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     refused = (code == GRPC_FAILED_PRECONDITION || stays_unknown) &&
               now_ms - s->link->refused_ms >= REFUSED_LOG_MS;
 
-    /* The peer services are added only after the start. */
+    /* The peer services are added only after the other member's startup. */
     if (code == GRPC_UNIMPLEMENTED) {
         text = "the member is starting, or repairing its data";
     }
@@ -171,8 +176,10 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     report_refusal(&s->link->peers->config, why);
 }
 
-/* Report a request that certainly was not received, so that the node proposes
- * it again at once. Otherwise its client would wait until the deadline. */
+/*
+ * Report a request that certainly was not received, so that the node proposes
+ * it again immediately. Otherwise its client would wait until the deadline.
+ */
 static void unsent(const struct peers *p, uint64_t request, raft_term term)
 {
     if (p->node != NULL) {
@@ -194,10 +201,10 @@ static void return_unsent(struct peer_stream *s)
 
 /*
  * Returns the status `why` of a rejection if it can be trusted, or else ST_OK.
- * A rejection may end this process, so it must come from a server with the
- * member's key. ST_REMOVED is accepted from any server at the address, because
- * all members whose keys are known here may be gone. ST_REMOVED takes effect
- * only while there is no leader (server/join/removal.h).
+ * A rejection may terminate this process, so it must come from a server with
+ * the member's key. ST_REMOVED is accepted from any server at the address,
+ * because all members whose keys are known here may be gone. ST_REMOVED takes
+ * effect only while there is no leader (server/join/removal.h).
  */
 static enum status believed_refusal(const struct peer_stream *s,
                                     enum status why)
@@ -230,7 +237,10 @@ static void on_stream_close(struct rpc_call *c, enum grpc_code code,
     bool was_up = s->up;
 
     ASSERT(c == s->call); /* one call at a time */
-    /* Not needed: no request was sent unless the stream was up. */
+    /*
+     * This flag is not needed, because no request was sent unless the stream
+     * was up.
+     */
     (void)maybe_processed;
     note_server(s);
     /* Skip a canceled stream, because its link may be partly freed. */
@@ -266,8 +276,10 @@ static enum status find_fault(const struct peer_stream *s,
     return peers_runs_twice(k, h->incarnation) ? ST_RUNS_TWICE : ST_OK;
 }
 
-/* Does the response come from the expected member? If not, the stream is ended.
- * h may be NULL, because only the first message must have a Hello. */
+/*
+ * Does the response come from the expected member? If not, the stream is
+ * closed. h may be NULL, because only the first message must have a Hello.
+ */
 static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
 {
     struct peer_stream *s = rpc_call_context(c);
@@ -307,13 +319,13 @@ static void on_hello(struct rpc_call *c, const ProtobufCMessage *m)
         s->link->other_key_logged = false;
         s->link->failure[0] = '\0';
         s->link->twice_since_ms = 0;
-        s->link->appends.opened_ms = 0; /* it may be opened at once */
+        s->link->appends.opened_ms = 0; /* it may be opened immediately */
         log_line(LOG_INFO, "connected to member %s at %s",
                  link_label(s->link).text, s->link->address);
     }
 }
 
-/* Unlike on_hello(), this logs nothing: `raft` stands for the link. */
+/* Unlike on_hello(), this logs nothing: `raft` represents the link. */
 static void on_appends_hello(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct peer_stream *s = rpc_call_context(c);
@@ -536,9 +548,11 @@ static void send_batch(struct peer_stream *s,
 {
     struct link *k = s->link;
     bool is_for_appends = s == &k->appends;
-    /* The stream for appends is opened only after the other one is up. So a
-     * member that is away, or that refuses this one, costs one TLS handshake
-     * for each attempt, and not two. */
+    /*
+     * The stream for appends is opened only after the other one is up. So a
+     * member that is down, or that refuses this one, costs one TLS handshake
+     * for each attempt, and not two.
+     */
     bool may_use = !is_for_appends || k->raft.up || s->up;
     const struct rpc_call_events *events =
         is_for_appends ? &appends_events : &raft_events;
@@ -710,8 +724,10 @@ void peers_forward(void *context, raft_id to,
     ARRAY_PUSH(batch->items, batch->n, batch->capacity, copy);
 }
 
-/* A member that waits for its first snapshot has no list of members. So the
- * report also goes to each unlisted member that is connected. */
+/*
+ * A member that waits for its first snapshot has no member list. So its status
+ * report also goes to each unlisted member that is connected.
+ */
 void peers_report(void *context, const Pawl__Peer__V1__Report *report)
 {
     struct peers *p = context;

@@ -1,7 +1,7 @@
 /*
- * peers.c - keeps one link for each other member, and maintains the links in
- * each event loop iteration. link.c has the outgoing streams, and serve.c the
- * incoming ones.
+ * peers.c - keeps one link (the set of streams to and from a member) for each
+ * other member, and maintains the links in each event loop iteration. link.c
+ * has the outgoing streams, and serve.c the incoming ones.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -237,7 +237,7 @@ void peers_connect_soon(struct peers *p)
     p->hurry_until_ms = clock_ms() + HURRY_MS;
 }
 
-/* Does this member have a list of members, in its state machine or its log? */
+/* Does this member have a member list, in its state machine or its log? */
 static bool has_list(const struct peers *p)
 {
     return peers_known_members(p)->n > 0 ||
@@ -268,7 +268,7 @@ bool peers_needs_introduction(const struct peers *p)
     return !has_list(p) || clock_ms() < p->hurry_until_ms;
 }
 
-/* Returns a number that changes with each new member and each new key. */
+/* Returns a fingerprint that changes with each new member and each new key. */
 static uint64_t sum_of_keys(const struct peers *p)
 {
     size_t n;
@@ -283,8 +283,8 @@ static uint64_t sum_of_keys(const struct peers *p)
 }
 
 /*
- * Send the list of members to the other members whenever it changes. They may
- * not have applied the entries that added the newest members, and would reject
+ * Send the member list to the other members whenever it changes. They may not
+ * have applied the entries that added the newest members, and would reject
  * these members.
  */
 static void introduce_new_members(struct peers *p)
@@ -312,7 +312,7 @@ static void introduce_new_members(struct peers *p)
 /* ---- idle connections ---------------------------------------------------- */
 
 /*
- * Each member keeps both Raft connections to every other member, also between
+ * Each member keeps both Raft connections to every other member, even between
  * followers. So an election needs no new connection, whatever DNS or a firewall
  * does by then. And a member that was removed while it was down, and that no
  * leader connects to, learns of its removal from any member that it can connect

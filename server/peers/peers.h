@@ -10,17 +10,16 @@
  * There are four connections to each member: for appends, for all other Raft
  * messages, for requests that are forwarded to the leader, and for forwarded
  * lease requests. So a heartbeat or a keepalive never waits behind data, in
- * either direction. Each stream begins with a
- * Hello. A Hello is rejected if it comes from another cluster, is meant for
- * another member, or comes from a member that was removed or has lost its data
- * (A15, F6).
+ * either direction. Each stream begins with a Hello. A Hello is rejected if it
+ * comes from another cluster, is meant for another member, or comes from a
+ * member that was removed or has lost its data (A15, F6).
  *
  * The two Raft connections are always open, between followers too. If one is
  * lost, it is opened again every reconnect_ms; every 100 ms while there are
- * messages to send; and at once when the other member connects. The other two
- * are opened for their first request. While a connection is down, Raft messages
- * are dropped. node_on_forward_unsent() reports the requests that certainly
- * were not sent.
+ * messages to send; and immediately when the other member connects. The other
+ * two are opened for their first request. While a connection is down, Raft
+ * messages are dropped. node_on_forward_unsent() reports the requests that
+ * certainly were not sent.
  *
  *     MEMBER --- not in the list, and removed ---> REMOVED
  *       |  ^                                          |
@@ -56,9 +55,11 @@ _Static_assert(RAFT_ENTRY_BYTES_MAX + (8 << 20) <= PEERS_MESSAGE_BYTES_MAX,
 
 struct peers;
 
-/* The reasons for which a member cannot stay in its cluster, so that its
- * process must end. This module reports the first three, and the daemon finds
- * the others. */
+/*
+ * The reasons for which a member cannot stay in its cluster, so that its
+ * process must exit. This module reports the first three, and the daemon finds
+ * the others.
+ */
 enum peers_refusal {
     PEERS_REMOVED = 1, /* this member was removed from the cluster */
     PEERS_LOST_DATA,   /* this member's id belongs to another data directory */
@@ -70,7 +71,7 @@ enum peers_refusal {
 };
 
 /*
- * How long rejections must go on before PEERS_RUNS_TWICE is reported; see
+ * How long rejections must continue before PEERS_RUNS_TWICE is reported; see
  * deadline.h. After a power failure the other members may still have open
  * connections of this member's previous process; they notice within seconds
  * that these connections are dead.
@@ -78,10 +79,10 @@ enum peers_refusal {
 #define PEERS_TWICE_MS 10000
 
 /*
- * Returns the time that one attempt to connect to a member and to get its Hello
- * may take: four round trips (TCP, TLS, HTTP/2, Hello) of at most an election
- * timeout each. This does not include the first lookup of a host name, which
- * may take any time. Attempts fail until that lookup has a result.
+ * Returns the time that one attempt to connect to a member and to receive its
+ * Hello may take: four round trips (TCP, TLS, HTTP/2, Hello) of at most an
+ * election timeout each. This does not include the first lookup of a host name,
+ * which may take any time. Attempts fail until that lookup has a result.
  */
 uint64_t peers_attempt_ms(unsigned election_ms);
 /* Returns a channel to the peer port at address, with deadlines that fit this
@@ -135,9 +136,9 @@ void peers_set_node(struct peers *p, struct node *node);
 /* Add the Peer service to the server of the peer port. */
 void peers_serve(struct peers *p, struct rpc_server *server);
 /*
- * Returns a member's key, or an empty slice if it is unknown. The key in
- * the state machine takes precedence. Otherwise the key comes from the newest
- * configuration at the start, from the list of another member, or from the
+ * Returns a member's key, or an empty slice if it is unknown. The key in the
+ * state machine takes precedence. Otherwise the key comes from the newest
+ * configuration at startup, from the list of another member, or from the
  * member's first Hello to this process.
  */
 struct slice peers_key_of(const struct peers *p, raft_id id);
@@ -149,8 +150,10 @@ Pawl__Command__V1__Member **peers_list_members(const struct peers *p,
  * works is kept, even if the list has another address for its member. */
 void peers_set_members(struct peers *p, const struct member *members, size_t n);
 
-/* Take the keys of these members. If this member has no list of members yet, in
- * its state machine or its log, also connect to them. */
+/*
+ * Record the keys of these members. If this member has no member list yet, in
+ * its state machine or its log, also connect to them.
+ */
 void peers_bootstrap(struct peers *p, const struct member *members, size_t n);
 
 /*
@@ -158,9 +161,11 @@ void peers_bootstrap(struct peers *p, const struct member *members, size_t n);
  * member that has just started.
  */
 void peers_connect_soon(struct peers *p);
-/* Should this member ask other servers for their list of members? It should if
- * it lacks a leader or any connection, and it either has no list or has just
- * rejected a caller whose key is unknown. */
+/*
+ * Should this member ask other servers for their member list? It should if it
+ * has no leader or no connection, and it either has no list or has just
+ * rejected a peer whose key is unknown.
+ */
 bool peers_needs_introduction(const struct peers *p);
 
 /* Is the Raft connection to this member up? It is up once the member's Hello
@@ -169,8 +174,10 @@ bool peers_is_linked(const struct peers *p, raft_id id);
 /* Is the Raft connection down because the two members have different cluster
  * secrets, or because only one of them has a secret? */
 bool peers_secret_differs(const struct peers *p, raft_id id);
-/* Returns the highest level that the member supports, or 0 if it is not
- * linked. */
+/*
+ * Returns the highest feature level that the member supports, or 0 if it is not
+ * connected.
+ */
 unsigned peers_level_of(const struct peers *p, raft_id id);
 
 /* The state of the Raft connection to a member, for log lines and metrics. */
@@ -186,7 +193,7 @@ struct peers_state {
     /* Why the connection was lost or could not be opened; or "". */
     const char *failure;
 
-    /* The round trips of a ping that is sent every few seconds. */
+    /* The round-trip times of a ping that is sent every few seconds. */
     const struct histogram *round_trips;
     uint64_t n_unsent; /* Raft messages dropped while the connection was down */
     uint64_t sent_bytes, received_bytes; /* the sizes of the Raft messages */

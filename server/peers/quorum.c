@@ -50,7 +50,7 @@ void quorum_free(struct quorum *q)
     }
 }
 
-/* ---- the text ------------------------------------------------------------ */
+/* ---- the message --------------------------------------------------------- */
 
 /* Without any configuration, each known member counts as a voter. */
 static bool votes(const struct raft_configuration *c, raft_id id)

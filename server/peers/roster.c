@@ -1,6 +1,6 @@
 /*
  * roster.c - what this member knows about the other members: their links, their
- * names and their keys. All other files of peers.h look members up here.
+ * names and their keys. All other files in this folder look members up here.
  */
 #include "proto/base/bytes.h"
 #include "server/node/base.h"

@@ -85,7 +85,7 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
     }
     if (fault == ST_UNKNOWN_KEY) {
         /*
-         * Connect to the caller's address, to learn the key of the server
+         * Connect to the sender's address, to learn the key of the server
          * there.
          */
         peers_connect_soon(p);
@@ -117,9 +117,11 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
     return k;
 }
 
-/* Attach the stream to the link of its sender. That member is evidently
- * reachable, so the outgoing streams may connect at once, without waiting for
- * RECONNECT_MS. */
+/*
+ * Attach the stream to the link of its sender. That member is evidently
+ * reachable, so the outgoing streams may connect immediately, without waiting
+ * for RECONNECT_MS.
+ */
 static bool accept_hello(struct peers *p, struct inbound *in,
                          const Pawl__Peer__V1__Hello *h)
 {

@@ -15,9 +15,11 @@
 
 struct trust;
 
-/* key and tls belong to this member, and are borrowed. If has_ca is true,
- * certificates of a CA decide which servers may connect, and a connection does
- * not show the key of a data directory. */
+/*
+ * key and tls belong to this member, and are borrowed. If has_ca is true,
+ * CA-signed certificates decide which servers may connect, and a connection
+ * does not show the member key.
+ */
 struct trust *trust_new(struct tls *tls, const struct peer_key *key,
                         bool has_ca);
 void trust_free(struct trust *t); /* NULL is fine */
