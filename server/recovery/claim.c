@@ -1,6 +1,6 @@
 /*
- * claim.c - the lock on a data directory, and the names of files that show
- * which program has used the directory.
+ * claim.c - locks a data directory, and recognizes by file names which program
+ * has used it.
  */
 #include "server/recovery/claim.h"
 
@@ -91,8 +91,10 @@ static void disable_copy_on_write(int dir_fd, const char *path)
     }
 }
 
-/* A container engine creates a volume for root, and the image has another
- * user. So the error for a missing permission names that user. */
+/*
+ * A container engine creates volumes owned by root, while the image runs as
+ * another user. So the error for a missing permission names that user.
+ */
 static char *describe_failure(const char *action, const char *path, int error)
 {
     unsigned user = geteuid(), group = getegid();

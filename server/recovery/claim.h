@@ -5,7 +5,8 @@
  * path is a member directory: the subdirectory "member" of --data-dir, which
  * has all files of a member.
  *
- * Functions that return text return NULL, or an error from malloc.
+ * Functions that return a string return NULL on success, or an error message
+ * that the caller frees.
  */
 #ifndef PAWL_CLAIM_H
 #define PAWL_CLAIM_H
@@ -46,17 +47,16 @@ char *claim_lock_to_read(const char *path, int *fd);
 char *claim_check_writable(const char *path, int fd);
 
 /*
- * Check that path has no data of etcd. Beside the files of a member,
- * such data means that somebody has restored it, and expects the member to
- * serve it.
+ * Check that path has no etcd data. Next to the files of a member, such data
+ * means that somebody has restored it, and expects the member to serve it.
  */
 char *claim_check_no_etcd(const char *path);
 
 /*
- * Check that path may become the directory of a new member. It must not have
- * data of etcd, nor a file of pawl, which may be all that is left of a member.
- * Empty directories and files of other programs are ignored, and so are the
- * names in allowed, a list of shell patterns that ends with NULL.
+ * Check that path may become the directory of a new member. It must contain
+ * neither etcd data nor any pawl file, which may be all that is left of a
+ * member. Empty directories and files of other programs are ignored, and so are
+ * the names in allowed, a list of shell patterns that ends with NULL.
  */
 char *claim_check_unused(const char *path, const char *const *allowed);
 

@@ -1,10 +1,10 @@
 /*
- * datadir.c - decides what follows from each finding in a data directory, and
- * carries out the repairs.
+ * datadir.c - decides how to handle each fault in a data directory, and carries
+ * out the repairs.
  *
- * A start is a list of steps, most of them in inspect.c. Each step returns a
- * finding. decide() looks the finding up in rules[], and is the only function
- * that chooses a status or writes the error.
+ * Startup is a list of steps, most of them in inspect.c. Each step returns a
+ * diagnosis. decide() looks the diagnosis up in rules[], and is the only
+ * function that chooses a status or writes the error.
  */
 #include "server/recovery/datadir.h"
 
@@ -22,7 +22,7 @@
 
 typedef struct finding step(struct datadir *d);
 
-/* ---- remedies for state.db ----------------------------------------------- */
+/* ---- repairs of state.db ------------------------------------------------- */
 
 static struct finding set_state_aside(struct datadir *d)
 {
@@ -85,9 +85,10 @@ static const struct rule {
     /* The member is beyond repair if state.db is the only copy of the data. The
      * file then stays in place, because a read error may be transient. */
     bool needs_other_copy;
-    const char *warning; /* is logged after the text of the finding */
+    const char *warning; /* logged after the text of the diagnosis */
     /*
-     * A repair step. Its finding is decided in place of the original finding.
+     * A repair step. The diagnosis that it returns replaces the original one,
+     * and is looked up in turn.
      */
     step *remedy;
 } rules[] = {
@@ -96,7 +97,7 @@ static const struct rule {
     [FOUND_NEWER_DATA] = {.status = DATADIR_TOO_NEW},
     [FOUND_REMOVAL] = {.status = DATADIR_REMOVED},
 
-    /* README.md, rule 3: a lost state is an ordinary snapshot. */
+    /* README.md, rule 3: a lost state is replaced by an ordinary snapshot. */
     [FOUND_STATE_DAMAGED] = {.needs_other_copy = true,
                              .warning = "it is set aside and rebuilt",
                              .remedy = start_with_empty_state},
@@ -205,8 +206,10 @@ static enum datadir_status run(struct datadir *d, step *const *steps)
 
 /* ---- loading ------------------------------------------------------------- */
 
-/* What holds for a directory from which a member may start. README.md,
- * "Invariants", has the reasons. */
+/*
+ * Assert the invariants of a directory from which a member may start.
+ * README.md, "Invariants", has the reasons.
+ */
 static void check_invariants(const struct datadir *d)
 {
     const struct raft_store_content *log = &d->log;
@@ -433,7 +436,7 @@ enum datadir_status datadir_repair_end(struct datadir *d)
     return status;
 }
 
-/* ---- handing the data over ----------------------------------------------- */
+/* ---- passing the data to the node ---------------------------------------- */
 
 struct raft_start datadir_start(const struct datadir *d)
 {

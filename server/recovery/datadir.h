@@ -2,7 +2,7 @@
  * datadir.h - checks, repairs and loads the data directory before a member
  * takes part in Raft: raft.db, state.db and the file "metadata".
  *
- *     datadir_look()      finishes an interrupted repair, and checks which
+ *     datadir_probe()     finishes an interrupted repair, and checks which
  *                         databases exist. Without any, the directory must be
  *                         unused; server/join/bootstrap.h creates the first log
  *     datadir_load()      reads the ids; loads and checks the state and the log
@@ -13,8 +13,8 @@
  *     datadir_start()     returns the arguments for the Raft core
  *     datadir_loaded()    frees them
  *
- * README.md states what holds for a loaded directory. No function ends the
- * process, and all I/O goes through the named SQLite VFS or files.h, so the
+ * README.md states what holds for a loaded directory. No function terminates
+ * the process, and all I/O goes through the named SQLite VFS or files.h, so the
  * simulator runs this code too. Main thread.
  */
 #ifndef PAWL_DATADIR_H
@@ -26,8 +26,10 @@
 #include "server/statedb/statedb.h"
 
 #define DATADIR_ERROR_BYTES 600
-/* The format of an error. Its arguments are the path and the level that this
- * program supports. */
+/*
+ * The format string of the error for data that is too new. Its arguments are
+ * the path and the feature level that this program supports.
+ */
 #define DATADIR_TOO_NEW_FORMAT                                                 \
     "the data directory %s has data of a newer version of pawl, and this one " \
     "supports only level %u: start the member with the newer version"
@@ -45,8 +47,10 @@ enum datadir_status {
     DATADIR_TOO_NEW,       /* only a newer version of pawl can use the data */
 };
 
-/* What a step of the start has found. The table in datadir.c decides what
- * follows from each kind. */
+/*
+ * The result of one startup check. The table rules[] in datadir.c maps each
+ * kind to an action.
+ */
 enum finding_kind {
     FOUND_NOTHING,
     FOUND_ERROR, /* an I/O error, or a fault that only the operator can fix */
@@ -56,11 +60,12 @@ enum finding_kind {
     FOUND_STATE_DAMAGED,
     FOUND_STATE_UNWRITABLE, /* see MARKER_REWRITE_STATE */
     FOUND_STATE_DIVERGED,   /* see MARKER_DIVERGED */
-    FOUND_STATE_BEHIND_LOG, /* the entries that state.db lacks are compacted */
+    /* The entries that state.db does not have are compacted. */
+    FOUND_STATE_BEHIND_LOG,
 
     FOUND_LOG_MISSING,
-    FOUND_LOG_UNREADABLE, /* raft.db does not open */
-    /* raft.db opens, but is damaged, unwritable or outdated. */
+    FOUND_LOG_UNREADABLE, /* raft.db cannot be opened */
+    /* raft.db can be opened, but is damaged, unwritable or outdated. */
     FOUND_LOG_DAMAGED,
 
     /*
@@ -79,8 +84,10 @@ struct finding {
 /* The pointers are borrowed until datadir_loaded(). */
 struct datadir_config {
     unsigned level; /* the highest feature level that this program supports */
-    /* The members of --initial-cluster, and the id of this member among them.
-     * A repair asks these members if state.db does not list any. */
+    /*
+     * The members of --initial-cluster, and the id of this member among them. A
+     * repair fetches from these members if state.db does not list any.
+     */
     const struct member *initial_members;
     size_t n_initial_members;
     raft_id initial_member_id;
@@ -104,13 +111,15 @@ struct datadir {
     struct statedb *statedb;
     struct applier *applier;
     struct statedb_log_start log_start;
-    /* A crash has interrupted the installation of a snapshot: state.db is the
-     * snapshot, but the log does not start after it yet. */
+    /*
+     * True if a crash has interrupted the installation of a snapshot: state.db
+     * is the snapshot, but the log does not start after it yet.
+     */
     bool is_installed;
     struct raft_snapshot installed;
     struct metadata metadata; /* zero if its file is missing or damaged */
 
-    /* For a repair. */
+    /* These fields are used for a repair. */
     struct finding damage; /* the reason for DATADIR_DAMAGED */
     struct raft_store_salvage salvage;
     struct members others; /* the members that can be asked for help */
@@ -122,15 +131,17 @@ enum datadir_status datadir_look(struct datadir *d, const char *path,
 enum datadir_status datadir_load(struct datadir *d,
                                  const struct datadir_config *config);
 
-/* Neither of these returns DATADIR_DAMAGED. Call the second one when the
- * salvage wants no more entries. */
+/*
+ * Neither of these returns DATADIR_DAMAGED. Call the second one when the
+ * salvage needs no more entries.
+ */
 enum datadir_status datadir_repair_begin(struct datadir *d);
 enum datadir_status datadir_repair_end(struct datadir *d);
 /*
  * Change log, in memory: its term becomes higher than every term that this
- * member has stored, and it has no vote and no abstention. If log lacks the
- * last applied entry, it restarts after that entry. Returns DATADIR_OK or
- * DATADIR_FAILED.
+ * member has stored, and it has no vote and does not abstain. If log does not
+ * have the last applied entry, it restarts after that entry. Returns DATADIR_OK
+ * or DATADIR_FAILED.
  */
 enum datadir_status datadir_begin_next_term(struct datadir *d,
                                             struct raft_store_content *log);

@@ -65,8 +65,11 @@ static char *check_no_restore(const char *member_dir)
     return error;
 }
 
-/* An interrupted first start leaves a key that has never voted, and may be used
- * again. Any other key belongs to a member that has lost its log (F6). */
+/*
+ * An interrupted first start leaves a member key that has never been used for a
+ * vote, and may be used again. Any other key belongs to a member that has lost
+ * its log (F6).
+ */
 static char *check_no_leftovers(const char *member_dir)
 {
     static const char *const none[] = {NULL};
@@ -80,7 +83,10 @@ static char *check_no_leftovers(const char *member_dir)
                : claim_check_unused(member_dir, is_first_start ? keys : none);
 }
 
-/* Sets d->has_log and d->has_state. Returns NULL, or an error from malloc. */
+/*
+ * Sets d->has_log and d->has_state. Returns NULL, or an error message that the
+ * caller frees.
+ */
 static char *check_names(struct datadir *d)
 {
     char *error = claim_check_no_etcd(d->path);
@@ -108,8 +114,11 @@ struct finding inspect_names(struct datadir *d)
 
 /* ---- the identity -------------------------------------------------------- */
 
-/* A damaged file is treated as missing, because it is only a copy. A file that
- * cannot be read is an error, because it may have a vote that raft.db lacks. */
+/*
+ * A damaged file is treated as missing, because it is only a copy. A file that
+ * cannot be read is an error, because it may have a vote that raft.db does not
+ * have.
+ */
 struct finding inspect_metadata(struct datadir *d)
 {
     enum smallfile_status st = metadata_read(d->path, &d->metadata);
@@ -244,9 +253,9 @@ struct finding inspect_open_state(struct datadir *d)
         st = statedb_get_log_start(d->statedb, &d->log_start);
     }
     /*
-     * The level is checked first, because rows of a newer level may look like
-     * damage. Usually the marker file of that level has stopped the start
-     * before this point.
+     * The feature level is checked first, because rows of a newer level may
+     * look like damage. Usually the marker file of that level has aborted
+     * startup before this point.
      */
     if (applier_level(d->applier) > d->config.level) {
         f = finding_make(FOUND_NEWER_DATA, DATADIR_TOO_NEW_FORMAT, d->path,
@@ -330,8 +339,10 @@ static void add_configuration(struct datadir *d,
     arena_release(&arena);
 }
 
-/* Fill d->others with the members that the state lists, or else the flags, and
- * with those of newer configurations in log, which may be damaged. */
+/*
+ * Fill d->others with the members that the state lists, or else those of the
+ * flags, and with those of newer configurations in log, which may be damaged.
+ */
 static void find_others(struct datadir *d, const struct raft_store_content *log)
 {
     raft_index applied = applier_index(d->applier);

@@ -1,7 +1,7 @@
 /*
  * inspect.h - the steps that examine a data directory, for datadir.c. Each one
- * loads a part of struct datadir and returns a finding. None of them repairs a
- * file or decides whether the member starts.
+ * loads a part of struct datadir and returns a diagnosis. None of them repairs
+ * a file or decides whether the member starts.
  */
 #ifndef PAWL_INSPECT_H
 #define PAWL_INSPECT_H
@@ -12,11 +12,13 @@
 
 struct finding finding_make(enum finding_kind kind, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
-/* Returns FOUND_ERROR with this text, which is from malloc and is freed, or
- * FOUND_NOTHING if error is NULL. */
+/*
+ * Returns FOUND_ERROR with this message, which it frees, or FOUND_NOTHING if
+ * error is NULL.
+ */
 struct finding finding_of_error(char *error);
 
-/* The steps, in the order in which a start takes them. */
+/* The steps, in the order in which they run at startup. */
 struct finding inspect_names(struct datadir *d);
 struct finding inspect_metadata(struct datadir *d);
 struct finding inspect_log_file(struct datadir *d);
@@ -29,8 +31,10 @@ struct finding inspect_installation(struct datadir *d);
 /* After DATADIR_DAMAGED, read what is left of raft.db, which must be closed. */
 struct finding inspect_salvage(struct datadir *d);
 
-/* Open and load state.db, without regard to marker files. After any finding but
- * FOUND_NOTHING the file is closed. */
+/*
+ * Open and load state.db, without regard to marker files. After any diagnosis
+ * other than FOUND_NOTHING the file is closed.
+ */
 struct finding inspect_open_state(struct datadir *d);
 void inspect_close_state(struct datadir *d);
 /* Describe the loaded state as a snapshot. The caller releases

@@ -107,8 +107,10 @@ char *markers_write_init(const char *member_dir)
     return describe(files_replace(path, "", 0), "write", path);
 }
 
-/* Unlike markers_have(), this leaves a temporary file, which `pawld --init` may
- * be about to rename. */
+/*
+ * Unlike markers_have(), this does not remove a temporary file, which `pawld
+ * --init` may be about to rename.
+ */
 bool markers_have_init(const char *member_dir)
 {
     char *path = mem_printf("%s/" INIT_MARKER, member_dir);

@@ -11,8 +11,8 @@
 
 /*
  * Faults that a running member has found, and that the next start could not
- * find by itself. A file must be rewritten if it has a damaged page that a
- * start does not read.
+ * find by itself. A file must be rewritten if it has a damaged page that is not
+ * read at startup.
  */
 enum marker {
     MARKER_REWRITE_LOG,   /* copy the content of raft.db to a new file */
@@ -28,13 +28,16 @@ enum marker {
 void markers_write(const char *member_dir, enum marker marker,
                    struct space *space);
 bool markers_have(const char *member_dir, enum marker marker);
-/* Returns NULL, also if the marker does not exist, or an error from malloc. */
+/*
+ * Returns NULL, also if the marker does not exist, or an error message that the
+ * caller frees.
+ */
 char *markers_remove(const char *member_dir, enum marker marker);
 
 /*
  * The files "level-2", "level-3" and so on record that the directory may have
- * data of that level (server/state/level.h). markers_write_level() writes all
- * of them up to level, and returns 0 or an errno.
+ * data of that feature level (server/state/level.h). markers_write_level()
+ * writes all of them up to level, and returns 0 or an errno.
  */
 int markers_write_level(const char *member_dir, unsigned level);
 bool markers_have_level(const char *member_dir, unsigned level);
@@ -43,7 +46,7 @@ bool markers_have_level(const char *member_dir, unsigned level);
  * The file "init" is the request of `pawld --init` for a new cluster. It is in
  * the data directory, so a request never outlives the data that it has led to.
  * Another process may write it while the member waits. markers_write_init() and
- * markers_remove_init() return NULL, or an error from malloc.
+ * markers_remove_init() return NULL, or an error message that the caller frees.
  */
 char *markers_write_init(const char *member_dir);
 bool markers_have_init(const char *member_dir);
@@ -69,7 +72,7 @@ struct bootstrap_marker {
     bool keeps_revisions;
 };
 
-/* These functions return NULL, or an error from malloc. */
+/* These functions return NULL, or an error message that the caller frees. */
 char *markers_write_bootstrap(const char *member_dir,
                               struct bootstrap_marker marker);
 char *markers_read_bootstrap(const char *member_dir,

@@ -3,15 +3,15 @@
  * entries that they request.
  *
  * The member repeatedly asks each other member for the newest entry that is not
- * verified, and for the entries before it. salvage.h accepts an entry if it
- * fits its checksum. A member that is being repaired serves the entries that it
+ * verified, and for the entries before it. salvage.h accepts an entry if its
+ * checksum matches. A member that is being repaired serves the entries that it
  * could read, so logs that are damaged in different places repair each other.
  *
  * An entry may exist on no other member, because it was compacted or never
- * committed. Then the log loses its end, and the member does not vote until the
- * others have elected a leader without it. So the member gives up only when the
- * others have a leader. To give up earlier would gain nothing, and would drop
- * entries that the others may need.
+ * committed. Then the tail of the log is dropped, and the member does not vote
+ * until the others have elected a leader without it. So the member gives up
+ * only when the others have a leader. Giving up earlier would gain nothing, and
+ * would drop entries that the others may need.
  */
 #include "server/recovery/repair.h"
 
@@ -46,9 +46,9 @@ struct source {
     char *address;
     struct rpc_channel *channel;
     struct rpc_call *call; /* NULL: no request is open */
-    bool has_helped;       /* its last reply had a wanted entry */
+    bool has_helped;       /* its last reply had a needed entry */
     bool is_damaged;       /* it is being repaired too */
-    char state[200];       /* why this member does not help, for log lines */
+    char state[200];       /* why it cannot help, for log lines */
 };
 
 struct repair {
@@ -69,8 +69,10 @@ struct repair {
 
 /* ---- serving ------------------------------------------------------------- */
 
-/* Returns the entry from the log of this member. Its type is 0 if the log lacks
- * the entry; its checksum may be known even then. */
+/*
+ * Returns the entry from the log of this member. Its type is 0 if the log does
+ * not have the entry; its checksum may be known even then.
+ */
 static struct raft_entry own_entry(const struct repair *r, raft_index index)
 {
     const struct raft_store_content *log;
@@ -407,7 +409,7 @@ void repair_end(struct repair *r)
     *r = (struct repair){.loop = r->loop};
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- creating and freeing ------------------------------------------------ */
 
 struct repair *repair_new(struct rpc_loop *loop, struct rpc_server *server)
 {

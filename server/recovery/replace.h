@@ -2,21 +2,23 @@
  * replace.h - a new SQLite file gets its name only when it is complete. A
  * damaged file with that name is kept as PATH.damaged-N.
  *
- *     PATH.repairing   the draft: it is being written; a leftover is useless
- *     PATH.repaired    is complete and synced; it is renamed to PATH as soon as
- *                      the old file is set aside
+ *     PATH.repairing   the draft, still being written; dropped after a crash
+ *     PATH.repaired    complete and synced; it is renamed to PATH as soon as
+ *                      the old file is quarantined
  *
  * A crash leaves the old file under its name, or the new one as PATH.repaired
- * or PATH. All files must be closed. Unless noted, functions return NULL, or
- * the text of an error, from malloc.
+ * or PATH. All files must be closed. Unless noted, functions return NULL, or an
+ * error message that the caller frees.
  */
 #ifndef PAWL_REPLACE_H
 #define PAWL_REPLACE_H
 
 #include "raft/store/store.h"
 
-/* Remove the leftovers of an earlier attempt. Returns the path of the draft,
- * from malloc. */
+/*
+ * Remove the leftovers of an earlier attempt. Returns the path of the draft,
+ * which the caller frees.
+ */
 char *replace_begin(const char *path);
 /* Remove a draft that cannot be completed. */
 void replace_cancel(const char *path);
@@ -25,8 +27,10 @@ void replace_cancel(const char *path);
 char *replace_write_log(struct raft_store_options options,
                         const struct raft_store_content *log);
 
-/* Put the draft in place, and set the old file aside if there is one. The draft
- * must be complete and synced, and must not need its WAL. */
+/*
+ * Put the draft in place, and quarantine the old file if there is one. The
+ * draft must be complete and synced, and must not need its WAL.
+ */
 char *replace_commit(const char *path);
 /* As replace_commit(), but the old file is removed first. After a crash, call
  * this again before replace_recover(). Without a draft it does nothing. */
@@ -35,8 +39,10 @@ char *replace_overwrite(const char *path);
  * replace_commit(), or removes the leftovers of an earlier step. */
 char *replace_recover(const char *path);
 
-/* Rename the file and then its WAL to PATH.damaged-N, durably, without a
- * replacement. Either may be missing. */
+/*
+ * Quarantine a file: rename it and then its WAL to PATH.damaged-N, durably,
+ * without a replacement. Either may be missing.
+ */
 char *replace_set_aside(const char *path);
 
 #endif

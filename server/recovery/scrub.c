@@ -89,8 +89,10 @@ void scrub_stop(struct scrub *s, const struct statedb *db)
     }
 }
 
-/* A pass that makes no progress is saved too, so that its time adds up to the
- * warning of `pawlctl doctor`. */
+/*
+ * A pass that makes no progress is saved too, so that its run time accumulates
+ * until `pawlctl doctor` warns about it.
+ */
 static void update_saved_pass(struct scrub *s, const struct statedb *db,
                               bool has_ended)
 {
@@ -103,8 +105,10 @@ static void update_saved_pass(struct scrub *s, const struct statedb *db,
 
 /* ---- a step -------------------------------------------------------------- */
 
-/* While the disk is low, or has no space for a copy of state.db, the file gives
- * up all of its free pages. */
+/*
+ * While disk space is low, or there is none for a copy of state.db, the file
+ * returns all of its free pages to the file system.
+ */
 static enum statedb_status shrink(const struct scrub *s, struct statedb *db)
 {
     enum statedb_status st;

@@ -16,20 +16,22 @@
 #include "server/log/thread.h"
 #include "server/statedb/thread.h"
 
-/* The caller sets the first three fields, which are borrowed, and records
- * log_presence. */
+/*
+ * The caller sets the first three fields, which are borrowed, and initialises
+ * log_presence (see presence.h).
+ */
 struct scrub {
     const char *member_dir, *log_path;
     struct space *space;
     struct presence log_presence;
-    bool finds_loss; /* the state thread's result for the running step */
+    bool finds_loss; /* the running step found a database file missing */
     /* A file of a database was deleted, moved or replaced. This is logged, and
      * is final: no further step runs. */
     bool has_lost_files;
     bool is_running;       /* the state thread is working on a step */
     bool wants_space;      /* the argument of scrub_step() for that step */
-    bool is_saved;         /* the file has the current pass */
-    uint64_t saved_run_ms; /* for how long that pass had run then; or 0 */
+    bool is_saved;         /* the file "scrub" has the current pass */
+    uint64_t saved_run_ms; /* the pass's run time when it was saved, or 0 */
 };
 
 /* Continue the saved pass, if there is one. Call this before the first step. */
@@ -37,9 +39,11 @@ void scrub_resume(struct scrub *s, struct statedb *db);
 /* Save an unfinished pass. Call this after the state thread has ended. */
 void scrub_stop(struct scrub *s, const struct statedb *db);
 
-/* Begin a step on the log thread, and on the state thread unless its last one
- * is still running. If wants_space is true, state.db shrinks as it does on a
- * disk that is low. */
+/*
+ * Begin a step on the log thread, and on the state thread unless its last one
+ * is still running. If wants_space is true, state.db shrinks as it does when
+ * disk space is low.
+ */
 void scrub_step(struct scrub *s, struct logthread *log,
                 struct statethread *state, bool wants_space);
 

@@ -41,7 +41,10 @@ bool disk_read(int fd, uint8_t *bytes, size_t size, uint64_t offset)
     if (diskread_at(fd, bytes, size, (off64_t)offset) == (ssize_t)size) {
         return true;
     }
-    /* Read each sector on its own, so that a bad one costs no other. */
+    /*
+     * Read each sector separately, so that a bad sector does not affect the
+     * others.
+     */
     memset(bytes, 0, size);
     for (size_t at = 0, n; at < size; at += n) {
         ssize_t n_read;

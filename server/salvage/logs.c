@@ -89,7 +89,7 @@ static bool copy_file(const char *directory, const char *name, const char *to)
         log_die("cannot open %s: %s", from, strerror(errno));
     }
     size = disk_file_size(in);
-    files_remove_unsynced(to); /* it might be a link to a source */
+    files_remove_unsynced(to); /* it might be a link to a source file */
     out = open(to, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (out < 0) {
         log_die("cannot create %s: %s", to, strerror(errno));
@@ -143,8 +143,10 @@ static void read_copy(struct member_log *log, const char *path)
     } else {
         distrust_end(log, "raft.db is missing, or cannot be opened");
     }
-    /* The row with the end of the log may be outdated, but what it says was
-     * true once. That is enough to verify entries. */
+    /*
+     * The row that records the end of the log may be outdated, but what it says
+     * was true once. That is enough to verify entries.
+     */
     if (!raft_store_salvage_read(
             &(struct raft_store_options){.path = path,
                                          .cluster_id = log->cluster_id,
@@ -255,7 +257,10 @@ void logs_release(struct logs *logs)
 
 /* ---- all logs ------------------------------------------------------------ */
 
-/* An entry, and the newest configuration up to and including it. */
+/*
+ * A position in the log: an entry, and the newest configuration up to and
+ * including it.
+ */
 struct place {
     raft_index index;
     raft_term term;
@@ -335,8 +340,11 @@ static bool is_committed(const struct logs *logs, const struct place *p)
     return holds_for_quorum(logs, has_stored_in_its_term, p);
 }
 
-/* Follow one log from *p for as long as its entries fit, and move *p to the
- * last of them that is committed. All entries before it are committed too. */
+/*
+ * Follow one log from *p for as long as its entries continue the checksum
+ * chain, and move *p to the last of them that is committed. All entries before
+ * it are committed too.
+ */
 static void advance(const struct logs *logs, const struct member_log *log,
                     struct place *p)
 {

@@ -1,6 +1,7 @@
 /*
- * logs.h - rule 3: which entries of the members' Raft logs are known to be
- * committed, and whether an acknowledged entry may be missing.
+ * logs.h - rule 3 of README.md: determines which entries of the members' Raft
+ * logs are known to be committed, and whether an acknowledged entry may be
+ * missing.
  *
  *     logs_add()          for each member directory
  *     logs_note_state()   for each state file that has a known position
@@ -34,9 +35,11 @@ struct logs {
     size_t n_applied;
 };
 
-/* Read the log of a directory, which may have none. SQLite changes a file when
- * it opens it, so it gets a temporary copy at the path scratch. The result
- * belongs to logs. The process ends if the copy fails. */
+/*
+ * Read the log of a directory, which may have none. SQLite changes a file when
+ * it opens it, so it is given a temporary copy at the path scratch. The result
+ * belongs to logs. The process exits if the copy fails.
+ */
 struct member_log *logs_add(struct logs *logs, const char *directory,
                             const char *scratch);
 /* The state belongs to the same member as log. */

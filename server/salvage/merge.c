@@ -3,8 +3,9 @@
  *
  * A union of all rows would be wrong. Members stop at different entries, and
  * remove compacted rows at different times, and a damaged page has deleted rows
- * among the current ones. So each table gets a few alternative "fillings", and
- * the sum decides which combination is right.
+ * among the current ones. So each table gets a few alternative "fillings"
+ * (candidate sets of rows for its gaps), and the sum decides which combination
+ * is right.
  */
 #include "server/salvage/merge.h"
 
@@ -16,8 +17,10 @@
 
 /* ---- the groups ---------------------------------------------------------- */
 
-/* Among the copies of one row, the most certain way of finding comes first, and
- * then the file that has applied the most entries. */
+/*
+ * Among the copies of one row, the most reliable enum found_by comes first, and
+ * then the file that has applied the most entries.
+ */
 static int compare_copies(const void *a, const void *b)
 {
     const struct row *x = *(const struct row *const *)a;
@@ -61,8 +64,10 @@ static void group_rows(struct merge *m)
     }
 }
 
-/* A revision is the same on all members. So if r lacks its long value, this
- * returns a copy that has it, if there is one. */
+/*
+ * A revision is the same on all members. So if r does not have its long value,
+ * this returns a copy that has it, if there is one.
+ */
 static const struct row *with_value(const struct group *g, const struct row *r)
 {
     for (size_t i = 0; r->lacks_value && i < g->n_copies; i++) {
@@ -131,15 +136,15 @@ void merge_release(struct merge *m)
 /* A filling selects at most one copy from each group that has no chosen row. */
 struct filling {
     const struct statefile *donor; /* NULL: any file */
-    enum found_by found_by;        /* the least certain way that is accepted */
-    bool omits_obsolete;           /* the base has finished its compaction */
+    enum found_by found_by; /* the least reliable method that is accepted */
+    bool omits_obsolete;    /* the base has finished its compaction */
     bool is_only_for_gaps;
-    uint64_t sum; /* of the checksums of the selected rows of one table */
+    uint64_t sum; /* the sum of the checksums of the selected rows */
 };
 
 struct search {
     struct merge *merge;
-    const struct changeset *state; /* of the base */
+    const struct changeset *state; /* the position of the base */
     /* For each table, the fillings that select a row. Their sums differ. */
     struct filling *fillings[T_COUNT];
     size_t n_fillings[T_COUNT];

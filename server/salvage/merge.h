@@ -1,7 +1,7 @@
 /*
- * merge.h - rule 2: fills the gaps of one state file, the "base", with rows of
- * the other files. The result is "proven" if the checksums of its rows add up
- * to the sum that the base has recorded. This module does no I/O.
+ * merge.h - rule 2 of README.md: fills the gaps of one state file, the "base",
+ * with rows of the other files. The result is "proven" if the checksums of its
+ * rows add up to the sum that the base has recorded. This module does no I/O.
  */
 #ifndef PAWL_SALVAGE_MERGE_H
 #define PAWL_SALVAGE_MERGE_H
@@ -10,7 +10,10 @@
 
 /* All intact rows that have one primary key. */
 struct group {
-    /* There is at least one copy. The most likely to be current is first. */
+    /*
+     * There is at least one copy. The copy that is most likely to be current
+     * comes first.
+     */
     const struct row **copies;
     size_t n_copies;
     /* A compaction at this revision or later removes the row, as far as the

@@ -37,7 +37,10 @@
 /* This is also the smallest size of a free block. */
 #define CELL_BYTES_MIN 4
 
-/* An entry of the pointer map has the use of a page, and then its parent. */
+/*
+ * An entry of the pointer map has the type of a page (enum page_use), followed
+ * by its parent.
+ */
 #define MAP_ENTRY_BYTES 5
 #define MAP_FIRST_PAGE 2
 /* A page of the pointer map describes the pages up to the next such page. */
@@ -79,7 +82,7 @@ enum page_use {
 
 struct page_info {
     uint32_t frame;  /* the newest frame with this page, from 1; 0: none */
-    uint32_t parent; /* by the pointer map */
+    uint32_t parent; /* according to the pointer map */
     uint32_t chain;  /* the last chain that has used this page */
     uint8_t use;     /* enum page_use */
     bool is_reached;
@@ -129,7 +132,10 @@ static void read_page(const struct pages *p, uint32_t page, uint8_t *bytes)
     }
 }
 
-/* Random bytes are hardly ever a valid entry, because its parent must fit. */
+/*
+ * Random bytes are hardly ever a valid entry, because its parent must be
+ * consistent with its type.
+ */
 static void take_map_entry(struct pages *p, uint32_t page, const uint8_t *entry)
 {
     uint8_t use = entry[0];
@@ -192,10 +198,10 @@ void pages_close(struct pages *p)
 /* The offsets are within the page. */
 struct cell_layout {
     uint64_t rowid;
-    size_t size;       /* of the whole record */
-    size_t start;      /* of the record */
+    size_t size;       /* the size of the whole record */
+    size_t start;      /* the start of the record */
     size_t local_size; /* the part of the record that is in this page */
-    size_t end;        /* of the cell */
+    size_t end;        /* the end of the cell */
 };
 
 static bool has_overflow(const struct cell_layout *l)
@@ -238,7 +244,7 @@ static bool measure_cell(const uint8_t *page, struct cell cell,
     ASSERT(l->local_size <= l->size);
     l->end = l->start + l->local_size;
     if (has_overflow(l)) {
-        l->end += PAGE_NUMBER_BYTES; /* of the first overflow page */
+        l->end += PAGE_NUMBER_BYTES; /* the number of the first overflow page */
     }
     return l->end <= PAGE_BYTES;
 }
@@ -429,7 +435,8 @@ static bool take_free_blocks(struct tree_page *t, size_t *n_taken)
 
 /*
  * A page is sound if each of its bytes has exactly one use. For example, if a
- * wrong bit lowers the number of cells, the bytes of the last cells have none.
+ * wrong bit lowers the number of cells, the bytes of the last cells are
+ * unaccounted for.
  */
 static bool is_sound(struct tree_page *t)
 {
@@ -486,8 +493,10 @@ static void visit_cell(const struct tree_page *t, size_t i,
     }
 }
 
-/* Visit the cells of a page that is damaged, or whose place in its tree is
- * unknown. Its children are left to pages_scan(). */
+/*
+ * Visit the cells of a page that is damaged, or whose position in its tree is
+ * unknown. Its children are left to pages_scan().
+ */
 static void visit_stray_page(struct tree_page *t, const struct pages_visitor *v)
 {
     for (size_t i = 0; i < count_cells(t); i++) {

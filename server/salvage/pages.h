@@ -24,15 +24,19 @@ struct pages; /* opaque */
 struct pages *pages_open(int fd, int wal_fd, uint32_t n_frames);
 void pages_close(struct pages *p);
 
-/* A record is the encoded columns of one row. A cell is the place in a page
- * where a record begins. */
+/*
+ * A record is the encoded columns of one row. A cell is the location in a page
+ * where a record begins.
+ */
 struct cell {
     uint32_t page;
-    uint16_t offset; /* of the record's size, in the page */
+    uint16_t offset; /* the offset of the record's size field in the page */
     bool has_rowid;
 };
 
-/* How a cell was found. The later ways are more likely to find deleted rows. */
+/*
+ * How a cell was found. The later methods are more likely to find deleted rows.
+ */
 enum found_by {
     FOUND_BY_TREE,   /* intact pages lead from the root to the cell */
     FOUND_BY_OFFSET, /* its page lists it, but that page or its path is damaged

@@ -1,5 +1,6 @@
 /*
- * position.c - finds three rows that the checksum in the table checks confirms.
+ * position.c - finds the rows of the tables state, raft and checks that match
+ * the checksum in the table checks.
  */
 #include "server/salvage/position.h"
 
@@ -55,7 +56,7 @@ static bool take_cell(void *context, struct cell cell, enum found_by found_by)
     } else {
         buffer_release(&record.bytes);
     }
-    return false; /* it has no checksum of its own, so it may be garbage */
+    return false; /* the record has no checksum, so it may be garbage */
 }
 
 static void ignore_gap(void *context)

@@ -27,7 +27,8 @@ struct position {
     bool is_known;
     struct changeset state; /* without rows */
     uint64_t cluster_id, rows_sum;
-    struct slice configuration; /* encoded; borrowed from p or the donor */
+    /* encoded; borrowed from p or from a donor file. */
+    struct slice configuration;
 };
 
 /* Read the records into p, which must be zero. */
@@ -36,9 +37,10 @@ void position_release(struct position *p);
 
 /*
  * Set the results if the checksum of p confirms its own records, or those that
- * donor has for the tables state and raft. That happens if the donor has
- * stopped at the same entry. The ids are those of the member that wrote p, or 0
- * if they are unknown. Call this for each donor; p is one of them.
+ * donor, the position of another file, has for the tables state and raft. That
+ * happens if the donor has stopped at the same entry. The ids are those of the
+ * member that wrote p, or 0 if they are unknown. Call this for each donor; p is
+ * one of them.
  */
 void position_verify(struct position *p, const struct position *donor,
                      uint64_t cluster_id, uint64_t member_id);

@@ -49,9 +49,9 @@ static void write_rows(struct replay *r)
 }
 
 /*
- * A lost value gets the shortest long value as a placeholder. A long value is
- * not loaded into memory (kv/cache.h), so an entry cannot use it without
- * fetch(), which refuses.
+ * A lost value is replaced by a placeholder, which has the minimum size of a
+ * long value. A long value is not loaded into memory (kv/cache.h), so an entry
+ * cannot use it without fetch(), which refuses.
  *
  * The wrong size cannot change the outcome of an entry either. A transaction
  * whose values exceed their limit with this size has also exceeded it with the
@@ -118,7 +118,9 @@ static bool apply_entry(struct replay *r, const struct raft_entry *e)
     struct applied out;
 
     arena_init(&arena);
-    /* The work has no limit, so a step fails for only these two reasons. */
+    /*
+     * The work budget is unlimited, so a step fails for only these two reasons.
+     */
     while (has_values && !applier_step(r->applier, e, SIZE_MAX, &arena, &out)) {
         if (!kv_is_waiting(kv)) {
             log_die("the Raft log needs a newer version of pawl-salvage");
@@ -138,7 +140,9 @@ static bool is_current(const struct replay *r, const struct row *revision,
            pair->sub == revision->numbers[1];
 }
 
-/* The value of a lock key has its mode, and is used without fetch(). */
+/*
+ * The value of a lock key contains the lock mode, and is used without fetch().
+ */
 static bool lacks_value_of_lock(const struct replay *r)
 {
     struct kv_change pair;

@@ -1,6 +1,7 @@
 /*
- * replay.h - rules 3 and 4: writes proven rows to a new state.db, applies the
- * committed entries that follow them, and drops the keys whose values are lost.
+ * replay.h - rules 3 and 4 of README.md: writes proven rows to a new state.db,
+ * applies the committed entries that follow them, and drops the keys whose
+ * values are lost.
  */
 #ifndef PAWL_SALVAGE_REPLAY_H
 #define PAWL_SALVAGE_REPLAY_H
@@ -17,8 +18,10 @@ struct replayed {
     size_t n_dropped;
 };
 
-/* merge_prove() must have proven the base. The file at path is created or
- * overwritten. The process ends if that fails. */
+/*
+ * merge_prove() must have proven the base. The file at path is created or
+ * overwritten. The process exits if that fails.
+ */
 struct replayed replay_to(const char *path, const struct merge *m,
                           const struct statefile *base,
                           const struct logs *logs);

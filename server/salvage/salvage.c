@@ -27,14 +27,14 @@ static const char *const no_names[] = {NULL};
 struct view {
     const char *path;
     struct statefile *file;
-    struct member_log *log; /* of the same directory */
+    struct member_log *log; /* the log in the same directory */
 };
 
 struct salvage {
     struct arena arena;
     const char *scratch;
     uint64_t cluster_id; /* 0 until a file has shown it */
-    int *fds;            /* of all open files */
+    int *fds;            /* the descriptors of all open files */
     struct view *views;
     size_t n_fds, n_views;
     struct statefile **files; /* one for each view, the newest first */
@@ -120,7 +120,8 @@ static void add_source(struct salvage *s, const char *source)
     if (!has_databases(directory)) {
         log_die("%s is not a directory with the files of a member", source);
     }
-    why = claim_lock_to_read(directory, &lock); /* no member may run there */
+    /* No member may be running there. */
+    why = claim_lock_to_read(directory, &lock);
     if (why != NULL) {
         log_die("%s", why);
     }

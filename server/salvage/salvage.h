@@ -22,7 +22,7 @@ struct salvage_options {
 /* These are the exit statuses of the program. */
 enum salvage_status {
     SALVAGE_OK = 0,     /* the backup is written */
-    SALVAGE_FAILED = 1, /* log_die() has ended the process */
+    SALVAGE_FAILED = 1, /* log_die() has terminated the process */
     SALVAGE_USAGE = 2,
     SALVAGE_NEEDS_CONSENT = 3, /* nothing is written without accepts_loss */
     SALVAGE_UNPROVEN = 4,      /* only the keys are written */

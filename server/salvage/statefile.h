@@ -1,7 +1,7 @@
 /*
- * statefile.h - rule 1: the rows of a damaged state.db whose checksums are
- * valid. A valid checksum shows that a row has existed, but not that it is
- * current. The file is never written.
+ * statefile.h - rule 1 of README.md: reads the rows of a damaged state.db whose
+ * checksums are valid. A valid checksum shows that a row has existed, but not
+ * that it is current. The file is never written.
  */
 #ifndef PAWL_SALVAGE_STATEFILE_H
 #define PAWL_SALVAGE_STATEFILE_H
@@ -17,7 +17,7 @@ struct row {
     int64_t numbers[2];
     struct slice name;
 
-    uint64_t checksum; /* is the same on all members */
+    uint64_t checksum; /* the same on all members */
     struct statefile *file;
     struct cell cell;
     enum found_by found_by;
@@ -49,9 +49,11 @@ struct statefile {
 struct statefile *statefile_open(int fd, int wal_fd, uint32_t n_frames);
 void statefile_close(struct statefile *f);
 
-/* Read all columns of a row; a value that it lacks is left empty. The strings
- * are valid until the next call for the same file. The process ends if the disk
- * returns other bytes than before. */
+/*
+ * Read all columns of a row; a value that it does not have is left empty. The
+ * strings are valid until the next call for the same file. The process exits if
+ * the disk returns other bytes than before.
+ */
 struct changeset_row statefile_read(const struct row *r);
 
 #endif

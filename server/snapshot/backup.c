@@ -9,7 +9,7 @@
  * COPY       wait until state.db has that entry. Then use the existing copy if
  *            it has the entry too, or make a new one
  * MEASURING  the snapshot thread reads the copy in steps (export.h)
- * SENDING    it makes chunks of the file, at the client's pace; the last
+ * SENDING    the thread produces the chunks, at the client's pace; the last
  *            message is the SHA-256 of all of them
  */
 #include <inttypes.h>
@@ -45,7 +45,10 @@ struct backup {
     LIST_ENTRY(backup) link;
     struct snapshots *owner;
     struct rpc_call *call; /* NULL after the call has ended */
-    /* Its client's share of the concurrent backups; a backup counts as 1. */
+    /*
+     * The client's share of the limit for concurrent backups; each backup
+     * counts as 1.
+     */
     struct budget *share;
     const char *version;
     bool is_stale;
@@ -106,7 +109,7 @@ static void send_message(struct backup *b, uint8_t *data, size_t size)
     m.remaining_bytes = b->size - b->sent;
     m.blob.data = data;
     m.blob.len = size;
-    m.version = (char *)b->version; /* only read */
+    m.version = (char *)b->version; /* the string is not modified */
     rpc_call_send(b->call, &m.base);
 }
 
@@ -128,8 +131,8 @@ static void finish(struct backup *b)
              b->copy->header.index, b->sent, clock_ms() - b->started_ms);
     b->owner->stats.backups++;
     /*
-     * Record the time only of a current backup: a stale one must not silence
-     * the alert for old backups.
+     * Record the time only for an up-to-date backup: a stale one must not
+     * suppress the alert for old backups.
      */
     if (!b->is_stale) {
         b->owner->stats.backup_time = clock_wall_ms() / 1000;
@@ -246,7 +249,10 @@ static void find_copy(struct backup *b)
     bool failed;
 
     if (node_has_lost_files(n) && raft_stable_index(node_raft(n)) < b->wanted) {
-        /* The log may never sync that entry. A quorum of the others has. */
+        /*
+         * This member's log may never sync that entry, although a quorum of the
+         * others has synced it.
+         */
         if (!b->is_stale || node_state_index(n) == 0) {
             fail(b, ST_FILES_LOST, status_text(ST_FILES_LOST));
             return;
@@ -358,7 +364,7 @@ void snapshots_backup_closed(struct rpc_call *c)
     }
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- ticks and cleanup --------------------------------------------------- */
 
 /* Runs on the snapshot thread, because close() may wait for the disk. */
 static void close_exporter(struct file_job *j)

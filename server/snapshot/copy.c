@@ -1,6 +1,6 @@
 /*
- * copy.c - the copy of state.db that is sent to members and clients. One
- * is current, and has the name outgoing.db.
+ * copy.c - the copy of state.db that is sent to members and clients. The
+ * current copy has the name outgoing.db.
  *
  *     COPYING ──last step──► DESCRIBING ─────verified─────► READY
  *                                │                            │
@@ -139,7 +139,7 @@ static bool describe(struct copy *c)
 {
     bool is_described =
         snapshot_describe(c->path, &c->header, c->error, sizeof(c->error));
-    /* After a failed sync, damage in the copy says nothing about state.db. */
+    /* After a failed sync, damage in the copy proves nothing about state.db. */
     bool has_failed_to_sync = c->header.size == 0;
     char why[SNAPSHOT_ERROR_BYTES];
     enum statedb_status st;
@@ -149,8 +149,8 @@ static bool describe(struct copy *c)
     }
     /*
      * After another failure of snapshot_describe(), damage may be the cause.
-     * Damage must show twice, because SQLite's check also calls it damage if a
-     * read has failed once.
+     * Damage must be detected twice, because SQLite's check also reports a
+     * single failed read as damage.
      */
     st = statedb_verify_file(c->path, why, sizeof(why));
     if (st == STATEDB_CORRUPT) {
@@ -203,8 +203,8 @@ static bool move_to_temporary_file(struct copy *c)
 /*
  * Make sure that c->path is in a directory with space for this many bytes.
  *
- * The directory of the copy may have been deleted, and is then created again. A
- * missing data directory is not, because the operator may be about to move the
+ * If the directory of the copy was deleted, it is created again. A missing data
+ * directory is not recreated, because the operator may be about to move the
  * real one back. But a backup may then be the last chance to save the data, so
  * the copy goes to the temporary directory.
  */

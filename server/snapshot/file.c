@@ -1,7 +1,7 @@
 /*
  * file.c - writes, hashes and checks the file of a snapshot.
  *
- * Beside a file PATH that is being received, PATH.header has the header of the
+ * Next to a file PATH that is being received, PATH.header has the header of the
  * sender's copy. So an interrupted transfer is resumed only with bytes of the
  * same copy.
  */

@@ -56,7 +56,7 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
  * otherwise the file is new and *offset is 0. The last `unsynced` bytes of an
  * existing file are received again. If a power failure has damaged more,
  * snapshot_adopt() detects that. Returns a descriptor, or -1 on a failure or if
- * the disk lacks space for the rest.
+ * the disk has no space for the rest.
  */
 int snapshot_receive_open(const char *path, const struct snapshot_header *h,
                           uint64_t unsynced, uint64_t *offset, char *error,
@@ -78,7 +78,7 @@ void snapshot_receive_drop(const char *path);
  * Prepare a completely received file for the rename (D5). It must have the hash
  * of the copy that the sender has verified, and belong to this cluster. Then it
  * gets this member's id, is loaded into the new applier, which checks each row,
- * and is synced. If the result is false, the file is useless.
+ * and is synced. If the result is false, the file must be discarded.
  */
 bool snapshot_adopt(const char *path, const struct snapshot_header *h,
                     uint64_t cluster_id, uint64_t member_id,

@@ -17,8 +17,10 @@
  * without an acknowledgement. The receiver keeps them in memory. No member has
  * a larger window than this. */
 #define SNAPSHOT_WINDOW_BYTES ((size_t)4 << 20)
-/* One step of a copy takes 4 MiB, so a write to state.db waits for only a few
- * milliseconds. */
+/*
+ * One step of a copy copies 4 MiB, so a write to state.db waits for only a few
+ * milliseconds.
+ */
 #define SNAPSHOT_COPY_STEP_PAGES (4 * STATEDB_PAGES_PER_MIB)
 /* A chunk is well below the size from which malloc() maps new pages for each
  * block. */
@@ -44,8 +46,10 @@ struct snapshots {
     LIST_HEAD(, backup) backups;       /* backup.c */
     struct copy *copy;                 /* the current copy; may be NULL */
     LIST_HEAD(, copy) replaced_copies; /* older copies that are still in use */
-    /* A transfer that a member had requested failed before that member
-     * responded, and the failure is not reported yet. */
+    /*
+     * True if a transfer that a member had requested failed before that member
+     * responded, and the failure is not reported yet.
+     */
     bool request_failed;
     uint64_t tokens; /* rate limit: bytes that may be sent now */
     uint64_t refilled_us;
@@ -71,9 +75,11 @@ static inline raft_index snapshots_lower_index(raft_index a, raft_index b)
 
 /* ---- resources.c --------------------------------------------------------- */
 
-/* A job that blocks: work() runs on the snapshot thread, and then done() on the
- * main thread. The struct is embedded in the object that it works for, so each
- * object has one job at a time. */
+/*
+ * A job that blocks: work() runs on the snapshot thread, and then done() on the
+ * main thread. The struct is embedded in the object that it belongs to, so each
+ * object has one job at a time.
+ */
 struct file_job {
     struct job job;
     void (*work)(struct file_job *j);
@@ -103,8 +109,10 @@ enum copy_state {
     COPY_REMOVING,
 };
 
-/* A backup checks each row as it reads it, and has a hash of its own. So a copy
- * for backups is not synced, hashed or verified, and no member gets it. */
+/*
+ * A backup checks each row as it reads it, and has a separate hash. So a copy
+ * for backups is not synced, hashed or verified, and no member gets it.
+ */
 enum copy_use { COPY_FOR_MEMBERS, COPY_FOR_BACKUPS };
 
 struct copy {
@@ -127,8 +135,10 @@ struct copy {
     /* Used by the state thread while COPYING. */
     struct statedb_copy *steps;
     bool step_ok, all_done;
-    /* The member had lost its files when this copy began. So path may change
-     * to the temporary directory. */
+    /*
+     * True if the member's database files had been deleted or moved when this
+     * copy began. So path may change to the temporary directory.
+     */
     bool is_after_loss;
 };
 

@@ -106,7 +106,7 @@ static struct incoming *incoming_new(struct snapshots *s)
     return in;
 }
 
-/* ---- the end ------------------------------------------------------------- */
+/* ---- ending a transfer --------------------------------------------------- */
 
 static void close_file(struct incoming *in)
 {
@@ -207,9 +207,11 @@ static void send_ack(struct incoming *in, bool with_hello, bool installed)
 
 /* ---- installing ---------------------------------------------------------- */
 
-/* Runs on the state thread. If afterwards neither the old nor the new state.db
- * is open, the process ends, because the next job of this thread would have no
- * database. */
+/*
+ * Runs on the state thread. If afterwards neither the old nor the new state.db
+ * is open, the process exits, because the next job of this thread would have no
+ * database.
+ */
 static void install(void *context, struct statedb *db)
 {
     struct incoming *in = context;
@@ -411,16 +413,17 @@ static void remove_kept(void *context, const char *path)
 }
 
 /*
- * Remove the damaged state files that this member has kept, if the sender's
- * next attempt then has space. They are not the last copy: the sender has
- * verified all of its snapshot, and this member's log continues it.
+ * Remove the quarantined copies of state.db, if the sender's next attempt then
+ * has space. They are not the last copy: the sender has verified all of its
+ * snapshot, and this member's log continues it.
  */
 static void reclaim_space(const struct incoming *in)
 {
     static const char *const kept[] = {"state.db.damaged-*", NULL};
     char *copy = mem_strdup(in->owner->directory), *member_dir = dirname(copy);
     char ignored[SNAPSHOT_ERROR_BYTES];
-    uint64_t needed = in->header.size; /* besides the space of the kept files */
+    /* In addition to the quarantined files. */
+    uint64_t needed = in->header.size;
     bool is_listed = files_each(member_dir, kept, subtract_size, &needed) == 0;
     bool would_fit = needed == 0 || files_have_space(member_dir, needed,
                                                      ignored, sizeof(ignored));
@@ -625,8 +628,9 @@ static void on_chunk(struct rpc_call *c, const ProtobufCMessage *m)
     }
 }
 
-/* The connection was lost. A completely received snapshot is installed all the
- * same. */
+/*
+ * The connection was lost. A completely received snapshot is installed anyway.
+ */
 static void on_lost(struct rpc_call *c)
 {
     struct incoming *in = rpc_call_context(c);
@@ -667,7 +671,7 @@ void snapshots_serve(struct snapshots *s, struct rpc_server *server)
     rpc_server_add(server, methods, ARRAY_LENGTH(methods), s);
 }
 
-/* ---- life ---------------------------------------------------------------- */
+/* ---- startup, ticks and cleanup ------------------------------------------ */
 
 void snapshot_receiver_start(struct snapshots *s)
 {

@@ -3,8 +3,8 @@
  *
  * A transfer begins because Raft requests a snapshot, which only a leader does,
  * or because another member requests one. A leader that has no space for the
- * copy delegates its transfer: it asks the other members in turn to send their
- * snapshot, and keeps its log as it would for its own transfer.
+ * copy delegates its transfer: it asks the other members one after another to
+ * send their snapshot, and keeps its log as it would for its own transfer.
  *
  * A transfer reads a chunk on the snapshot thread, sends it, and reads the next
  * one. It waits while a window of data is not acknowledged, while too much is
@@ -73,7 +73,7 @@ struct transfer {
     raft_term term; /* the term in which the transfer began */
     /*
      * The log index of the snapshot; 0 while WAITING. While DELEGATED, the
-     * oldest entry that would be useful.
+     * lowest index that a snapshot must have to be useful.
      */
     raft_index index;
     uint64_t started_ms;
@@ -171,8 +171,11 @@ static void end(struct transfer *t, enum transfer_state outcome)
     } else if (is_installed) {
         report_installed(t);
     } else if (!was_sending) {
-        /* This member could not even begin, so it declines the next request.
-         * An interrupted transfer can be resumed instead. */
+        /*
+         * This member could not even begin, so it declines the next request.
+         * That does not apply to a transfer that was interrupted, because it
+         * can be resumed.
+         */
         s->request_failed = true;
     }
 }
@@ -461,10 +464,12 @@ static void find_copy(struct transfer *t)
 
     t->received_ms = clock_ms();
     if (is_requested_by_raft(t) && !peers_is_linked(s->parts.peers, t->to)) {
-        /* No copy is made for a member that is not connected, because it would
+        /*
+         * No copy is made for a member that is not connected, because it would
          * be too old when the member returns. Raft may request the snapshot
          * before it knows that the member is down. A member that has just
-         * returned gets the time of one attempt to connect. */
+         * returned is given time for one connection attempt.
+         */
         if (t->received_ms - t->started_ms >=
             peers_attempt_ms(s->config.election_ms)) {
             fail_transfer(t, "the member is unreachable");

@@ -64,7 +64,7 @@ struct snapshots *snapshots_new(const struct snapshots_config *config,
     s->config = *config;
     s->parts = *parts;
     s->directory = mem_printf("%s/snapshot", config->member_dir);
-    /* Forget member_dir, because it is borrowed only for this call. */
+    /* Clear member_dir, because it is borrowed only for this call. */
     s->config.member_dir = NULL;
     if (config->window_bytes == 0) {
         s->config.window_bytes = SNAPSHOT_WINDOW_BYTES;

@@ -1,6 +1,6 @@
 /*
- * snapshot.h - streams a copy of state.db to another member, over a connection
- * of its own; that member verifies and installs it. A client can receive the
+ * snapshot.h - streams a copy of state.db to another member, over a dedicated
+ * connection; that member verifies and installs it. A client can receive the
  * data of such a copy too, as a backup (server/backup/export.h).
  *
  *     snapshots_clean()     at start, before any file is written
@@ -100,8 +100,11 @@ bool snapshots_lack_space(const struct snapshots *s);
  * copy includes the free pages of the file, so it helps to shrink state.db. */
 bool snapshots_want_space(const struct snapshots *s);
 
-/* Returns a text, from the arena, that describes the progress of the snapshot
- * that this member is receiving. Returns NULL if it is not receiving one. */
+/*
+ * Returns a message, from the arena, that describes the progress of the
+ * snapshot that this member is receiving. Returns NULL if it is not receiving
+ * one.
+ */
 const char *snapshots_progress(const struct snapshots *s, struct arena *arena);
 
 struct snapshots_stats {

@@ -14,17 +14,20 @@
  * are reserved for it. protobuf allows a varint to be longer than necessary.
  */
 #define LENGTH_BYTES 5
-/* cursor_free() does at most this much work at once; a task does the rest. */
+/*
+ * cursor_free() does at most this much work synchronously; a task does the
+ * rest.
+ */
 #define FREE_WORK 16
 
 struct cursor_part {
     STAILQ_ENTRY(cursor_part) link;
     enum part_kind { BYTES, BEGIN, END, RANGE, LIST } kind;
-    struct slice bytes; /* BYTES */
-    unsigned field;     /* BEGIN */
+    struct slice bytes; /* for BYTES */
+    unsigned field;     /* for BEGIN */
     size_t start;       /* BEGIN, RANGE: where its value starts in out */
     struct cursor_part *beginning; /* END: the matching BEGIN */
-    struct kv_read read;           /* RANGE */
+    struct kv_read read;           /* for RANGE */
 };
 
 struct cursor {

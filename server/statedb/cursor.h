@@ -1,19 +1,19 @@
 /*
  * cursor.h - builds a response of many items in steps, so that no other request
- * waits for it: a large range, an old revision, the ranges and previous pairs
- * of a transaction, a list of leases or of their keys.
+ * waits for it: a large range, an old revision, the ranges and previous
+ * key-value pairs of a transaction, a list of leases or of their keys.
  *
  * A cursor is a list of parts and a task (task.h). The owner adds the parts in
  * the order in which they are sent. Each step encodes the next few items into
  * the owner's buffer, on the main thread, and then calls on_step(). In that
  * callback the owner counts the memory for its client, may send what is
- * encoded, and asks for the next step now or later. Only the values that memory
- * does not have are read by another thread (kvhistory.h).
+ * encoded, and requests the next step now or later. Only the values that are
+ * not in memory are read by another thread (kvhistory.h).
  *
  *     cursor_new(), cursor_add_...()
  *         |
  *         v     cursor_continue()
- *       idle ----------------------> [waits for values] --> waits for its turn
+ *       idle ----------------------> [waits for values] --> queued as a task
  *         ^---------------------------- on_step() <-------------'
  *
  * A range shows one revision of one state. If a snapshot replaces the state, or
@@ -61,13 +61,13 @@ struct cursor *cursor_new(struct cursors *cs, uint64_t client,
 /* May be called at any time, also in on_step(). No on_step() follows. */
 void cursor_free(struct cursor *c);
 
-/* Add the fields of m to the response. m is encoded at once. */
+/* Add the fields of m to the response. m is encoded immediately. */
 void cursor_add_fields(struct cursor *c, const ProtobufCMessage *m);
 /* The parts between these two calls are the value of a field. */
 struct cursor_part *cursor_begin_field(struct cursor *c, unsigned field);
 void cursor_end_field(struct cursor *c, struct cursor_part *beginning);
 /*
- * Add a range. *read and its request are copied. If read names a position
+ * Add a range. *read and its request are copied. If read refers to a position
  * within a transaction, the owner must hold a struct kv_pin until the end.
  */
 void cursor_add_range(struct cursor *c, const struct kv_read *read);

@@ -1,5 +1,6 @@
 /*
- * dump.c - reads the tables in turn, over a read-only connection of its own.
+ * dump.c - reads the tables one after another, over a separate read-only
+ * connection.
  */
 #include "server/statedb/dump.h"
 

@@ -1,7 +1,7 @@
 /*
  * dump.h - reads all rows of a state.db that no member uses, one after the
- * other, for a backup and for a restore. The file may belong to any member. One
- * thread at a time, which waits for the disk.
+ * other, for a backup and for a restore. The file may belong to any member.
+ * Only one thread may use a dump at a time, and the calls block on disk I/O.
  */
 #ifndef PAWL_STATEDB_DUMP_H
 #define PAWL_STATEDB_DUMP_H
@@ -49,8 +49,10 @@ const char *statedb_dump_error(const struct statedb_dump *d);
 enum statedb_status statedb_verify_file(const char *path, char *error,
                                         size_t error_size);
 
-/* Open a connection for a query of the caller's own. is_copy is as for
- * statedb_dump_open(). Close *out even if the result is false. */
+/*
+ * Open a connection for the caller's own queries. is_copy is as for
+ * statedb_dump_open(). Close *out even if the result is false.
+ */
 bool statedb_connect_read_only(const char *path, bool is_copy,
                                struct sqlite3 **out);
 

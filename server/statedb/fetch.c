@@ -67,7 +67,7 @@ void statedb_close_readers(struct reader *r)
 }
 
 /*
- * Copy the current row of r->fetch into kv. Returns a code of SQLite;
+ * Copy the current row of r->fetch into kv. Returns an SQLite result code;
  * SQLITE_CORRUPT also if the checksum is wrong.
  */
 static int copy_row(struct reader *r, struct arena *arena, Mvccpb__KeyValue *kv)
@@ -107,7 +107,7 @@ void statedb_wait_for_fetches(const struct statedb *db)
 {
     unsigned seen[STATEDB_FETCHERS], waited_us = 0;
 
-    stall_timer_stop(); /* a fetch that hangs has a timer of its own */
+    stall_timer_stop(); /* a hanging fetch has its own stall timer */
     for (int i = 0; i < STATEDB_FETCHERS; i++) {
         seen[i] = db->fetchers[i].progress;
     }

@@ -3,7 +3,7 @@
  *
  *     statedb.c   errors and sizes
  *     rows.c      conversion between rows and columns; checksums
- *     parts.c     long values, in a table of their own
+ *     parts.c     long values, in a separate table
  *     write.c     writes changesets; checkpoints
  *     pack.c      turns the free space within pages into free pages
  *     shrink.c    returns free pages to the file system
@@ -39,7 +39,7 @@
 /*
  * Revisions are inserted sixteen at a time where possible, because starting a
  * statement costs as much as adding a row. The statements use OR FAIL, because
- * otherwise SQLite keeps a journal to undo each multi-row statement on its own.
+ * otherwise SQLite keeps a journal to undo each multi-row statement separately.
  * That is not needed: a failure rolls back the whole transaction.
  */
 #define REVISIONS_AT_ONCE 16
@@ -156,7 +156,7 @@ struct reader {
     struct reader *former; /* an unclosed reader of a replaced file, or NULL */
 };
 
-/* The state of one enum statedb_fetcher. */
+/* The state of one fetching thread (enum statedb_fetcher). */
 struct fetcher {
     struct reader *reader; /* used by the fetching thread */
     struct reader *next;   /* opened by the state thread for a new file */
@@ -187,14 +187,14 @@ struct pack {
 
 struct statedb {
     char *path;
-    struct presence presence; /* of the files that are open now */
+    struct presence presence; /* identifies the files that are open now */
     const char *vfs;
     uint64_t cluster_id, member_id;
     sqlite3 *writer;
     sqlite3_stmt *q[Q_COUNT];
     struct fetcher fetchers[STATEDB_FETCHERS];
     uint64_t generation;   /* see statedb_generation(); main thread only */
-    bool gone;             /* closed, because an install failed half way */
+    bool gone;             /* closed, because an installation failed halfway */
     int wal_frames;        /* WAL frames since the last complete checkpoint */
     int wal_pages;         /* the WAL is checkpointed at this size */
     int transaction_pages; /* the approximate limit for one transaction */
@@ -213,7 +213,8 @@ struct statedb {
     _Atomic uint64_t scrubbed_ms;
     /* clock_ms() minus the time for which the pass has run; it may wrap. */
     _Atomic uint64_t scrub_began_ms;
-    uint64_t rows_sum; /* the sum of all rows' checksums, as in table checks */
+    /* The sum of all row checksums, as in the table checks. */
+    uint64_t rows_sum;
     /* Revisions that write_all() has not inserted yet. */
     struct changeset_row waiting[REVISIONS_AT_ONCE];
     size_t n_waiting;
@@ -255,7 +256,9 @@ struct slice statedb_column(sqlite3_stmt *row, int column);
 /* ---- rows and checksums: rows.c ------------------------------------------ */
 
 bool statedb_prepare_table(struct statedb *db, enum table_id id);
-/* Bind the first n fields of row to the parameters that start at place. */
+/*
+ * Bind the first n fields of row to the parameters that start at index param.
+ */
 bool statedb_bind_row(sqlite3_stmt *q, int place,
                       const struct changeset_row *row, int n);
 /*
@@ -287,7 +290,7 @@ int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
 
 /*
  * Bind the value columns of q, which inserts row; the fields of row are bound
- * from place on. A long value is inserted into value_parts here.
+ * from index param on. A long value is inserted into value_parts here.
  */
 bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int place,
                         const struct changeset_row *row);
@@ -307,7 +310,7 @@ bool statedb_head_is_intact(sqlite3_stmt *revision,
                             const struct changeset_row *head);
 /*
  * After statedb_read_row(): if the value of row is long, read it into the
- * buffer and set it. Returns a code of SQLite; SQLITE_CORRUPT also if the
+ * buffer and set it. Returns an SQLite result code; SQLITE_CORRUPT also if the
  * checksum is wrong.
  */
 int statedb_read_parts(sqlite3_stmt *revision, sqlite3_stmt *get_parts,

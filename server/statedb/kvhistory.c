@@ -7,9 +7,10 @@
  *
  * A thread has one job at a time, with some of the batches that were waiting.
  * The other batches wait on the main thread, so a batch that is freed releases
- * its memory at once, also if the disk hangs. A task starts the next jobs. That
- * task runs after the readers that the last job has woken, so fetched values do
- * not pile up before their memory is counted against a client's limit.
+ * its memory immediately, even if the disk hangs. A task starts the next jobs.
+ * That task runs after the readers that the last job has woken, so fetched
+ * values do not pile up before their memory is counted against a client's
+ * limit.
  */
 #include "server/statedb/kvhistory.h"
 
@@ -34,12 +35,13 @@
 TAILQ_HEAD(lane, history_batch);
 
 /*
- * Batches that wait for a thread. The id of a client selects its lane, and the
- * lanes take turns. So a client with many reads delays only its own lane.
+ * The batches that wait for a thread. The client id selects one of the
+ * subqueues, which are served round-robin. So a client with many reads delays
+ * only its own subqueue.
  */
 struct queue {
     struct lane lanes[LANES];
-    size_t turn; /* the lane that was served last */
+    size_t turn; /* the subqueue that was served last */
     size_t n_batches;
 };
 
@@ -66,7 +68,7 @@ struct history_batch {
     enum { IDLE, WAITING, LENT } state;
     uint64_t client;
     struct queue *queue;             /* unless IDLE */
-    TAILQ_ENTRY(history_batch) link; /* in its lane, while WAITING */
+    TAILQ_ENTRY(history_batch) link; /* in its subqueue, while WAITING */
 
     /* NULL: the batch was freed while LENT. */
     void (*on_fetched)(void *context);
@@ -247,8 +249,10 @@ static void job_done(struct job *j)
     struct kvhistory *h = t->history;
 
     ASSERT(t->n_fetched <= t->n_lent);
-    /* The batches that the job did not reach are next in turn again. They go
-     * back in reverse order, so that they keep their order. */
+    /*
+     * The batches that the job did not reach return to the front of the queue.
+     * They go back in reverse order, so that they keep their order.
+     */
     for (size_t end = t->n_lent; end > t->n_fetched; end--) {
         struct history_batch *b = t->lent[end - 1];
 

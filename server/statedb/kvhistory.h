@@ -1,17 +1,18 @@
 /*
  * kvhistory.h - history threads, which read old and cold values from state.db,
- * each over its own connection. Nothing else of a read leaves the main thread.
- * A member has one struct kvhistory for reads and one for entries, so an entry
- * never waits for a range.
+ * each over its own connection. All other work of a read stays on the main
+ * thread. A member has one struct kvhistory for client reads and one for
+ * applying Raft entries, so an entry never waits for a range.
  *
  * A reader (a range or a watch) fills a batch (kv/batch.h) from the store. If
  * values are not in memory, the reader lends the batch to a thread, and
  * continues when the batch is back. A quarter of the threads serve the batches
  * with many pairs, and the others serve those with few. So a get does not wait
- * for a large range. Among batches of one kind, the clients take turns.
+ * for a large range. Among batches of one kind, the clients are served
+ * round-robin.
  *
- * A value that is missing or damaged ends the process, so that no client gets
- * wrong data. Main thread.
+ * A value that is missing or damaged terminates the process, so that no client
+ * gets wrong data. Main thread.
  */
 #ifndef PAWL_KVHISTORY_H
 #define PAWL_KVHISTORY_H
@@ -29,7 +30,7 @@ struct history_batch; /* a struct batch that can be lent to the thread */
 struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
                                 enum statedb_fetcher who, size_t n_threads,
                                 struct tasks *tasks);
-/* Called before the process ends because a value is damaged or missing. */
+/* Called before the process exits because a value is damaged or missing. */
 void kvhistory_set_on_damage(struct kvhistory *h,
                              void (*on_damage)(void *context), void *context);
 /*
@@ -57,7 +58,7 @@ struct batch *history_batch_pairs(struct history_batch *b);
 /*
  * Call this before the pairs are used. Returns false if a snapshot has replaced
  * state.db since b was created, or if a fetch has failed and the caller knows
- * that its revisions are compacted. Any other failure ends the process.
+ * that its revisions are compacted. Any other failure terminates the process.
  */
 bool history_batch_is_valid(const struct history_batch *b, bool is_compacted);
 

@@ -1,5 +1,5 @@
 /*
- * load.c - loads state.db into an applier at the start.
+ * load.c - loads state.db into an applier at startup.
  *
  * All rows are read once, without their long values, which stay cold
  * (kv/cache.h). Only the long values of live lock keys are read afterwards.

@@ -1,5 +1,6 @@
 /*
- * pack.c - turns the free space within pages into free pages.
+ * pack.c - defragments state.db: turns the free space within pages into free
+ * pages.
  *
  * Rows are only appended, and SQLite merges a page only when two thirds of it
  * are empty. So the space of a compacted row between two live rows is not used
@@ -23,7 +24,10 @@
 #define GAIN_DIVISOR 64
 /* The approximate size of a row without its strings. */
 #define ROW_BYTES 32
-/* A larger value is not moved, since nearly all of its pages are its own. */
+/*
+ * A larger value is not moved, since it shares almost none of its pages with
+ * other rows.
+ */
 #define VALUE_BYTES_MAX (16 * (int64_t)STATEDB_PAGE_BYTES)
 
 struct step {
@@ -126,7 +130,7 @@ static enum statedb_status move_rows(struct statedb *db, struct step *s)
         s->is_last = false;
     }
     has_gained = bytes_after + s->bytes / GAIN_DIVISOR < bytes_before;
-    /* After a rollback, SQLite would restart each open copy. */
+    /* A rollback would make SQLite restart each copy that is in progress. */
     is_being_copied = db->n_copies > 0;
     if ((has_gained || is_being_copied) && !sql_run(db->q[Q_COMMIT])) {
         return statedb_fail(db, "pack its pages");
@@ -200,8 +204,11 @@ enum statedb_status statedb_pack(struct statedb *db,
 {
     struct pack *p = &db->pack;
     enum statedb_status st = STATEDB_OK;
-    /* A persistent lack of space repeats STATEDB_PACK. That is ignored during a
-     * defragmentation, which would otherwise never end. */
+    /*
+     * A persistent space shortage requests STATEDB_PACK repeatedly. Those
+     * requests are ignored during a defragmentation, which would otherwise
+     * never end.
+     */
     bool is_accepted = request == STATEDB_DEFRAGMENT ||
                        (request == STATEDB_PACK && !p->shrinks);
 

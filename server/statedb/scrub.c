@@ -74,8 +74,10 @@ static enum statedb_status check_free_list(struct statedb *db)
                      diskread_error_or(sqlite3_errstr(code)), code);
 }
 
-/* Checkpoint, and set *bytes to the size of the file. Returns false if that is
- * unknown, or if the WAL still has pages that the file lacks. */
+/*
+ * Checkpoint, and set *bytes to the size of the file. Returns false if that is
+ * unknown, or if the WAL still has pages that the file does not have.
+ */
 static bool measure_checkpointed_file(struct statedb *db, uint64_t *bytes)
 {
     sqlite3_file *file = NULL;

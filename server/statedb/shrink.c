@@ -57,8 +57,8 @@ bool statedb_read_bytes_in_use(struct statedb *db, uint64_t *bytes)
 
 /*
  * Return up to n free pages to the file system. SQLite moves the last pages of
- * the file into free places before them. Each move also changes the parent page
- * and SQLite's map of pages, so n is limited to half a transaction.
+ * the file into free pages before them. Each move also changes the parent page
+ * and SQLite's pointer map, so n is limited to half a transaction.
  */
 static enum statedb_status give_back(struct statedb *db, int64_t n)
 {

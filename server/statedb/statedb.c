@@ -1,11 +1,11 @@
 /*
  * statedb.c - the state machine's SQLite file.
  *
- * This file has the errors and the sizes. Each connection has one user. The
- * writer (the state thread, after loading) inserts and syncs. Only the writer
- * checkpoints, since SQLite before 3.51.3 can lose a WAL that two connections
- * reset. Each reader (a history thread) fetches one row at a time, and holds no
- * transaction between fetches.
+ * This file implements error reporting and size queries. Each connection has
+ * one user. The writer (the state thread, after loading) inserts and syncs.
+ * Only the writer checkpoints, since SQLite before 3.51.3 can lose a WAL that
+ * two connections reset. Each reader (a history thread) fetches one row at a
+ * time, and holds no transaction between fetches.
  */
 #include "server/statedb/statedb.h"
 
@@ -19,7 +19,7 @@
 /*
  * The size of an empty file: one page for each table with checksums; one each
  * for state, raft, checks and value_parts; three for the schema; and SQLite's
- * map of pages.
+ * pointer map.
  */
 #define EMPTY_BYTES ((uint64_t)(T_COUNT + 8) * STATEDB_PAGE_BYTES)
 

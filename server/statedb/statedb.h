@@ -6,8 +6,8 @@
  *
  * The state thread writes the file in large transactions. The file trails the
  * applied index by at most two seconds or a few MB, and the Raft log refills it
- * after a crash. Two threads (kvhistory.h) read old revisions and cold values,
- * each over a read-only connection of its own that never checkpoints.
+ * after a crash. The history threads (kvhistory.h) read old revisions and cold
+ * values, each over a separate read-only connection that never checkpoints.
  */
 #ifndef PAWL_STATEDB_H
 #define PAWL_STATEDB_H
@@ -76,7 +76,7 @@ enum statedb_status statedb_check_unused_pages(struct statedb *db);
  * or none, except that it may still have compacted revisions. State thread.
  * After STATEDB_FULL or STATEDB_LOCKED the file is as after a crash, and the
  * next call must have the same changesets. After any other failure the content
- * of the disk is unknown, so the process must end.
+ * of the disk is unknown, so the process must exit.
  */
 enum statedb_status statedb_write(struct statedb *db,
                                   struct changeset *const *changes, size_t n);
@@ -98,10 +98,10 @@ uint64_t statedb_scrub_run_ms(const struct statedb *db);
  * beyond its usual size, and otherwise 0. Any thread. */
 uint64_t statedb_pinned_wal_bytes(const struct statedb *db);
 
-/* What another process needs to continue a pass. */
+/* The state of a scrub pass, from which a later process can resume it. */
 struct statedb_scrub_pass {
-    int64_t last_revision; /* it ends there; 0: it has not begun */
-    struct kv_position at; /* it continues after this row */
+    int64_t last_revision; /* the pass ends here; 0: it has not begun */
+    struct kv_position at; /* the pass continues after this row */
     uint64_t run_ms;       /* see statedb_scrub_run_ms() */
 };
 /* The current pass. State thread. */
@@ -133,18 +133,22 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
 enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
                                    bool *more);
 
-/* What a step of packing begins. Each value includes the ones before it. */
+/*
+ * The work that a call of statedb_pack() requests. Each value includes the ones
+ * before it.
+ */
 enum statedb_packing {
-    STATEDB_CONTINUE,   /* nothing new */
-    STATEDB_PACK,       /* a pass, if rows were removed since the last one */
-    STATEDB_DEFRAGMENT, /* then all free pages go back to the file system */
+    STATEDB_CONTINUE, /* only continue the work in progress */
+    STATEDB_PACK,     /* a pass, if rows were removed since the last one */
+    /* afterwards, return all free pages to the file system. */
+    STATEDB_DEFRAGMENT,
 };
 
 /*
  * One step of packing, which moves the rows of sparse pages together so that
  * whole pages become free. *more is set if work is left. The step may be
  * retried after STATEDB_FULL or STATEDB_LOCKED. After any other failure the
- * process must end. State thread.
+ * process must exit. State thread.
  */
 enum statedb_status statedb_pack(struct statedb *db,
                                  enum statedb_packing request, bool *more);
@@ -170,11 +174,12 @@ enum statedb_status statedb_set_cluster(const char *path, uint64_t cluster_id,
 enum statedb_status statedb_read_ids(const char *path, uint64_t *cluster_id,
                                      uint64_t *member_id);
 
+struct sqlite3;
+
 /*
  * Check all rows of a file against their checksums. The file may belong to any
  * member, and must not change meanwhile. Any thread.
  */
-struct sqlite3;
 enum statedb_status statedb_verify(struct sqlite3 *connection, char *error,
                                    size_t error_size);
 
@@ -239,13 +244,16 @@ uint64_t statedb_generation(const struct statedb *db);
  */
 enum statedb_status statedb_rewrite(struct statedb *db, const char *path);
 
-/* The most threads that fetch for ranges and watches. */
+/* The maximum number of threads that fetch values for ranges and watches. */
 #define STATEDB_READERS 8
 
 /* The threads that fetch. Each has its own connection. */
 enum statedb_fetcher {
     STATEDB_FOR_READS, /* the first of the threads for ranges and watches */
-    /* For the entry that is applied next, and for elections. */
+    /*
+     * The thread that fetches for the Raft entry that is applied next, and for
+     * the Election API.
+     */
     STATEDB_FOR_ENTRIES = STATEDB_READERS,
     STATEDB_FETCHERS,
 };
@@ -253,7 +261,7 @@ enum statedb_fetcher {
 /*
  * Fill kv (memory from the arena) with the pair that was put at (mod_revision,
  * sub), which must exist. Returns false if the file or the disk is broken;
- * statedb_fetch_error() has the reason, and the process should end.
+ * statedb_fetch_error() has the reason, and the process should exit.
  *
  * One thread at a time for each fetcher. The call may wait for the disk, so the
  * main thread must not make it. No transaction stays open, and this never

@@ -131,8 +131,8 @@ static bool write_patiently(struct statethread *t, size_t n,
             has_logged = true;
         }
         /*
-         * Release the reserved disk space again, because it may have been
-         * reserved anew.
+         * Release the disk reserve again, because it may have been allocated
+         * again meanwhile.
          */
         if (st == STATEDB_FULL) {
             (void)space_release_reserve(t->space, "writing state.db");
@@ -238,7 +238,7 @@ struct statethread *statethread_new(struct event_base *base, struct statedb *db,
     t->on_persisted = on_persisted;
     t->context = context;
     pthread_mutex_init(&t->mutex, NULL);
-    /* Use the monotonic clock, because the wall clock may be set back. */
+    /* Use the monotonic clock, because the wall clock may jump backwards. */
     pthread_condattr_init(&attributes);
     pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
     pthread_cond_init(&t->stop, &attributes);

@@ -37,14 +37,14 @@ void statethread_write(struct statethread *t, struct changeset *c);
 /*
  * Run call() on the state thread, after everything that was queued before, then
  * done() on the main thread. call() should be short, because writes wait for
- * it. If it finds damage, the process ends.
+ * it. If it finds damage, the process exits.
  */
 void statethread_call(struct statethread *t,
                       void (*call)(void *context, struct statedb *db),
                       void (*done)(void *context), void *context);
 /*
  * Run the steps of statedb_pack() between the writes, until no work is left. If
- * a step finds no space or a lock, the work rests until the next call. So call
+ * a step finds no space or a lock, the work pauses until the next call. So call
  * this function regularly, if only with STATEDB_CONTINUE.
  */
 void statethread_pack(struct statethread *t, enum statedb_packing request);

@@ -28,7 +28,10 @@
 /* The WAL may exceed its usual size by one large value. */
 #define WAL_SPARE_PAGES (2 * STATEDB_PAGES_PER_MIB)
 
-/* Bind a row that q adds, with its checksum; the first column is at place. */
+/*
+ * Bind a row that q adds, with its checksum; the first column is at parameter
+ * index param.
+ */
 static bool bind_new_row(struct statedb *db, sqlite3_stmt *q, int place,
                          enum table_id t, const struct changeset_row *row)
 {
@@ -76,7 +79,7 @@ static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int place,
            statedb_bind_value(db, q, place, row);
 }
 
-/* Insert all waiting revisions; each run of q inserts n_a_run of them. */
+/* Insert all waiting revisions; each run of q inserts n_per_run of them. */
 static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
 {
     /* With a remainder, the last rows would not be inserted. */
@@ -94,8 +97,8 @@ static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
 }
 
 /*
- * Queue a revision for a multi-row insert. A large row is inserted at once, so
- * that one statement changes only a few pages.
+ * Queue a revision for a multi-row insert. A large row is inserted immediately,
+ * so that one statement changes only a few pages.
  */
 static bool write_kv(struct statedb *db, const struct changeset_row *row)
 {
@@ -263,8 +266,8 @@ uint64_t statedb_pinned_wal_bytes(const struct statedb *db)
 }
 
 /*
- * Checkpoint the WAL. Returns a code of SQLite, which is SQLITE_OK if another
- * connection holds a lock.
+ * Checkpoint the WAL. Returns an SQLite result code, which is SQLITE_OK if
+ * another connection holds a lock.
  *
  * A fetch that began before the last commit would keep frames from being
  * copied. One that began before the checkpoint would keep the next write from
@@ -302,7 +305,7 @@ static int checkpoint(struct statedb *db)
  * Restart a checkpointed WAL, with a write that changes nothing. Until then its
  * frames are valid. If one of them were damaged after a crash, SQLite would
  * copy only the frames before it into the file again, and so overwrite intact
- * pages with older ones. Returns a code of SQLite.
+ * pages with older ones. Returns an SQLite result code.
  */
 static int restart_wal(struct statedb *db)
 {
