@@ -16,7 +16,7 @@ ctl_as root put /shop/k v
 uid=$(first_pod)
 start_writers
 
-step "replicas is raised" follow_the_document "More or fewer members"
+step "replicas is raised" follow_the_document "Scale the cluster"
 step "there are five voters" settles 5
 step "the last member leads" eventually ctl_as root move-leader pawl-4 --cluster
 step "replicas is lowered" upgrade --wait --set replicas=2
