@@ -129,7 +129,7 @@ for name in n1 n2 n3; do
     [ "$name" = n3 ] || check "$name: the status names a missing member" \
         shows "$name" StatusText '*waiting*initial-cluster*refused'
 done
-check "users" on desk "$(guide install.md '4. Turn on users')"
+check "users" on desk "$(guide install.md '4. Enable authentication and RBAC')"
 check "a fenced write" on desk "cd pawl; $(guide install.md '5. Use it')"
 check "an old token is refused" on desk "($(guide install.md '5. Use it' 2)) || [ \$? = 7 ]"
 check "only the first write was applied" result_is 42
@@ -214,7 +214,7 @@ check "the restored cluster has the old value" until_true result_is 42
 # The flags of n2 no longer give the id of the cluster.
 on n2 'systemctl stop pawld; rm -r /var/lib/pawl'
 check "n2 has lost its data, and joins again" on n2 "$(guide install.md 'At the same address')"
-check "doctor finds no problem there" until_true on n2 "$(guide install.md 'If something fails')"
+check "doctor finds no problem there" until_true on n2 "$(guide install.md 'Troubleshooting')"
 
 # ---- the unit of Debian's etcd --------------------------------------------------
 check "etcd.service works with the path of pawld" on n3 '

@@ -251,7 +251,7 @@ kill -9 -- "-$(cat "$dir/$second/pid")" "-$(cat "$dir/leader2/pid")"
 member_restart "$dir" "$dead"
 until_true pawlctl endpoint health >>"$dir/start.log" 2>&1
 check "upgrading.md: the checks before an upgrade" \
-    until_true run backup 'upgrading.md: A rolling upgrade'
+    until_true run backup 'upgrading.md: Perform a rolling upgrade'
 for n in '' ' 2' ' 3' ' 4' ' 5' ' 6' ' 7'; do
     check "pawlctl.1: example$n" until_true run manual "pawlctl.1: EXAMPLES$n"
 done
@@ -259,7 +259,7 @@ check "pawlctl.1: the change is undone" value_is shop/workers 8
 check "pawlctl.1: the job has run" test -s "$dir/manual/report.txt"
 at="s/REVISION/$(pawlctl get a -w json | jq .header.revision)/"
 check "compaction.md: hashes" until_true run job 'compaction.md: Compare the members' "$at"
-check "compaction.md: by hand" run job 'compaction.md: By hand' "$at"
+check "compaction.md: by hand" run job 'compaction.md: Manual compaction' "$at"
 
 check "history.md: look back" run job 'history.md: Look back, and undo' "s/--at 10m/--at 0s/"
 check "history.md: the change is undone" value_is app/workers 4
@@ -362,7 +362,7 @@ check "operating.md: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/ou
 check "compaction.md: an alarm" run job 'compaction.md: Alarms' "$machines"
 check "compaction.md: it makes the cluster read-only" fails_with 'corrupt cluster' ctl put a b
 pawlctl --command-timeout 100s alarm disarm >>"$dir/start.log" 2>&1
-users='operating.md: Users and passwords'
+users='operating.md: Set up RBAC with users and roles'
 check "operating.md: users need passwords" fails run job "$users" </dev/null
 check "operating.md: authentication stays off then" serves
 # Each pawlctl reads all of its input, so each gets its own.

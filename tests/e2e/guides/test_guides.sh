@@ -46,7 +46,7 @@ begin_with_nothing() {
     for n in "${members[@]}"; do
         step "n$n starts" on "n$n" "$(block install '3. Start the members 3')"
     done
-    step "users" on desk "$(block install '4. Turn on users')"
+    step "users" on desk "$(block install '4. Enable authentication and RBAC')"
 }
 
 # ---- migrating.md ---------------------------------------------------------------
@@ -149,7 +149,7 @@ use_and_monitor() {
 doctor_prints() { as_root 'pawlctl doctor || true' && grep -q "$1" "$dir/output"; }
 
 follow_the_guide_to_secrets() {
-    as_root "$(block tls 'The first certificates 2'; block tls 'Add or change the cluster secret')"
+    as_root "$(block tls 'Set up mTLS 2'; block tls 'Add or change the cluster secret')"
 }
 
 add_and_change_the_secret() {
@@ -172,7 +172,7 @@ add_and_change_the_secret() {
 # After a migration, the members have the port 12380.
 renew_and_restore() {
     local n
-    step "certificates are renewed" as_root "$(block tls 'The first certificates 2')
+    step "certificates are renewed" as_root "$(block tls 'Set up mTLS 2')
         clients=
         $(block tls 'Renew certificates'; block tls 'Renew certificates 2')"
     step "Prometheus has its new one" on prometheus \
@@ -190,7 +190,7 @@ renew_and_restore() {
     done
     step "the mistake is undone" root_reads app/result 42
     step "a backup after the restore" on n1 'systemctl start pawl-backup'
-    step "doctor finds no problem" until_true on n1 "$(block install 'If something fails')"
+    step "doctor finds no problem" until_true on n1 "$(block install 'Troubleshooting')"
 }
 
 reader=install.md

@@ -112,4 +112,4 @@ configure() {
 
 start() { on "$1" "$(guide install.md '3. Start the members' 3)"; }
 
-turn_on_users() { on desk "$(guide install.md '4. Turn on users')"; }
+turn_on_users() { on desk "$(guide install.md '4. Enable authentication and RBAC')"; }

@@ -14,7 +14,7 @@ block() { guide tls.md "$@" | sed 's/10\.0\./127.0./g'; } # HEADING N
 
 # run COMMANDS: in the directory of the CA, with the function send
 run() {
-    env -C "$dir/ca" bash -ec "$(block 'The first certificates' 2); $1" >>"$dir/commands.log"
+    env -C "$dir/ca" bash -ec "$(block 'Set up mTLS' 2); $1" >>"$dir/commands.log"
 }
 
 follow() { # HEADING N
@@ -37,7 +37,7 @@ cat >"$dir/bin/ssh" <<END
 exec sh -c "\${2//\/etc\/pawl/$dir/\$1}"
 END
 chmod +x "$dir/bin/ssh"
-follow 'The first certificates' 1 || exit
+follow 'Set up mTLS' 1 || exit
 cp "$dir"/ca/{ca.crt,root.crt,root.key} "$dir/127.0.1.1"
 cp -r "$dir/ca" "$dir/old"
 

@@ -84,9 +84,9 @@ check "a break ends the wait" on desk 'pawlctl lock-break known --reason failove
 # ---- grow again -----------------------------------------------------------------
 voters=(s1)
 for n in 2 3; do
-    check "s$n is added" follow desk 'Grow again' 1 "s/s2/s$n/; s/10.0.1.2/10.0.1.$n/"
+    check "s$n is added" follow desk 'Restore redundancy' 1 "s/s2/s$n/; s/10.0.1.2/10.0.1.$n/"
     configure "s$n"
-    check "s$n starts" follow "s$n" 'Grow again' 2
+    check "s$n starts" follow "s$n" 'Restore redundancy' 2
     voters+=("s$n")
     check "s$n becomes a voter" until_true voters_are "${voters[@]}"
 done
@@ -114,11 +114,12 @@ done
 
 # ---- move back ------------------------------------------------------------------
 for n in 1 2 3; do
-    check "n$n is to replace s$n" follow desk 'Move back' 1 "s/s1 n1/s$n n$n/; s/10.0.0.1/10.0.0.$n/"
-    check "n$n starts" follow "n$n" 'Move back' 2
+    check "n$n is to replace s$n" follow desk 'Fail back' 1 \
+        "s/s1 n1/s$n n$n/; s/10.0.0.1/10.0.0.$n/"
+    check "n$n starts" follow "n$n" 'Fail back' 2
     check "s$n stops" until_true fails on "s$n" 'systemctl status pawld'
     voters=("${voters[@]:1}" "n$n")
-    [ "$n" -ne 1 ] || check "the workstation uses the first site" follow desk 'Move back' 3
+    [ "$n" -ne 1 ] || check "the workstation uses the first site" follow desk 'Fail back' 3
     check "n$n has taken its place" until_true voters_are "${voters[@]}"
 done
 check "it has the data of the second site" prints_on '^new$' desk 'pawlctl get app/a'

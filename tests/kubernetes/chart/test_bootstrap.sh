@@ -19,7 +19,7 @@ check "Helm names the command" grep -q 'exec pawl-0 -- pawld --init' helm.log
 step "the pods wait again" all_wait_for_init
 check "none is ready" has_ready_pods 0
 
-step "the operator asks for a cluster" follow_the_document "How a cluster is created"
+step "the operator asks for a cluster" follow_the_document "Bootstrap a cluster"
 step "there are three voters" settles 3
 check "a second request is refused" \
-    fails_with "is not new" follow_the_document "How a cluster is created"
+    fails_with "is not new" follow_the_document "Bootstrap a cluster"

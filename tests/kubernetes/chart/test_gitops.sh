@@ -51,7 +51,7 @@ check "another number is refused while no member responds" hook_refuses replicas
 step "the hook lets the next sync pass" sync replicas=3
 step "the pods are deleted" follow_the_document Upgrades
 step "they wait for the operator" all_wait_for_init
-step "the operator asks for a cluster" follow_the_document "How a cluster is created"
+step "the operator asks for a cluster" follow_the_document "Bootstrap a cluster"
 step "there are three voters" settles 3
 
 ids=$(pod_ids)

@@ -17,7 +17,7 @@ cp ca.crt root
 cp root.crt root/tls.crt
 cp root.key root/tls.key
 step "the pods wait for the operator" all_wait_for_init
-step "the operator asks for a cluster" follow_the_document "How a cluster is created"
+step "the operator asks for a cluster" follow_the_document "Bootstrap a cluster"
 step "there are three voters" settles 3
 step "a certificate is renewed" follow_the_document "Without Helm" 2
 check "the pods use the new one" eventually serves_the_certificate
