@@ -147,7 +147,7 @@ static char *lock_directory(struct start *s, bool create)
 static char *list_files(struct start *s)
 {
     datadir_release(&s->dir);
-    if (datadir_look(&s->dir, s->config.options->member_dir, NULL) !=
+    if (datadir_probe(&s->dir, s->config.options->member_dir, NULL) !=
         DATADIR_OK) {
         return mem_strdup(s->dir.error);
     }

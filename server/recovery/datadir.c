@@ -20,55 +20,55 @@
 #include "server/recovery/replace.h"
 #include "server/statedb/dump.h"
 
-typedef struct finding step(struct datadir *d);
+typedef struct diagnosis step(struct datadir *d);
 
 /* ---- repairs of state.db ------------------------------------------------- */
 
-static struct finding set_state_aside(struct datadir *d)
+static struct diagnosis set_state_aside(struct datadir *d)
 {
-    return finding_of_error(replace_set_aside(d->state_path));
+    return diagnosis_from_error(replace_set_aside(d->state_path));
 }
 
 /* No part of a damaged state is ever served. The member starts with an empty
  * state, and applies its log again or requests a snapshot. */
-static struct finding start_with_empty_state(struct datadir *d)
+static struct diagnosis start_with_empty_state(struct datadir *d)
 {
-    struct finding f = set_state_aside(d);
+    struct diagnosis diag = set_state_aside(d);
 
-    if (f.kind == FOUND_NOTHING) {
-        f = inspect_open_state(d);
+    if (diag.kind == DIAG_OK) {
+        diag = inspect_open_state(d);
     }
     /* A new file is damaged too, so the disk is at fault: give up. */
-    if (f.kind == FOUND_STATE_DAMAGED) {
-        f.kind = FOUND_ERROR;
+    if (diag.kind == DIAG_STATE_DAMAGED) {
+        diag.kind = DIAG_ERROR;
     }
-    return f;
+    return diag;
 }
 
 /* The new file is verified, because the copy keeps damage that no checksum
  * shows, such as NULL in place of 0. With such damage each snapshot would fail,
  * and would ask for another rewrite. */
-static struct finding rewrite_state(struct datadir *d)
+static struct diagnosis rewrite_state(struct datadir *d)
 {
     char *draft = replace_begin(d->state_path);
     enum statedb_status st = statedb_rewrite(d->statedb, draft);
-    struct finding f =
-        finding_make(FOUND_ERROR, "%s", statedb_error(d->statedb));
+    struct diagnosis diag =
+        diagnosis_make(DIAG_ERROR, "%s", statedb_error(d->statedb));
 
     if (st == STATEDB_OK) {
-        st = statedb_verify_file(draft, f.text, sizeof(f.text));
+        st = statedb_verify_file(draft, diag.text, sizeof(diag.text));
     }
     free(draft);
     inspect_close_state(d);
     if (st != STATEDB_OK) {
         replace_cancel(d->state_path);
-        f.kind = st == STATEDB_CORRUPT ? FOUND_STATE_DAMAGED : FOUND_ERROR;
-        return f;
+        diag.kind = st == STATEDB_CORRUPT ? DIAG_STATE_DAMAGED : DIAG_ERROR;
+        return diag;
     }
     log_line(LOG_WARN, "state.db can be read but not written: its rows are "
                        "copied to a new file");
-    f = finding_of_error(replace_commit(d->state_path));
-    return f.kind == FOUND_NOTHING ? inspect_open_state(d) : f;
+    diag = diagnosis_from_error(replace_commit(d->state_path));
+    return diag.kind == DIAG_OK ? inspect_open_state(d) : diag;
 }
 
 /* ---- the decision -------------------------------------------------------- */
@@ -92,34 +92,33 @@ static const struct rule {
      */
     step *remedy;
 } rules[] = {
-    [FOUND_NOTHING] = {.status = DATADIR_OK},
-    [FOUND_ERROR] = {.status = DATADIR_FAILED},
-    [FOUND_NEWER_DATA] = {.status = DATADIR_TOO_NEW},
-    [FOUND_REMOVAL] = {.status = DATADIR_REMOVED},
+    [DIAG_OK] = {.status = DATADIR_OK},
+    [DIAG_ERROR] = {.status = DATADIR_FAILED},
+    [DIAG_NEWER_DATA] = {.status = DATADIR_TOO_NEW},
+    [DIAG_REMOVED] = {.status = DATADIR_REMOVED},
 
     /* README.md, rule 3: a lost state is replaced by an ordinary snapshot. */
-    [FOUND_STATE_DAMAGED] = {.needs_other_copy = true,
-                             .warning = "it is set aside and rebuilt",
-                             .remedy = start_with_empty_state},
-    [FOUND_STATE_UNWRITABLE] = {.remedy = rewrite_state},
-    [FOUND_STATE_DIVERGED] = {.warning = "it is set aside",
-                              .remedy = set_state_aside},
-    [FOUND_STATE_BEHIND_LOG] =
-        {.needs_others = true,
-         .warning = "requesting a snapshot from another member"},
+    [DIAG_STATE_DAMAGED] = {.needs_other_copy = true,
+                            .warning = "it is set aside and rebuilt",
+                            .remedy = start_with_empty_state},
+    [DIAG_STATE_UNWRITABLE] = {.remedy = rewrite_state},
+    [DIAG_STATE_DIVERGED] = {.warning = "it is set aside",
+                             .remedy = set_state_aside},
+    [DIAG_STATE_BEHIND_LOG] = {.needs_others = true,
+                               .warning =
+                                   "requesting a snapshot from another member"},
 
-    [FOUND_LOG_MISSING] = {.status = DATADIR_DAMAGED, .needs_metadata = true},
-    [FOUND_LOG_UNREADABLE] = {.status = DATADIR_DAMAGED,
-                              .needs_metadata = true},
-    [FOUND_LOG_DAMAGED] = {.status = DATADIR_DAMAGED},
+    [DIAG_LOG_MISSING] = {.status = DATADIR_DAMAGED, .needs_metadata = true},
+    [DIAG_LOG_UNREADABLE] = {.status = DATADIR_DAMAGED, .needs_metadata = true},
+    [DIAG_LOG_DAMAGED] = {.status = DATADIR_DAMAGED},
 
-    [FOUND_SALVAGE_COMPLETE] = {.warning = REPAIRING},
+    [DIAG_SALVAGE_COMPLETE] = {.warning = REPAIRING},
     /* Rule 1: damaged entries are fetched. */
-    [FOUND_SALVAGE_WITH_GAPS] = {.needs_others = true, .warning = REPAIRING},
+    [DIAG_SALVAGE_WITH_GAPS] = {.needs_others = true, .warning = REPAIRING},
     /* Rule 2: the member starts in the next term, and abstains. */
-    [FOUND_SALVAGE_WITHOUT_END] = {.needs_others = true,
-                                   .needs_metadata = true,
-                                   .warning = REPAIRING},
+    [DIAG_SALVAGE_WITHOUT_END] = {.needs_others = true,
+                                  .needs_metadata = true,
+                                  .warning = REPAIRING},
 };
 
 static bool has_metadata(const struct datadir *d)
@@ -132,7 +131,7 @@ static bool can_ask_others(const struct datadir *d)
     return d->others.n > 0 && !d->config.force;
 }
 
-static void advise_restore(struct datadir *d, const struct finding *f)
+static void advise_restore(struct datadir *d, const struct diagnosis *f)
 {
     (void)snprintf(
         d->error, sizeof(d->error),
@@ -142,7 +141,7 @@ static void advise_restore(struct datadir *d, const struct finding *f)
         f->text, d->path);
 }
 
-static void advise_replacement(struct datadir *d, const struct finding *f)
+static void advise_replacement(struct datadir *d, const struct diagnosis *f)
 {
     (void)snprintf(d->error, sizeof(d->error),
                    "%.250s; the file '" METADATA_FILE "' is missing or damaged "
@@ -162,32 +161,32 @@ static bool lacks_source(const struct datadir *d, const struct rule *rule)
     return rule->needs_other_copy && inspect_state_is_only_copy(d);
 }
 
-static enum datadir_status decide(struct datadir *d, struct finding f)
+static enum datadir_status decide(struct datadir *d, struct diagnosis diag)
 {
-    const struct rule *rule = &rules[f.kind];
+    const struct rule *rule = &rules[diag.kind];
 
-    ASSERT((size_t)f.kind < ARRAY_LENGTH(rules));
+    ASSERT((size_t)diag.kind < ARRAY_LENGTH(rules));
     if (lacks_source(d, rule)) {
-        advise_restore(d, &f);
+        advise_restore(d, &diag);
         return DATADIR_BEYOND_REPAIR;
     }
     if (rule->needs_metadata && !has_metadata(d)) {
-        advise_replacement(d, &f);
+        advise_replacement(d, &diag);
         return DATADIR_BEYOND_REPAIR;
     }
     if (rule->warning != NULL) {
-        log_line(LOG_WARN, "%s; %s", f.text, rule->warning);
+        log_line(LOG_WARN, "%s; %s", diag.text, rule->warning);
     }
     if (rule->remedy != NULL) {
-        struct finding next = rule->remedy(d);
+        struct diagnosis next = rule->remedy(d);
 
-        ASSERT(next.kind < f.kind); /* so the recursion ends */
+        ASSERT(next.kind < diag.kind); /* so the recursion ends */
         return decide(d, next);
     }
     if (rule->status == DATADIR_DAMAGED) {
-        d->damage = f;
+        d->damage = diag;
     } else if (rule->status != DATADIR_OK) {
-        (void)snprintf(d->error, sizeof(d->error), "%s", f.text);
+        (void)snprintf(d->error, sizeof(d->error), "%s", diag.text);
     }
     return rule->status;
 }
@@ -236,16 +235,16 @@ static void check_invariants(const struct datadir *d)
     }
 }
 
-static struct finding finish_replacements(struct datadir *d)
+static struct diagnosis finish_replacements(struct datadir *d)
 {
     char *error = replace_recover(d->raft_path);
 
-    return finding_of_error(error != NULL ? error
-                                          : replace_recover(d->state_path));
+    return diagnosis_from_error(error != NULL ? error
+                                              : replace_recover(d->state_path));
 }
 
-enum datadir_status datadir_look(struct datadir *d, const char *path,
-                                 const char *vfs)
+enum datadir_status datadir_probe(struct datadir *d, const char *path,
+                                  const char *vfs)
 {
     static step *const steps[] = {finish_replacements, inspect_names, NULL};
 
@@ -257,20 +256,20 @@ enum datadir_status datadir_look(struct datadir *d, const char *path,
 }
 
 /* A marker is removed only after the repair that it requests is durable. */
-static struct finding remove_diverged_marker(struct datadir *d)
+static struct diagnosis remove_diverged_marker(struct datadir *d)
 {
-    return finding_of_error(markers_remove(d->path, MARKER_DIVERGED));
+    return diagnosis_from_error(markers_remove(d->path, MARKER_DIVERGED));
 }
 
-static struct finding remove_rewrite_marker(struct datadir *d)
+static struct diagnosis remove_rewrite_marker(struct datadir *d)
 {
-    return finding_of_error(markers_remove(d->path, MARKER_REWRITE_STATE));
+    return diagnosis_from_error(markers_remove(d->path, MARKER_REWRITE_STATE));
 }
 
 /* Term and vote are written to raft.db first, and then to "metadata". After a
  * crash between the two writes, "metadata" is older than raft.db, or it is up
  * to date but its rename is not synced yet. */
-static struct finding update_metadata(struct datadir *d)
+static struct diagnosis update_metadata(struct datadir *d)
 {
     const struct metadata m = {.cluster_id = d->cluster_id,
                                .member_id = d->member_id,
@@ -285,17 +284,17 @@ static struct finding update_metadata(struct datadir *d)
      * exceed the term in that file.
      */
     if (d->config.force) {
-        return NO_FINDING;
+        return NO_FAULT;
     }
     error = is_same ? files_sync_directory(d->raft_path)
                     : metadata_write(d->path, &m);
     if (error != 0) {
-        return finding_make(FOUND_ERROR,
-                            "cannot write %s/" METADATA_FILE ": %s", d->path,
-                            strerror(error));
+        return diagnosis_make(DIAG_ERROR,
+                              "cannot write %s/" METADATA_FILE ": %s", d->path,
+                              strerror(error));
     }
     d->metadata = m;
-    return NO_FINDING;
+    return NO_FAULT;
 }
 
 static enum datadir_status load_log(struct datadir *d)
@@ -381,7 +380,7 @@ enum datadir_status datadir_begin_next_term(struct datadir *d,
     return DATADIR_OK;
 }
 
-static struct finding replace_log(struct datadir *d)
+static struct diagnosis replace_log(struct datadir *d)
 {
     const struct raft_store_content *log = &d->salvage.log;
     char *error;
@@ -389,7 +388,7 @@ static struct finding replace_log(struct datadir *d)
     if ((error = replace_write_log(inspect_log_options(d), log)) != NULL ||
         (error = replace_commit(d->raft_path)) != NULL ||
         (error = markers_remove(d->path, MARKER_REWRITE_LOG)) != NULL) {
-        return finding_of_error(error);
+        return diagnosis_from_error(error);
     }
     if (d->salvage.has_end) {
         log_line(LOG_INFO,
@@ -403,7 +402,7 @@ static struct finding replace_log(struct datadir *d)
                  "of term %" PRIu64 " or later is committed in it",
                  inspect_last_index(log), log->abstain_term);
     }
-    return NO_FINDING;
+    return NO_FAULT;
 }
 
 enum datadir_status datadir_repair_end(struct datadir *d)
@@ -431,7 +430,7 @@ enum datadir_status datadir_repair_end(struct datadir *d)
     }
     /* The new file is damaged too, so the disk is at fault: give up. */
     if (status == DATADIR_DAMAGED) {
-        return decide(d, finding_make(FOUND_ERROR, "%s", d->damage.text));
+        return decide(d, diagnosis_make(DIAG_ERROR, "%s", d->damage.text));
     }
     return status;
 }

@@ -51,33 +51,33 @@ enum datadir_status {
  * The result of one startup check. The table rules[] in datadir.c maps each
  * kind to an action.
  */
-enum finding_kind {
-    FOUND_NOTHING,
-    FOUND_ERROR, /* an I/O error, or a fault that only the operator can fix */
-    FOUND_NEWER_DATA,
-    FOUND_REMOVAL,
+enum diagnosis_kind {
+    DIAG_OK,
+    DIAG_ERROR, /* an I/O error, or a fault that only the operator can fix */
+    DIAG_NEWER_DATA,
+    DIAG_REMOVED,
 
-    FOUND_STATE_DAMAGED,
-    FOUND_STATE_UNWRITABLE, /* see MARKER_REWRITE_STATE */
-    FOUND_STATE_DIVERGED,   /* see MARKER_DIVERGED */
+    DIAG_STATE_DAMAGED,
+    DIAG_STATE_UNWRITABLE, /* see MARKER_REWRITE_STATE */
+    DIAG_STATE_DIVERGED,   /* see MARKER_DIVERGED */
     /* The entries that state.db does not have are compacted. */
-    FOUND_STATE_BEHIND_LOG,
+    DIAG_STATE_BEHIND_LOG,
 
-    FOUND_LOG_MISSING,
-    FOUND_LOG_UNREADABLE, /* raft.db cannot be opened */
+    DIAG_LOG_MISSING,
+    DIAG_LOG_UNREADABLE, /* raft.db cannot be opened */
     /* raft.db can be opened, but is damaged, unwritable or outdated. */
-    FOUND_LOG_DAMAGED,
+    DIAG_LOG_DAMAGED,
 
     /*
      * These kinds describe the salvage: what can still be read of such a log.
      */
-    FOUND_SALVAGE_COMPLETE,
-    FOUND_SALVAGE_WITH_GAPS,   /* some entries must be fetched */
-    FOUND_SALVAGE_WITHOUT_END, /* the last entries or a vote may be lost */
+    DIAG_SALVAGE_COMPLETE,
+    DIAG_SALVAGE_WITH_GAPS,   /* some entries must be fetched */
+    DIAG_SALVAGE_WITHOUT_END, /* the last entries or a vote may be lost */
 };
 
-struct finding {
-    enum finding_kind kind;
+struct diagnosis {
+    enum diagnosis_kind kind;
     char text[DATADIR_ERROR_BYTES]; /* what is wrong, with which file */
 };
 
@@ -101,7 +101,7 @@ struct datadir_config {
 struct datadir {
     char *path, *raft_path, *state_path;
     char *vfs;               /* NULL: the default */
-    bool has_log, has_state; /* the files that datadir_look() has found */
+    bool has_log, has_state; /* the files that datadir_probe() has found */
     struct datadir_config config;
     char error[DATADIR_ERROR_BYTES];
 
@@ -120,14 +120,14 @@ struct datadir {
     struct metadata metadata; /* zero if its file is missing or damaged */
 
     /* These fields are used for a repair. */
-    struct finding damage; /* the reason for DATADIR_DAMAGED */
+    struct diagnosis damage; /* the reason for DATADIR_DAMAGED */
     struct raft_store_salvage salvage;
     struct members others; /* the members that can be asked for help */
 };
 
 /* d must be zero-initialised. path and vfs are copied. */
-enum datadir_status datadir_look(struct datadir *d, const char *path,
-                                 const char *vfs);
+enum datadir_status datadir_probe(struct datadir *d, const char *path,
+                                  const char *vfs);
 enum datadir_status datadir_load(struct datadir *d,
                                  const struct datadir_config *config);
 

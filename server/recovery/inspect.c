@@ -17,24 +17,25 @@
 #include "server/recovery/claim.h"
 #include "server/recovery/markers.h"
 
-struct finding finding_make(enum finding_kind kind, const char *format, ...)
+struct diagnosis diagnosis_make(enum diagnosis_kind kind, const char *format,
+                                ...)
 {
-    struct finding f = {.kind = kind};
+    struct diagnosis diag = {.kind = kind};
     va_list args;
 
     va_start(args, format);
-    (void)vsnprintf(f.text, sizeof(f.text), format, args);
+    (void)vsnprintf(diag.text, sizeof(diag.text), format, args);
     va_end(args);
-    return f;
+    return diag;
 }
 
-struct finding finding_of_error(char *error)
+struct diagnosis diagnosis_from_error(char *error)
 {
-    struct finding f =
-        error != NULL ? finding_make(FOUND_ERROR, "%s", error) : NO_FINDING;
+    struct diagnosis diag =
+        error != NULL ? diagnosis_make(DIAG_ERROR, "%s", error) : NO_FAULT;
 
     free(error);
-    return f;
+    return diag;
 }
 
 /* ---- which files exist --------------------------------------------------- */
@@ -107,9 +108,9 @@ static char *check_names(struct datadir *d)
     return check_no_leftovers(d->path);
 }
 
-struct finding inspect_names(struct datadir *d)
+struct diagnosis inspect_names(struct datadir *d)
 {
-    return finding_of_error(check_names(d));
+    return diagnosis_from_error(check_names(d));
 }
 
 /* ---- the identity -------------------------------------------------------- */
@@ -119,16 +120,16 @@ struct finding inspect_names(struct datadir *d)
  * cannot be read is an error, because it may have a vote that raft.db does not
  * have.
  */
-struct finding inspect_metadata(struct datadir *d)
+struct diagnosis inspect_metadata(struct datadir *d)
 {
     enum smallfile_status st = metadata_read(d->path, &d->metadata);
 
     if (st == SMALLFILE_FAILED) {
-        return finding_make(FOUND_ERROR,
-                            "cannot read %s/" METADATA_FILE
-                            ": %s; without it this member does not know "
-                            "whether a vote is missing in raft.db",
-                            d->path, strerror(errno));
+        return diagnosis_make(DIAG_ERROR,
+                              "cannot read %s/" METADATA_FILE
+                              ": %s; without it this member does not know "
+                              "whether a vote is missing in raft.db",
+                              d->path, strerror(errno));
     }
     if (st == SMALLFILE_DAMAGED) {
         log_line(LOG_WARN, "%s/" METADATA_FILE " is damaged", d->path);
@@ -137,7 +138,7 @@ struct finding inspect_metadata(struct datadir *d)
         d->cluster_id = d->metadata.cluster_id;
         d->member_id = d->metadata.member_id;
     }
-    return NO_FINDING;
+    return NO_FAULT;
 }
 
 struct raft_store_options inspect_log_options(const struct datadir *d)
@@ -164,7 +165,7 @@ static void checkpoint_state(const struct datadir *d)
 
 /* A missing raft.db is not created here, because a later start would take the
  * empty file for the log of a member that has never voted. */
-struct finding inspect_log_file(struct datadir *d)
+struct diagnosis inspect_log_file(struct datadir *d)
 {
     struct raft_store_options options = inspect_log_options(d);
     char why[DATADIR_ERROR_BYTES];
@@ -181,16 +182,16 @@ struct finding inspect_log_file(struct datadir *d)
     case RAFT_STORE_OK:
         break;
     case RAFT_STORE_MISSING:
-        return finding_make(
-            FOUND_LOG_MISSING,
+        return diagnosis_make(
+            DIAG_LOG_MISSING,
             "%s is missing or empty: this member has lost its Raft log",
             d->raft_path);
     case RAFT_STORE_CORRUPT:
-        return finding_make(FOUND_LOG_UNREADABLE, "%s", why);
+        return diagnosis_make(DIAG_LOG_UNREADABLE, "%s", why);
     case RAFT_STORE_VERSION:
-        return finding_make(FOUND_NEWER_DATA, "%s", why);
+        return diagnosis_make(DIAG_NEWER_DATA, "%s", why);
     default:
-        return finding_make(FOUND_ERROR, "%s", why);
+        return diagnosis_make(DIAG_ERROR, "%s", why);
     }
     d->cluster_id = raft_store_cluster_id(d->store);
     d->member_id = raft_store_member_id(d->store);
@@ -200,20 +201,20 @@ struct finding inspect_log_file(struct datadir *d)
         d->metadata = (struct metadata){0};
     }
     return raft_store_is_removed(d->store)
-               ? (struct finding){.kind = FOUND_REMOVAL}
-               : NO_FINDING;
+               ? (struct diagnosis){.kind = DIAG_REMOVED}
+               : NO_FAULT;
 }
 
 /* ---- the state ----------------------------------------------------------- */
 
-struct finding inspect_divergence(struct datadir *d)
+struct diagnosis inspect_divergence(struct datadir *d)
 {
     if (markers_have(d->path, MARKER_DIVERGED) && files_exist(d->state_path)) {
-        return finding_make(
-            FOUND_STATE_DIVERGED,
+        return diagnosis_make(
+            DIAG_STATE_DIVERGED,
             "state.db differs from that of a majority of the members");
     }
-    return NO_FINDING;
+    return NO_FAULT;
 }
 
 void inspect_close_state(struct datadir *d)
@@ -226,19 +227,19 @@ void inspect_close_state(struct datadir *d)
     d->log_start = (struct statedb_log_start){0};
 }
 
-static struct finding state_failure(enum statedb_status st, const char *why)
+static struct diagnosis state_failure(enum statedb_status st, const char *why)
 {
     if (st == STATEDB_VERSION) {
-        return finding_make(FOUND_NEWER_DATA, "%s", why);
+        return diagnosis_make(DIAG_NEWER_DATA, "%s", why);
     }
-    return finding_make(
-        st == STATEDB_CORRUPT ? FOUND_STATE_DAMAGED : FOUND_ERROR, "%s", why);
+    return diagnosis_make(
+        st == STATEDB_CORRUPT ? DIAG_STATE_DAMAGED : DIAG_ERROR, "%s", why);
 }
 
-struct finding inspect_open_state(struct datadir *d)
+struct diagnosis inspect_open_state(struct datadir *d)
 {
     char why[DATADIR_ERROR_BYTES];
-    struct finding f;
+    struct diagnosis diag;
     enum statedb_status st =
         statedb_open(d->state_path, d->vfs, d->cluster_id, d->member_id,
                      &d->statedb, why, sizeof(why));
@@ -258,34 +259,35 @@ struct finding inspect_open_state(struct datadir *d)
      * startup before this point.
      */
     if (applier_level(d->applier) > d->config.level) {
-        f = finding_make(FOUND_NEWER_DATA, DATADIR_TOO_NEW_FORMAT, d->path,
-                         d->config.level);
+        diag = diagnosis_make(DIAG_NEWER_DATA, DATADIR_TOO_NEW_FORMAT, d->path,
+                              d->config.level);
     } else if (st != STATEDB_OK) {
-        f = state_failure(st, statedb_error(d->statedb));
+        diag = state_failure(st, statedb_error(d->statedb));
     } else {
-        return NO_FINDING;
+        return NO_FAULT;
     }
     inspect_close_state(d);
-    return f;
+    return diag;
 }
 
-struct finding inspect_state_file(struct datadir *d)
+struct diagnosis inspect_state_file(struct datadir *d)
 {
-    struct finding f = inspect_open_state(d);
+    struct diagnosis diag = inspect_open_state(d);
     enum statedb_status st;
 
-    if (f.kind != FOUND_NOTHING) {
-        return f;
+    if (diag.kind != DIAG_OK) {
+        return diag;
     }
     st = statedb_check_unused_pages(d->statedb);
     if (st == STATEDB_CORRUPT || markers_have(d->path, MARKER_REWRITE_STATE)) {
-        return (struct finding){.kind = FOUND_STATE_UNWRITABLE};
+        return (struct diagnosis){.kind = DIAG_STATE_UNWRITABLE};
     }
-    return st == STATEDB_OK ? f : state_failure(st, statedb_error(d->statedb));
+    return st == STATEDB_OK ? diag
+                            : state_failure(st, statedb_error(d->statedb));
 }
 
-struct finding inspect_as_snapshot(const struct datadir *d,
-                                   struct raft_snapshot *s)
+struct diagnosis inspect_as_snapshot(const struct datadir *d,
+                                     struct raft_snapshot *s)
 {
     const struct buffer *configuration = &d->log_start.configuration;
 
@@ -294,12 +296,12 @@ struct finding inspect_as_snapshot(const struct datadir *d,
                                 .checksum = applier_checksum(d->applier)};
     if (!raft_configuration_decode(&s->configuration, configuration->data,
                                    configuration->size)) {
-        return finding_make(FOUND_ERROR,
-                            "state.db contains no valid configuration of the "
-                            "members: keep the data directory, and replace "
-                            "this member with 'pawlctl member replace'");
+        return diagnosis_make(DIAG_ERROR,
+                              "state.db contains no valid configuration of the "
+                              "members: keep the data directory, and replace "
+                              "this member with 'pawlctl member replace'");
     }
-    return NO_FINDING;
+    return NO_FAULT;
 }
 
 /* Is state.db an installed snapshot to which no entry was applied since? */
@@ -421,32 +423,33 @@ bool inspect_log_has_applied(const struct datadir *d,
 
 /* An intact raft.db may still be an old copy, or may have lost its last writes.
  * Only a newer d->metadata or state.db can show that. */
-static struct finding find_lost_writes(const struct datadir *d,
-                                       const struct raft_store_content *log)
+static struct diagnosis find_lost_writes(const struct datadir *d,
+                                         const struct raft_store_content *log)
 {
     raft_index applied = applier_index(d->applier);
 
     if (!d->config.force && metadata_is_newer(&d->metadata, &log->hard_state)) {
-        return finding_make(FOUND_LOG_DAMAGED,
-                            "the term in raft.db is %" PRIu64
-                            ", but %s/" METADATA_FILE " has term %" PRIu64
-                            ", or another vote in the same term: raft.db is an "
-                            "old copy, or a write to it was lost",
-                            log->hard_state.term, d->path, d->metadata.term);
+        return diagnosis_make(
+            DIAG_LOG_DAMAGED,
+            "the term in raft.db is %" PRIu64 ", but %s/" METADATA_FILE
+            " has term %" PRIu64
+            ", or another vote in the same term: raft.db is an "
+            "old copy, or a write to it was lost",
+            log->hard_state.term, d->path, d->metadata.term);
     }
     /* An entry is synced in the log before it reaches state.db. So only a
      * snapshot may be ahead of the log: see raft_start.snapshot. */
     if (applied > inspect_last_index(log) && !state_is_snapshot(d)) {
-        return finding_make(
-            FOUND_LOG_DAMAGED,
+        return diagnosis_make(
+            DIAG_LOG_DAMAGED,
             "state.db is at entry %" PRIu64 ", but raft.db has only entries "
             "%" PRIu64 " to %" PRIu64 ": one of the two files is an old copy",
             applied, log->first_prev_index + 1, inspect_last_index(log));
     }
-    return NO_FINDING;
+    return NO_FAULT;
 }
 
-struct finding inspect_entries(struct datadir *d)
+struct diagnosis inspect_entries(struct datadir *d)
 {
     enum raft_store_status st = raft_store_load(d->store, &d->log);
 
@@ -455,13 +458,13 @@ struct finding inspect_entries(struct datadir *d)
      * damage.
      */
     if (st != RAFT_STORE_OK) {
-        return finding_make(st == RAFT_STORE_CORRUPT ? FOUND_LOG_DAMAGED
-                                                     : FOUND_ERROR,
-                            "%s", raft_store_error(d->store));
+        return diagnosis_make(st == RAFT_STORE_CORRUPT ? DIAG_LOG_DAMAGED
+                                                       : DIAG_ERROR,
+                              "%s", raft_store_error(d->store));
     }
     if (markers_have(d->path, MARKER_REWRITE_LOG)) {
-        return finding_make(
-            FOUND_LOG_DAMAGED,
+        return diagnosis_make(
+            DIAG_LOG_DAMAGED,
             "%s can be read but not written: it has damaged pages",
             d->raft_path);
     }
@@ -486,63 +489,63 @@ static bool histories_differ(const struct datadir *d)
     return e->checksum != applier_checksum(d->applier) && !is_replaced;
 }
 
-struct finding inspect_histories(struct datadir *d)
+struct diagnosis inspect_histories(struct datadir *d)
 {
     if (!histories_differ(d)) {
-        return NO_FINDING;
+        return NO_FAULT;
     }
-    return finding_make(FOUND_ERROR,
-                        "%s and raft.db have different histories at entry "
-                        "%" PRIu64 ": one of the two files is a copy from "
-                        "another time. Move state.db away, and the member "
-                        "builds it again",
-                        d->state_path, applier_index(d->applier));
+    return diagnosis_make(DIAG_ERROR,
+                          "%s and raft.db have different histories at entry "
+                          "%" PRIu64 ": one of the two files is a copy from "
+                          "another time. Move state.db away, and the member "
+                          "builds it again",
+                          d->state_path, applier_index(d->applier));
 }
 
-struct finding inspect_compaction(struct datadir *d)
+struct diagnosis inspect_compaction(struct datadir *d)
 {
     raft_index applied = applier_index(d->applier);
 
     if (applied >= d->log.first_prev_index) {
-        return NO_FINDING;
+        return NO_FAULT;
     }
     find_others(d, &d->log);
-    return finding_make(FOUND_STATE_BEHIND_LOG,
-                        "state.db is missing or too old: it is at entry "
-                        "%" PRIu64 ", and raft.db starts with entry %" PRIu64,
-                        applied, d->log.first_prev_index + 1);
+    return diagnosis_make(DIAG_STATE_BEHIND_LOG,
+                          "state.db is missing or too old: it is at entry "
+                          "%" PRIu64 ", and raft.db starts with entry %" PRIu64,
+                          applied, d->log.first_prev_index + 1);
 }
 
-struct finding inspect_installation(struct datadir *d)
+struct diagnosis inspect_installation(struct datadir *d)
 {
     raft_configuration_release(&d->installed.configuration);
     d->is_installed =
         state_is_snapshot(d) && !inspect_log_has_applied(d, &d->log);
-    return d->is_installed ? inspect_as_snapshot(d, &d->installed) : NO_FINDING;
+    return d->is_installed ? inspect_as_snapshot(d, &d->installed) : NO_FAULT;
 }
 
-struct finding inspect_salvage(struct datadir *d)
+struct diagnosis inspect_salvage(struct datadir *d)
 {
     const struct raft_store_options options = inspect_log_options(d);
     struct raft_store_salvage *s = &d->salvage;
-    struct finding f = d->damage, lost;
+    struct diagnosis diag = d->damage, lost;
     char why[DATADIR_ERROR_BYTES];
 
-    if (f.kind != FOUND_LOG_MISSING &&
-        !raft_store_salvage_read(&options, f.kind == FOUND_LOG_DAMAGED, s, why,
-                                 sizeof(why))) {
-        return finding_make(FOUND_ERROR, "%s", why);
+    if (diag.kind != DIAG_LOG_MISSING &&
+        !raft_store_salvage_read(&options, diag.kind == DIAG_LOG_DAMAGED, s,
+                                 why, sizeof(why))) {
+        return diagnosis_make(DIAG_ERROR, "%s", why);
     }
-    lost = s->has_end ? find_lost_writes(d, &s->log) : NO_FINDING;
-    if (lost.kind != FOUND_NOTHING) {
+    lost = s->has_end ? find_lost_writes(d, &s->log) : NO_FAULT;
+    if (lost.kind != DIAG_OK) {
         raft_store_salvage_give_up(s);
-        f = lost;
+        diag = lost;
     }
-    f.kind = !s->has_end      ? FOUND_SALVAGE_WITHOUT_END
-             : s->wanted != 0 ? FOUND_SALVAGE_WITH_GAPS
-                              : FOUND_SALVAGE_COMPLETE;
-    if (f.kind != FOUND_SALVAGE_COMPLETE) {
+    diag.kind = !s->has_end      ? DIAG_SALVAGE_WITHOUT_END
+                : s->wanted != 0 ? DIAG_SALVAGE_WITH_GAPS
+                                 : DIAG_SALVAGE_COMPLETE;
+    if (diag.kind != DIAG_SALVAGE_COMPLETE) {
         find_others(d, &s->log);
     }
-    return f;
+    return diag;
 }

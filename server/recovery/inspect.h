@@ -8,39 +8,39 @@
 
 #include "server/recovery/datadir.h"
 
-#define NO_FINDING ((struct finding){.kind = FOUND_NOTHING})
+#define NO_FAULT ((struct diagnosis){.kind = DIAG_OK})
 
-struct finding finding_make(enum finding_kind kind, const char *format, ...)
-    __attribute__((format(printf, 2, 3)));
+struct diagnosis diagnosis_make(enum diagnosis_kind kind, const char *format,
+                                ...) __attribute__((format(printf, 2, 3)));
 /*
- * Returns FOUND_ERROR with this message, which it frees, or FOUND_NOTHING if
+ * Returns DIAG_ERROR with this message, which it frees, or DIAG_OK if
  * error is NULL.
  */
-struct finding finding_of_error(char *error);
+struct diagnosis diagnosis_from_error(char *error);
 
 /* The steps, in the order in which they run at startup. */
-struct finding inspect_names(struct datadir *d);
-struct finding inspect_metadata(struct datadir *d);
-struct finding inspect_log_file(struct datadir *d);
-struct finding inspect_divergence(struct datadir *d);
-struct finding inspect_state_file(struct datadir *d);
-struct finding inspect_entries(struct datadir *d);
-struct finding inspect_histories(struct datadir *d);
-struct finding inspect_compaction(struct datadir *d);
-struct finding inspect_installation(struct datadir *d);
+struct diagnosis inspect_names(struct datadir *d);
+struct diagnosis inspect_metadata(struct datadir *d);
+struct diagnosis inspect_log_file(struct datadir *d);
+struct diagnosis inspect_divergence(struct datadir *d);
+struct diagnosis inspect_state_file(struct datadir *d);
+struct diagnosis inspect_entries(struct datadir *d);
+struct diagnosis inspect_histories(struct datadir *d);
+struct diagnosis inspect_compaction(struct datadir *d);
+struct diagnosis inspect_installation(struct datadir *d);
 /* After DATADIR_DAMAGED, read what is left of raft.db, which must be closed. */
-struct finding inspect_salvage(struct datadir *d);
+struct diagnosis inspect_salvage(struct datadir *d);
 
 /*
  * Open and load state.db, without regard to marker files. After any diagnosis
- * other than FOUND_NOTHING the file is closed.
+ * other than DIAG_OK the file is closed.
  */
-struct finding inspect_open_state(struct datadir *d);
+struct diagnosis inspect_open_state(struct datadir *d);
 void inspect_close_state(struct datadir *d);
 /* Describe the loaded state as a snapshot. The caller releases
  * s->configuration. */
-struct finding inspect_as_snapshot(const struct datadir *d,
-                                   struct raft_snapshot *s);
+struct diagnosis inspect_as_snapshot(const struct datadir *d,
+                                     struct raft_snapshot *s);
 
 /* Returns true if the log is intact, and shows that neither its entries nor
  * another member can replace state.db. */

@@ -35,7 +35,7 @@ static bool load(struct datadir *d)
 
     datadir_release(d);
     return succeeds(force_finish(root, &marker)) &&
-           datadir_look(d, root, NULL) == DATADIR_OK &&
+           datadir_probe(d, root, NULL) == DATADIR_OK &&
            datadir_load(d, &config) == DATADIR_OK;
 }
 
