@@ -569,7 +569,7 @@ static void on_diverged(void *context, raft_index index)
     log_line(LOG_ERROR,
              "the state of this member differs from that of a majority at "
              "entry %" PRIu64
-             "; exiting; the next start sets state.db aside and rebuilds it",
+             "; exiting; the next start quarantines state.db and rebuilds it",
              index);
     logger_flush();
     _exit(EXIT_DIVERGED);

@@ -24,16 +24,16 @@ typedef struct diagnosis step(struct datadir *d);
 
 /* ---- repairs of state.db ------------------------------------------------- */
 
-static struct diagnosis set_state_aside(struct datadir *d)
+static struct diagnosis quarantine_state(struct datadir *d)
 {
-    return diagnosis_from_error(replace_set_aside(d->state_path));
+    return diagnosis_from_error(replace_quarantine(d->state_path));
 }
 
 /* No part of a damaged state is ever served. The member starts with an empty
  * state, and applies its log again or requests a snapshot. */
 static struct diagnosis start_with_empty_state(struct datadir *d)
 {
-    struct diagnosis diag = set_state_aside(d);
+    struct diagnosis diag = quarantine_state(d);
 
     if (diag.kind == DIAG_OK) {
         diag = inspect_open_state(d);
@@ -99,11 +99,11 @@ static const struct rule {
 
     /* README.md, rule 3: a lost state is replaced by an ordinary snapshot. */
     [DIAG_STATE_DAMAGED] = {.needs_other_copy = true,
-                            .warning = "it is set aside and rebuilt",
+                            .warning = "it is quarantined and rebuilt",
                             .remedy = start_with_empty_state},
     [DIAG_STATE_UNWRITABLE] = {.remedy = rewrite_state},
-    [DIAG_STATE_DIVERGED] = {.warning = "it is set aside",
-                             .remedy = set_state_aside},
+    [DIAG_STATE_DIVERGED] = {.warning = "it is quarantined",
+                             .remedy = quarantine_state},
     [DIAG_STATE_BEHIND_LOG] = {.needs_others = true,
                                .warning =
                                    "requesting a snapshot from another member"},

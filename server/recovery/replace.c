@@ -80,7 +80,7 @@ char *replace_write_log(struct raft_store_options options,
 
 static char *put_in_place(const char *complete, const char *path)
 {
-    char *error = replace_set_aside(path);
+    char *error = replace_quarantine(path);
 
     return error != NULL ? error : move(complete, path);
 }
@@ -136,26 +136,26 @@ char *replace_recover(const char *path)
     return error;
 }
 
-char *replace_set_aside(const char *path)
+char *replace_quarantine(const char *path)
 {
     char *wal = mem_printf("%s-wal", path);
     bool has_file = files_exist(path);
-    char *aside = NULL, *aside_wal = NULL, *error;
+    char *target = NULL, *target_wal = NULL, *error;
     unsigned i = 0;
 
     do {
-        free(aside);
-        free(aside_wal);
-        aside = mem_printf("%s.damaged-%u", path, ++i);
-        aside_wal = mem_printf("%s-wal", aside);
-    } while (files_exist(has_file ? aside : aside_wal));
-    error = move(path, aside);
-    error = error != NULL ? error : move(wal, aside_wal);
+        free(target);
+        free(target_wal);
+        target = mem_printf("%s.damaged-%u", path, ++i);
+        target_wal = mem_printf("%s-wal", target);
+    } while (files_exist(has_file ? target : target_wal));
+    error = move(path, target);
+    error = error != NULL ? error : move(wal, target_wal);
     if (error == NULL && has_file) {
-        log_line(LOG_WARN, "the damaged file is kept as %s", aside);
+        log_line(LOG_WARN, "the damaged file is kept as %s", target);
     }
     free(wal);
-    free(aside);
-    free(aside_wal);
+    free(target);
+    free(target_wal);
     return error;
 }

@@ -43,6 +43,6 @@ char *replace_recover(const char *path);
  * Quarantine a file: rename it and then its WAL to PATH.damaged-N, durably,
  * without a replacement. Either may be missing.
  */
-char *replace_set_aside(const char *path);
+char *replace_quarantine(const char *path);
 
 #endif

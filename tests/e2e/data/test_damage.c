@@ -448,7 +448,7 @@ TEST(F2_F4_damaged_state_is_rebuilt, .runs = ARRAY_LENGTH(state_damages))
     sql(c, 1, "state.db", state_damages[_i]);
     cluster_start(c, 1);
     cluster_settle(c);
-    ck_assert(cluster_log_has(c, 1, "set aside"));
+    ck_assert(cluster_log_has(c, 1, "quarantined"));
     assert_holds(c, N_KEYS);
     cluster_free(c);
 }
@@ -465,7 +465,7 @@ TEST(F2_bits_flipped_in_state_are_detected)
                       0);
     cluster_start(c, 1);
     cluster_settle(c);
-    ck_assert(cluster_log_has(c, 1, "set aside"));
+    ck_assert(cluster_log_has(c, 1, "quarantined"));
     assert_holds(c, N_KEYS);
     cluster_free(c);
 }
@@ -554,7 +554,7 @@ TEST(F2_damaged_old_value_is_repaired_after_it_is_found, .runs = 2)
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     cluster_start(c, 0);
     cluster_settle(c);
-    ck_assert(cluster_log_has(c, 0, "set aside"));
+    ck_assert(cluster_log_has(c, 0, "quarantined"));
     client = client_new(cluster_address(c, 0));
     a = client_get(client, "key", revision, false);
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);

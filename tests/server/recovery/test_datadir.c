@@ -759,7 +759,7 @@ TEST(D4_new_file_of_the_state_takes_its_place_after_a_crash)
     state_machine_release(&machine);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     datadir_release(&dir);
-    /* The old file is set aside, and the new one is not in place yet. */
+    /* The old file is quarantined, and the new one is not in place yet. */
     rename_here("state.db", "state.db.repaired");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 5);
@@ -854,7 +854,7 @@ TEST(D4_repair_interrupted_between_two_renames_is_finished)
     damaged_dir_make();
     damaged_dir_sql(SPOIL_7);
     repair_log();
-    /* The old file is set aside, and the new one is not in place yet. */
+    /* The old file is quarantined, and the new one is not in place yet. */
     rename_here("raft.db", "raft.db.repaired");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     assert_log(DAMAGED_DIR_ENTRIES, 2);
@@ -892,7 +892,7 @@ TEST(D4_repair_interrupted_before_the_renames_begins_again)
 
 /*
  * There may be no further repair to remove these files, for example if the file
- * is set aside.
+ * is quarantined.
  */
 TEST(D4_leftover_files_of_a_repair_are_removed_at_the_next_start)
 {

@@ -77,7 +77,7 @@ static void check_release(const char *archive)
     ck_assert_msg(datadir_probe(&d, path, NULL) == DATADIR_OK &&
                       datadir_load(&d, &config) == DATADIR_OK,
                   "%s: %s", archive, d.error);
-    ck_assert_uint_gt(applier_index(d.applier), 0); /* not set aside */
+    ck_assert_uint_gt(applier_index(d.applier), 0); /* not quarantined */
     final = load_final_state(&d);
     /* Only the command that skips revisions is not repeated in the log. */
     ck_assert_int_ge(catch_up(d.applier, &d.log, final), COMMAND_KINDS_MIN - 1);

@@ -24,7 +24,7 @@ struct request;
 /* The damage that was done to a member (damage.h) and is not repaired yet. */
 struct damaged {
     bool log, state;     /* these files may be found damaged */
-    bool rebuilt;        /* its state was set aside and is built again */
+    bool rebuilt;        /* its state was quarantined and is built again */
     bool metadata;       /* the metadata may be found damaged */
     bool entry;          /* entries have rotted; no other damage is added */
     bool begins_anew;    /* the log may be found to have lost its end */
@@ -73,7 +73,7 @@ struct process {
     bool is_replaced;   /* a repair replaced its log in this start */
     bool owes_snapshot; /* its state diverged; another member must send one */
     struct damaged damaged;
-    unsigned n_aside;     /* files of state.db that were set aside */
+    unsigned n_aside;     /* files of state.db that were quarantined */
     uint64_t boot_errors; /* disk errors before this start */
     uint64_t n_iterations;
     uint64_t cache_misses; /* already added to the cluster's stats */
