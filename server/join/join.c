@@ -201,7 +201,7 @@ static bool are_in_conflict(const response *a, const response *b)
  * also know a key that is not published yet, so a response with a key is
  * preferred. The flags with which the cluster was created do not matter.
  */
-static enum join_outcome judge_joining(struct joiner *j,
+static enum join_outcome evaluate_join(struct joiner *j,
                                        const struct identify_round *r,
                                        struct join_result *out)
 {
@@ -421,7 +421,7 @@ static enum join_outcome bootstrap(struct joiner *j,
 /* ---- an initial member --------------------------------------------------- */
 
 /* A summary of what the servers with data report about this initial member. */
-struct findings {
+struct round_summary {
     /* A call to one such server, or NULL. */
     const struct identify_call *with_data;
     /* A response that lists this member with this server's key; or NULL. */
@@ -429,11 +429,11 @@ struct findings {
     bool has_lost_log, is_removed, has_successor;
 };
 
-static struct findings examine(const struct joiner *j,
-                               const struct identify_round *r)
+static struct round_summary examine(const struct joiner *j,
+                                    const struct identify_round *r)
 {
     const struct member *self = &j->config.self;
-    struct findings f = {0};
+    struct round_summary f = {0};
 
     for (size_t i = 0; i < r->n; i++) {
         const response *rs = r->calls[i].response;
@@ -455,12 +455,12 @@ static struct findings examine(const struct joiner *j,
     return f;
 }
 
-static enum join_outcome judge_bootstrap(struct joiner *j,
-                                         const struct identify_round *r,
-                                         bool is_second,
-                                         struct join_result *out)
+static enum join_outcome evaluate_bootstrap(struct joiner *j,
+                                            const struct identify_round *r,
+                                            bool is_second,
+                                            struct join_result *out)
 {
-    struct findings f = examine(j, r);
+    struct round_summary f = examine(j, r);
 
     if (f.with_data == NULL) {
         return j->config.joins_existing && !j->config.identify->is_requested
@@ -539,8 +539,9 @@ void joiner_free(struct joiner *j)
     }
 }
 
-static enum join_outcome judge(struct joiner *j, const struct identify_round *r,
-                               struct join_result *out)
+static enum join_outcome evaluate_round(struct joiner *j,
+                                        const struct identify_round *r,
+                                        struct join_result *out)
 {
     const Pawl__Peer__V1__IdentifyRequest asked = j->request;
 
@@ -561,8 +562,8 @@ static enum join_outcome judge(struct joiner *j, const struct identify_round *r,
     if (j->n_creates != j->config.identify->n_creates) {
         return JOIN_WAITING;
     }
-    return asked.linearizable ? judge_joining(j, r, out)
-                              : judge_bootstrap(j, r, asked.creates, out);
+    return asked.linearizable ? evaluate_join(j, r, out)
+                              : evaluate_bootstrap(j, r, asked.creates, out);
 }
 
 enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
@@ -582,7 +583,7 @@ enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
     }
     j->round = NULL;
     j->next_ms = clock_ms() + RETRY_DELAY_MS;
-    outcome = judge(j, r, out);
+    outcome = evaluate_round(j, r, out);
     identify_round_free(r);
     if (outcome == JOIN_WAITING && out->text[0] != '\0') {
         show_waiting(j, out->text);
