@@ -44,7 +44,7 @@ static void on_renewed(struct node_proposal *p, enum status st,
     (void)result;
     /* Retry with the next renewal, because a client may call only rarely. */
     for (size_t i = 0; st != ST_OK && i < l->n_indexes; i++) {
-        tokens_note_use(l->service->tokens, l->indexes[i]);
+        tokens_record_use(l->service->tokens, l->indexes[i]);
     }
     arena_release(&l->arena);
     l->is_renewing = false;

@@ -173,7 +173,7 @@ static void save_metadata(struct logthread *t, size_t n)
 }
 
 /* Measure the free space again whenever the log has grown by MEASURE_BYTES. */
-static void note_growth(struct logthread *t, size_t bytes)
+static void record_growth(struct logthread *t, size_t bytes)
 {
     t->unmeasured_bytes += bytes;
     t->rate_bytes += bytes;
@@ -217,7 +217,7 @@ static void write_batches(struct logthread *t, size_t n, size_t bytes)
     }
     check(t, st, "writing the Raft log");
     save_metadata(t, n);
-    note_growth(t, bytes);
+    record_growth(t, bytes);
     histogram_add(&t->write_times, clock_us() - start_us);
     slowlog_check_sync(&t->slow_writes, "raft.db", start_us);
 }

@@ -262,7 +262,7 @@ uint64_t *tokens_take_used(struct tokens *t, size_t *n)
     return used;
 }
 
-void tokens_note_use(struct tokens *t, uint64_t index)
+void tokens_record_use(struct tokens *t, uint64_t index)
 {
     size_t low = 0, high = t->n_used;
 
@@ -383,7 +383,7 @@ enum status tokens_identify(struct tokens *t, const struct auth *a,
         if (may_have_missed_expiry(t, k, now)) {
             return ST_NOT_CAUGHT_UP;
         }
-        tokens_note_use(t, claims.index);
+        tokens_record_use(t, claims.index);
     }
     who->user = arena_copy(arena, claims.user, strlen(claims.user) + 1);
     who->revision = claims.revision;

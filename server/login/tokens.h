@@ -45,7 +45,7 @@ uint64_t tokens_login_ttl_s(const struct tokens *t);
  * last call. The caller frees the array. */
 uint64_t *tokens_take_used(struct tokens *t, size_t *n);
 /* Include this login in the next tokens_take_used(). */
-void tokens_note_use(struct tokens *t, uint64_t index);
+void tokens_record_use(struct tokens *t, uint64_t index);
 
 /*
  * Returns a token for who, which the caller frees. index is that of the login's

@@ -405,7 +405,7 @@ static void measure_log_writes(struct member_stats *stats)
  * it survives the restart of any one of them. A time in the future comes from a
  * wrong clock. It is dropped, because it would hide that backups have stopped.
  */
-static void note_backup(struct member_stats *stats, int64_t time_s)
+static void record_backup(struct member_stats *stats, int64_t time_s)
 {
     int64_t now_s = clock_wall_ms() / 1000;
 
@@ -417,7 +417,7 @@ static void note_backup(struct member_stats *stats, int64_t time_s)
     }
 }
 
-static void note_backups(struct member_stats *stats)
+static void record_backups(struct member_stats *stats)
 {
     const struct node *node = stats->service->node;
     struct snapshots_stats f = {0};
@@ -425,12 +425,12 @@ static void note_backups(struct member_stats *stats)
     if (stats->service->parts->snapshots != NULL) {
         snapshots_get_stats(stats->service->parts->snapshots, &f);
     }
-    note_backup(stats, f.backup_time);
+    record_backup(stats, f.backup_time);
     for (size_t i = 0; i < node_report_count(node); i++) {
         const struct member_report *r = node_report_at(node, i);
 
         if (!r->is_expired && r->last->stats != NULL) {
-            note_backup(stats, r->last->stats->backup_time);
+            record_backup(stats, r->last->stats->backup_time);
         }
     }
 }
@@ -452,7 +452,7 @@ void stats_tick(struct member_stats *stats)
     uint64_t now_ms = node_now_ms(s->node);
     struct arena arena;
 
-    note_backups(stats);
+    record_backups(stats);
     if (s->parts->peers == NULL || now_ms - stats->measured_ms < MEASURE_MS) {
         return;
     }

@@ -91,12 +91,12 @@ struct rpc_channel *peers_open_channel(const struct peers *p, raft_id id)
  * member. A peer that connects with that key is then accepted as the member
  * (trust.h).
  */
-static void note_server(const struct peer_stream *s)
+static void record_server(const struct peer_stream *s)
 {
     const struct link *k = s->link;
 
     if (k->kind == LINK_MEMBER && strcmp(k->address, k->listed_address) == 0) {
-        trust_note_server(k->peers->config.trust, k->address, s->channel);
+        trust_record_server(k->peers->config.trust, k->address, s->channel);
     }
 }
 
@@ -242,7 +242,7 @@ static void on_stream_close(struct rpc_call *c, enum grpc_code code,
      * was up.
      */
     (void)maybe_processed;
-    note_server(s);
+    record_server(s);
     /* Skip a canceled stream, because its link may be partly freed. */
     if (code != GRPC_CANCELLED) {
         log_other_key(s->link);
@@ -287,7 +287,7 @@ static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
     enum status fault = find_fault(s, h);
     uint8_t key[PEER_KEY_BYTES];
 
-    note_server(s);
+    record_server(s);
     if (fault == ST_OK && h != NULL) {
         peers_remember(k->peers, h,
                        rpc_channel_peer_key(s->channel, key) ? key : NULL);

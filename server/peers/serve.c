@@ -44,7 +44,7 @@ static struct link *add_unlisted_link(struct peers *p,
     return k;
 }
 
-static void note_address(struct link *k, const Pawl__Peer__V1__Hello *h)
+static void record_address(struct link *k, const Pawl__Peer__V1__Hello *h)
 {
     char *address = h->n_peer_urls > 0 ? url_address(h->peer_urls[0]) : NULL;
 
@@ -112,7 +112,7 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
         k->incarnation = h->incarnation;
     }
     peers_remember(p, h, rpc_call_peer_key(c, key) ? key : NULL);
-    note_address(k, h);
+    record_address(k, h);
     rpc_call_admit(c);
     return k;
 }

@@ -68,8 +68,8 @@ static struct seen *find(const struct trust *t, const char *address)
     return NULL;
 }
 
-void trust_note_server(struct trust *t, const char *address,
-                       const struct rpc_channel *ch)
+void trust_record_server(struct trust *t, const char *address,
+                         const struct rpc_channel *ch)
 {
     uint8_t key[PEER_KEY_BYTES];
     struct seen *s;

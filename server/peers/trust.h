@@ -35,8 +35,8 @@ struct slice trust_own_key(const struct trust *t);
 
 /* Record the key of the server to which ch is connected, at this address of a
  * member. Both arguments are borrowed for the call. */
-void trust_note_server(struct trust *t, const char *address,
-                       const struct rpc_channel *ch);
+void trust_record_server(struct trust *t, const char *address,
+                         const struct rpc_channel *ch);
 /* Forget the keys at all addresses that do not belong to these members. */
 void trust_keep_only(struct trust *t, const struct member *members, size_t n);
 

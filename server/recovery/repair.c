@@ -265,7 +265,7 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     /* This does not matter, because a request changes nothing. */
     (void)maybe_processed;
     s->call = NULL;
-    trust_note_server(r->config.trust, s->address, s->channel);
+    trust_record_server(r->config.trust, s->address, s->channel);
     if (code != GRPC_OK) {
         s->is_damaged = false;
         (void)snprintf(s->state, sizeof(s->state), "%s",

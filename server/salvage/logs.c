@@ -221,8 +221,8 @@ struct member_log *logs_add(struct logs *logs, const char *directory,
     return log;
 }
 
-void logs_note_state(struct logs *logs, struct member_log *log,
-                     const struct changeset *state)
+void logs_record_state(struct logs *logs, struct member_log *log,
+                       const struct changeset *state)
 {
     const struct raft_entry *e = verified_at(log, state->index);
 

@@ -4,7 +4,7 @@
  * missing.
  *
  *     logs_add()          for each member directory
- *     logs_note_state()   for each state file that has a known position
+ *     logs_record_state()   for each state file that has a known position
  *     logs_continue()
  */
 #ifndef PAWL_SALVAGE_LOGS_H
@@ -43,8 +43,8 @@ struct logs {
 struct member_log *logs_add(struct logs *logs, const char *directory,
                             const char *scratch);
 /* The state belongs to the same member as log. */
-void logs_note_state(struct logs *logs, struct member_log *log,
-                     const struct changeset *state);
+void logs_record_state(struct logs *logs, struct member_log *log,
+                       const struct changeset *state);
 /* The highest index that any member is known to have applied. */
 raft_index logs_last_applied(const struct logs *logs);
 void logs_release(struct logs *logs);

@@ -146,7 +146,7 @@ static void examine_view(struct salvage *s, const struct view *v)
     }
     if (p->is_known) {
         check_cluster(s, v->path, p->cluster_id);
-        logs_note_state(&s->logs, v->log, &p->state);
+        logs_record_state(&s->logs, v->log, &p->state);
     }
     for (size_t i = 0; i < v->file->n_rows; i++) {
         const struct row *r = &v->file->rows[i];

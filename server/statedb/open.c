@@ -361,8 +361,8 @@ enum statedb_status statedb_read_checks(struct statedb *db)
 /* ---- open and close ------------------------------------------------------ */
 
 /* Called by SQLite after each commit of the writer. */
-static int note_wal_frames(void *context, sqlite3 *connection,
-                           const char *schema_name, int frames)
+static int record_wal_frames(void *context, sqlite3 *connection,
+                             const char *schema_name, int frames)
 {
     struct statedb *db = context;
 
@@ -507,7 +507,7 @@ enum statedb_status statedb_open_files(struct statedb *db)
     }
     if (st == STATEDB_OK) {
         /* The hook also disables automatic checkpoints, which ignore errors. */
-        (void)sqlite3_wal_hook(db->writer, note_wal_frames, db);
+        (void)sqlite3_wal_hook(db->writer, record_wal_frames, db);
     }
     return st;
 }

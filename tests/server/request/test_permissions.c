@@ -328,7 +328,7 @@ TEST(failed_renewal_of_a_login_is_retried, .setup = setup_follower)
     int n_renewals = 0;
 
     receive("{\"login\":{\"ttl\":300}}");
-    tokens_note_use(one_node.service->tokens, last_index);
+    tokens_record_use(one_node.service->tokens, last_index);
     for (int ms = 0; ms < TOKEN_TTL_MS / 4; ms += 100) {
         one_node.forwarded = 0;
         one_node_receive_heartbeat();
