@@ -228,7 +228,7 @@ static void add_missing_leases(struct rebuild *r)
  * seen different changes under the same revision numbers, so a watch that
  * continues from one of them must be canceled.
  */
-static void move_revision_on(struct rebuild *r)
+static void bump_revision(struct rebuild *r)
 {
     int64_t step = r->options->revision_step;
 
@@ -501,7 +501,7 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
                  r.compacted != -1 ? r.compacted : 0);
     add_missing_leases(&r);
     if (!o->keeps_revisions) {
-        move_revision_on(&r);
+        bump_revision(&r);
     }
     r.digest += changeset_digest((const uint64_t[]){(uint64_t)r.revision,
                                                     (uint64_t)r.compacted,

@@ -619,7 +619,8 @@ static void begin(struct pawld *p)
         .admits_any_client = (ca == NULL || ca[0] == '\0') &&
                              is_exposed_to_clients(&p->options, false),
         .has_clear_text = is_exposed_to_clients(&p->options, true),
-        .admits_any_peer = config.is_exposed && !p->peertls.rejects_outsiders,
+        .admits_any_peer =
+            config.is_exposed && !p->peertls.requires_ca_or_secret,
     };
     config.audit = p->audit;
     config.on_diverged = on_diverged;

@@ -205,7 +205,7 @@ bool peertls_init(struct peertls *p, const struct options *o, char **error)
                          : !use_own_key(p, o, error)) {
         return false;
     }
-    p->rejects_outsiders =
+    p->requires_ca_or_secret =
         has_certificates || given(o->cluster_secret_file) != NULL;
     p->trust = trust_new(p->tls, &p->key, has_certificates);
     return true;

@@ -26,7 +26,7 @@ struct peertls {
      * True if the handshake requires the cluster secret or a certificate from
      * the CA.
      */
-    bool rejects_outsiders;
+    bool requires_ca_or_secret;
 };
 
 /*

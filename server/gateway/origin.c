@@ -113,7 +113,7 @@ static bool is_on_loopback(const struct http_request *r, const char *origin,
 
 /* The origins of all members are allowed, because the web UI that one member
  * has served sends requests to all members. */
-static bool is_of_member(const struct http_request *r, const char *origin)
+static bool is_member_origin(const struct http_request *r, const char *origin)
 {
     const struct members *ms = applier_member_set(r->service->applier);
 
@@ -139,7 +139,7 @@ static bool is_origin_allowed(const struct http_request *r, const char *origin)
     return strlen(origin) <= ORIGIN_BYTES_MAX &&
            (has(r->config->origins, origin) ||
             (is_same_origin(r, origin) && is_host_trusted(r)) ||
-            (r->service != NULL && is_of_member(r, origin)));
+            (r->service != NULL && is_member_origin(r, origin)));
 }
 
 bool origin_admit(struct http_request *r)

@@ -146,9 +146,9 @@ static void release_file(struct space *s)
  * Allocate bytes for the reserve, and test that extra_bytes more would fit. If
  * they do not fit, release the reserve and return false.
  */
-static bool fill_file(struct space *s, uint64_t bytes, uint64_t beside_bytes)
+static bool fill_file(struct space *s, uint64_t bytes, uint64_t extra_bytes)
 {
-    uint64_t from = s->held_bytes, to = bytes + beside_bytes;
+    uint64_t from = s->held_bytes, to = bytes + extra_bytes;
     int error = 0;
 
     if (!open_file(s)) {

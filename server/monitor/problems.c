@@ -32,7 +32,7 @@
 
 typedef Pawl__V1__StatsResponse stats;
 
-struct checkup {
+struct health_check {
     const struct service *service;
     int64_t now_s;
     struct arena *arena;
@@ -47,7 +47,7 @@ struct checkup {
  * Adds a problem. The strings are literals, or in the arena. member is 0 for a
  * problem of the whole cluster.
  */
-static void add(struct checkup *c, Pawl__V1__Problem__Severity severity,
+static void add(struct health_check *c, Pawl__V1__Problem__Severity severity,
                 const char *check, raft_id member, const char *title,
                 const char *advice)
 {
@@ -65,7 +65,7 @@ static void add(struct checkup *c, Pawl__V1__Problem__Severity severity,
 
 #define TEXT(...) arena_printf(c->arena, __VA_ARGS__)
 
-static const char *name_of(const struct checkup *c, raft_id id)
+static const char *name_of(const struct health_check *c, raft_id id)
 {
     const struct member *m =
         members_find(applier_member_set(c->service->applier), id);
@@ -76,14 +76,14 @@ static const char *name_of(const struct checkup *c, raft_id id)
 }
 
 /* Appends to a list such as "n1, n2", which is NULL at first. */
-static const char *join(const struct checkup *c, const char *list,
+static const char *join(const struct health_check *c, const char *list,
                         const char *item)
 {
     return list != NULL ? TEXT("%s, %s", list, item) : item;
 }
 
 /* Returns a string such as "5 hours". */
-static const char *duration_text(const struct checkup *c, int64_t s)
+static const char *duration_text(const struct health_check *c, int64_t s)
 {
     return s >= 2 * DAY_S    ? TEXT("%" PRId64 " days", s / DAY_S)
            : s >= 2 * HOUR_S ? TEXT("%" PRId64 " hours", s / HOUR_S)
@@ -97,20 +97,20 @@ static bool is_nearly_used(uint64_t used, uint64_t quota)
 
 /* ---- members and quorum -------------------------------------------------- */
 
-static bool responds(const struct checkup *c, size_t i)
+static bool responds(const struct health_check *c, size_t i)
 {
     return c->reports[i]->failure[0] == '\0';
 }
 
 /* Returns the reason why this member has no quorum, or NULL if it has one. */
-static const char *missing_quorum(const struct checkup *c)
+static const char *missing_quorum(const struct health_check *c)
 {
     struct quorum *q = c->service->parts->quorum;
 
     return q != NULL ? quorum_problem(q) : NULL;
 }
 
-static void check_quorum(struct checkup *c)
+static void check_quorum(struct health_check *c)
 {
     const char *problem = missing_quorum(c);
     size_t n_voters = 0, n_up = 0, quorum;
@@ -138,7 +138,7 @@ static void check_quorum(struct checkup *c)
 
 /* A lost state.db is a problem only without a leader, because a leader can send
  * a snapshot. */
-static void check_state(struct checkup *c)
+static void check_state(struct health_check *c)
 {
     const struct raft *raft = node_raft(c->service->node);
 
@@ -151,7 +151,7 @@ static void check_state(struct checkup *c)
     }
 }
 
-static void check_members(struct checkup *c)
+static void check_members(struct health_check *c)
 {
     const char *if_lost = missing_quorum(c) != NULL
                               ? "docs/recovery.md"
@@ -188,7 +188,8 @@ static void check_members(struct checkup *c)
     }
 }
 
-static void check_other_clusters(struct checkup *c, raft_id id, const stats *f)
+static void check_other_clusters(struct health_check *c, raft_id id,
+                                 const stats *f)
 {
     if (f->foreign_server[0] != '\0') {
         add(c, SEVERITY(WARNING), "flags", id,
@@ -207,7 +208,7 @@ static void check_other_clusters(struct checkup *c, raft_id id, const stats *f)
     }
 }
 
-static bool is_reached_by_any_member(const struct checkup *c, raft_id id)
+static bool is_reached_by_any_member(const struct health_check *c, raft_id id)
 {
     for (size_t i = 0; i < c->n; i++) {
         const stats *f = c->reports[i]->stats;
@@ -227,7 +228,7 @@ static bool is_reached_by_any_member(const struct checkup *c, raft_id id)
  * numbers, so that `pawlctl doctor` recognises the same problem in the
  * responses of several members.
  */
-static void check_links(struct checkup *c, raft_id id, const stats *f)
+static void check_links(struct health_check *c, raft_id id, const stats *f)
 {
     for (size_t i = 0; i < f->n_links; i++) {
         const Pawl__V1__StatsResponse__Link *k = f->links[i];
@@ -250,7 +251,7 @@ static void check_links(struct checkup *c, raft_id id, const stats *f)
 }
 
 /* Returns the lag of that member as the leader has reported it, or NULL. */
-static const Pawl__V1__StatsResponse__Lag *lag_of(const struct checkup *c,
+static const Pawl__V1__StatsResponse__Lag *lag_of(const struct health_check *c,
                                                   raft_id id)
 {
     raft_id leader = raft_leader(node_raft(c->service->node));
@@ -268,7 +269,7 @@ static const Pawl__V1__StatsResponse__Lag *lag_of(const struct checkup *c,
     return NULL;
 }
 
-static void check_lag(struct checkup *c, raft_id id, const stats *f)
+static void check_lag(struct health_check *c, raft_id id, const stats *f)
 {
     const Pawl__V1__StatsResponse__Lag *lag = lag_of(c, id);
     bool is_far_behind =
@@ -300,7 +301,7 @@ static void check_lag(struct checkup *c, raft_id id, const stats *f)
     "keys that are not needed, and run 'pawlctl compaction REVISION' with "    \
     "the newest revision"
 
-static void check_disk(struct checkup *c, raft_id id, const stats *f)
+static void check_disk(struct health_check *c, raft_id id, const stats *f)
 {
     if (f->has_lost_files) {
         add(c, SEVERITY(ERROR), "disk", id,
@@ -326,7 +327,7 @@ static void check_disk(struct checkup *c, raft_id id, const stats *f)
     }
 }
 
-static void check_scrub(struct checkup *c, raft_id id, const stats *f)
+static void check_scrub(struct health_check *c, raft_id id, const stats *f)
 {
     if (f->scrub_pass_s > DAY_S) {
         add(c, SEVERITY(WARNING), "scrub", id,
@@ -337,7 +338,7 @@ static void check_scrub(struct checkup *c, raft_id id, const stats *f)
     }
 }
 
-static void check_reader(struct checkup *c, raft_id id, const stats *f)
+static void check_reader(struct health_check *c, raft_id id, const stats *f)
 {
     if (f->pinned_wal_bytes > 0) {
         add(c, SEVERITY(WARNING), "reader", id,
@@ -350,7 +351,7 @@ static void check_reader(struct checkup *c, raft_id id, const stats *f)
     }
 }
 
-static void check_space(struct checkup *c, raft_id id, const stats *f)
+static void check_space(struct health_check *c, raft_id id, const stats *f)
 {
     if (node_member_is_full(c->service->node, id)) {
         add(c, SEVERITY(ERROR), "space", id,
@@ -374,7 +375,7 @@ static void check_space(struct checkup *c, raft_id id, const stats *f)
     }
 }
 
-static void check_memory(struct checkup *c)
+static void check_memory(struct health_check *c)
 {
     struct node_memory m = node_memory(c->service->node);
 
@@ -390,7 +391,7 @@ static void check_memory(struct checkup *c)
     }
 }
 
-static void check_alarms(struct checkup *c)
+static void check_alarms(struct health_check *c)
 {
     size_t n;
     const struct alarm *alarms = applier_alarms(c->service->applier, &n);
@@ -409,7 +410,8 @@ static void check_alarms(struct checkup *c)
 
 /* ---- security ------------------------------------------------------------ */
 
-static void check_certificates(struct checkup *c, raft_id id, const stats *f)
+static void check_certificates(struct health_check *c, raft_id id,
+                               const stats *f)
 {
     int64_t expires = f->certificate_expires;
 
@@ -435,7 +437,7 @@ static void check_certificates(struct checkup *c, raft_id id, const stats *f)
     }
 }
 
-static void check_ports(struct checkup *c)
+static void check_ports(struct health_check *c)
 {
     bool has_users = auth_is_enabled(applier_auth(c->service->applier));
     const char *any_client = NULL, *clear_text = NULL, *any_peer = NULL;
@@ -481,7 +483,7 @@ static void check_ports(struct checkup *c)
 
 /* Only the largest difference is reported, because one wrong clock differs from
  * all the others. */
-static void check_clocks(struct checkup *c)
+static void check_clocks(struct health_check *c)
 {
     const Pawl__V1__MemberStats *late = NULL;
     uint64_t ms = CLOCK_MS_MAX;
@@ -505,7 +507,7 @@ static void check_clocks(struct checkup *c)
     }
 }
 
-static void check_versions(struct checkup *c)
+static void check_versions(struct health_check *c)
 {
     const char *all = NULL;
     bool differ = false;
@@ -528,7 +530,7 @@ static void check_versions(struct checkup *c)
     }
 }
 
-static void check_backup(struct checkup *c, struct backup_times times)
+static void check_backup(struct health_check *c, struct backup_times times)
 {
     int64_t age_s =
         c->now_s - (times.backup_s != 0 ? times.backup_s : times.start_s);
@@ -553,7 +555,7 @@ void problems_find(const struct service *s, struct backup_times times,
                    int64_t now_s, struct arena *arena,
                    Pawl__V1__ClusterStatsResponse *r)
 {
-    struct checkup c = {
+    struct health_check c = {
         .service = s, .now_s = now_s, .arena = arena, .reports = r->members};
 
     c.members = applier_members(s->applier, &c.n);

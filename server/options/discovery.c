@@ -196,7 +196,7 @@ void discovery_free(struct discovery *d)
  * The main function of the lookup thread. A lookup is ignored if it fails or
  * does not return this member's URL.
  */
-static void *keep_asking(void *context)
+static void *lookup_thread(void *context)
 {
     struct discovery *d = context;
 
@@ -226,7 +226,7 @@ struct discovery *discovery_new(const struct options *o)
         mem_strdup(o->name), mem_strdup(o->initial_advertise_peer_urls)};
     d->cluster = mem_strdup(o->initial_cluster);
     atomic_store(&d->references, 2);
-    if (pthread_create(&thread, NULL, keep_asking, d) != 0) {
+    if (pthread_create(&thread, NULL, lookup_thread, d) != 0) {
         atomic_store(&d->references, 1);
         discovery_free(d);
         return NULL;

@@ -183,7 +183,7 @@ static bool read_environment(struct options *o, const char *prefix)
         if (name != NULL && value != NULL && value[1] != '\0') {
             if (is_known(name)) {
                 ok = take(o, name, value + 1) && ok;
-            } else if (!unknown_is_of_kubernetes(name, value + 1)) {
+            } else if (!unknown_is_kubernetes_variable(name, value + 1)) {
                 ok = report_variable(*v, prefix, name) && ok;
             }
         }

@@ -29,7 +29,7 @@ bool unknown_is_about_security(const char *name)
     return false;
 }
 
-bool unknown_is_of_kubernetes(const char *name, const char *value)
+bool unknown_is_kubernetes_variable(const char *name, const char *value)
 {
     return fnmatch("*service-host", name, 0) == 0 ||
            fnmatch("*service-port*", name, 0) == 0 ||

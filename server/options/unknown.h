@@ -16,6 +16,6 @@ bool unknown_is_about_security(const char *name);
 
 /* Kubernetes sets variables for each service: for one with the name etcd,
  * ETCD_PORT, ETCD_SERVICE_HOST and so on. name is without the prefix. */
-bool unknown_is_of_kubernetes(const char *name, const char *value);
+bool unknown_is_kubernetes_variable(const char *name, const char *value);
 
 #endif

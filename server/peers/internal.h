@@ -132,7 +132,8 @@ struct peers {
 
     /* When a rejection for each reason was last logged, or 0. */
     uint64_t refused_ms[STATUS_COUNT];
-    uint64_t hurry_until_ms; /* until then, reconnect every RECONNECT_MS */
+    uint64_t
+        fast_reconnect_until_ms; /* until then, reconnect every RECONNECT_MS */
     struct arena arena;
 };
 
@@ -175,8 +176,8 @@ void peers_expect_key(struct peers *p, raft_id id, struct slice key);
 void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
                     const uint8_t *key);
 /* Call peers_expect_key() for all members of a list. */
-void peers_meet_members(struct peers *p, Pawl__Command__V1__Member *const *list,
-                        size_t n);
+void peers_expect_keys(struct peers *p, Pawl__Command__V1__Member *const *list,
+                       size_t n);
 
 /* ---- hello.c ------------------------------------------------------------- */
 

@@ -206,8 +206,7 @@ static void return_unsent(struct peer_stream *s)
  * because all members whose keys are known here may be gone. ST_REMOVED takes
  * effect only while there is no leader (server/join/removal.h).
  */
-static enum status believed_refusal(const struct peer_stream *s,
-                                    enum status why)
+static enum status trusted_refusal(const struct peer_stream *s, enum status why)
 {
     return why == ST_OK || why == ST_REMOVED || is_expected_server(s) ? why
                                                                       : ST_OK;
@@ -247,7 +246,7 @@ static void on_stream_close(struct rpc_call *c, enum grpc_code code,
     if (code != GRPC_CANCELLED) {
         log_other_key(s->link);
     }
-    stream_closed(s, code, text, believed_refusal(s, rpc_call_status(c)));
+    stream_closed(s, code, text, trusted_refusal(s, rpc_call_status(c)));
     if (!was_up && s->batch != NULL) {
         return_unsent(s);
     }
@@ -291,7 +290,7 @@ static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
     if (fault == ST_OK && h != NULL) {
         peers_remember(k->peers, h,
                        rpc_channel_peer_key(s->channel, key) ? key : NULL);
-        peers_meet_members(k->peers, h->members, h->n_members);
+        peers_expect_keys(k->peers, h->members, h->n_members);
     }
     if (fault == ST_OK) {
         return true;

@@ -34,7 +34,7 @@ void peers_set_node(struct peers *p, struct node *node)
      * not applied yet.
      */
     if (newest != NULL) {
-        peers_meet_members(p, newest->members, newest->n_members);
+        peers_expect_keys(p, newest->members, newest->n_members);
     }
 }
 
@@ -234,7 +234,7 @@ void peers_free(struct peers *p)
 
 void peers_connect_soon(struct peers *p)
 {
-    p->hurry_until_ms = clock_ms() + HURRY_MS;
+    p->fast_reconnect_until_ms = clock_ms() + HURRY_MS;
 }
 
 /* Does this member have a member list, in its state machine or its log? */
@@ -265,7 +265,7 @@ bool peers_needs_introduction(const struct peers *p)
             return false;
         }
     }
-    return !has_list(p) || clock_ms() < p->hurry_until_ms;
+    return !has_list(p) || clock_ms() < p->fast_reconnect_until_ms;
 }
 
 /* Returns a fingerprint that changes with each new member and each new key. */
@@ -321,8 +321,9 @@ static void introduce_new_members(struct peers *p)
 static void keep_connected(struct peers *p)
 {
     uint64_t now_ms = clock_ms();
-    uint64_t retry_delay_ms =
-        now_ms < p->hurry_until_ms ? RECONNECT_MS : p->config.reconnect_ms;
+    uint64_t retry_delay_ms = now_ms < p->fast_reconnect_until_ms
+                                  ? RECONNECT_MS
+                                  : p->config.reconnect_ms;
 
     for (size_t i = 0; i < p->n_links; i++) {
         struct link *k = p->links[i];
@@ -344,7 +345,7 @@ static void keep_connected(struct peers *p)
 
 /* A large append may need seconds on a slow link. Each part of it that arrives
  * is a liveness signal from its sender. */
-static void notice_partial_messages(struct link *k)
+static void report_partial_messages(struct link *k)
 {
     struct inbound *in;
 
@@ -365,7 +366,7 @@ void peers_flush(struct peers *p)
     keep_connected(p);
     introduce_new_members(p);
     for (size_t i = 0; i < p->n_links; i++) {
-        notice_partial_messages(p->links[i]);
+        report_partial_messages(p->links[i]);
         link_flush_forwards(p->links[i]);
         if (p->links[i]->replies.n > 0) {
             link_flush_replies(p->links[i]);

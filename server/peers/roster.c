@@ -72,8 +72,8 @@ void peers_remember(struct peers *p, const Pawl__Peer__V1__Hello *h,
                          : slice_of(h->key));
 }
 
-void peers_meet_members(struct peers *p, Pawl__Command__V1__Member *const *list,
-                        size_t n)
+void peers_expect_keys(struct peers *p, Pawl__Command__V1__Member *const *list,
+                       size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         peers_expect_key(p, list[i]->id, slice_of(list[i]->peer_key));

@@ -261,7 +261,7 @@ void logs_release(struct logs *logs)
  * A position in the log: an entry, and the newest configuration up to and
  * including it.
  */
-struct place {
+struct log_position {
     raft_index index;
     raft_term term;
     uint64_t checksum;
@@ -269,12 +269,12 @@ struct place {
 };
 
 typedef bool member_test(const struct logs *logs, raft_id member,
-                         const struct place *p);
+                         const struct log_position *p);
 
 /* Does the test hold for a majority of the voters at p? A joint configuration
  * needs a majority of the old and of the new voters (§4.3). */
 static bool holds_for_quorum(const struct logs *logs, member_test *test,
-                             const struct place *p)
+                             const struct log_position *p)
 {
     struct raft_configuration c;
     int old_margin = 0, new_margin = 0;
@@ -298,7 +298,8 @@ static bool holds_for_quorum(const struct logs *logs, member_test *test,
     return old_margin > 0 && new_margin > 0;
 }
 
-static bool has_entry(const struct member_log *log, const struct place *p)
+static bool has_entry(const struct member_log *log,
+                      const struct log_position *p)
 {
     const struct raft_entry *e = verified_at(log, p->index);
 
@@ -309,7 +310,7 @@ static bool has_entry(const struct member_log *log, const struct place *p)
  * If they have stored it in a later term, another leader can still overwrite it
  * (§3.6.2, figure 3.7). */
 static bool has_stored_in_its_term(const struct logs *logs, raft_id member,
-                                   const struct place *p)
+                                   const struct log_position *p)
 {
     for (size_t i = 0; i < logs->n; i++) {
         const struct member_log *log = logs->list[i];
@@ -322,7 +323,7 @@ static bool has_stored_in_its_term(const struct logs *logs, raft_id member,
     return false;
 }
 
-static bool is_committed(const struct logs *logs, const struct place *p)
+static bool is_committed(const struct logs *logs, const struct log_position *p)
 {
     for (size_t i = 0; i < logs->n_applied; i++) {
         if (logs->applied[i].index == p->index &&
@@ -346,17 +347,17 @@ static bool is_committed(const struct logs *logs, const struct place *p)
  * it are committed too.
  */
 static void advance(const struct logs *logs, const struct member_log *log,
-                    struct place *p)
+                    struct log_position *p)
 {
-    struct place next = *p;
+    struct log_position next = *p;
     const struct raft_entry *e;
 
     while ((e = entry_at(log, next.index + 1)) != NULL &&
            raft_entry_checksum(next.checksum, e) == e->checksum) {
-        next = (struct place){e->index, e->term, e->checksum,
-                              e->type == RAFT_ENTRY_CONFIG
-                                  ? (struct slice){e->data, e->size}
-                                  : next.configuration};
+        next = (struct log_position){e->index, e->term, e->checksum,
+                                     e->type == RAFT_ENTRY_CONFIG
+                                         ? (struct slice){e->data, e->size}
+                                         : next.configuration};
         if (is_committed(logs, &next)) {
             *p = next;
         }
@@ -367,7 +368,7 @@ static void advance(const struct logs *logs, const struct member_log *log,
  * of an earlier term cannot follow it. The member may have several logs, if
  * there are several copies of its directory. */
 static bool has_nothing_after(const struct logs *logs, raft_id member,
-                              const struct place *p)
+                              const struct log_position *p)
 {
     bool has_log = false;
 
@@ -388,7 +389,8 @@ static bool has_nothing_after(const struct logs *logs, raft_id member,
 
 /* Each committed entry is in the logs of a quorum, and any two quorums overlap.
  * The commit indexes are compared too, since a log may be an old copy. */
-static bool is_last_committed(const struct logs *logs, const struct place *p)
+static bool is_last_committed(const struct logs *logs,
+                              const struct log_position *p)
 {
     for (size_t i = 0; i < logs->n; i++) {
         if (logs->list[i]->read.log.hard_state.commit > p->index) {
@@ -401,8 +403,8 @@ static bool is_last_committed(const struct logs *logs, const struct place *p)
 struct continuation logs_continue(const struct logs *logs,
                                   const struct position *from)
 {
-    struct place p = {from->state.index, from->state.term, from->state.checksum,
-                      from->configuration};
+    struct log_position p = {from->state.index, from->state.term,
+                             from->state.checksum, from->configuration};
     struct continuation c = {0};
     size_t capacity = 0, n_before;
 

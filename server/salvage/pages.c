@@ -155,13 +155,13 @@ static void read_pointer_map(struct pages *p)
     uint8_t map[PAGE_BYTES];
 
     for (uint32_t page = MAP_FIRST_PAGE; page <= p->n_pages; page++) {
-        size_t place = (page - MAP_FIRST_PAGE) % MAP_DISTANCE;
+        size_t slot = (page - MAP_FIRST_PAGE) % MAP_DISTANCE;
 
-        if (place == 0) {
+        if (slot == 0) {
             read_page(p, page, map);
             p->info[page].is_reached = true; /* it has no rows */
         } else {
-            take_map_entry(p, page, map + (place - 1) * MAP_ENTRY_BYTES);
+            take_map_entry(p, page, map + (slot - 1) * MAP_ENTRY_BYTES);
         }
     }
 }

@@ -325,7 +325,7 @@ struct copy *snapshot_copy_acquire(struct snapshots *s, raft_index from,
     } else if (c->state == COPY_READY) {
         c->unwanted = true; /* the tick replaces it with a new copy */
     }
-    s->copy->is_asked_for = true;
+    s->copy->is_requested = true;
     return NULL;
 }
 
@@ -360,17 +360,17 @@ static void remove_replaced(struct snapshots *s)
 void snapshot_copy_tick(struct snapshots *s, bool leading)
 {
     struct copy *c = s->copy;
-    bool is_asked_for;
+    bool is_requested;
 
     remove_replaced(s);
     if (c == NULL || c->state == COPY_REMOVING) {
         return;
     }
-    is_asked_for = c->is_asked_for;
-    c->is_asked_for = false;
+    is_requested = c->is_requested;
+    c->is_requested = false;
     if (c->n_users > 0) {
         c->used_ms = clock_ms();
-    } else if ((!leading && !is_asked_for) ||
+    } else if ((!leading && !is_requested) ||
                (c->state == COPY_READY &&
                 (!is_recent_enough(c) ||
                  clock_ms() - c->used_ms >= COPY_LINGER_MS))) {

@@ -121,7 +121,7 @@ struct copy {
     enum copy_state state;
     enum copy_use use;    /* a backup may use either kind */
     atomic_bool unwanted; /* it accepts no new users */
-    bool is_asked_for;    /* a user has requested it since the last tick */
+    bool is_requested;    /* a user has requested it since the last tick */
     raft_index log_begin; /* the log's first index when copying ended */
     bool failed;
     bool is_damaged;  /* the copy is damaged, so state.db may be, too */

@@ -72,7 +72,7 @@ struct incoming {
     uint64_t synced;
     uint8_t *uncompressed; /* the bytes of the last compressed chunk */
     /* The bytes that are not written yet; they end at the offset `received`. */
-    struct buffer gathered;
+    struct buffer buffered;
     /*
      * The bytes that the snapshot thread is writing; they start at the offset
      * `stored`.
@@ -122,7 +122,7 @@ static void incoming_free(struct incoming *in)
     applier_free(in->loaded);
     snapshot_header_release(&in->header);
     free(in->uncompressed);
-    buffer_release(&in->gathered);
+    buffer_release(&in->buffered);
     buffer_release(&in->writing);
     free(in->path);
     free(in);
@@ -337,7 +337,7 @@ static void begin_verify(struct incoming *in)
 
 /* ---- receiving ----------------------------------------------------------- */
 
-static void write_gathered(struct file_job *j)
+static void write_buffered(struct file_job *j)
 {
     struct incoming *in = incoming_of(j);
     uint64_t end_offset = in->stored + in->writing.size;
@@ -385,12 +385,12 @@ static void process_next(struct incoming *in)
         submit(in, clean_up, cleaned_up);
     } else if (in->stored == in->header.size) {
         begin_verify(in);
-    } else if (in->gathered.size > 0) {
+    } else if (in->buffered.size > 0) {
         struct buffer empty = in->writing;
 
-        in->writing = in->gathered;
-        in->gathered = empty;
-        submit(in, write_gathered, written);
+        in->writing = in->buffered;
+        in->buffered = empty;
+        submit(in, write_buffered, written);
     }
 }
 
@@ -532,7 +532,7 @@ static void take_chunk(struct incoming *in,
         end(in, GRPC_DATA_LOSS, wrong, false);
         return;
     }
-    buffer_append(&in->gathered, m.data.data, m.data.len);
+    buffer_append(&in->buffered, m.data.data, m.data.len);
     in->received += m.data.len;
     process_next(in);
 }

@@ -164,7 +164,7 @@ enum statedb_status statedb_rewrite(struct statedb *db, const char *path)
 }
 
 /* Remove the -wal and -shm files of a database whose WAL is empty. */
-static bool remove_beside(const char *path)
+static bool remove_wal_files(const char *path)
 {
     static const char *const suffix[] = {"-wal", "-shm"};
     bool ok = true;
@@ -213,7 +213,7 @@ enum statedb_status statedb_install(struct statedb *db, const char *path)
      * The files can be removed and replaced now, because the readers keep the
      * old files open, and can continue to use them.
      */
-    if (!remove_beside(db->path) || files_sync_directory(db->path) != 0 ||
+    if (!remove_wal_files(db->path) || files_sync_directory(db->path) != 0 ||
         rename(path, db->path) != 0 || files_sync_directory(path) != 0 ||
         files_sync_directory(db->path) != 0) {
         return statedb_fail_with(db, STATEDB_IO, "cannot replace it by %s: %s",

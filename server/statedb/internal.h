@@ -259,7 +259,7 @@ bool statedb_prepare_table(struct statedb *db, enum table_id id);
 /*
  * Bind the first n fields of row to the parameters that start at index param.
  */
-bool statedb_bind_row(sqlite3_stmt *q, int place,
+bool statedb_bind_row(sqlite3_stmt *q, int param,
                       const struct changeset_row *row, int n);
 /*
  * Read the current row of q, which selects all columns of the table. The
@@ -292,7 +292,7 @@ int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
  * Bind the value columns of q, which inserts row; the fields of row are bound
  * from index param on. A long value is inserted into value_parts here.
  */
-bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int place,
+bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int param,
                         const struct changeset_row *row);
 /*
  * In the functions below, the statement revision is positioned at a row with

@@ -30,9 +30,9 @@
  */
 #define JOB_PAIRS 16
 #define JOB_WORK 256
-#define LANES 64 /* see struct queue */
+#define SUBQUEUES 64 /* see struct queue */
 
-TAILQ_HEAD(lane, history_batch);
+TAILQ_HEAD(subqueue, history_batch);
 
 /*
  * The batches that wait for a thread. The client id selects one of the
@@ -40,8 +40,8 @@ TAILQ_HEAD(lane, history_batch);
  * only its own subqueue.
  */
 struct queue {
-    struct lane lanes[LANES];
-    size_t turn; /* the subqueue that was served last */
+    struct subqueue subqueues[SUBQUEUES];
+    size_t last_served; /* the subqueue that was served last */
     size_t n_batches;
 };
 
@@ -168,9 +168,9 @@ static void run(void *context, const struct job_list *jobs)
 
 /* ---- jobs ---------------------------------------------------------------- */
 
-static struct lane *lane_of(const struct history_batch *b)
+static struct subqueue *subqueue_of(const struct history_batch *b)
 {
-    return &b->queue->lanes[b->client % LANES];
+    return &b->queue->subqueues[b->client % SUBQUEUES];
 }
 
 static void enqueue(struct history_batch *b, bool is_first)
@@ -178,9 +178,9 @@ static void enqueue(struct history_batch *b, bool is_first)
     b->state = WAITING;
     b->queue->n_batches++;
     if (is_first) {
-        TAILQ_INSERT_HEAD(lane_of(b), b, link);
+        TAILQ_INSERT_HEAD(subqueue_of(b), b, link);
     } else {
-        TAILQ_INSERT_TAIL(lane_of(b), b, link);
+        TAILQ_INSERT_TAIL(subqueue_of(b), b, link);
     }
 }
 
@@ -188,7 +188,7 @@ static void dequeue(struct history_batch *b)
 {
     ASSERT(b->state == WAITING && b->queue->n_batches > 0);
     b->queue->n_batches--;
-    TAILQ_REMOVE(lane_of(b), b, link);
+    TAILQ_REMOVE(subqueue_of(b), b, link);
 }
 
 /* Lend up to n batches to an idle thread. */
@@ -201,8 +201,8 @@ static void start_job(struct thread *t, size_t n)
     while (t->n_lent < n && n_pairs < JOB_PAIRS && q->n_batches > 0) {
         struct history_batch *b;
 
-        q->turn = (q->turn + 1) % LANES;
-        b = TAILQ_FIRST(&q->lanes[q->turn]);
+        q->last_served = (q->last_served + 1) % SUBQUEUES;
+        b = TAILQ_FIRST(&q->subqueues[q->last_served]);
         if (b != NULL) {
             dequeue(b);
             b->state = LENT;
@@ -257,7 +257,7 @@ static void job_done(struct job *j)
         struct history_batch *b = t->lent[end - 1];
 
         enqueue(b, true);
-        t->queue->turn = (b->client + LANES - 1) % LANES;
+        t->queue->last_served = (b->client + SUBQUEUES - 1) % SUBQUEUES;
         if (b->on_fetched == NULL) {
             history_batch_free(b);
         }
@@ -294,9 +294,9 @@ struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
     h->tasks = tasks;
     h->starter.step = start_jobs;
     h->n_threads = n_threads;
-    for (size_t i = 0; i < LANES; i++) {
-        TAILQ_INIT(&h->small.lanes[i]);
-        TAILQ_INIT(&h->large.lanes[i]);
+    for (size_t i = 0; i < SUBQUEUES; i++) {
+        TAILQ_INIT(&h->small.subqueues[i]);
+        TAILQ_INIT(&h->large.subqueues[i]);
     }
     for (size_t i = 0; i < n_threads; i++) {
         struct thread *t = &h->threads[i];

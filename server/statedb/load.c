@@ -23,7 +23,7 @@
 /* A revision of a lock key that was loaded without its long value. */
 struct long_row {
     struct record *key;
-    struct kv_position place;
+    struct kv_position position;
     struct long_value value;
 };
 
@@ -143,8 +143,8 @@ static bool is_newest(const struct long_row *r, struct changeset_row *row)
 {
     *row = (struct changeset_row){.kind = CHANGESET_KV};
     kv_get_loaded(r->key, &row->kv);
-    return row->kv.mod_revision == r->place.mod_revision &&
-           row->kv.sub == r->place.sub;
+    return row->kv.mod_revision == r->position.mod_revision &&
+           row->kv.sub == r->position.sub;
 }
 
 /*

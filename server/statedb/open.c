@@ -423,7 +423,7 @@ enum statedb_status statedb_recover_wal(struct statedb *db)
  * has exactly the same bytes, so in the same generation the stale frames after
  * it would become valid again (F4).
  */
-static enum statedb_status settle_wal(struct statedb *db)
+static enum statedb_status checkpoint_old_wal(struct statedb *db)
 {
     enum statedb_status st = statedb_recover_wal(db);
 
@@ -477,7 +477,7 @@ enum statedb_status statedb_open_files(struct statedb *db)
         st = statedb_configure(db);
     }
     if (st == STATEDB_OK) {
-        st = settle_wal(db);
+        st = checkpoint_old_wal(db);
     }
     if (st == STATEDB_OK && empty) {
         st = create_tables(db, db->cluster_id, db->member_id);

@@ -39,7 +39,7 @@ struct step {
     bool is_last;           /* the pass has no more rows in this table */
 };
 
-static struct kv_position place_of(const struct changeset_row *row)
+static struct kv_position position_of(const struct changeset_row *row)
 {
     ASSERT(row->kind == CHANGESET_KV || row->kind == CHANGESET_REVMETA);
     return row->kind == CHANGESET_KV
@@ -68,7 +68,7 @@ static enum statedb_status take_row(struct statedb *db, sqlite3_stmt *q,
             "a row of the table %s is damaged: its checksum is wrong",
             statedb_tables[db->pack.table].name);
     }
-    s->end = place_of(&row);
+    s->end = position_of(&row);
     s->bytes += ROW_BYTES;
     if (row.kind == CHANGESET_REVMETA) {
         keep_string(s, &row.revmeta.user);
@@ -126,7 +126,7 @@ static enum statedb_status move_rows(struct statedb *db, struct step *s)
                                  statedb_tables[db->pack.table].name);
     }
     if (n_moved < s->n_rows) { /* the transaction became full */
-        s->end = place_of(&s->rows[n_moved - 1]);
+        s->end = position_of(&s->rows[n_moved - 1]);
         s->is_last = false;
     }
     has_gained = bytes_after + s->bytes / GAIN_DIVISOR < bytes_before;

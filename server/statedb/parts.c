@@ -79,31 +79,31 @@ static bool add_parts(struct statedb *db, struct slice value, struct parts *out)
     return true;
 }
 
-static bool bind_null(sqlite3_stmt *q, int place)
+static bool bind_null(sqlite3_stmt *q, int param)
 {
-    return sqlite3_bind_null(q, place) == SQLITE_OK;
+    return sqlite3_bind_null(q, param) == SQLITE_OK;
 }
 
-bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int place,
+bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int param,
                         const struct changeset_row *row)
 {
     struct changeset_row head = *row;
     struct parts parts = {.size = (int64_t)row->kv.value.size};
 
     if (row->kv.value.size <= SHORT_VALUE_BYTES_MAX) {
-        return (!row->kv.deleted || bind_null(q, place + COLUMN_VALUE)) &&
-               bind_null(q, place + COLUMN_FIRST_PART) &&
-               bind_null(q, place + COLUMN_LAST_PART) &&
-               bind_null(q, place + COLUMN_VALUE_SIZE) &&
-               bind_null(q, place + COLUMN_HEAD_CHECKSUM);
+        return (!row->kv.deleted || bind_null(q, param + COLUMN_VALUE)) &&
+               bind_null(q, param + COLUMN_FIRST_PART) &&
+               bind_null(q, param + COLUMN_LAST_PART) &&
+               bind_null(q, param + COLUMN_VALUE_SIZE) &&
+               bind_null(q, param + COLUMN_HEAD_CHECKSUM);
     }
     head.kv.value = (struct slice){0};
     return add_parts(db, row->kv.value, &parts) &&
-           bind_null(q, place + COLUMN_VALUE) &&
-           sql_bind_int(q, place + COLUMN_FIRST_PART, parts.first) &&
-           sql_bind_int(q, place + COLUMN_LAST_PART, parts.last) &&
-           sql_bind_int(q, place + COLUMN_VALUE_SIZE, parts.size) &&
-           sql_bind_int(q, place + COLUMN_HEAD_CHECKSUM,
+           bind_null(q, param + COLUMN_VALUE) &&
+           sql_bind_int(q, param + COLUMN_FIRST_PART, parts.first) &&
+           sql_bind_int(q, param + COLUMN_LAST_PART, parts.last) &&
+           sql_bind_int(q, param + COLUMN_VALUE_SIZE, parts.size) &&
+           sql_bind_int(q, param + COLUMN_HEAD_CHECKSUM,
                         statedb_head_checksum(&head, parts));
 }
 

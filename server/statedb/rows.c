@@ -141,7 +141,7 @@ bool statedb_prepare_table(struct statedb *db, enum table_id id)
     return ok;
 }
 
-bool statedb_bind_row(sqlite3_stmt *q, int place,
+bool statedb_bind_row(sqlite3_stmt *q, int param,
                       const struct changeset_row *row, int n)
 {
     const struct changeset_field *fields = changeset_fields(row->kind);
@@ -155,16 +155,16 @@ bool statedb_bind_row(sqlite3_stmt *q, int place,
 
         switch (fields[i].type) {
         case FIELD_NUMBER:
-            ok = sql_bind_int(q, place + i, values[i].number);
+            ok = sql_bind_int(q, param + i, values[i].number);
             break;
         case FIELD_ID:
-            ok = sql_bind_hex(q, place + i, (uint64_t)values[i].number);
+            ok = sql_bind_hex(q, param + i, (uint64_t)values[i].number);
             break;
         case FIELD_TEXT:
-            ok = sql_bind_text(q, place + i, s.data, s.size);
+            ok = sql_bind_text(q, param + i, s.data, s.size);
             break;
         case FIELD_BYTES:
-            ok = sql_bind_bytes(q, place + i, s.data, s.size);
+            ok = sql_bind_bytes(q, param + i, s.data, s.size);
             break;
         }
     }

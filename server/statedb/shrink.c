@@ -60,7 +60,7 @@ bool statedb_read_bytes_in_use(struct statedb *db, uint64_t *bytes)
  * the file into free pages before them. Each move also changes the parent page
  * and SQLite's pointer map, so n is limited to half a transaction.
  */
-static enum statedb_status give_back(struct statedb *db, int64_t n)
+static enum statedb_status release_pages(struct statedb *db, int64_t n)
 {
     char sql[64];
     enum statedb_status st;
@@ -95,7 +95,7 @@ enum statedb_status statedb_shrink(struct statedb *db, int64_t n_max, bool all,
         statedb_pinned_wal_bytes(db) > 0) {
         return st == STATEDB_LOCKED ? STATEDB_OK : st;
     }
-    st = give_back(db, before - keep < n_max ? before - keep : n_max);
+    st = release_pages(db, before - keep < n_max ? before - keep : n_max);
     if (st == STATEDB_OK) {
         st = count_pages(db, &pages, &left);
         *more = left > keep && left < before;

@@ -111,8 +111,8 @@ static bool wait_a_second(struct statethread *t)
  * Retry a write each second while the disk is full or another process holds a
  * lock. Returns false if the process stops before the write succeeds.
  */
-static bool write_patiently(struct statethread *t, size_t n,
-                            enum statedb_status st)
+static bool write_with_retries(struct statethread *t, size_t n,
+                               enum statedb_status st)
 {
     bool has_logged = false;
 
@@ -142,7 +142,7 @@ static bool write_patiently(struct statethread *t, size_t n,
     return st == STATEDB_OK;
 }
 
-static void write_gathered(struct statethread *t, size_t n)
+static void write_batch(struct statethread *t, size_t n)
 {
     uint64_t start_us = clock_us();
     enum statedb_status st;
@@ -154,7 +154,7 @@ static void write_gathered(struct statethread *t, size_t n)
     check(t, st);
     histogram_add(&t->write_times, clock_us() - start_us);
     slowlog_check_sync(&t->slow_writes, "state.db", start_us);
-    if (is_transient(st) && !write_patiently(t, n, st)) {
+    if (is_transient(st) && !write_with_retries(t, n, st)) {
         log_line(LOG_WARN,
                  "%s; the next start writes these changes, from the Raft log",
                  statedb_error(t->db));
@@ -179,7 +179,7 @@ static void run(void *context, const struct job_list *jobs)
         struct state_job *sj = (struct state_job *)j;
 
         if (sj->changes == NULL) {
-            write_gathered(t, n); /* earlier changes come before the call */
+            write_batch(t, n); /* earlier changes come before the call */
             n = 0;
             stall_timer_restart();
             sj->call(sj->context, t->db);
@@ -188,7 +188,7 @@ static void run(void *context, const struct job_list *jobs)
         }
         ARRAY_PUSH(t->changes, n, t->changes_capacity, sj->changes);
     }
-    write_gathered(t, n);
+    write_batch(t, n);
     STAILQ_FOREACH(j, jobs, link)
     {
         struct state_job *sj = (struct state_job *)j;

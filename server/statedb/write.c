@@ -32,15 +32,15 @@
  * Bind a row that q adds, with its checksum; the first column is at parameter
  * index param.
  */
-static bool bind_new_row(struct statedb *db, sqlite3_stmt *q, int place,
+static bool bind_new_row(struct statedb *db, sqlite3_stmt *q, int param,
                          enum table_id t, const struct changeset_row *row)
 {
     int n = statedb_tables[t].n_columns;
     int64_t checksum = statedb_row_checksum(t, row);
 
     db->rows_sum += (uint64_t)checksum;
-    return statedb_bind_row(q, place, row, n) &&
-           sql_bind_int(q, place + n, checksum);
+    return statedb_bind_row(q, param, row, n) &&
+           sql_bind_int(q, param + n, checksum);
 }
 
 static bool add_row(struct statedb *db, enum table_id t,
@@ -69,26 +69,27 @@ static bool remove_row(struct statedb *db, enum table_id t,
            remove_rows(db, q);
 }
 
-static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int place,
+static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int param,
                           struct changeset_row *row)
 {
     if (row->kv.deleted) {
         row->kv.value = (struct slice){0};
     }
-    return bind_new_row(db, q, place, T_REVISIONS, row) &&
-           statedb_bind_value(db, q, place, row);
+    return bind_new_row(db, q, param, T_REVISIONS, row) &&
+           statedb_bind_value(db, q, param, row);
 }
 
 /* Insert all waiting revisions; each run of q inserts n_per_run of them. */
-static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_a_run)
+static bool add_revisions(struct statedb *db, sqlite3_stmt *q, size_t n_per_run)
 {
     /* With a remainder, the last rows would not be inserted. */
-    ASSERT(db->n_waiting % n_a_run == 0);
+    ASSERT(db->n_waiting % n_per_run == 0);
     for (size_t i = 0; i < db->n_waiting; i++) {
-        int place = 1 + (REVISION_COLUMNS + PART_COLUMNS) * (int)(i % n_a_run);
+        int param =
+            1 + (REVISION_COLUMNS + PART_COLUMNS) * (int)(i % n_per_run);
 
-        if (!bind_revision(db, q, place, &db->waiting[i]) ||
-            ((i + 1) % n_a_run == 0 && !sql_run(q))) {
+        if (!bind_revision(db, q, param, &db->waiting[i]) ||
+            ((i + 1) % n_per_run == 0 && !sql_run(q))) {
             return false;
         }
     }
@@ -112,7 +113,7 @@ static bool write_kv(struct statedb *db, const struct changeset_row *row)
            add_revisions(db, db->q[Q_ADD_SIXTEEN], REVISIONS_AT_ONCE);
 }
 
-static int compare_places(const void *a, const void *b)
+static int compare_positions(const void *a, const void *b)
 {
     const struct kv_position *x = a, *y = b;
 
@@ -134,14 +135,14 @@ static bool remove_parts(struct statedb *db, struct parts parts)
  * Delete a revision and the parts of its value. If the row is damaged, no parts
  * are deleted, because its part ids may point to other values.
  */
-static bool remove_revision(struct statedb *db, struct kv_position place)
+static bool remove_revision(struct statedb *db, struct kv_position position)
 {
     sqlite3_stmt *q = db->q[Q_REMOVE + T_REVISIONS];
     struct changeset_row row;
     struct parts parts = {0};
 
-    if (!sql_bind_int(q, 1, place.mod_revision) ||
-        !sql_bind_int(q, 2, place.sub)) {
+    if (!sql_bind_int(q, 1, position.mod_revision) ||
+        !sql_bind_int(q, 2, position.sub)) {
         return false;
     }
     while (sqlite3_step(q) == SQLITE_ROW) {
@@ -456,15 +457,15 @@ bool statedb_write_again(struct statedb *db, const struct changeset_row *rows,
 static bool remove_unfinished(struct statedb *db)
 {
     sqlite3_stmt *q = db->q[Q_UNFINISHED];
-    bool ok = true, goes_on = true;
+    bool ok = true, has_more = true;
 
-    while (ok && goes_on && sqlite3_step(q) == SQLITE_ROW) {
-        struct kv_position place = {sqlite3_column_int64(q, 0),
-                                    sqlite3_column_int64(q, 1)};
+    while (ok && has_more && sqlite3_step(q) == SQLITE_ROW) {
+        struct kv_position position = {sqlite3_column_int64(q, 0),
+                                       sqlite3_column_int64(q, 1)};
 
-        ok = sqlite3_reset(q) == SQLITE_OK && remove_revision(db, place);
+        ok = sqlite3_reset(q) == SQLITE_OK && remove_revision(db, position);
         /* Stop if the row was not found, as can happen in a damaged b-tree. */
-        goes_on = db->rows_sum != db->committed.rows_sum;
+        has_more = db->rows_sum != db->committed.rows_sum;
         db->rows_sum = db->committed.rows_sum;
         ok = ok && split_if_full(db);
     }
@@ -534,7 +535,7 @@ static bool remove_compacted(struct statedb *db, struct rows rows)
     db->pack.has_holes |= db->n_removals > 0 || db->removes_revmeta;
     if (db->n_removals > 0) {
         qsort(db->removals, db->n_removals, sizeof(db->removals[0]),
-              compare_places);
+              compare_positions);
     }
     for (size_t i = 0; ok && i < db->n_removals; i++) {
         ok = split_removal_if_full(db, last) &&
