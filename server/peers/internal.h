@@ -132,8 +132,8 @@ struct peers {
 
     /* When a rejection for each reason was last logged, or 0. */
     uint64_t refused_ms[STATUS_COUNT];
-    uint64_t
-        fast_reconnect_until_ms; /* until then, reconnect every RECONNECT_MS */
+    /* Until this time, reconnect every RECONNECT_MS. */
+    uint64_t fast_reconnect_until_ms;
     struct arena arena;
 };
 

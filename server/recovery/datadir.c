@@ -131,17 +131,17 @@ static bool can_ask_others(const struct datadir *d)
     return d->others.n > 0 && !d->config.force;
 }
 
-static void advise_restore(struct datadir *d, const struct diagnosis *f)
+static void advise_restore(struct datadir *d, const struct diagnosis *diag)
 {
     (void)snprintf(
         d->error, sizeof(d->error),
         "%.250s; there is no other member to repair it from. If a read error "
         "has passed, start again. Otherwise restore a backup, or run "
         "'pawl-salvage --output NEW %s'",
-        f->text, d->path);
+        diag->text, d->path);
 }
 
-static void advise_replacement(struct datadir *d, const struct diagnosis *f)
+static void advise_replacement(struct datadir *d, const struct diagnosis *diag)
 {
     (void)snprintf(d->error, sizeof(d->error),
                    "%.250s; the file '" METADATA_FILE "' is missing or damaged "
@@ -149,7 +149,7 @@ static void advise_replacement(struct datadir *d, const struct diagnosis *f)
                    "directory. If the others have a quorum, start with an "
                    "empty one: they replace the member. If not, use "
                    "--restore-from with a backup or with its state.db",
-                   f->text);
+                   diag->text);
 }
 
 /* Does the repair of this rule need data that nobody has? */

@@ -3,7 +3,7 @@
  * logs are known to be committed, and whether an acknowledged entry may be
  * missing.
  *
- *     logs_add()          for each member directory
+ *     logs_add()            for each member directory
  *     logs_record_state()   for each state file that has a known position
  *     logs_continue()
  */
