@@ -12,7 +12,7 @@ import (
 )
 
 // A member is one address of an endpoint. Its fields tell an unresponsive member from a busy
-// one: see "Leave an unresponsive member" in docs/lock-protocol.md. The times are by now().
+// one: see "Failover" in docs/lock-protocol.md. The times are by now().
 //
 // If a call waits and nothing arrives for the probe delay, a probe is sent. A member that
 // answers it is busy. One that sends nothing within the timeout is unresponsive.

@@ -261,7 +261,7 @@ at="s/REVISION/$(pawlctl get a -w json | jq .header.revision)/"
 check "compaction.md: hashes" until_true run job 'compaction.md: Compare the members' "$at"
 check "compaction.md: by hand" run job 'compaction.md: Manual compaction' "$at"
 
-check "history.md: look back" run job 'history.md: Look back, and undo' "s/--at 10m/--at 0s/"
+check "history.md: look back" run job 'history.md: View and undo changes' "s/--at 10m/--at 0s/"
 check "history.md: the change is undone" value_is app/workers 4
 check "history.md: export and import" run job 'history.md: Export and import'
 
@@ -275,7 +275,7 @@ commit_pool_size() {
     printf 'size: %s' "$1" >"$dir/author/shop/db/pool.yaml"
     (cd "$dir/author" && git add . && git commit -qm "size $1" && git push -q origin main)
 }
-in_step='history.md: Keep a configuration in step with git'
+in_step='history.md: Sync configuration from git'
 commit_pool_size 20
 check "history.md: a checkout is imported" run deploy "$in_step" "s,REPOSITORY,$dir/shop.git,"
 commit_pool_size 2000

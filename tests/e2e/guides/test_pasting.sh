@@ -10,7 +10,7 @@ test_begin
 examples=(
     'README.md: Try it'
     'exactly-once.md: How to use it'
-    'history.md: Look back, and undo'
+    'history.md: View and undo changes'
     'kubernetes.md: Install 3'
     'lock-protocol.md: curl'
     'operating.md: Unix sockets'

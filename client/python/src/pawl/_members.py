@@ -1,4 +1,4 @@
-"""The choice of a member: see "Leave an unresponsive member" in docs/lock-protocol.md."""
+"""The choice of a member: see "Failover" in docs/lock-protocol.md."""
 
 import asyncio
 import math

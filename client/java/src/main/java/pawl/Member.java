@@ -10,7 +10,7 @@ import java.util.Set;
 
 /**
  * One address of an endpoint. It tells an unresponsive member from a busy one, and closes the
- * connections to an unresponsive one: "Leave an unresponsive member" in docs/lock-protocol.md. The
+ * connections to an unresponsive one: "Failover" in docs/lock-protocol.md. The
  * timer drives its probe.
  *
  * <p>If an attempt waits and nothing arrives for the <i>probe delay</i>, a {@link Probe} is sent. A
