@@ -30,52 +30,52 @@ markdown_extensions:
 not_in_nav: README.md
 
 nav:
-  - Find an answer: docs/README.md
-  - Use:
-      - docs/tutorial.md
-      - docs/locks.md
-      - docs/fencing.md
-      - client/python/README.md
-      - client/go/README.md
-      - client/java/README.md
-      - docs/recipes.md
-      - docs/history.md
-      - docs/exactly-once.md
-      - docs/failures.md
-      - docs/limits.md
+  - Documentation index: docs/README.md
+  - Develop:
+      - Tutorial: docs/tutorial.md
+      - Locks and fencing: docs/locks.md
+      - Fencing other stores: docs/fencing.md
+      - Python library: client/python/README.md
+      - Go library: client/go/README.md
+      - Java library: client/java/README.md
+      - Shell recipes: docs/recipes.md
+      - Key history: docs/history.md
+      - Exactly-once writes: docs/exactly-once.md
+      - Failure modes and failover: docs/failures.md
+      - Limits and memory sizing: docs/limits.md
   - Operate:
-      - docs/install.md
-      - docs/kubernetes.md
-      - docs/migrating.md
-      - docs/monitoring.md
-      - docs/doctor.md
-      - docs/operating.md
-      - docs/members.md
-      - docs/recovery.md
-      - docs/upgrading.md
-      - docs/compaction.md
-      - docs/tls.md
-      - SECURITY.md
-      - docs/two-sites.md
-      - docs/scaling.md
+      - Install and bootstrap a cluster: docs/install.md
+      - Kubernetes: docs/kubernetes.md
+      - Migrate from etcd: docs/migrating.md
+      - Monitoring and web UI: docs/monitoring.md
+      - Troubleshooting: docs/doctor.md
+      - Backups, RBAC and maintenance: docs/operating.md
+      - Cluster membership: docs/members.md
+      - Disaster recovery: docs/recovery.md
+      - Rolling upgrades and downgrades: docs/upgrading.md
+      - Compaction and alarms: docs/compaction.md
+      - TLS and mTLS: docs/tls.md
+      - Security: SECURITY.md
+      - Two sites and failover: docs/two-sites.md
+      - Scaling: docs/scaling.md
   - Contribute:
-      - docs/tinylock.md
-      - ARCHITECTURE.md
-      - HACKING.md
-      - docs/building.md
-      - raft/README.md
-      - proto/README.md
-      - server/README.md
-      - client/README.md
-      - tests/README.md
+      - tinylock and libpawl-raft: docs/tinylock.md
+      - Architecture: ARCHITECTURE.md
+      - Hacking on pawl: HACKING.md
+      - Build from source: docs/building.md
+      - Raft core: raft/README.md
+      - RPC layer: proto/README.md
+      - Server: server/README.md
+      - Clients: client/README.md
+      - Tests: tests/README.md
   - Reference:
-      - docs/reference/pawld.md
-      - docs/reference/pawlctl.md
-      - docs/reference/exit-codes.md
-      - docs/reference/metrics.md
-      - docs/reference/api.md
-      - docs/reference/metadata.md
-      - docs/reference/errors.md
-      - docs/lock-protocol.md
-      - docs/etcd-behaviour.md
-      - NEWS.md
+      - pawld flags: docs/reference/pawld.md
+      - pawlctl commands: docs/reference/pawlctl.md
+      - Exit codes: docs/reference/exit-codes.md
+      - Metrics: docs/reference/metrics.md
+      - pawl.v1 API: docs/reference/api.md
+      - gRPC metadata: docs/reference/metadata.md
+      - Errors: docs/reference/errors.md
+      - Lock protocol: docs/lock-protocol.md
+      - How etcd behaves: docs/etcd-behaviour.md
+      - Release notes: NEWS.md
