@@ -20,7 +20,7 @@ import (
 type request struct {
 	method   string
 	in       any
-	lane     lane
+	class    trafficClass
 	metadata []string  // names and values
 	deadline time.Time // of all attempts; zero: Config.Timeout from now
 
@@ -90,7 +90,7 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 		}
 
 		out := new(T)
-		f := c.attempt(ctx, r.lane, min(limit, time.Until(r.deadline)), func(bound context.Context, l *link, token *string) *failure {
+		f := c.attempt(ctx, r.class, min(limit, time.Until(r.deadline)), func(bound context.Context, l *link, token *string) *failure {
 			if r.isOnce { // It stays at an unresponsive member, because no other one may get it.
 				bound = ctx
 			}
@@ -115,7 +115,7 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 		// An attempt with almost no time left would probably end as "maybe applied".
 		delay, margin := c.backoffAfter(f.err, failures, limit), limit/8
 		if left := time.Until(r.deadline); left < delay+margin {
-			c.noteUnserved(start, now()+left+margin) // The call counts with its whole timeout.
+			c.recordUnserved(start, now()+left+margin) // The call counts with its whole timeout.
 			return fail(because(ErrUnavailable, f.err))
 		}
 		if !sleep(ctx, delay) && errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -172,25 +172,25 @@ func (c *Client) persist(ctx context.Context, f func() error) error {
 // attempt connects and logs in within limit, and calls send. It moves the lane to
 // the next endpoint if that may do better. It returns nil for a success.
 // The context of send also ends when the client leaves the member because it is unresponsive.
-func (c *Client) attempt(ctx context.Context, lane lane, limit time.Duration, send func(context.Context, *link, *string) *failure) *failure {
+func (c *Client) attempt(ctx context.Context, class trafficClass, limit time.Duration, send func(context.Context, *link, *string) *failure) *failure {
 	start := now()
-	l, err := c.links.take(ctx, lane, limit)
+	l, err := c.links.take(ctx, class, limit)
 	if err != nil {
 		if ctx.Err() != context.Canceled {
-			c.noteUnserved(start, now())
+			c.recordUnserved(start, now())
 		}
 		return &failure{err: err, kind: ErrNotApplied, outcome: outcomeNotApplied, mayRetry: true}
 	}
 	defer c.links.release(l)
-	bound, cancel := joined(ctx, l.trust)
+	bound, cancel := joined(ctx, l.liveCtx)
 	defer cancel()
-	token, f := c.login(bound, lane, l, limit-(now()-start))
+	token, f := c.login(bound, class, l, limit-(now()-start))
 	if f == nil {
 		f = send(bound, l, token)
 	}
 	switch {
 	case f == nil:
-		c.noteServed()
+		c.recordServed()
 	case f.needsLogin && token != nil:
 		c.token.forget(token)
 		f.mayRetry = true
@@ -203,25 +203,25 @@ func (c *Client) attempt(ctx context.Context, lane lane, limit time.Duration, se
 		}
 		// A short deadline of the program or a short TTL alone does not move the other lanes.
 		hasWaitedLong := now()-start >= c.timeout/4
-		allLanes := f.isTimeout && (hasWaitedLong || l.member.isUnresponsive.Load())
-		c.links.leave(lane, l, allLanes)
-		c.noteUnserved(start, now())
+		allClasses := f.isTimeout && (hasWaitedLong || l.member.isUnresponsive.Load())
+		c.links.failOver(class, l, allClasses)
+		c.recordUnserved(start, now())
 		f.err = fmt.Errorf("%s: %w", c.links.endpoints[l.endpoint].url, f.err)
 	default: // A refusal shows that the member serves.
-		c.noteServed()
+		c.recordServed()
 	}
 	return f
 }
 
 // login returns the token for a request, or nil if the client has no user.
-func (c *Client) login(ctx context.Context, lane lane, l *link, limit time.Duration) (*string, *failure) {
+func (c *Client) login(ctx context.Context, class trafficClass, l *link, limit time.Duration) (*string, *failure) {
 	if c.user == "" {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var f *failure
-	token, err := c.token.get(ctx, c.loggingIn[lane], func() (*string, error) {
+	token, err := c.token.get(ctx, c.loggingIn[class], func() (*string, error) {
 		in, out := &pb.AuthenticateRequest{Name: c.user, Password: c.password}, &pb.AuthenticateResponse{}
 		f = c.invoke(ctx, l, pb.Auth_Authenticate_FullMethodName, in, out, c.metadata(nil), limit)
 		if f != nil && !isNamed(f.err, "AUTH_NOT_ENABLED") {

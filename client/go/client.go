@@ -23,17 +23,17 @@ type Client struct {
 	clusterID  atomic.Uint64 // 0 until the first response
 	isPawl     atomic.Bool   // A response has shown that the cluster is not etcd.
 	token      shared[string]
-	loggingIn  [laneCount]semaphore
+	loggingIn  [classCount]semaphore
 	session    shared[session]
 	opening    semaphore // for the session
 	slots      slots
 	lastUpdate atomic.Pointer[update]
 
-	links    links
-	leases   leases
-	watches  watches
-	contact  contact
-	notifier notifier
+	links        links
+	leases       leases
+	watches      watches
+	reachability reachability
+	notifier     notifier
 }
 
 // Connect returns a client. It fails only if cfg is invalid: the first call
@@ -59,10 +59,10 @@ func Connect(cfg Config) (*Client, error) {
 	c.writer.client = c
 	c.ctx, c.end = context.WithCancelCause(context.Background())
 	c.links.ctx, c.links.close = context.WithCancel(context.Background())
-	for lane := range laneCount {
-		c.loggingIn[lane] = make(semaphore, 1)
+	for class := range classCount {
+		c.loggingIn[class] = make(semaphore, 1)
 	}
-	c.OnConnection(warnOfOutage)
+	c.OnConnection(warnAboutOutage)
 	go c.renewLeases()
 	return c, nil
 }
@@ -73,7 +73,7 @@ func (c *Client) configure(cfg Config) (err error) {
 		return fmt.Errorf("the timeout %v is shorter than a millisecond", c.timeout)
 	}
 	if c.usesEtcd {
-		c.links.endpoints, err = endpointsOfEtcd(cfg.Etcd)
+		c.links.endpoints, err = etcdEndpoints(cfg.Etcd)
 		return err
 	}
 	if c.user, c.password, err = cfg.login(); err != nil {

@@ -111,10 +111,10 @@ func (cfg Config) endpoints() (endpoints []*endpoint, err error) {
 	return endpoints, nil
 }
 
-// endpointsOfEtcd returns endpoints that a client of the program dials. Its own
+// etcdEndpoints returns endpoints that a client of the program dials. Its own
 // connection is not used, since that gives a member that hangs its share of the calls.
 // Requests do not pass through its KV, so they would escape from a namespace.
-func endpointsOfEtcd(etcd *clientv3.Client) (endpoints []*endpoint, err error) {
+func etcdEndpoints(etcd *clientv3.Client) (endpoints []*endpoint, err error) {
 	for _, text := range etcd.Endpoints() {
 		endpoints = append(endpoints, &endpoint{url: text, dial: func(*link) (*grpc.ClientConn, error) { return etcd.Dial(text) }})
 	}

@@ -80,7 +80,7 @@ func (c tappedConn) Read(b []byte) (int, error) {
 	n, err := c.Conn.Read(b)
 	if n > 0 {
 		c.link.received.Add(int64(n))
-		c.link.member.hear()
+		c.link.member.recordArrival()
 	}
 	return n, err
 }
@@ -116,10 +116,10 @@ func (e *endpoint) isUnresponsive() bool {
 	return len(members) > 0
 }
 
-// hasTurn reports whether e may have a member that is neither left in this round nor unresponsive.
-func (e *endpoint) hasTurn() bool {
+// hasUntriedMember reports whether e may have a member that is neither left in this round nor unresponsive.
+func (e *endpoint) hasUntriedMember() bool {
 	members := e.known()
-	return members == nil || slices.ContainsFunc(members, func(m *member) bool { return !m.isLeft.Load() && !m.isUnresponsive.Load() })
+	return members == nil || slices.ContainsFunc(members, func(m *member) bool { return !m.failedInRound.Load() && !m.isUnresponsive.Load() })
 }
 
 // resolve returns the members of e, or the last ones if the lookup fails or is

@@ -20,7 +20,7 @@ import (
 
 // idleLease adds a lease of one hour to a client without an engine.
 func idleLease(c *Client, id int64, age time.Duration) *lease {
-	l := &lease{client: c, id: id, ttl: time.Hour, renewedAt: now() - age, place: &place{reports: map[int64]*lockReport{}}}
+	l := &lease{client: c, id: id, ttl: time.Hour, renewedAt: now() - age, keyState: &keyState{reports: map[int64]*lockReport{}}}
 	l.ctx, l.end = context.WithCancelCause(c.ctx)
 	c.leases.byID[id] = l
 	return l
@@ -70,7 +70,7 @@ func TestALockNeedsConfirmationOfItsKey(t *testing.T) {
 		l := idleLease(c, 0, 0)
 		l.queued(&acquireResponse{Token: 7, Acquired: true})
 		l.hold()
-		l.place.queuedAt, c.leases.lastMessageAt = now()-2*time.Hour, now()-2*time.Hour
+		l.keyState.queuedAt, c.leases.lastMessageAt = now()-2*time.Hour, now()-2*time.Hour
 		c.leases.receive(&subscribeResponse{ListedRevision: listed})
 		if isLost := l.err() == errUnconfirmed; isLost != (listed == 0) {
 			t.Errorf("with the list at revision %d, the error is %v", listed, l.err())
@@ -112,14 +112,14 @@ func TestARefusedWatchDoesNotInterruptTheOthers(t *testing.T) {
 	c.usesEtcd, c.timeout = true, time.Hour
 	old := &watchStream{watches: &c.watches, byID: map[int64]*watch{1: {batches: make(chan batch)}}, hasRefused: true, cancel: func() {}}
 	c.watches.stream = old
-	c.links.searches[laneWatches] = &search{} // It never ends.
+	c.links.searches[classWatches] = &search{} // It never ends.
 	if w := c.addWatch(span{}, 0); w.stream == old || len(old.byID) != 1 {
 		t.Error("the new watch has the old token, or has ended the old watch")
 	}
 }
 
 func TestALargeMessageOfAWatchIsNotIdleTime(t *testing.T) {
-	for lane, want := range map[lane]time.Duration{laneWatches: 4 * time.Second, laneLeases: time.Second} {
+	for class, want := range map[trafficClass]time.Duration{classWatches: 4 * time.Second, classLeases: time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			l, start, done := &link{}, time.Now(), make(chan struct{})
 			go func() {
@@ -129,9 +129,9 @@ func TestALargeMessageOfAWatchIsNotIdleTime(t *testing.T) {
 					l.received.Add(progressBytes)
 				}
 			}()
-			(&Client{timeout: time.Second}).awaitIdleTimeout(t.Context(), lane, l, newSignal())
+			(&Client{timeout: time.Second}).awaitIdleTimeout(t.Context(), class, l, newSignal())
 			if got := time.Since(start); got != want {
-				t.Errorf("a stream of the lane %d has failed after %v, want %v", lane, got, want)
+				t.Errorf("a stream of the class %d has failed after %v, want %v", class, got, want)
 			}
 			<-done
 		})
@@ -151,15 +151,15 @@ func TestATimeoutClosesIdleLinksButNoAttempt(t *testing.T) {
 	f := newFake(t)
 	f.endpoints = f.endpoints[:1]
 	ls := &f.connect(t, Config{}).links
-	take := func(lane lane) *link {
-		l, err := ls.take(t.Context(), lane, time.Minute)
+	take := func(class trafficClass) *link {
+		l, err := ls.take(t.Context(), class, time.Minute)
 		wantKind(t, err, nil)
 		return l
 	}
-	idle, busy := take(laneCalls), take(laneLeases)
+	idle, busy := take(classCalls), take(classLeases)
 	ls.release(idle)
-	ls.leave(laneLeases, busy, true)
-	if take(laneCalls) == idle || take(laneLeases) == busy || busy.GetState() != connectivity.Ready {
+	ls.failOver(classLeases, busy, true)
+	if take(classCalls) == idle || take(classLeases) == busy || busy.GetState() != connectivity.Ready {
 		t.Fatal("a link is used again, or was closed during an attempt")
 	}
 	ls.release(busy)

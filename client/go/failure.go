@@ -23,17 +23,17 @@ const (
 
 // A failure is an attempt that has failed.
 type failure struct {
-	err        error
-	kind       error // ErrNotApplied, or one of its reasons
-	outcome    string
-	mayRetry   bool // Another member may serve the request, or this one later.
-	needsLogin bool
-	isOfMember bool // It has a name of pawl or a text of etcd, so no proxy has made it.
-	isTimeout  bool // No response has come in time.
+	err          error
+	kind         error // ErrNotApplied, or one of its reasons
+	outcome      string
+	mayRetry     bool // Another member may serve the request, or this one later.
+	needsLogin   bool
+	isFromMember bool // It has a name of pawl or a text of etcd, so no proxy has made it.
+	isTimeout    bool // No response has come in time.
 }
 
-// namesOfEtcd has the names for the texts of etcd, which sends none: see docs/reference/errors.md.
-var namesOfEtcd = map[string]string{
+// etcdErrorNames has the names for the texts of etcd, which sends none: see docs/reference/errors.md.
+var etcdErrorNames = map[string]string{
 	rpctypes.ErrUserEmpty.Error():        "USER_EMPTY",
 	rpctypes.ErrAuthOldRevision.Error():  "AUTH_OLD_REVISION",
 	rpctypes.ErrInvalidAuthToken.Error(): "INVALID_AUTH_TOKEN",
@@ -52,8 +52,8 @@ func isNamed(err error, names ...string) bool {
 	return ok && slices.Contains(names, e.name)
 }
 
-// errTooMuch matches each error of a member with the code RESOURCE_EXHAUSTED.
-var errTooMuch = errors.New("resource exhausted")
+// errResourceExhausted matches each error of a member with the code RESOURCE_EXHAUSTED.
+var errResourceExhausted = errors.New("resource exhausted")
 
 // A serverError also matches the error of rpctypes that has its text, for programs that test for those.
 type serverError struct {
@@ -64,7 +64,7 @@ type serverError struct {
 func (e serverError) Error() string { return e.text }
 
 func (e serverError) Is(target error) bool {
-	if target == errTooMuch {
+	if target == errResourceExhausted {
 		return e.code == codes.ResourceExhausted
 	}
 	_, isEtcd := target.(rpctypes.EtcdError)
@@ -79,7 +79,7 @@ func (c *Client) classify(method string, err error, trailer metadata.MD) *failur
 	f := classify(err, trailer)
 	isReached := c.clusterID.Load() != 0
 	isServed := c.isPawl.Load() || (isReached && !isOwnMethod(method))
-	if isServed && !f.isOfMember {
+	if isServed && !f.isFromMember {
 		f.kind, f.mayRetry, f.needsLogin = ErrNotApplied, true, false
 	}
 	return f
@@ -109,13 +109,13 @@ func classify(err error, trailer metadata.MD) *failure {
 	for _, detail := range trailer.Get("pawl-detail") {
 		text += ": " + detail
 	}
-	name := namesOfEtcd[s.Message()]
+	name := etcdErrorNames[s.Message()]
 	if values := trailer.Get("pawl-error"); len(values) > 0 {
 		name = values[0]
 	}
 
 	f := &failure{err: serverError{code, name, text}, kind: ErrNotApplied, outcome: outcomeNotApplied, isTimeout: code == codes.DeadlineExceeded}
-	f.isOfMember = name != "" || strings.HasPrefix(text, "etcdserver: ")
+	f.isFromMember = name != "" || strings.HasPrefix(text, "etcdserver: ")
 	switch {
 	case name == "OTHER_CLUSTER":
 		f.kind = ErrOtherCluster

@@ -71,7 +71,7 @@ func (c *Client) readAll(ctx context.Context, s span) (kvs []KeyValue, revision 
 		case isNamed(err, "COMPACTED"):
 			kvs, in.Key, in.Revision = nil, s.key, 0
 			continue
-		case errors.Is(err, errTooMuch) && in.Limit > 1:
+		case errors.Is(err, errResourceExhausted) && in.Limit > 1:
 			in.Limit /= 2
 			continue
 		case err != nil:

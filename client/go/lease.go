@@ -63,7 +63,7 @@ type lease struct {
 	retryAt    time.Duration // No renewal begins earlier.
 	isRenewing bool          // The other fields of the renewals do not change meanwhile.
 	isTimed    bool          // The clock can end it: see startClock.
-	place      *place        // nil unless it belongs to a lock
+	keyState   *keyState     // nil unless it belongs to a lock
 }
 
 var (
@@ -152,7 +152,7 @@ func (l *lease) check(t time.Duration) {
 	switch cause := context.Cause(l.client.ctx); {
 	case l.isTimed && t >= l.validUntil():
 		l.end(errExpired)
-	case l.isTimed && l.place != nil && t >= l.confirmedUntil():
+	case l.isTimed && l.keyState != nil && t >= l.confirmedUntil():
 		l.end(errUnconfirmed)
 	case cause == ErrClosed:
 		l.end(ErrReleased)
@@ -166,7 +166,7 @@ func (l *lease) check(t time.Duration) {
 func (l *lease) remaining() (time.Duration, error) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
-	if l.place != nil && l.place.isGone {
+	if l.keyState != nil && l.keyState.isGone {
 		l.end(errKeyGone) // The caller must not wait for explainLoss.
 	}
 	t := now()
@@ -253,7 +253,7 @@ func (ls *leases) plan() (due []*lease, wakeAt time.Duration) {
 		} else {
 			l.changed.raise()
 		}
-		if l.isTimed && l.place != nil {
+		if l.isTimed && l.keyState != nil {
 			ls.wakeAt = min(ls.wakeAt, l.confirmedUntil())
 		}
 		if l.isRenewing {
@@ -311,7 +311,7 @@ func (c *Client) renew(batch []*lease) {
 		limit = min(limit, l.renewalLimit())
 	}
 	var sentAt time.Duration
-	f := c.attempt(c.ctx, laneLeases, limit, func(ctx context.Context, l *link, token *string) *failure {
+	f := c.attempt(c.ctx, classLeases, limit, func(ctx context.Context, l *link, token *string) *failure {
 		sentAt = now()
 		return c.invoke(ctx, l, "/pawl.v1.Lease/Renew", in, out, c.metadata(token), limit)
 	})

@@ -18,20 +18,20 @@ import (
 
 // A lane is a kind of traffic with a connection of its own, so that it never
 // waits behind the data of another kind.
-type lane int
+type trafficClass int
 
 const (
-	laneCalls  lane = iota
-	laneLeases      // the renewals, and the reports about locks
-	laneWatches
-	laneCount
+	classCalls  trafficClass = iota
+	classLeases              // the renewals, and the reports about locks
+	classWatches
+	classCount
 )
 
 // A link is a connection to one address of one endpoint.
 type link struct {
 	*grpc.ClientConn
 	member            *member
-	trust             context.Context // that of the member when the link was made
+	liveCtx           context.Context // that of the member when the link was made
 	connectTime       time.Duration
 	received          atomic.Int64 // bytes; stays 0 with Config.Etcd
 	endpoint, address int          // indexes
@@ -46,8 +46,8 @@ type links struct {
 	close     context.CancelFunc
 
 	mu          sync.Mutex
-	current     [laneCount]*link
-	searches    [laneCount]*search
+	current     [classCount]*link
+	searches    [classCount]*search
 	first       int           // the endpoint with which the next search begins
 	connectTime time.Duration // of the last link
 }
@@ -72,10 +72,10 @@ const (
 
 // take returns the link of a lane, which the caller must release. It connects
 // if necessary, and tries all endpoints within limit.
-func (ls *links) take(ctx context.Context, lane lane, limit time.Duration) (*link, error) {
+func (ls *links) take(ctx context.Context, class trafficClass, limit time.Duration) (*link, error) {
 	start := time.Now()
 	for {
-		l, s := ls.linkOrSearch(lane, limit)
+		l, s := ls.linkOrSearch(class, limit)
 		if l != nil {
 			return l, nil
 		}
@@ -96,16 +96,16 @@ func (ls *links) take(ctx context.Context, lane lane, limit time.Duration) (*lin
 }
 
 // linkOrSearch returns the link of a lane, or else its search, which it starts if none runs.
-func (ls *links) linkOrSearch(lane lane, limit time.Duration) (*link, *search) {
+func (ls *links) linkOrSearch(class trafficClass, limit time.Duration) (*link, *search) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if l := ls.current[lane]; l != nil {
+	if l := ls.current[class]; l != nil {
 		l.users++
 		return l, nil
 	}
 	var delay time.Duration
 	var earlier error
-	if last := ls.searches[lane]; last != nil {
+	if last := ls.searches[class]; last != nil {
 		select {
 		case <-last.done:
 			delay = max(searchInterval-time.Since(last.start), 0)
@@ -117,25 +117,25 @@ func (ls *links) linkOrSearch(lane lane, limit time.Duration) (*link, *search) {
 	s := &search{start: time.Now().Add(delay), done: make(chan struct{}), earlier: earlier}
 	s.limitMin = max(searchLimitMin, 2*ls.connectTime)
 	s.ctx, s.cancel = context.WithTimeout(ls.ctx, max(limit, s.limitMin))
-	ls.searches[lane] = s
+	ls.searches[class] = s
 	first := ls.first
-	time.AfterFunc(delay, func() { ls.search(lane, s, first, limit) })
+	time.AfterFunc(delay, func() { ls.search(class, s, first, limit) })
 	return nil, s
 }
 
 // search races the endpoints, and gives the first link to the lane.
-func (ls *links) search(lane lane, s *search, first int, limit time.Duration) {
+func (ls *links) search(class trafficClass, s *search, first int, limit time.Duration) {
 	defer s.cancel()
-	order := inTurn(ls.endpoints, first, (*endpoint).isUnresponsive)
+	order := roundRobin(ls.endpoints, first, (*endpoint).isUnresponsive)
 	l, err := race(order, limit/3, func(i int) (*link, error) { return ls.raceAddresses(s.ctx, i, limit) })
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	s.err = err
-	if err != nil || l.member.isLeft.Load() { // All others have had their turn.
+	if err != nil || l.member.failedInRound.Load() { // All others have had their turn.
 		ls.beginRound()
 	}
 	if err == nil {
-		ls.adopt(lane, l)
+		ls.adopt(class, l)
 	}
 	close(s.done)
 }
@@ -147,9 +147,9 @@ func (ls *links) raceAddresses(ctx context.Context, i int, limit time.Duration) 
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", e.url, err)
 	}
-	order := inTurn(members, int(e.first.Load()), func(m *member) bool { return m.isUnresponsive.Load() })
+	order := roundRobin(members, int(e.first.Load()), func(m *member) bool { return m.isUnresponsive.Load() })
 	return race(order, limit/3, func(j int) (*link, error) {
-		if members[j].isLeft.Load() { // It starts late, or it would win again if it is the nearest.
+		if members[j].failedInRound.Load() { // It starts late, or it would win again if it is the nearest.
 			sleep(ctx, min(limit/3, time.Second))
 		}
 		l, err := ls.raceConnections(ctx, members[j], i, j)
@@ -192,23 +192,23 @@ func (ls *links) raceConnections(ctx context.Context, m *member, endpoint, addre
 }
 
 // adopt makes a new link that of a lane. The next search begins with its address. It needs ls.mu.
-func (ls *links) adopt(lane lane, l *link) {
+func (ls *links) adopt(class trafficClass, l *link) {
 	l.stop = context.AfterFunc(ls.ctx, func() { l.Close() })
 	m := l.member
-	if m.trust == nil {
-		m.trust, m.distrust = context.WithCancelCause(context.Background())
+	if m.liveCtx == nil {
+		m.liveCtx, m.cancelLive = context.WithCancelCause(context.Background())
 	}
 	m.measure(l.connectTime)
-	l.trust, ls.connectTime = m.trust, l.connectTime
-	ls.current[lane], ls.first = l, l.endpoint
+	l.liveCtx, ls.connectTime = m.liveCtx, l.connectTime
+	ls.current[class], ls.first = l, l.endpoint
 	ls.endpoints[l.endpoint].first.Store(int64(l.address))
 }
 
-// inTurn returns the indexes of the candidates from first on, with the unresponsive ones last.
-func inTurn[T any](candidates []T, first int, isUnresponsive func(T) bool) []int {
+// roundRobin returns the indexes of the candidates from first on, with the unresponsive ones last.
+func roundRobin[T any](candidates []T, first int, isUnresponsive func(T) bool) []int {
 	var order, last []int
-	for turn := range candidates {
-		i := (first + turn) % len(candidates)
+	for offset := range candidates {
+		i := (first + offset) % len(candidates)
 		if isUnresponsive(candidates[i]) {
 			last = append(last, i)
 		} else {
@@ -304,14 +304,14 @@ func (l *link) dropUser() {
 	}
 }
 
-// leave moves a lane to the next endpoint after a failure on l. With allLanes the
+// leave moves a lane to the next endpoint after a failure on l. With allClasses the
 // other lanes leave that member too, because a NAT may have forgotten them all.
 // Attempts in flight go on: retrying them would add to the load of a slow member.
-func (ls *links) leave(lane lane, l *link, allLanes bool) {
+func (ls *links) failOver(class trafficClass, l *link, allClasses bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	if ls.current[lane] == l {
-		ls.drop(l, allLanes)
+	if ls.current[class] == l {
+		ls.drop(l, allClasses)
 	}
 }
 
@@ -319,23 +319,23 @@ func (ls *links) leave(lane lane, l *link, allLanes bool) {
 func (ls *links) beginRound() {
 	for _, e := range ls.endpoints {
 		for _, m := range e.known() {
-			m.isLeft.Store(false)
+			m.failedInRound.Store(false)
 		}
 	}
 }
 
 // drop takes l from its lane. Its member starts late in the next searches, until all others
 // have had their turn. It needs ls.mu.
-func (ls *links) drop(l *link, allLanes bool) {
-	l.member.isLeft.Store(true)
-	if !slices.ContainsFunc(ls.endpoints, (*endpoint).hasTurn) {
+func (ls *links) drop(l *link, allClasses bool) {
+	l.member.failedInRound.Store(true)
+	if !slices.ContainsFunc(ls.endpoints, (*endpoint).hasUntriedMember) {
 		ls.beginRound()
 	}
 	ls.first = l.endpoint + 1
 	ls.endpoints[l.endpoint].first.Store(int64(l.address + 1))
 	for i, other := range ls.current {
 		hasSameMember := other != nil && other.member == l.member
-		if other == l || (allLanes && hasSameMember) {
+		if other == l || (allClasses && hasSameMember) {
 			ls.current[i] = nil
 			other.dropUser()
 		}

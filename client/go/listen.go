@@ -63,7 +63,7 @@ func (n *notifier) run(f func()) {
 }
 
 // contact records whether members serve the client. The times are by now().
-type contact struct {
+type reachability struct {
 	isReachable condition
 
 	mu           sync.Mutex
@@ -78,32 +78,32 @@ type contact struct {
 // All listeners of a client run one at a time, and may call the client. One
 // that is added while its state is false gets that first. A panic is logged.
 func (c *Client) OnConnection(listener func(isReachable bool)) {
-	c.notifier.listen(&c.contact.isReachable, listener)
+	c.notifier.listen(&c.reachability.isReachable, listener)
 }
 
-func warnOfOutage(isReachable bool) {
+func warnAboutOutage(isReachable bool) {
 	if !isReachable {
 		slog.Warn("pawl: no member serves the client, so its views are stale and its locks may be lost")
 	}
 }
 
-func (c *Client) noteServed() {
-	c.contact.mu.Lock()
-	defer c.contact.mu.Unlock()
-	c.contact.servedAt, c.contact.failingSince = now(), 0
-	c.notifier.set(&c.contact.isReachable, true)
+func (c *Client) recordServed() {
+	c.reachability.mu.Lock()
+	defer c.reachability.mu.Unlock()
+	c.reachability.servedAt, c.reachability.failingSince = now(), 0
+	c.notifier.set(&c.reachability.isReachable, true)
 }
 
-// noteUnserved records that a call or stream has no member from one time until another.
-func (c *Client) noteUnserved(from, until time.Duration) {
-	c.contact.mu.Lock()
-	defer c.contact.mu.Unlock()
-	from = max(from, c.contact.servedAt)
-	wasFailing := c.contact.failingSince != 0
-	if !wasFailing || from < c.contact.failingSince {
-		c.contact.failingSince = from
+// recordUnserved records that a call or stream has no member from one time until another.
+func (c *Client) recordUnserved(from, until time.Duration) {
+	c.reachability.mu.Lock()
+	defer c.reachability.mu.Unlock()
+	from = max(from, c.reachability.servedAt)
+	wasFailing := c.reachability.failingSince != 0
+	if !wasFailing || from < c.reachability.failingSince {
+		c.reachability.failingSince = from
 	}
-	if until-c.contact.failingSince >= c.timeout && c.ctx.Err() == nil {
-		c.notifier.set(&c.contact.isReachable, false)
+	if until-c.reachability.failingSince >= c.timeout && c.ctx.Err() == nil {
+		c.notifier.set(&c.reachability.isReachable, false)
 	}
 }

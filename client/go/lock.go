@@ -145,9 +145,9 @@ func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (
 			return nil, context.Cause(c.ctx)
 		case ctx.Err() != nil:
 			return nil, because(ErrNotAcquired, reason(ctx))
-		case err == errPlaceLost && time.Now().Before(w.deadline):
+		case err == errPositionLost && time.Now().Before(w.deadline):
 			continue // with a new lease
-		case err == errPlaceLost, c.isTransient(err) && !o.request.TryOnly:
+		case err == errPositionLost, c.isTransient(err) && !o.request.TryOnly:
 			return nil, because(ErrNotAcquired, err)
 		default:
 			return nil, err
@@ -164,8 +164,8 @@ type waiter struct {
 }
 
 var (
-	errPlaceLost = errors.New("the place in the queue was lost")
-	errNoReports = errors.New("no reports arrive, so only another Acquire can show a grant")
+	errPositionLost = errors.New("the position in the queue was lost")
+	errNoReports    = errors.New("no reports arrive, so only another Acquire can show a grant")
 )
 
 // wait waits for the lock with one lease. If it fails, it revokes the lease, so
@@ -195,7 +195,7 @@ func (w *waiter) persist(ctx context.Context) error {
 		case err == nil:
 			return nil
 		case isNamed(err, "LOCK_LOST", "LEASE_NOT_FOUND"):
-			return errPlaceLost
+			return errPositionLost
 		case !c.isTransient(err) || ctx.Err() != nil || !time.Now().Before(w.deadline):
 			return err
 		case time.Since(w.warnedAt) > c.timeout/2:
@@ -252,7 +252,7 @@ func (w *waiter) awaitGrant(ctx context.Context) (*Lock, error) {
 			if err := w.lease.err(); !errors.Is(err, ErrLockLost) {
 				return nil, err
 			}
-			return nil, errPlaceLost
+			return nil, errPositionLost
 		}
 	}
 }

@@ -20,11 +20,11 @@ type member struct {
 	address        string
 	heardAt        atomic.Int64 // when anything last arrived, on any connection
 	isUnresponsive atomic.Bool  // It has missed a probe, and nothing has arrived since.
-	isLeft         atomic.Bool  // It has failed in the present round: see links.drop.
+	failedInRound  atomic.Bool  // It has failed in the present round: see links.drop.
 
 	// links.mu guards the other fields.
-	trust        context.Context // ends with errUnresponsive; nil until a link needs it
-	distrust     context.CancelCauseFunc
+	liveCtx      context.Context // ends with errUnresponsive; nil until a link needs it
+	cancelLive   context.CancelCauseFunc
 	waiting      map[*link]int // the calls that wait for a response
 	waitingSince time.Duration
 	isMonitored  bool          // monitor runs.
@@ -47,7 +47,7 @@ const (
 var errUnresponsive = errors.New("the member is unresponsive")
 
 // hear records that something has arrived from m.
-func (m *member) hear() {
+func (m *member) recordArrival() {
 	m.heardAt.Store(int64(now()))
 	m.isUnresponsive.Store(false)
 }
@@ -103,7 +103,7 @@ func (ls *links) expect(l *link) (done func(hasResponse bool)) {
 			return
 		}
 		took := now() - start
-		m.hear()
+		m.recordArrival()
 		if took < m.probeDelay() {
 			m.busyProbes = 0
 		}
@@ -166,7 +166,7 @@ func (ls *links) probe(l *link, timeout time.Duration) {
 		select {
 		case isAnswered := <-result:
 			if isAnswered {
-				ls.noteAnswer(l.member, min(now()-sentAt, time.Duration(steps+1)*step))
+				ls.recordAnswer(l.member, min(now()-sentAt, time.Duration(steps+1)*step))
 				return
 			}
 			hasFailed = true
@@ -184,7 +184,7 @@ func (ls *links) probe(l *link, timeout time.Duration) {
 		}
 		if quietSteps == stepsPerTimeout && !hasLeft {
 			hasLeft = true
-			ls.leaveUnresponsive(l)
+			ls.failOverUnresponsive(l)
 		}
 		if isDecided := hasLeft || heardAt >= sentAt; hasFailed && isDecided {
 			return
@@ -201,17 +201,17 @@ func (l *link) answersProbe(ctx context.Context) bool {
 	return hasResponse(err, trailer)
 }
 
-// noteAnswer records that m has answered a probe within the time took.
-func (ls *links) noteAnswer(m *member, took time.Duration) {
+// recordAnswer records that m has answered a probe within the time took.
+func (ls *links) recordAnswer(m *member, took time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	m.hear()
+	m.recordArrival()
 	m.busyProbes++
-	m.noteProbeTime(took)
+	m.recordProbeTime(took)
 }
 
-// noteProbeTime makes the timeout at least twice as long as took.
-func (m *member) noteProbeTime(took time.Duration) {
+// recordProbeTime makes the timeout at least twice as long as took.
+func (m *member) recordProbeTime(took time.Duration) {
 	if took >= m.slowestProbe {
 		m.slowestProbe, m.slowestAt = min(took, probeTimeMax), now()
 	}
@@ -220,19 +220,19 @@ func (m *member) noteProbeTime(took time.Duration) {
 // lengthened returns the timeout that follows one without a response.
 func lengthened(timeout time.Duration) time.Duration { return timeout * 5 / 4 }
 
-// leaveUnresponsive drops the links of all lanes to the member of l.
+// failOverUnresponsive drops the links of all lanes to the member of l.
 // The attempts there end. Only a write without a sequence stays, because it cannot be retried.
-func (ls *links) leaveUnresponsive(l *link) {
+func (ls *links) failOverUnresponsive(l *link) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	m := l.member
 	m.isUnresponsive.Store(true)
-	if isLeftAlready := m.trust == nil || m.trust != l.trust; isLeftAlready {
+	if hasFailedOver := m.liveCtx == nil || m.liveCtx != l.liveCtx; hasFailedOver {
 		return
 	}
-	m.noteProbeTime(lengthened(m.probeTimeout()) / 2)
-	const allLanes = true
-	ls.drop(l, allLanes)
-	m.distrust(errUnresponsive)
-	m.trust = nil
+	m.recordProbeTime(lengthened(m.probeTimeout()) / 2)
+	const allClasses = true
+	ls.drop(l, allClasses)
+	m.cancelLive(errUnresponsive)
+	m.liveCtx = nil
 }

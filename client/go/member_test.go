@@ -22,12 +22,12 @@ func TestAnUnresponsiveMemberIsLeftWithAllLanes(t *testing.T) {
 			cfg.Etcd = f.etcd(t)
 		}
 		c := f.connect(t, cfg)
-		calls, err := c.links.take(t.Context(), laneCalls, time.Minute)
+		calls, err := c.links.take(t.Context(), classCalls, time.Minute)
 		wantKind(t, err, nil)
 		_, err = c.Put(patient(t), "k", "v")
 		wantKind(t, err, nil)
 		f.wantPuts(t, "a/s/64 b/s/64")
-		if calls.trust.Err() == nil {
+		if calls.liveCtx.Err() == nil {
 			t.Error("the other attempts at the unresponsive member go on")
 		}
 	}
@@ -38,10 +38,10 @@ func TestAWriteWithoutASequenceStaysAtAnUnresponsiveMember(t *testing.T) {
 	f := newFake(t, die)
 	f.open = noSpace
 	c := f.connect(t, Config{Timeout: time.Hour})
-	l, err := c.links.take(t.Context(), laneCalls, time.Minute)
+	l, err := c.links.take(t.Context(), classCalls, time.Minute)
 	wantKind(t, err, nil)
 	go func() {
-		<-l.trust.Done()
+		<-l.liveCtx.Done()
 		time.Sleep(100 * time.Millisecond) // The write would end now, which shows in no event.
 		close(f.revive)
 	}()
@@ -82,7 +82,7 @@ func TestAFailedProbeIsNoAnswer(t *testing.T) {
 func TestAnArrivalDuringAFailedProbeKeepsTheMember(t *testing.T) {
 	t.Parallel()
 	ls, m := &links{ctx: t.Context()}, &member{}
-	ls.probe(brokenLink(t, m, m.hear), time.Hour)
+	ls.probe(brokenLink(t, m, m.recordArrival), time.Hour)
 	if m.isUnresponsive.Load() {
 		t.Error("the member is unresponsive")
 	}
@@ -102,16 +102,16 @@ func TestProbesAdaptToABusyOrDistantMember(t *testing.T) {
 	m.measure(ms)
 	m.measure(time.Second)
 	want(150*ms, 250*ms)
-	ls.noteAnswer(m, ms)
+	ls.recordAnswer(m, ms)
 	want(300*ms, 250*ms)
-	ls.noteAnswer(m, time.Second)
+	ls.recordAnswer(m, time.Second)
 	want(600*ms, 2*time.Second)
 	m.slowestAt -= 2 * probeMemory
 	want(600*ms, 250*ms)
 }
 
 func TestUnresponsiveCandidatesAreTriedLast(t *testing.T) {
-	order := inTurn([]bool{false, true, false}, 1, func(isUnresponsive bool) bool { return isUnresponsive })
+	order := roundRobin([]bool{false, true, false}, 1, func(isUnresponsive bool) bool { return isUnresponsive })
 	if !slices.Equal(order, []int{2, 0, 1}) {
 		t.Errorf("the order is %v", order)
 	}
@@ -120,7 +120,7 @@ func TestUnresponsiveCandidatesAreTriedLast(t *testing.T) {
 func TestTheProbeDelayHasALimitAndShrinksAgainAtADistantMember(t *testing.T) {
 	ls, m := &links{}, &member{roundTrip: time.Hour, isMonitored: true}
 	for range 100 {
-		ls.noteAnswer(m, time.Hour)
+		ls.recordAnswer(m, time.Hour)
 	}
 	if delay := m.probeAt() - time.Duration(m.heardAt.Load()); delay != 32*time.Hour {
 		t.Errorf("the delay is %v", delay)

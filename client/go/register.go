@@ -146,12 +146,12 @@ func (r *Registration) grant(ctx context.Context) error {
 	r.mu.Lock()
 	r.lease = lease
 	r.mu.Unlock()
-	go r.followLease(lease)
+	go r.monitorLease(lease)
 	return nil
 }
 
-// followLease reports each change of a lease, including its end. It releases the lease when r ends.
-func (r *Registration) followLease(lease *lease) {
+// monitorLease reports each change of a lease, including its end. It releases the lease when r ends.
+func (r *Registration) monitorLease(lease *lease) {
 	stop := context.AfterFunc(r.ctx, func() { lease.release() })
 	defer stop()
 	for isAlive := true; isAlive; {
@@ -200,15 +200,15 @@ func (r *Registration) observe() error {
 func (r *Registration) repair() error {
 	for r.wake.wait(r.ctx) {
 		// The end of the lease wakes this loop again.
-		if err := r.client.persist(r.ctx, r.putBack); err != nil && !isNamed(err, "LEASE_NOT_FOUND") {
+		if err := r.client.persist(r.ctx, r.recreate); err != nil && !isNamed(err, "LEASE_NOT_FOUND") {
 			return err
 		}
 	}
 	return r.ctx.Err()
 }
 
-// putBack replaces a lease that has ended, and fills a vacancy.
-func (r *Registration) putBack() (err error) {
+// recreate replaces a lease that has ended, and fills a vacancy.
+func (r *Registration) recreate() (err error) {
 	if err := r.writing.take(r.ctx); err != nil {
 		return err
 	}

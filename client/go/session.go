@@ -98,7 +98,7 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 		switch {
 		case err == nil:
 			r.metadata = append(r.metadata, "pawl-session", s.name, "pawl-sequence", strconv.FormatUint(sequence, 10))
-		case errors.Is(err, errTooMuch): // A full cluster grants no lease, but accepts deletes.
+		case errors.Is(err, errResourceExhausted): // A full cluster grants no lease, but accepts deletes.
 			r.isOnce = true
 			if w.lock == nil {
 				r.method = "/etcdserverpb.KV/" + method

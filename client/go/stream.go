@@ -19,7 +19,7 @@ const progressBytes = 4096
 
 // awaitIdleTimeout returns when ctx ends, or no message of a stream has arrived for idleTimeout.
 // A message of a watch may take longer, and a new stream would only begin it again.
-func (c *Client) awaitIdleTimeout(ctx context.Context, lane lane, l *link, arrived signal) {
+func (c *Client) awaitIdleTimeout(ctx context.Context, class trafficClass, l *link, arrived signal) {
 	for {
 		before := l.received.Load()
 		select {
@@ -27,7 +27,7 @@ func (c *Client) awaitIdleTimeout(ctx context.Context, lane lane, l *link, arriv
 		case <-ctx.Done():
 			return
 		case <-time.After(c.idleTimeout()):
-			isReceiving := lane == laneWatches && l.received.Load()-before >= progressBytes
+			isReceiving := class == classWatches && l.received.Load()-before >= progressBytes
 			if !isReceiving {
 				return
 			}
@@ -37,8 +37,8 @@ func (c *Client) awaitIdleTimeout(ctx context.Context, lane lane, l *link, arriv
 
 // stream runs one stream until it fails or ctx ends. send runs in a goroutine of its
 // own, and may ignore errors, because they also end the stream. receive must not block.
-func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, method string, send func(grpc.ClientStream), receive func(*T)) *failure {
-	return c.attempt(ctx, lane, c.timeout/3, func(ctx context.Context, l *link, token *string) *failure {
+func stream[T any, R response[T]](ctx context.Context, c *Client, class trafficClass, method string, send func(grpc.ClientStream), receive func(*T)) *failure {
+	return c.attempt(ctx, class, c.timeout/3, func(ctx context.Context, l *link, token *string) *failure {
 		interval := strconv.FormatInt(c.idleTimeout().Milliseconds()/3, 10)
 		md := c.metadata(token, "hasleader", "true", "pawl-progress-ms", interval)
 		ctx, cancel := context.WithCancel(metadata.NewOutgoingContext(ctx, md))
@@ -46,7 +46,7 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, met
 		arrived := newSignal()
 		go func() {
 			defer cancel()
-			c.awaitIdleTimeout(ctx, lane, l, arrived)
+			c.awaitIdleTimeout(ctx, class, l, arrived)
 		}()
 
 		s, err := l.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, anySize)
@@ -68,8 +68,8 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, lane lane, met
 				return f
 			}
 			arrived.raise()
-			l.member.hear()
-			c.noteServed()
+			l.member.recordArrival()
+			c.recordServed()
 			receive(out)
 		}
 	})

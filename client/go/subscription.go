@@ -10,7 +10,7 @@ import (
 
 // A place is the key of a lease in the queue of a lock. The response of Acquire and
 // the reports of Subscribe arrive in any order: see "Subscribe" in docs/lock-protocol.md.
-type place struct {
+type keyState struct {
 	reports     map[int64]*lockReport // of the present stream, by token
 	key         string
 	token       int64 // 0 until Acquire has responded
@@ -28,7 +28,7 @@ func (l *lease) expectReports() {
 	ls := &l.client.leases
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	l.place = &place{reports: map[int64]*lockReport{}}
+	l.keyState = &keyState{reports: map[int64]*lockReport{}}
 	if !ls.isSubscribed {
 		ls.isSubscribed = true
 		go l.client.subscribe()
@@ -39,7 +39,7 @@ func (l *lease) expectReports() {
 func (l *lease) queued(out *acquireResponse) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
-	p := l.place
+	p := l.keyState
 	p.key, p.token, p.holderToken, p.isGranted = string(out.Key), out.Token, out.HolderToken, out.Acquired
 	p.queuedAt = now()
 	l.applyReport()
@@ -48,7 +48,7 @@ func (l *lease) queued(out *acquireResponse) {
 // confirmedUntil returns when the newest confirmation of the key of a lock becomes too
 // old. A renewal confirms nothing, because a break leaves the lease. It needs leases.mu.
 func (l *lease) confirmedUntil() time.Duration {
-	return max(l.place.queuedAt, l.client.leases.lastMessageAt) + l.ttl + l.client.idleTimeout()
+	return max(l.keyState.queuedAt, l.client.leases.lastMessageAt) + l.ttl + l.client.idleTimeout()
 }
 
 // needsConfirmation reports whether l goes on, but the confirmation of its key is about to expire.
@@ -63,7 +63,7 @@ func (l *lease) needsConfirmation() bool {
 func (l *lease) hold() (_ *Lock, isGranted bool) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
-	p := l.place
+	p := l.keyState
 	isAboutToEnd := min(l.validUntil(), l.confirmedUntil())-now() < l.ttl/3
 	if !p.isGranted || l.ctx.Err() != nil || isAboutToEnd {
 		return nil, p.isGranted
@@ -75,11 +75,11 @@ func (l *lease) hold() (_ *Lock, isGranted bool) {
 }
 
 // isQueued reports whether l belongs to a lock, and Acquire has responded. It needs leases.mu.
-func (l *lease) isQueued() bool { return l.place != nil && l.place.token != 0 }
+func (l *lease) isQueued() bool { return l.keyState != nil && l.keyState.token != 0 }
 
 // applyReport grants or ends the place of l, if it has one. It needs leases.mu.
 func (l *lease) applyReport() {
-	p := l.place
+	p := l.keyState
 	if !l.isQueued() || p.isGone || l.ctx.Err() != nil {
 		return
 	}
@@ -112,7 +112,7 @@ func (l *lease) explainLoss(key string) {
 	timer := time.AfterFunc(min(l.client.timeout/3, l.ttl/10), func() { l.end(errKeyGone) })
 	defer timer.Stop()
 	in := &changesRequest{Key: []byte(key), Limit: 1}
-	out, err := call[changesResponse](l.ctx, l.client, request{method: "/pawl.v1.History/Changes", in: in, lane: laneLeases})
+	out, err := call[changesResponse](l.ctx, l.client, request{method: "/pawl.v1.History/Changes", in: in, class: classLeases})
 	if err == nil && len(out.Changes) > 0 && out.Changes[0].Deleted {
 		if text, ok := strings.CutPrefix(string(out.Changes[0].Kv.GetValue()), reservedPrefix); ok {
 			l.end(fmt.Errorf("%w: %s", ErrLockLost, text))
@@ -131,7 +131,7 @@ func (c *Client) subscribe() {
 			return
 		}
 		start := time.Now()
-		f := stream(c.ctx, c, laneLeases, "/pawl.v1.Lock/Subscribe", send, c.leases.receive)
+		f := stream(c.ctx, c, classLeases, "/pawl.v1.Lock/Subscribe", send, c.leases.receive)
 		isPermanentlyDenied := f.kind == ErrDenied && !f.mayRetry && !c.isTransient(f.err)
 		if isPermanentlyDenied {
 			c.leases.failWaiters(because(f.kind, f.err))
@@ -149,8 +149,8 @@ func (ls *leases) forgetReports() bool {
 	defer ls.mu.Unlock()
 	ls.listed, ls.isSubscribed = 0, false
 	for _, l := range ls.byID {
-		if l.place != nil {
-			clear(l.place.reports)
+		if l.keyState != nil {
+			clear(l.keyState.reports)
 			ls.isSubscribed = true
 		}
 	}
@@ -161,8 +161,8 @@ func (ls *leases) receive(out *subscribeResponse) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, report := range out.Reports {
-		if l := ls.byID[report.Lease]; l != nil && l.place != nil {
-			l.place.reports[report.Token] = report
+		if l := ls.byID[report.Lease]; l != nil && l.keyState != nil {
+			l.keyState.reports[report.Token] = report
 			l.applyReport()
 		}
 	}

@@ -45,14 +45,14 @@ func (s signal) wait(ctx context.Context) bool {
 type shared[T any] struct{ value atomic.Pointer[T] }
 
 // get returns the value. Of the callers with the same turn, one at a time fetches it.
-func (s *shared[T]) get(ctx context.Context, turn semaphore, fetch func() (*T, error)) (*T, error) {
+func (s *shared[T]) get(ctx context.Context, mutex semaphore, fetch func() (*T, error)) (*T, error) {
 	if value := s.value.Load(); value != nil {
 		return value, nil
 	}
-	if err := turn.take(ctx); err != nil {
+	if err := mutex.take(ctx); err != nil {
 		return nil, err
 	}
-	defer turn.release()
+	defer mutex.release()
 	if value := s.value.Load(); value != nil {
 		return value, nil
 	}

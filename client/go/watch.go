@@ -99,7 +99,7 @@ func (w *watch) close() {
 }
 
 func (s *watchStream) run(ctx context.Context, c *Client) {
-	f := stream(ctx, c, laneWatches, pb.Watch_Watch_FullMethodName, s.send, s.receive)
+	f := stream(ctx, c, classWatches, pb.Watch_Watch_FullMethodName, s.send, s.receive)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.removeAll(f.err)

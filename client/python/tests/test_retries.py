@@ -222,8 +222,8 @@ def test_only_a_prompt_response_ends_the_doubling_of_the_probe_delay() -> None:
             return 0
 
     member = Busy("http://member", lambda _: None)
-    member.note_response(0.001, is_probe=True)
-    member.note_response(0.3, is_probe=False)
+    member.record_response(0.001, is_probe=True)
+    member.record_response(0.3, is_probe=False)
     assert member.n_probes == 1
-    member.note_response(0.001, is_probe=False)
+    member.record_response(0.001, is_probe=False)
     assert member.n_probes == 0

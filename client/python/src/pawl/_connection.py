@@ -113,9 +113,9 @@ class Loop:
     def _start(self) -> None:
         self.task = self._connection.spawn(self._run())
         self.task.set_name(f"pawl: {self._name}")
-        self.task.add_done_callback(self._notice_end)
+        self.task.add_done_callback(self._on_stream_done)
 
-    def _notice_end(self, task: asyncio.Task[None]) -> None:
+    def _on_stream_done(self, task: asyncio.Task[None]) -> None:
         error = asyncio.CancelledError() if task.cancelled() else task.exception()
         if error and not self._is_stopped:  # An event loop that shuts down ends within the delay.
             task.get_loop().call_later(_RESTART_DELAY, self._restart, error)
@@ -126,7 +126,7 @@ class Loop:
         try:
             self._start()
         except MemoryError:
-            self._notice_end(self.task)
+            self._on_stream_done(self.task)
         log.error("the loop for %s has died, and is started again", self._name, exc_info=error)
 
 
@@ -213,7 +213,7 @@ class Connection:
         finally:
             if channel:
                 self._idle.append(channel)
-        self._note_outage(start)
+        self._record_outage(start)
         text = f"no member has served the call within {self.timeout:g} s"
         if last:
             text += f"; the last error was {last}"
@@ -269,7 +269,7 @@ class Connection:
 
     def warn(self, state: str, reason: object, failing_since: float = math.inf) -> None:
         """Log at most one warning in each timeout, since thousands of waiters may fail together."""
-        self._note_outage(failing_since)
+        self._record_outage(failing_since)
         if not self.end and now() > self._warned_at + self.timeout:
             self._warned_at = now()
             log.warning("%s: %s", state, reason)
@@ -348,7 +348,7 @@ class Connection:
         except Failure as failure:
             if self._recover(failure, path, token, _Write()):
                 raise errors.Unavailable(str(failure)) from failure
-            self._members.leave(failure.route)
+            self._members.fail_over(failure.route)
             raise self._error(failure, _Write()) from failure
 
     async def _log_in(self, channel: Channel) -> str | None:
@@ -434,7 +434,7 @@ class Connection:
         except asyncio.CancelledError:
             # A caller with a short timeout of its own must also get away from a member that hangs.
             if now() - start > _SLOW:
-                self._members.leave(route)
+                self._members.fail_over(route)
             raise
         if path.startswith("pawl/") or channel.has_session:
             self._is_pawl = True
@@ -459,7 +459,7 @@ class Connection:
 
     # ---- after a failed attempt
 
-    def _note_outage(self, since: float) -> None:
+    def _record_outage(self, since: float) -> None:
         unserved_since = max(since, self._served_at)
         if not self.end and now() > unserved_since + self.timeout * _USABLE:
             self.reachable.set(False)
@@ -490,7 +490,7 @@ class Connection:
             return False
         may_apply_twice = write.is_uncertain and not write.session
         if may_apply_twice:
-            self._members.leave(failure.route)
+            self._members.fail_over(failure.route)
             return False
         if token is not None and failure.name in _STALE_LOGIN:
             if self._token == token:
@@ -503,10 +503,10 @@ class Connection:
             return not write.is_uncertain
         has_unknown_outcome = write.is_uncertain and failure.outcome == "unknown"
         if failure.may_retry or has_unknown_outcome:
-            self._members.leave(failure.route)
+            self._members.fail_over(failure.route)
             return True
         if not failure.name:  # The next call may find a proxy that works.
-            self._members.leave(failure.route)
+            self._members.fail_over(failure.route)
         return False
 
     def _error(self, failure: Failure, write: _Write) -> errors.PawlError:

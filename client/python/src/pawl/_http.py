@@ -117,11 +117,11 @@ class Member:
         self._response_time = math.inf  # This estimate falls immediately and rises slowly.
         self._slowest_probe, self._slowest_at = 0.0, -math.inf
 
-    def hear(self) -> None:
+    def record_arrival(self) -> None:
         self.heard_at, self.is_unresponsive = now(), False
 
-    def note_response(self, duration: float, *, is_probe: bool) -> None:
-        self.hear()
+    def record_response(self, duration: float, *, is_probe: bool) -> None:
+        self.record_arrival()
         self._response_time = min(duration, self._response_time * 9 / 8 + 0.001)
         if not is_probe:
             is_prompt = duration < self.probe_delay()
@@ -131,7 +131,7 @@ class Member:
         is_busy = self.waiting_since() < math.inf
         if is_busy:
             self.n_probes = min(self.n_probes + 1, _DOUBLINGS_MAX)
-        self._note_probe_time(duration)
+        self._record_probe_time(duration)
 
     def waiting_since(self) -> float:
         """Return when the oldest waiting attempt began, or infinity if none waits."""
@@ -150,7 +150,7 @@ class Member:
         waited, longer = 0.0, self.probe_timeout() * 5 / 4
         while not has_responded():
             if waited >= self.probe_timeout():
-                self._note_probe_time(longer / 2)
+                self._record_probe_time(longer / 2)
                 return False
             length, before = self.probe_timeout() / _TIMEOUT_SLICES, now()
             await asyncio.sleep(length)
@@ -167,7 +167,7 @@ class Member:
     def _round_trip(self) -> float:
         return self._response_time if self._response_time < math.inf else self.time_to_connect
 
-    def _note_probe_time(self, duration: float) -> None:
+    def _record_probe_time(self, duration: float) -> None:
         if duration >= self._slowest_recent_probe():
             self._slowest_probe, self._slowest_at = min(duration, _PROBE_TIME_MAX), now()
 
@@ -238,7 +238,7 @@ class Channel:
             async with time_limit(limit), await self._send(route, path, [body], headers) as reply:
                 data = bytearray()
                 while piece := await reply.content.readany():  # Any data is a liveness signal.
-                    route.member.hear()
+                    route.member.record_arrival()
                     data += piece
         self.has_session = "grpc-metadata-pawl-session" in reply.headers
         return _parse(route, bytes(data), reply)
@@ -249,7 +249,7 @@ class Channel:
         headers = {} if keeps_connection else {"Connection": "close"}
         with self._failures(route):
             async with time_limit(limit), await self._request(route, "version", headers) as reply:
-                route.member.note_response(now() - began, is_probe=True)
+                route.member.record_response(now() - began, is_probe=True)
                 await reply.read()
 
     async def stream(
@@ -273,7 +273,7 @@ class Channel:
                         data = await response.content.readany()
                     if not data:
                         break
-                    route.member.hear()
+                    route.member.record_arrival()
                     *ends, rest = data.split(b"\n")
                     for end in ends:
                         receive(_parse(route, bytes(line + end), response))
@@ -304,7 +304,7 @@ class Channel:
         if self._has_timed_out:
             await self._probe_own_connection(route)
         response = await self._request(route, f"v3/{path}", headers, data)
-        route.member.note_response(now() - self.waiting_since, is_probe=False)
+        route.member.record_response(now() - self.waiting_since, is_probe=False)
         return response
 
     async def _probe_own_connection(self, route: Route) -> None:
@@ -322,7 +322,7 @@ class Channel:
         timer = asyncio.create_task(give_up())
         try:
             async with await self._request(route, "version", {}) as reply:
-                route.member.hear()
+                route.member.record_arrival()
                 await reply.read()
         finally:
             timer.cancel()

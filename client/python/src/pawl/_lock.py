@@ -19,7 +19,7 @@ from ._keys import Writer
 from ._leases import UNLISTED, Lease
 from ._types import Data, Json, KeyValue, decode, encode, to_text
 
-_PLACE_LOST = ("LEASE_NOT_FOUND", "LOCK_LOST")
+_POSITION_LOST = ("LEASE_NOT_FOUND", "LOCK_LOST")
 _RESERVED = "pawl-lock: "  # The prefix of the values that pawl writes for a mode or a break.
 
 
@@ -91,13 +91,13 @@ class Lock(Writer):
     @property
     def is_held(self) -> bool:
         """Whether the lock is held, as far as this process can know. False is final."""
-        self._notice_loss()
+        self._detect_loss()
         return bool(self.token) and not self._ends
 
     @property
     def loss(self) -> LockLost | None:
         """The reason why the lock was lost. None while it is held, and after a release."""
-        self._notice_loss()
+        self._detect_loss()
         return self._ends[0] if self._ends else None
 
     async def wait_lost(self, timeout: float | None = None) -> bool:
@@ -176,9 +176,9 @@ class Lock(Writer):
         try:
             while not self.token:
                 try:
-                    await self._ask(deadline)
+                    await self._enqueue_and_wait(deadline)
                 except PawlError as error:
-                    if name_of(error) in _PLACE_LOST:
+                    if name_of(error) in _POSITION_LOST:
                         self._drop_lease()
                     elif not is_transient(error) or now() >= deadline:
                         raise
@@ -192,7 +192,7 @@ class Lock(Writer):
             raise
         return self
 
-    async def _ask(self, deadline: float) -> None:
+    async def _enqueue_and_wait(self, deadline: float) -> None:
         """Enter the queue, and wait until the grant, the deadline, or the loss of the place."""
         connection, check = self._connection, self._check_wanted
         check()
@@ -232,7 +232,7 @@ class Lock(Writer):
 
     def _notify(self) -> None:
         self._changed.set()
-        self._notice_loss()
+        self._detect_loss()
 
     def _drop_lease(self) -> None:
         lease, self._lease = self._lease, None
@@ -260,7 +260,7 @@ class Lock(Writer):
 
     def _end_hold(self) -> None:
         """Make `is_held` false. The lease goes on, so no other client gets the lock yet."""
-        self._notice_loss()
+        self._detect_loss()
         self._end(None)
 
     def _lost(self, reason: str) -> LockLost:
@@ -271,7 +271,7 @@ class Lock(Writer):
         if not isinstance(error, PawlError):
             log.warning("the leader of %r has failed after its loss", self.name, exc_info=error)
 
-    def _notice_loss(self) -> None:
+    def _detect_loss(self) -> None:
         """End a held lock if there is any sign of its loss. Any thread may call this."""
         if not self.token:
             return

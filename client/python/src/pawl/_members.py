@@ -25,20 +25,20 @@ class Members:
         self._watched: set[Member] = set()
         self.route = Route(self._members, 0)
 
-    def leave(self, route: Route) -> None:
+    def fail_over(self, route: Route) -> None:
         """Go on to the next member. An unresponsive one is skipped until it answers a probe."""
         if self.route is not route:  # Another call has moved on already.
             return
         numbers = range(route.number + 1, route.number + 1 + len(self._members))
         routes = [Route(self._members, number) for number in numbers]
-        self.route = min(routes, key=self._doubts)
+        self.route = min(routes, key=self._failover_rank)
         for other in routes:
             # Other machines may have died with this one. Their timeouts must not add up.
             may_be_dead_too = route.member.is_unresponsive and other is not self.route
             if other.member.is_unresponsive or may_be_dead_too:
                 self._probe(other, keeps_connection=False)
 
-    def _doubts(self, route: Route) -> tuple[bool, bool]:
+    def _failover_rank(self, route: Route) -> tuple[bool, bool]:
         """Return a key that sorts the unresponsive members last, after those with an open probe."""
         return route.member.is_unresponsive, route.member in self._probes
 
@@ -63,7 +63,7 @@ class Members:
             log.debug("%s is unresponsive", member.url)
             member.is_unresponsive = True
             if self.route.member is member:
-                self.leave(self.route)
+                self.fail_over(self.route)
             member.interrupt()
             await asyncio.sleep(delay)  # A write without a sequence may have stayed.
         self._watched.remove(member)

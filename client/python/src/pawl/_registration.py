@@ -87,7 +87,7 @@ class Registration:
                 raise
             self._loops = [
                 self._connection.start_loop("a registered key", partial(self._repeat, step))
-                for step in (self._follow, self._put_back)
+                for step in (self._follow, self._recreate)
             ]
         return self
 
@@ -111,7 +111,7 @@ class Registration:
             self._mirror.read_again()
             raise
 
-    async def _put_back(self) -> None:
+    async def _recreate(self) -> None:
         """Do the next step that a lost key needs, or else wait for a change."""
         if self._lease.end:
             await self._grant()

@@ -27,18 +27,18 @@ class _Loop(asyncio.SelectorEventLoop):
     """An event loop that counts its turns, so that other threads can see whether it is blocked."""
 
     def __init__(self) -> None:
-        self.pid, self.turns = os.getpid(), 0
+        self.pid, self.iterations = os.getpid(), 0
         # A forked child shares the parent's epoll, and would change it when it exits.
         selector: Any = getattr(selectors, "PollSelector", selectors.SelectSelector)()
         self._select = selector.select
-        selector.select = self._turn
+        selector.select = self._select_and_count
         super().__init__(selector)
 
-    def _turn(self, timeout: float | None) -> object:
+    def _select_and_count(self, timeout: float | None) -> object:
         events = self._select(timeout)
         while os.getpid() != self.pid:  # A greenlet survives a fork. The sockets are the parent's.
             time.sleep(3600)
-        self.turns += 1
+        self.iterations += 1
         return events
 
 
@@ -68,7 +68,9 @@ class LoopThread:
 
     def __init__(self, cleanup: Callable[[], Coroutine[Any, Any, None]], timeout: float) -> None:
         self._cleanup = cleanup
-        self._patience = min(max(timeout, 1), 3600)  # Seconds without a turn mean a blocked loop.
+        self._stall_timeout = min(
+            max(timeout, 1), 3600
+        )  # Seconds without a turn mean a blocked loop.
         self._loop = _Loop()
         self._hub = 0  # The thread id of the greenlet that schedules all others.
         self._is_closed = False
@@ -165,13 +167,13 @@ class LoopThread:
 
     def _wait(self, done: threading.Lock, is_endless: bool = False) -> bool:
         """Acquire `done`. Give up if the loop is blocked, as by a mutex that the caller holds."""
-        turns = None  # Those of the loop before the last wait.
+        iterations = None  # Those of the loop before the last wait.
         while self._may_block() and not self._loop.is_closed():
-            is_blocked = turns == self._loop.turns
+            is_blocked = iterations == self._loop.iterations
             if is_blocked and not is_endless:
                 break
-            turns = self._loop.turns
-            if done.acquire(timeout=self._patience * 1.1):
+            iterations = self._loop.iterations
+            if done.acquire(timeout=self._stall_timeout * 1.1):
                 return True
         return done.acquire(blocking=False)
 

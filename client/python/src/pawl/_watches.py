@@ -18,7 +18,9 @@ if TYPE_CHECKING:
 _BACKLOG = 100  # The unread revisions at which a watch leaves the stream, until they are read.
 _REOPEN_DELAY = 0.05  # The seconds in which new watches gather for one new stream.
 _ALL_WATCHES = -1  # The id in a heartbeat.
-_HURRY = 1  # The seconds for which a stream that must catch up has quick heartbeats, at least.
+_CATCH_UP_TIME = (
+    1  # The seconds for which a stream that must catch up has quick heartbeats, at least.
+)
 
 
 def _is_refusal(end: Json) -> bool:
@@ -139,7 +141,7 @@ class Watches:
         # The rest describes the present stream.
         self._opened_at = 0.0
         self._uncreated: deque[int] = deque()  # The ids that await "created", in their order.
-        self._is_hurried, self._has_caught_up = False, True
+        self._is_catch_up, self._has_caught_up = False, True
         self._outdated = asyncio.Event()  # Its watches are not the wanted ones.
         self._may_end = asyncio.Event()  # It has served its watches, or has ended.
         connection.on_end.add(self._close_all)
@@ -156,7 +158,7 @@ class Watches:
             watch.id = 0
             self._outdated.set()
             is_empty = not self._uncreated and not any(self._running())
-            if self._is_hurried and is_empty:
+            if self._is_catch_up and is_empty:
                 self._may_end.set()  # A stream without watches has no heartbeats.
 
     def _running(self) -> Iterator[Watch]:
@@ -170,12 +172,12 @@ class Watches:
         """Open one stream after the other, for as long as there are watches."""
         while self._watches:
             stream = self._connection.spawn(self._stream(self._begin()))
-            stream.add_done_callback(self._notice_end)
+            stream.add_done_callback(self._on_stream_done)
             try:
                 await self._may_end.wait()
                 await asyncio.sleep(_REOPEN_DELAY)
                 if not self._outdated.is_set():
-                    await next_change(self._outdated, _HURRY if self._is_hurried else None)
+                    await next_change(self._outdated, _CATCH_UP_TIME if self._is_catch_up else None)
             finally:
                 stream.cancel()
             await asyncio.wait([stream])
@@ -186,7 +188,7 @@ class Watches:
 
     def _begin(self) -> list[Json]:
         """Forget the previous stream, and return the requests of the next."""
-        self._is_hurried = not self._has_caught_up
+        self._is_catch_up = not self._has_caught_up
         self._has_caught_up = False
         self._opened_at = now()
         self._uncreated = deque(self._watches)
@@ -200,13 +202,13 @@ class Watches:
         return body
 
     async def _stream(self, body: list[Json]) -> None:
-        heartbeat = _REOPEN_DELAY if self._is_hurried else math.inf
+        heartbeat = _REOPEN_DELAY if self._is_catch_up else math.inf
         error = await self._connection.stream(
             self._channel, "watch", body, self._receive, heartbeat
         )
         self._close_all(error)
 
-    def _notice_end(self, stream: object) -> None:
+    def _on_stream_done(self, stream: object) -> None:
         self._may_end.set()
         self._outdated.set()
 
@@ -224,13 +226,13 @@ class Watches:
 
         if not self._has_caught_up and not self._uncreated:
             self._has_caught_up = self._has_served(message, is_heartbeat)
-            if self._has_caught_up or not self._is_hurried:
+            if self._has_caught_up or not self._is_catch_up:
                 self._may_end.set()
 
     def _has_served(self, message: Json, is_heartbeat: bool) -> bool:
         """Return whether the running watches have had their turn, with this message."""
         if "events" in message:  # A long backlog must not starve the new watches either.
-            return now() > self._opened_at + _HURRY
+            return now() > self._opened_at + _CATCH_UP_TIME
         if is_heartbeat:
             return all(watch.has_caught_up for watch in self._running())
         return not any(self._running())

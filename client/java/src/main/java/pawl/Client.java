@@ -29,7 +29,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
   final Session session;
   final Set<Lock> locks = ConcurrentHashMap.newKeySet();
   volatile boolean isClosed;
-  final Map<Object, FencedLock.Hold> holdsOfThreads = new ConcurrentHashMap<>();
+  final Map<Object, FencedLock.Hold> holdsByThread = new ConcurrentHashMap<>();
 
   Client(Transport transport) {
     this.transport = transport;

@@ -33,14 +33,14 @@ final class Connection {
     if (socket == null) {
       Deadline began = Deadline.now();
       channel.socket().connect(member.route.address(), channel.socket().getSoTimeout());
-      member.noteConnect(began);
+      member.recordConnect(began);
       channel.socket().setTcpNoDelay(true);
       Endpoint endpoint = member.route.endpoint();
       socket = endpoint.usesTls ? tls.secure(channel.socket(), endpoint.host) : channel.socket();
       if (endpoint.usesTls) {
-        member.noteArrival();
+        member.recordArrival();
       }
-      response = new ResponseReader(socket.getInputStream(), member::noteArrival);
+      response = new ResponseReader(socket.getInputStream(), member::recordArrival);
     }
   }
 
@@ -58,7 +58,7 @@ final class Connection {
       response.readBody();
       channel.socket().setSoTimeout(0);
     } catch (SocketTimeoutException e) {
-      member.noteMissedProbe();
+      member.recordMissedProbe();
       close();
       throw e;
     }

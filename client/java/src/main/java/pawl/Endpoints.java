@@ -34,7 +34,7 @@ final class Endpoints {
   private static final long MAX_STAGGER_NANOS = 250_000_000;
 
   /** The longest head start of the untried members before those that have failed. */
-  private static final long MAX_HEAD_START_NANOS = 1_000_000_000;
+  private static final long MAX_HEDGING_DELAY_NANOS = 1_000_000_000;
 
   final List<Endpoint> all;
   final Tls tls;
@@ -117,7 +117,7 @@ final class Endpoints {
   }
 
   /** Makes the next attempt search for an address, unless another call has done that already. */
-  void leave(Member member) {
+  void failOver(Member member) {
     current.compareAndSet(member, null);
   }
 
@@ -130,7 +130,7 @@ final class Endpoints {
     try {
       if (current.get() == null) {
         List<Member> order = resolve(deadline.nanosLeft() / 4);
-        int untried = sortByTurn(order, tried);
+        int untried = sortRoundRobin(order, tried);
         boolean needsRace = order.size() > (previous == null ? MAX_UNPROBED : 1);
         previous = needsRace ? race(order, untried, deadline) : order.get(0);
         current.set(previous);
@@ -145,7 +145,7 @@ final class Endpoints {
    * Begins the list after the member that was left, and moves the tried and then the unresponsive
    * ones to its end. Returns the number of the others.
    */
-  private int sortByTurn(List<Member> order, Set<Member> tried) {
+  private int sortRoundRobin(List<Member> order, Set<Member> tried) {
     int first = order.indexOf(previous) + 1; // It is 0 if the list lacks that member.
     Collections.rotate(order, -first);
     List<Member> unresponsive = order.stream().filter(Member::isUnresponsive).toList();
@@ -181,22 +181,22 @@ final class Endpoints {
    * a head start, or near ones that refuse each call would always win.
    */
   private Member race(List<Member> order, int untried, Deadline deadline) throws IOException {
-    long headStart = Math.min(MAX_HEAD_START_NANOS, deadline.nanosLeft() / 3);
+    long hedgingDelay = Math.min(MAX_HEDGING_DELAY_NANOS, deadline.nanosLeft() / 3);
     long stagger = Math.min(MAX_STAGGER_NANOS, deadline.nanosLeft() / 2 / order.size());
     Map<Member, Probe> probes = new HashMap<>();
     Deadline nextStart = Deadline.now();
-    int turn = 0;
+    int started = 0;
     try (Selector selector = Selector.open()) {
       while (!deadline.hasPassed() && !Thread.currentThread().isInterrupted()) {
         probes.values().removeIf(probe -> !probe.isOpen());
-        boolean haveAllFailed = probes.isEmpty() && turn >= order.size();
+        boolean haveAllFailed = probes.isEmpty() && started >= order.size();
         if (haveAllFailed) {
           break;
         }
         if (probes.isEmpty() || nextStart.hasPassed()) {
-          startProbe(order.get(turn % order.size()), probes, selector);
-          turn++;
-          Duration lead = Duration.ofNanos(turn == untried ? headStart : stagger);
+          startProbe(order.get(started % order.size()), probes, selector);
+          started++;
+          Duration lead = Duration.ofNanos(started == untried ? hedgingDelay : stagger);
           nextStart = nextStart.min(Deadline.now()).plus(lead);
           continue;
         }

@@ -33,7 +33,7 @@ record Failure(
   private static final int MAX_QUOTED_CHARS = 200;
 
   /** etcd sends no names. */
-  private static final Map<String, String> NAMES_OF_ETCD =
+  private static final Map<String, String> ETCD_ERROR_NAMES =
       Map.of(
           "invalid auth token", "INVALID_AUTH_TOKEN",
           "revision of auth store is old", "AUTH_OLD_REVISION",
@@ -59,10 +59,10 @@ record Failure(
   /** Returns the failure for an error of etcd or of a proxy. */
   private static Failure unnamed(int code, String text, String outcome) {
     var known =
-        NAMES_OF_ETCD.keySet().stream()
+        ETCD_ERROR_NAMES.keySet().stream()
             .filter(words -> text.startsWith("etcdserver: ") && text.contains(words))
             .findAny();
-    String name = known.map(NAMES_OF_ETCD::get).orElse("");
+    String name = known.map(ETCD_ERROR_NAMES::get).orElse("");
     boolean isTemporary =
         List.of(UNAVAILABLE, DEADLINE_EXCEEDED, CANCELLED).contains(code)
             || name.equals("NOT_SUPPORTED_FOR_LEARNER");
@@ -89,7 +89,7 @@ record Failure(
   static Failure of(int status, String body, String outcome) {
     try {
       Json error = errorIn(Json.parse(body));
-      if (isOfJsonApi(error)) {
+      if (isFromJsonApi(error)) {
         String detail = error.has("detail") ? ": " + error.text("detail") : "";
         String text = error.text("message") + detail;
         int code = (int) error.number("code");
@@ -118,7 +118,7 @@ record Failure(
   }
 
   /** A proxy may use the same fields for an HTTP status, and etcd does for an unknown path. */
-  private static boolean isOfJsonApi(Json error) {
+  private static boolean isFromJsonApi(Json error) {
     boolean hasGrpcCode = error.has("code") && error.number("code") <= UNAUTHENTICATED;
     return hasGrpcCode && error.has("message") && !error.text("message").equals("Not Found");
   }

@@ -82,7 +82,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     } finally {
       hold.count--;
       if (hold.count == 0) {
-        client.holdsOfThreads.remove(owner());
+        client.holdsByThread.remove(owner());
         HANDOVERS.incrementAndGet();
         hold.lock.release();
       }
@@ -97,7 +97,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
 
   /** Returns whether this thread has locked it, and the lock is not lost. */
   public boolean isLockedByCurrentThread() {
-    Hold hold = client.holdsOfThreads.get(owner());
+    Hold hold = client.holdsByThread.get(owner());
     return hold != null && hold.lock.isHeld();
   }
 
@@ -133,7 +133,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     if (isInterruptible && Thread.interrupted()) {
       throw new InterruptedException();
     }
-    Hold hold = client.holdsOfThreads.get(owner());
+    Hold hold = client.holdsByThread.get(owner());
     if (hold != null) {
       LockOptions first = hold.lock.options;
       boolean isSameMode = first.shared() == chosen.shared() && first.permits() == chosen.permits();
@@ -146,7 +146,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     }
     Lock lock = new Waiter(client, name, null, chosen, isInterruptible).acquire();
     HANDOVERS.incrementAndGet();
-    client.holdsOfThreads.put(owner(), new Hold(lock));
+    client.holdsByThread.put(owner(), new Hold(lock));
     return lock;
   }
 
@@ -155,7 +155,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
   }
 
   private Hold ownHold() {
-    Hold hold = client.holdsOfThreads.get(owner());
+    Hold hold = client.holdsByThread.get(owner());
     if (hold == null) {
       throw new IllegalMonitorStateException("this thread has not locked \"" + name + "\"");
     }

@@ -16,24 +16,24 @@ final class Json {
   private final JsonObject object;
 
   /** Whether this is the response to a write, or a part of one. */
-  private final boolean isOfWrite;
+  private final boolean isWriteResponse;
 
   Json() {
     this(new JsonObject(), false);
   }
 
-  private Json(JsonObject object, boolean isOfWrite) {
+  private Json(JsonObject object, boolean isWriteResponse) {
     this.object = object;
-    this.isOfWrite = isOfWrite;
+    this.isWriteResponse = isWriteResponse;
   }
 
   static Json parse(String text) throws IOException {
     return parse(text, false);
   }
 
-  static Json parse(String text, boolean isOfWrite) throws IOException {
+  static Json parse(String text, boolean isWriteResponse) throws IOException {
     try {
-      return new Json(JsonParser.parseString(text).getAsJsonObject(), isOfWrite);
+      return new Json(JsonParser.parseString(text).getAsJsonObject(), isWriteResponse);
     } catch (RuntimeException e) {
       throw new IOException("the response is not a JSON object", e);
     }
@@ -90,7 +90,7 @@ final class Json {
   }
 
   Json copy() {
-    return new Json(object.deepCopy(), isOfWrite);
+    return new Json(object.deepCopy(), isWriteResponse);
   }
 
   boolean has(String name) {
@@ -114,11 +114,13 @@ final class Json {
   }
 
   Json child(String name) {
-    return object.get(name) instanceof JsonObject child ? new Json(child, isOfWrite) : new Json();
+    return object.get(name) instanceof JsonObject child
+        ? new Json(child, isWriteResponse)
+        : new Json();
   }
 
   List<Json> children(String name) {
-    return list(name, element -> new Json(element.getAsJsonObject(), isOfWrite));
+    return list(name, element -> new Json(element.getAsJsonObject(), isWriteResponse));
   }
 
   List<Long> numbers(String name) {
@@ -135,7 +137,7 @@ final class Json {
       return has(name) ? convert.apply(object.get(name)) : ifMissing;
     } catch (RuntimeException e) {
       String text = "the field \"" + name + "\" of the response is malformed";
-      throw isOfWrite
+      throw isWriteResponse
           ? new MaybeAppliedException("the write may have been applied: " + text, e)
           : new UnavailableException(text, e);
     }

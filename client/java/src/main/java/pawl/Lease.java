@@ -7,7 +7,7 @@ import java.util.concurrent.locks.ReentrantLock;
 final class Lease {
   final long id;
   final Duration ttl;
-  final Subscription.Place place = new Subscription.Place();
+  final Subscription.KeyState keyState = new Subscription.KeyState();
 
   /** Runs after each change of the validity or of the place, in any thread. It must not block. */
   volatile Runnable onChange = () -> {};
@@ -28,7 +28,7 @@ final class Lease {
 
   private final Leases leases;
   private final ReentrantLock revokeLock = new ReentrantLock();
-  private boolean hasLapsed; // whether it has been invalid at any time since beginToCount()
+  private boolean hasLapsed; // whether it has been invalid at any time since startValidity()
   private Timer.Alarm expiry; // runs onChange at validUntil
 
   Lease(Leases leases, long id, Duration ttl, Deadline sentAt) {
@@ -38,7 +38,7 @@ final class Lease {
     renewed(sentAt);
   }
 
-  /** Returns whether the lease has been valid without a gap since {@link #beginToCount}. */
+  /** Returns whether the lease has been valid without a gap since {@link #startValidity}. */
   synchronized boolean isValid() {
     hasLapsed |= validUntil.hasPassed();
     return !hasLapsed;
@@ -47,8 +47,8 @@ final class Lease {
   /**
    * Returns whether neither the lease nor its key in the queue of a lock is known to have ended.
    */
-  boolean hasPlace() {
-    return !isGone && place.end == null;
+  boolean mayBeQueued() {
+    return !isGone && keyState.end == null;
   }
 
   /** Returns whether the lease is valid at present, whatever it was before. */
@@ -60,7 +60,7 @@ final class Lease {
    * Forgets that the lease was invalid during the wait. Returns whether the lease is valid now,
    * with enough time left for a renewal.
    */
-  synchronized boolean beginToCount() {
+  synchronized boolean startValidity() {
     hasLapsed = false;
     return validUntil.nanosLeft() > ttl.toNanos() / 3;
   }

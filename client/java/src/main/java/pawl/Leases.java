@@ -77,11 +77,11 @@ final class Leases {
 
   private void run() {
     Runnable stopAll = transport.background.guarded(this::stopAll);
-    transport.background.guarded(this::renewUntilTheEnd).run();
+    transport.background.guarded(this::renewUntilClosed).run();
     stopAll.run();
   }
 
-  private void renewUntilTheEnd() {
+  private void renewUntilClosed() {
     while (!transport.ended.isDone()) {
       try {
         List<Lease> due = awaitDue();
@@ -123,7 +123,7 @@ final class Leases {
   }
 
   /** Returns the time for one attempt to renew a lease with this TTL. */
-  private Duration limitOfAttempt(Duration ttl) {
+  private Duration attemptLimitFor(Duration ttl) {
     Duration limit = Collections.min(List.of(ttl.dividedBy(3), transport.timeout));
     return Collections.max(List.of(limit, MIN_ATTEMPT));
   }
@@ -132,10 +132,10 @@ final class Leases {
     List<Long> ids = batch.stream().map(lease -> lease.id).toList();
     Json request = new Json().withNumbers("leases", ids);
     Duration longest = Collections.max(batch.stream().map(lease -> lease.ttl).toList());
-    Duration timeout = limitOfAttempt(longest).multipliedBy(3);
+    Duration timeout = attemptLimitFor(longest).multipliedBy(3);
     Call call = new Call("pawl/lease/renew", request.toString(), timeout);
     call.isUrgent = true;
-    call.attemptLimit = limitOfAttempt(shortest);
+    call.attemptLimit = attemptLimitFor(shortest);
     call.maxBackoff = Collections.min(List.of(shortest.dividedBy(20), MAX_BACKOFF));
     List<Long> ttls = List.of();
     try {

@@ -24,7 +24,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   final LockOptions options;
 
   /** Completes with the details of a loss, or with null after a release. */
-  private final CompletableFuture<String> notice = new CompletableFuture<>();
+  private final CompletableFuture<String> notification = new CompletableFuture<>();
 
   private final Client client;
   private final Bytes name;
@@ -42,7 +42,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     this.isLeader = isLeader;
     key = queued.bytes("key");
     token = queued.number("token");
-    holderToken = lease.place.grant.number("holder_token");
+    holderToken = lease.keyState.grant.number("holder_token");
     fence = Map.of("pawl-fence-key-bin", key.base64(), "pawl-fence-token", Long.toString(token));
     lease.onChange = this::review;
     review();
@@ -76,7 +76,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
 
   /** Returns whether the lock is still held. It reads the clock, and sends no request. */
   public boolean isHeld() {
-    Json end = lease.place.end;
+    Json end = lease.keyState.end;
     boolean isEndReported = end != null && end.flag("ended");
     if (isEndReported) {
       lose(end.has("reason") ? end.bytes("reason").toString() : DELETED);
@@ -103,12 +103,12 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     Runnable tell = background.guarded(() -> tell(own));
     // A loss happens once, so each step up to the listener must outlast a lack of memory.
     Runnable handOver = background.guarded(() -> background.losses.execute(tell));
-    notice.thenRun(notice.isDone() ? tell : handOver);
+    notification.thenRun(notification.isDone() ? tell : handOver);
     return own;
   }
 
   private void tell(CompletableFuture<LockLostException> listener) {
-    String why = notice.join();
+    String why = notification.join();
     if (why == null) {
       listener.cancel(false);
     } else {
@@ -146,7 +146,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   void giveUp() {
     isHeld(); // A loss by the clock must be reported, also if no timer has noticed it yet.
     if (ended.complete("it was released")) {
-      notice.complete(null);
+      notification.complete(null);
     }
     boolean hasLostContact = !lease.isValid() || ended.join().equals(UNCONFIRMED);
     if (!options.delay().isZero() && hasLostContact) {
@@ -156,7 +156,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
 
   void lose(String reason) {
     if (ended.complete(reason)) {
-      notice.complete(reason);
+      notification.complete(reason);
       lease.stop();
     }
   }
@@ -165,7 +165,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   private void loseAndAskWhy(String reason) {
     Background background = client.transport.background;
     Deadline end = Deadline.in(client.transport.timeout.dividedBy(3));
-    Runnable ask = background.guarded(() -> notice.complete(askForReason(end)));
+    Runnable ask = background.guarded(() -> notification.complete(askForReason(end)));
     Runnable handOver = background.guarded(() -> background.losses.execute(ask));
     if (ended.complete(reason)) {
       handOver.run();

@@ -10,8 +10,8 @@ import java.util.Set;
 
 /**
  * One address of an endpoint. It tells an unresponsive member from a busy one, and closes the
- * connections to an unresponsive one: "Failover" in docs/lock-protocol.md. The
- * timer drives its probe.
+ * connections to an unresponsive one: "Failover" in docs/lock-protocol.md. The timer drives its
+ * probe.
  *
  * <p>If an attempt waits and nothing arrives for the <i>probe delay</i>, a {@link Probe} is sent. A
  * member that answers it is busy. One that sends nothing within the <i>probe timeout</i> is
@@ -102,21 +102,21 @@ final class Member {
     movable.remove(connection);
   }
 
-  void noteArrival() {
+  void recordArrival() {
     quietSince = Deadline.now();
     isUnresponsive = false;
   }
 
   /** Takes the time to connect. A proxy may be nearer than its member, so a response is better. */
-  synchronized void noteConnect(Deadline began) {
+  synchronized void recordConnect(Deadline began) {
     if (!hasResponded) {
       roundTripNanos = began.nanosAgo();
     }
   }
 
   /** Takes the time of a response to a call or to a probe. */
-  synchronized void noteResponse(Deadline sentAt) {
-    noteArrival();
+  synchronized void recordResponse(Deadline sentAt) {
+    recordArrival();
     long nanos = sentAt.nanosAgo();
     long highest = roundTripNanos * 9 / 8 + MILLISECONDS.toNanos(1);
     roundTripNanos = hasResponded ? Math.min(nanos, highest) : nanos;
@@ -124,11 +124,11 @@ final class Member {
   }
 
   /** Takes the time of a response to a call. A prompt one shows that the member is not busy. */
-  synchronized void noteServed(Deadline sentAt) {
+  synchronized void recordServed(Deadline sentAt) {
     if (sentAt.nanosAgo() < probeDelayNanos()) {
       doublings = 0;
     }
-    noteResponse(sentAt);
+    recordResponse(sentAt);
   }
 
   /** Returns the time within which a new connection must respond. */
@@ -137,12 +137,12 @@ final class Member {
   }
 
   /** Lengthens the timeout by a quarter, because the member may be slow. */
-  synchronized void noteMissedProbe() {
+  synchronized void recordMissedProbe() {
     long longer = probeTimeoutNanos() * 5 / 4;
-    noteProbeTime(longer / 2);
+    recordProbeTime(longer / 2);
   }
 
-  private void noteProbeTime(long nanos) {
+  private void recordProbeTime(long nanos) {
     if (nanos >= recentProbeNanos()) {
       slowestProbeNanos = Math.min(nanos, MAX_PROBE_NANOS);
       slowestProbeUntil = Deadline.in(RECENT);
@@ -202,15 +202,15 @@ final class Member {
     probeNanos += Math.min(polledAt.nanosAgo(), MAX_POLL_NANOS);
     polledAt = Deadline.now();
     if (probe.advance()) {
-      noteProbeTime(probeNanos);
+      recordProbeTime(probeNanos);
       doublings = Math.min(doublings + 1, MAX_DOUBLINGS);
       endProbe();
     } else if (probeNanos >= probeTimeoutNanos()) {
-      boolean isLeftAlready = isUnresponsive; // Newer connections may lead to another member.
+      boolean hasFailedOver = isUnresponsive; // Newer connections may lead to another member.
       isUnresponsive = quietSince.isBefore(probedAt);
-      if (isUnresponsive && !isLeftAlready) {
-        noteMissedProbe();
-        endpoints.leave(this);
+      if (isUnresponsive && !hasFailedOver) {
+        recordMissedProbe();
+        endpoints.failOver(this);
         List.copyOf(movable).forEach(Connection::close);
       }
       boolean mayStillRespond =

@@ -36,7 +36,7 @@ final class Probe {
       }
       int size = channel.read(ByteBuffer.allocate(1024)); // Unread bytes would cause a reset.
       if (size > 0) {
-        member.noteResponse(sentAt);
+        member.recordResponse(sentAt);
         return true;
       }
       if (size == 0) {

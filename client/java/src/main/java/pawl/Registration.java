@@ -122,14 +122,14 @@ public final class Registration implements AutoCloseable {
         signal.set(isRegistered);
         boolean isLost = stored == null || lease.isGone;
         if (isLost && !isRepairing && !watch.isClosed) {
-          background.repairs.execute(background.guarded(this::putBack));
+          background.repairs.execute(background.guarded(this::recreate));
           isRepairing = true;
         }
       }
     }
   }
 
-  private void putBack() {
+  private void recreate() {
     try {
       if (lease.isGone) {
         lease = Background.uninterruptibly(() -> client.leases.grant(lease.ttl, Duration.ZERO));

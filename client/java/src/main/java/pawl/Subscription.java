@@ -11,7 +11,7 @@ import java.util.Map;
  */
 final class Subscription {
   /** What is known about the key of a lease in the queue of a lock. */
-  static final class Place {
+  static final class KeyState {
     /** The response or report with the grant, or null. */
     volatile Json grant;
 
@@ -39,9 +39,9 @@ final class Subscription {
 
   /** Takes the response of Acquire. */
   synchronized void queued(Lease lease, Json response) {
-    lease.place.queuedAt = Deadline.now();
-    lease.place.token = response.number("token");
-    lease.place.grant = response.flag("acquired") ? response : null;
+    lease.keyState.queuedAt = Deadline.now();
+    lease.keyState.token = response.number("token");
+    lease.keyState.grant = response.flag("acquired") ? response : null;
     decide(lease);
     if (!isStarted) {
       transport.repeat("pawl-subscribe", this::subscribe);
@@ -51,13 +51,13 @@ final class Subscription {
 
   /** Returns when the last confirmation of the key that a lease has queued expires. */
   Deadline confirmedUntil(Lease lease) {
-    return lease.place.queuedAt.max(heardAt).plus(lease.ttl.plus(transport.idleTimeout));
+    return lease.keyState.queuedAt.max(heardAt).plus(lease.ttl.plus(transport.idleTimeout));
   }
 
   private void subscribe() throws InterruptedException {
     synchronized (this) {
       listed = 0;
-      leases.byId.values().forEach(lease -> lease.place.reports.clear());
+      leases.byId.values().forEach(lease -> lease.keyState.reports.clear());
     }
     try {
       Call call = transport.newCall("pawl/lock/subscribe", new Json().with("block", leases.block));
@@ -65,7 +65,7 @@ final class Subscription {
     } catch (NotAppliedException e) {
       for (Lease lease : leases.byId.values()) {
         if (!e.isTransient()) {
-          lease.place.refusal = e;
+          lease.keyState.refusal = e;
         }
         lease.onChange.run();
       }
@@ -77,7 +77,7 @@ final class Subscription {
     for (Json report : message.children("reports")) {
       Lease lease = leases.byId.get(report.number("lease"));
       if (lease != null) {
-        lease.place.reports.put(report.number("token"), report);
+        lease.keyState.reports.put(report.number("token"), report);
         decide(lease);
       }
     }
@@ -94,17 +94,17 @@ final class Subscription {
 
   /** Grants or ends a place, by the stored report for its token. */
   private void decide(Lease lease) {
-    Place place = lease.place;
-    Json report = place.reports.get(place.token);
+    KeyState keyState = lease.keyState;
+    Json report = keyState.reports.get(keyState.token);
     if (report == null) {
-      boolean isMissingFromList = place.token != 0 && place.token <= listed;
+      boolean isMissingFromList = keyState.token != 0 && keyState.token <= listed;
       if (isMissingFromList) {
-        place.end = new Json();
+        keyState.end = new Json();
       }
     } else if (report.flag("ended")) {
-      place.end = report;
+      keyState.end = report;
     } else if (report.flag("holds")) {
-      place.grant = report;
+      keyState.grant = report;
     }
     lease.onChange.run();
   }

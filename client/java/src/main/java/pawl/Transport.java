@@ -35,7 +35,7 @@ final class Transport {
   private static final String LOGIN = "auth/authenticate";
 
   /** pawl adds this header to its response to a grant, and etcd does not. */
-  private static final String SESSION_OF_GRANT = "grpc-metadata-pawl-session";
+  private static final String SESSION_HEADER = "grpc-metadata-pawl-session";
 
   private static final long FIRST_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
   private static final int MAX_DOUBLINGS = 4; // of that backoff
@@ -115,16 +115,16 @@ final class Transport {
       }
       String token = tokenFor(call);
       Deadline began = Deadline.now();
-      Json response = attemptInTurn(call, token);
+      Json response = attemptWithPermit(call, token);
       if (response != null) {
-        noteServed();
+        recordServed();
         return response;
       }
       boolean isStray = call.failure.name().isEmpty() && hasReached(call);
       if (isStray || call.failure.isTemporary()) {
-        noteUnserved(began);
+        recordUnserved(began);
       } else {
-        noteServed(); // A refusal shows that the member serves.
+        recordServed(); // A refusal shows that the member serves.
       }
       if (call.failure.is("OTHER_CLUSTER")) {
         end(call.failure::toException);
@@ -156,9 +156,9 @@ final class Transport {
     if (credentials != null && failure.needsLogin()) {
       authToken.compareAndSet(token, null);
     } else if (failure.isTemporary() || hasUnknownOutcome) {
-      endpoints.leave(call.member);
+      endpoints.failOver(call.member);
     } else if (isStray) {
-      endpoints.leave(call.member);
+      endpoints.failOver(call.member);
       if (failure.blamesRequest()) {
         throw markTransient(failure.toException());
       }
@@ -210,13 +210,13 @@ final class Transport {
     return ThreadLocalRandom.current().nextLong(bound + 1);
   }
 
-  private synchronized void noteServed() {
+  private synchronized void recordServed() {
     failingSince = null;
     reachable.set(true);
   }
 
   /** Notes a failed attempt. The listeners learn of an outage if it lasts for the timeout. */
-  private synchronized void noteUnserved(Deadline began) {
+  private synchronized void recordUnserved(Deadline began) {
     if (failingSince == null) {
       failingSince = began;
       background.at(began.plus(timeout), () -> reportOutage(began));
@@ -230,7 +230,7 @@ final class Transport {
   }
 
   /** Makes an attempt when one of the {@link #MAX_CALLS} is free, or at once if it is urgent. */
-  private Json attemptInTurn(Call call, String token) throws InterruptedException {
+  private Json attemptWithPermit(Call call, String token) throws InterruptedException {
     if (call.isUrgent) {
       return attempt(call, token);
     }
@@ -270,7 +270,7 @@ final class Transport {
       isSent = true;
       int status = connection.post("/v3/" + call.path, headers(call, token), call.body);
       hasStatusOk = status == 200;
-      call.member.noteServed(call.sentAt);
+      call.member.recordServed(call.sentAt);
       ResponseReader reader = connection.response();
       String body = isStream ? reader.readMessage() : reader.readBody();
       Json message = hasStatusOk ? Json.parse(body, call.isWrite()) : null;
@@ -282,7 +282,7 @@ final class Transport {
       }
       Json response = isStream ? message.child("result") : message;
       checkCluster(call, response);
-      boolean hasSession = !reader.header(SESSION_OF_GRANT).isEmpty();
+      boolean hasSession = !reader.header(SESSION_HEADER).isEmpty();
       if (call.needsPawl() || hasSession) {
         isPawl = true;
       }
@@ -372,7 +372,7 @@ final class Transport {
       streams.add(call);
       call.stream.setIdleTimeout(idleTimeout);
       while (message.has("header") && !ended.isDone()) {
-        noteServed();
+        recordServed();
         receiver.accept(message);
         message = Json.parse(call.stream.response().readMessage()).child("result");
       }
@@ -385,7 +385,7 @@ final class Transport {
       streams.remove(call);
       call.stream.close();
     }
-    endpoints.leave(call.member);
+    endpoints.failOver(call.member);
     if (!call.hasUnresponsiveMember()) {
       TimeUnit.NANOSECONDS.sleep(FIRST_BACKOFF_NANOS); // The next stream may fail at once too.
     }

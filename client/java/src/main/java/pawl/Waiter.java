@@ -68,17 +68,17 @@ final class Waiter {
     lease.onChange = changed::release;
     request.with("lease", lease.id);
     Json queued = enqueue(lease);
-    while (queued != null && lease.hasPlace()) {
+    while (queued != null && lease.mayBeQueued()) {
       client.checkOpen();
-      boolean isGranted = lease.place.grant != null;
+      boolean isGranted = lease.keyState.grant != null;
       boolean isConfirmed =
           client.subscription.confirmedUntil(lease).nanosLeft() > lease.ttl.toNanos() / 3;
-      if (isGranted && isConfirmed && lease.beginToCount()) {
+      if (isGranted && isConfirmed && lease.startValidity()) {
         return client.addLock(
             new Lock(client, name, lease, options, request.flag("campaign"), queued));
       }
-      if (lease.place.refusal != null) {
-        throw lease.place.refusal;
+      if (lease.keyState.refusal != null) {
+        throw lease.keyState.refusal;
       }
       // While no reports arrive, only another Acquire can show a grant. Each renewal leads here.
       if (!isConfirmed) {
