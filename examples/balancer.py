@@ -15,7 +15,7 @@ class Balancer(BaseHTTPRequestHandler):
     """The list of instances is in memory, so a request needs no call to pawl."""
 
     def do_GET(self) -> None:
-        """Choose an instance. During an outage of pawl, the last list is the best one."""
+        """Choose an instance. During an outage of pawl, use the last known list."""
         if since := instances.stale_since:
             self.log_message("the list of instances is from %s", since)
         if urls := [pair.text for pair in instances.snapshot.values()]:

@@ -1,6 +1,6 @@
 /*
- * event_loop.c - a program with libevent waits for a lock, and goes on with its
- * other events meanwhile. It ends on SIGTERM, or when it has lost the lock.
+ * event_loop.c - a libevent program that handles its other events while it
+ * waits for a lock. It exits on SIGTERM, or when it has lost the lock.
  *
  *     cc event_loop.c $(pkg-config --cflags --libs pawl libevent_core)
  *     ./a.out 10.0.0.1:2379

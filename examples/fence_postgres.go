@@ -30,7 +30,7 @@ func insert(ctx context.Context, db *sql.DB, lock *pawl.Lock, text string) error
 	if _, err := db.ExecContext(ctx, fence, lock.Token(), lock.HolderToken()); err != nil {
 		return err
 	}
-	// The next two statements must use tx. Those of db are transactions of their own.
+	// The next two statements must use tx. On db, each would be a separate transaction.
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
@@ -58,7 +58,7 @@ func run(url, text string) error {
 	}
 	defer client.Close()
 	return client.WithLock(context.Background(), "report", func(ctx context.Context, lock *pawl.Lock) error {
-		for { // ctx ends when the lock is lost.
+		for { // ctx is cancelled when the lock is lost.
 			if err := insert(ctx, db, lock, text); !isTransient(err) {
 				return err
 			}

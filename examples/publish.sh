@@ -1,7 +1,7 @@
 #!/bin/sh
 # publish.sh DIRECTORY STORE KEY - publish the files of DIRECTORY as one version.
 #
-# Run it under an exclusive `pawlctl lock`. STORE is a directory or a remote of rclone that
+# Run it under an exclusive `pawlctl lock`. STORE is a directory or an rclone remote that
 # has only these versions. KEY gets the name of the current one. See docs/fencing.md.
 set -eu
 directory=$1 store=$2 key=$3 version=$PAWL_FENCING_TOKEN
@@ -14,7 +14,7 @@ fi
 rclone sync "$directory" "$store/$version"
 pawlctl put "$key" "$version" --fenced >/dev/null
 
-# Tokens only rise, so a version before the previous one is never published again. That is
+# Tokens only increase, so a version before the previous one is never published again. That is
 # still true if this holder has lost its lock by now.
 versions=$(rclone lsf --dirs-only --dir-slash=false "$store")
 for old in $versions; do

@@ -1,5 +1,5 @@
 #!/bin/sh
-# render-nginx.sh PREFIX FILE - write the configuration of nginx, and reload nginx.
+# render-nginx.sh PREFIX FILE - write the nginx configuration, and reload nginx.
 #
 # Each value below PREFIX is the HOST:PORT of a server. Other values are left out, so that
 # nobody can add directives with a key. FILE is an absolute path. See docs/recipes.md.

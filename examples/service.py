@@ -23,7 +23,7 @@ class Greeter(BaseHTTPRequestHandler):
         self.wfile.write(f"hello from {NAME}\n".encode())
 
 
-# After SIGTERM or Ctrl-C the key ends at once, and after a crash within its TTL.
+# After SIGTERM or Ctrl-C the key is deleted immediately; after a crash, within its TTL.
 signal.signal(signal.SIGTERM, signal.default_int_handler)
 with (
     suppress(KeyboardInterrupt),

@@ -56,7 +56,7 @@ struct command {
     char value[64];
 };
 
-/* Parse a client's request. An entry of the log has the same text. */
+/* Parse a client's request. A log entry has the same text. */
 static struct command parse(const char *line)
 {
     struct command c = {.type = INVALID};
@@ -133,7 +133,7 @@ struct member {
     struct client clients[CLIENTS_MAX];
 };
 
-/* A loop in which c points to each slot. */
+/* Iterate over all client slots, with c pointing to each. */
 #define FOR_EACH_CLIENT(m)                                                     \
     for (struct client *c = (m)->clients; c < (m)->clients + CLIENTS_MAX; c++)
 
@@ -180,7 +180,7 @@ static void start_request(struct member *m, struct client *c)
     }
 }
 
-/* Collect the line. When the buffer is full, read() returns 0 as at the end. */
+/* Read the request line. If the buffer is full, read() returns 0, as at EOF. */
 static void on_client_data(int fd, short what, void *arg)
 {
     struct client *c = arg;
@@ -254,7 +254,7 @@ static void snapshot_save(const char *text)
     close(directory);
 }
 
-/* After a failed write the state of the disk is unknown, so the member ends. */
+/* After a failed write the disk's state is unknown, so the member exits. */
 static void check_store(const struct member *m, enum raft_store_status st)
 {
     if (st != RAFT_STORE_OK) {
@@ -262,7 +262,7 @@ static void check_store(const struct member *m, enum raft_store_status st)
     }
 }
 
-/* Replace a long log by a snapshot, which must be synced before that. */
+/* Replace a long log with a snapshot, which must be synced first. */
 static void compact_log(struct member *m)
 {
     raft_index index = raft_last_applied(m->raft);
@@ -279,7 +279,7 @@ static void compact_log(struct member *m)
     raft_compact(m->raft, index);
 }
 
-/* Replace the lock by the leader's snapshot, unless Raft rejects it. */
+/* Replace the lock with the leader's snapshot, unless Raft rejects it. */
 static void snapshot_install(struct member *m, const char *text)
 {
     struct raft_snapshot s = {.configuration = m->configuration};
@@ -330,7 +330,7 @@ static void send_snapshot(struct member *m, raft_id to)
     raft_snapshot_sent(m->raft, to, raft_last_applied(m->raft), true);
 }
 
-/* Datagrams from addresses that are not those of members are ignored. */
+/* Datagrams that do not come from a member's address are ignored. */
 static void on_datagram(int fd, short what, void *arg)
 {
     struct member *m = arg;
@@ -365,7 +365,7 @@ static void on_datagram(int fd, short what, void *arg)
 /* ---- 5. Time ------------------------------------------------------------- */
 
 /*
- * A lock expires by an entry in the log, so all members agree on which writes
+ * A lock expires through a log entry, so all members agree on which writes
  * came too late. Each member counts from when it has seen the token. So a
  * restart or a pause can make the lock last longer, but never shorter.
  */
@@ -545,7 +545,7 @@ static void start_events(struct member *m)
     struct sockaddr *address = (struct sockaddr *)&m->addresses[m->id];
     struct timeval tick = {.tv_usec = TICK_MS * 1000};
 
-    signal(SIGPIPE, SIG_IGN); /* a client may leave before its reply */
+    signal(SIGPIPE, SIG_IGN); /* a client may close before its reply */
     m->base = event_base_new();
     m->udp = socket(AF_INET, SOCK_DGRAM | SOCK_NONBLOCK, 0);
     if (m->base == NULL || bind(m->udp, address, sizeof m->addresses[0]) ||
@@ -584,7 +584,7 @@ int main(int argc, char **argv)
     start_raft(&m);
     start_events(&m);
 
-    /* The member runs until it is killed. It has nothing to save at its end. */
+    /* The member runs until it is killed. It has nothing to save on exit. */
     do {
         run_raft(&m);
         serve_reads(&m);

@@ -16,20 +16,20 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// A request is a unary call with the rules for its attempts.
+// A request is a unary call, together with the rules for retrying it.
 type request struct {
 	method   string
 	in       any
 	class    trafficClass
-	metadata []string  // names and values
-	deadline time.Time // of all attempts; zero: Config.Timeout from now
+	metadata []string  // alternating names and values
+	deadline time.Time // for all attempts together; zero means Config.Timeout from now
 
-	isWrite   bool // The caller must learn whether it was applied.
-	isOnce    bool // It must not be retried if it may have been applied.
-	isCleanup bool // It is also sent when the client has ended.
+	isWrite   bool // The caller must be told whether the request was applied.
+	isOnce    bool // The request must not be retried if it may have been applied.
+	isCleanup bool // The request is sent even after the client has terminated.
 
-	// prepare, if set, runs before each attempt until one may have been applied.
-	// Its error ends the call.
+	// prepare, if set, runs before each attempt, as long as no attempt may have been applied.
+	// If it returns an error, the call fails.
 	prepare func() error
 }
 
@@ -39,7 +39,8 @@ type response[T any] interface {
 	GetHeader() *pb.ResponseHeader
 }
 
-// attemptLimit returns the time for one attempt. A member that hangs may use a third of the time of a call.
+// attemptLimit returns the timeout for one attempt. A member that hangs can use up at most a
+// third of the call's time.
 func (c *Client) attemptLimit(ctx context.Context) time.Duration {
 	limit := c.timeout / 3
 	if deadline, ok := ctx.Deadline(); ok {
@@ -64,9 +65,9 @@ func (c *Client) beforeAttempt(ctx context.Context, r *request, inDoubt bool) er
 	return nil
 }
 
-// call is the retry loop of all requests. It alone decides on ErrMaybeApplied:
-// once an attempt may have been applied, only a response that covers all
-// attempts makes the outcome known.
+// call is the retry loop for all requests, and the only function that returns ErrMaybeApplied.
+// Once an attempt may have been applied, the outcome remains unknown until a response arrives
+// that covers all attempts.
 func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, error) {
 	start := now()
 	if r.deadline.IsZero() {
@@ -91,7 +92,7 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 
 		out := new(T)
 		f := c.attempt(ctx, r.class, min(limit, time.Until(r.deadline)), func(bound context.Context, l *link, token *string) *failure {
-			if r.isOnce { // It stays at an unresponsive member, because no other one may get it.
+			if r.isOnce { // Keep waiting for an unresponsive member, because the request cannot be sent to another.
 				bound = ctx
 			}
 			return c.invoke(bound, l, r.method, r.in, R(out), c.metadata(token, r.metadata...), min(limit, time.Until(r.deadline)))
@@ -115,7 +116,7 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 		// An attempt with almost no time left would probably end as "maybe applied".
 		delay, margin := c.backoffAfter(f.err, failures, limit), limit/8
 		if left := time.Until(r.deadline); left < delay+margin {
-			c.recordUnserved(start, now()+left+margin) // The call counts with its whole timeout.
+			c.recordUnserved(start, now()+left+margin) // The whole timeout counts as outage.
 			return fail(because(ErrUnavailable, f.err))
 		}
 		if !sleep(ctx, delay) && errors.Is(ctx.Err(), context.DeadlineExceeded) {
@@ -135,7 +136,7 @@ func (c *Client) backoff(failures int, limit time.Duration) time.Duration {
 	return rand.N(bound + 1)
 }
 
-// backoffAfter is like backoff, but returns 0 after an unresponsive member was left.
+// backoffAfter is like backoff, but returns 0 after a failover from an unresponsive member.
 func (c *Client) backoffAfter(err error, failures int, limit time.Duration) time.Duration {
 	if errors.Is(err, errUnresponsive) {
 		return 0
@@ -151,9 +152,10 @@ func (c *Client) isTransient(err error) bool {
 	return hasLostLogin || isUnserved || isRefusedForNow
 }
 
-// persist retries f after each transient error, until ctx or the client ends.
+// persist retries f after each transient error, until ctx is done or the client terminates.
 func (c *Client) persist(ctx context.Context, f func() error) error {
-	// f has tried all endpoints, so the count begins with a whole round, which has a backoff.
+	// f has already tried all endpoints, so the count starts at one full round, which has a
+	// backoff.
 	for failures := len(c.links.endpoints); ; failures++ {
 		switch err := f(); {
 		case err == nil:
@@ -169,9 +171,10 @@ func (c *Client) persist(ctx context.Context, f func() error) error {
 	}
 }
 
-// attempt connects and logs in within limit, and calls send. It moves the lane to
-// the next endpoint if that may do better. It returns nil for a success.
-// The context of send also ends when the client leaves the member because it is unresponsive.
+// attempt connects and logs in within limit, and then calls send. It returns nil on success.
+// After a failure, it moves the traffic class to the next endpoint if that may help. The
+// context passed to send is also cancelled when the client fails over from an unresponsive
+// member.
 func (c *Client) attempt(ctx context.Context, class trafficClass, limit time.Duration, send func(context.Context, *link, *string) *failure) *failure {
 	start := now()
 	l, err := c.links.take(ctx, class, limit)
@@ -201,13 +204,14 @@ func (c *Client) attempt(ctx context.Context, class trafficClass, limit time.Dur
 		if context.Cause(bound) == errUnresponsive {
 			f.err = errUnresponsive
 		}
-		// A short deadline of the program or a short TTL alone does not move the other lanes.
+		// A timeout that is due only to a short deadline or TTL does not fail over the other
+		// classes.
 		hasWaitedLong := now()-start >= c.timeout/4
 		allClasses := f.isTimeout && (hasWaitedLong || l.member.isUnresponsive.Load())
 		c.links.failOver(class, l, allClasses)
 		c.recordUnserved(start, now())
 		f.err = fmt.Errorf("%s: %w", c.links.endpoints[l.endpoint].url, f.err)
-	default: // A refusal shows that the member serves.
+	default: // A rejection shows that the member is serving requests.
 		c.recordServed()
 	}
 	return f
@@ -232,7 +236,7 @@ func (c *Client) login(ctx context.Context, class trafficClass, l *link, limit t
 	if err == nil {
 		return token, nil
 	}
-	if f == nil { // The login of another goroutine took too long.
+	if f == nil { // Another goroutine's login took too long.
 		f = classify(err, nil)
 	}
 	f.outcome = outcomeNotApplied
@@ -263,8 +267,8 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 		last            error
 		wasRetried      bool
 	)
-	// The interceptors of the program's etcd client may retry the request, and
-	// return only the last error. That says nothing about the earlier attempts.
+	// The interceptors of the application's etcd client may retry the request and return only
+	// the last error, which says nothing about the earlier attempts.
 	onFinish := grpc.OnFinish(func(err error) {
 		if last != nil && !classify(last, nil).needsLogin {
 			wasRetried = true
@@ -289,13 +293,13 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 	return f
 }
 
-// hasResponse reports whether the server has ended a call. An error of the connection has no trailer.
+// hasResponse reports whether the server completed the call. A connection error has no trailer.
 func hasResponse(err error, trailer metadata.MD) bool { return err == nil || len(trailer) > 0 }
 
 var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 
-// checkCluster keeps the cluster id of the first response, and compares the
-// others with it. A member does that too, but only if the request had the id.
+// checkCluster stores the cluster ID from the first response, and compares later responses with
+// it. The member makes the same check, but only if the request carried the ID.
 func (c *Client) checkCluster(out headed) *failure {
 	if out.GetHeader() == nil && c.clusterID.Load() != 0 {
 		return &failure{err: errors.New("a response lacks its header"), kind: ErrNotApplied, outcome: outcomeUnknown, mayRetry: true}

@@ -18,10 +18,10 @@ type Event struct {
 	Deleted    bool
 }
 
-// Changes yields each change of the keys that begin with prefix, once and in
-// order, from the first one after the given revision. It goes on while the
-// cluster is unavailable, and a slow loop delays nothing else. Its last element
-// is an error, which is [ErrCompacted] if the next change is no longer stored.
+// Changes yields every change to the keys that begin with prefix, exactly once and in order,
+// starting after the given revision. It keeps retrying while the cluster is unavailable, and a
+// slow consumer delays nothing else. The last element is an error, which is [ErrCompacted] if
+// the next change has been compacted.
 func (c *Client) Changes(ctx context.Context, prefix string, after int64) iter.Seq2[Event, error] {
 	return func(yield func(Event, error) bool) {
 		cur := &cursor{span: prefixSpan(prefix), revision: max(after, 0)}
@@ -40,17 +40,17 @@ func (c *Client) Changes(ctx context.Context, prefix string, after int64) iter.S
 	}
 }
 
-// A cursor is a position in the changes of a span.
+// A cursor is a position in the change history of a key range.
 type cursor struct {
 	span
-	revision  int64 // up to which it has all changes
-	target    int64 // the newest revision that the cluster is known to have; 0: a read must find it
+	revision  int64 // All changes up to this revision have been consumed.
+	target    int64 // the cluster's latest known revision; 0 until a read has found it
 	freshness atomic.Pointer[freshness]
 }
 
 type freshness struct {
 	confirmedAt time.Time // when the cursor was last known to be current
-	hasFailed   bool      // Its watch has failed since then.
+	hasFailed   bool      // The cursor's watch has failed since then.
 }
 
 func (cur *cursor) confirm(at time.Time) { cur.freshness.Store(&freshness{confirmedAt: at}) }
@@ -61,13 +61,15 @@ func (cur *cursor) fail() {
 	}
 }
 
-// advance passes whole revisions to consume, until that returns false. It fails if ctx
-// or the client ends, a read is refused permanently, or no watch can bring the next change.
+// advance passes whole revisions to consume, until consume returns false. It fails if ctx is
+// done, the client terminates, a read is rejected permanently, or no watch can deliver the next
+// change.
 //
-// Each failed watch is followed by a read. So the retry loop in call logs in
-// again, and the error has a name that shows whether it is final.
+// Each failed watch is followed by a read. The read goes through the retry loop in call, which
+// logs in again if necessary, and returns a named error that shows whether the failure is
+// permanent.
 func (c *Client) advance(ctx context.Context, cur *cursor, consume func([]*mvccpb.Event) bool) error {
-	endedAt := int64(-1) // the position at which a member has last ended the watch
+	endedAt := int64(-1) // the position at which a member last cancelled the watch
 	for failures := 0; ; failures++ {
 		if cur.target == 0 {
 			if err := c.persist(ctx, func() error { return c.findTarget(ctx, cur) }); err != nil {
@@ -99,13 +101,14 @@ func (c *Client) findTarget(ctx context.Context, cur *cursor) error {
 	out, err := c.read(ctx, &pb.RangeRequest{Key: cur.key, RangeEnd: cur.end, Limit: 1, KeysOnly: true})
 	if err == nil {
 		cur.target = out.Header.GetRevision()
-		// A watch that begins in the future would stop the heartbeats of the whole stream.
+		// A watch that starts at a future revision would stop the heartbeats of the whole
+		// stream.
 		cur.revision = min(cur.revision, cur.target)
 	}
 	return err
 }
 
-// watchOnce returns why one watch has ended, or nil if consume has returned false.
+// watchOnce runs one watch and returns why it ended, or nil if consume returned false.
 func (c *Client) watchOnce(ctx context.Context, cur *cursor, consume func([]*mvccpb.Event) bool) error {
 	w := c.addWatch(cur.span, cur.revision)
 	defer w.close()

@@ -16,16 +16,16 @@ type Client struct {
 
 	timeout        time.Duration
 	user, password string
-	usesEtcd       bool // Config.Etcd dials and logs in.
+	usesEtcd       bool // Connections and logins go through Config.Etcd.
 
-	ctx        context.Context // ends with ErrClosed or ErrOtherCluster
+	ctx        context.Context // cancelled with ErrClosed or ErrOtherCluster
 	end        context.CancelCauseFunc
 	clusterID  atomic.Uint64 // 0 until the first response
 	isPawl     atomic.Bool   // A response has shown that the cluster is not etcd.
 	token      shared[string]
 	loggingIn  [classCount]semaphore
 	session    shared[session]
-	opening    semaphore // for the session
+	opening    semaphore // held while the session is being opened
 	slots      slots
 	lastUpdate atomic.Pointer[update]
 
@@ -67,7 +67,7 @@ func Connect(cfg Config) (*Client, error) {
 	return c, nil
 }
 
-// configure checks cfg, and sets the login and the endpoints.
+// configure validates cfg, and sets the credentials and the endpoints.
 func (c *Client) configure(cfg Config) (err error) {
 	if c.timeout < time.Millisecond {
 		return fmt.Errorf("the timeout %v is shorter than a millisecond", c.timeout)
@@ -83,9 +83,9 @@ func (c *Client) configure(cfg Config) (err error) {
 	return err
 }
 
-// Close releases the locks and registered keys of the client, ends its views and
-// calls, and closes its connections. It gives up when the cluster has confirmed no
-// release for [Config.Timeout]; the other locks then expire. The error is always nil.
+// Close releases the client's locks and registered keys, cancels its views and calls, and
+// closes its connections. It gives up if the cluster confirms no release for [Config.Timeout],
+// in which case the remaining locks expire. The error is always nil.
 func (c *Client) Close() error {
 	c.leases.mu.Lock() // No lease is added from now on: see keep.
 	c.end(ErrClosed)

@@ -6,11 +6,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// now reads a clock that also runs while the machine sleeps, as a lease does.
+// now reads a clock that keeps running while the machine is suspended, because leases expire
+// during that time too.
 func now() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
-		panic(err) // Each kernel that Go supports has this clock.
+		panic(err) // Every kernel that Go supports has this clock.
 	}
 	return time.Duration(t.Nano())
 }

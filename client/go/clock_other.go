@@ -6,5 +6,5 @@ import "time"
 
 var processStart = time.Now()
 
-// now reads the monotonic clock. On some systems it stops while the machine sleeps.
+// now reads the monotonic clock, which on some systems stops while the machine is suspended.
 func now() time.Duration { return time.Since(processStart) }

@@ -16,30 +16,30 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Config has the options of [Connect]. An empty field gets its value from the
-// variable of pawlctl that its comment names: PAWLCTL_NAME, or else ETCDCTL_NAME.
+// Config holds the options for [Connect]. An empty field defaults to one of pawlctl's
+// environment variables: PAWLCTL_NAME, or else ETCDCTL_NAME, where NAME is given in parentheses
+// in the field's comment.
 type Config struct {
-	// Endpoints are the members, such as "host", "host:2379" or
-	// "https://host:2379" (ENDPOINTS). The default is 127.0.0.1:2379. An
-	// endpoint without a scheme uses TLS if there is any option for TLS.
+	// Endpoints lists the members, such as "host", "host:2379" or "https://host:2379"
+	// (ENDPOINTS). The default is 127.0.0.1:2379. An endpoint without a scheme uses TLS if any
+	// TLS option is set.
 	Endpoints []string
 	// Timeout limits a call with all its retries. The default is 5 s. It does
 	// not limit the wait for a lock.
 	Timeout time.Duration
-	// CA is a PEM file with the authorities that sign the members' certificates
-	// (CACERT). The default is those of the system.
+	// CA is a PEM file with the certificate authorities that sign the members' certificates
+	// (CACERT). By default, the system's CAs are trusted.
 	CA string
-	// Cert and Key are the PEM files of the client's certificate (CERT, KEY).
-	// All three files are read again for each connection. If that fails, the
-	// last good ones are used.
+	// Cert and Key are the PEM files of the client certificate for mTLS (CERT, KEY). They and
+	// CA are reloaded for each connection. If that fails, the last valid files are used.
 	Cert, Key string
-	// User and Password are for the login (USER, PASSWORD). Without a Password,
-	// User may be "name:password".
+	// User and Password are the login credentials (USER, PASSWORD). If Password is empty, User
+	// may be "name:password".
 	User, Password string
-	// Etcd is a client that the program has already. If it is set, its
-	// endpoints, credentials and dial options are used, and of the other fields
-	// only Timeout. It must stay open for as long as the [Client], which does
-	// not close it. Its KV must not be replaced, for example by a namespace.
+	// Etcd is an existing etcd client. If it is set, its endpoints, credentials and dial
+	// options are used, and all other fields except Timeout are ignored. It must stay open as
+	// long as the [Client], which does not close it. Its KV must not be replaced, for example
+	// by a namespace wrapper.
 	Etcd *clientv3.Client
 }
 
@@ -66,15 +66,15 @@ func (cfg Config) login() (user, password string, err error) {
 	return user, password, nil
 }
 
-// endpointURL adds the scheme and the port to an endpoint that lacks them.
+// endpointURL adds the default scheme and port to an endpoint if they are missing.
 func endpointURL(endpoint string, hasTLS bool) (string, error) {
 	endpoint = strings.TrimSpace(endpoint)
 	text := endpoint
 	switch scheme, rest, hasScheme := strings.Cut(text, "://"); {
 	case hasScheme && (scheme == "unix" || scheme == "unixs"):
-		path, err := filepath.Abs(rest) // The program may change its directory.
+		path, err := filepath.Abs(rest) // The program may change its working directory.
 		return scheme + "://" + path, err
-	case hasScheme: // The check below decides on it.
+	case hasScheme: // The scheme is validated below.
 	case hasTLS:
 		text = "https://" + text
 	default:
@@ -87,7 +87,7 @@ func endpointURL(endpoint string, hasTLS bool) (string, error) {
 	return u.Scheme + "://" + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "2379")), nil
 }
 
-// isHostURL reports whether u is a URL of HTTP with a host and without a path.
+// isHostURL reports whether u is an HTTP or HTTPS URL with a host and no path.
 func isHostURL(u *url.URL) bool {
 	isHTTP := u.Scheme == "http" || u.Scheme == "https"
 	return isHTTP && u.Hostname() != "" && u.Path == ""
@@ -111,9 +111,9 @@ func (cfg Config) endpoints() (endpoints []*endpoint, err error) {
 	return endpoints, nil
 }
 
-// etcdEndpoints returns endpoints that a client of the program dials. Its own
-// connection is not used, since that gives a member that hangs its share of the calls.
-// Requests do not pass through its KV, so they would escape from a namespace.
+// etcdEndpoints returns endpoints that are dialled through the application's etcd client. That
+// client's own connection is not used, because its load balancing keeps sending calls to a
+// member that hangs. Requests do not pass through its KV, so they would bypass a namespace.
 func etcdEndpoints(etcd *clientv3.Client) (endpoints []*endpoint, err error) {
 	for _, text := range etcd.Endpoints() {
 		endpoints = append(endpoints, &endpoint{url: text, dial: func(*link) (*grpc.ClientConn, error) { return etcd.Dial(text) }})

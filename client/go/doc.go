@@ -1,30 +1,31 @@
-// Package pawl is the Go client of pawl, a coordination service. It has fenced
-// locks, elections, writes that take effect once, and live configuration.
+// Package pawl is the Go client for pawl, a coordination service. It provides fenced locks,
+// leader election, exactly-once writes and live configuration.
 //
-// [Connect] returns a [Client]. [Client.WithLock] runs a function under a lock,
-// and [Client.Lead] runs one while this process leads an election. The context
-// of the function ends when the lock is lost, and [context.Cause] has the
-// reason. The cluster refuses writes through a [Lock] that is no longer held.
-// [Client.View] follows the keys below a prefix, and [Client.Register] puts a
-// key that ends with its process.
+// [Connect] returns a [Client]. [Client.WithLock] runs a function under a lock, and
+// [Client.Lead] runs one while this process is the leader of an election. The function's
+// context is cancelled when the lock is lost, and [context.Cause] returns the reason. The
+// cluster rejects writes through a [Lock] that is no longer held. [Client.View] keeps a local
+// copy of the keys under a prefix, and [Client.Register] writes a key that is deleted when the
+// process exits.
 //
-// Each call tries the endpoints in turn until it succeeds, its context ends or
-// [Config.Timeout] has passed. [ErrNotApplied] and [ErrMaybeApplied] tell what
-// became of a write that failed.
+// Each call tries the endpoints in round-robin order until it succeeds, its context is done or
+// [Config.Timeout] has passed. [ErrNotApplied] and [ErrMaybeApplied] report the outcome of a
+// failed write.
 //
-// Keys and values are strings, which may contain any bytes. All methods are
-// safe for concurrent use.
+// Keys and values are strings, and may contain arbitrary bytes. All methods are safe for
+// concurrent use.
 package pawl
 
-// These notes are for readers of the source. docs/lock-protocol.md has the rules.
+// The rest of this file is an overview of the implementation. docs/lock-protocol.md specifies
+// the protocol.
 //
-// A call is one request with all its attempts (call.go). An attempt uses the link
-// of its lane (link.go), which leads to a member: one address of an endpoint
-// (member.go, endpoint.go). A write also has a session (session.go). An error
-// is transient if a later call may succeed, so that waits and views go on after it.
-// failure.go interprets the error of an attempt.
+// A call is one request together with all its attempts (call.go). Each attempt uses the
+// connection, or link, of its traffic class (link.go). A link leads to a member, which here
+// means one address of an endpoint (member.go, endpoint.go). A write also belongs to a session
+// (session.go). An error is transient if a later call may succeed; lock requests and views keep
+// retrying after such an error. failure.go classifies the error of an attempt.
 //
-// Three things run in the background: one loop renews all leases (lease.go), one
-// stream reports on all locks (subscription.go), and one stream has all watches (watch.go).
-// Above a watch are a cursor (changes.go), a mirror (mirror.go), and then views,
-// observers and registrations.
+// Three tasks run in the background: a loop renews all leases (lease.go), one stream reports
+// the state of all lock keys (subscription.go), and another carries all watches (watch.go). A
+// cursor (changes.go) is built on a watch, a mirror (mirror.go) on a cursor, and views,
+// observers and registrations on a mirror.

@@ -12,14 +12,14 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// Lead campaigns in an election, and calls f when this process leads. Others
-// see value as the leader's, for example an address. The context of f ends when
-// ctx does or the leadership is lost. After a loss, Lead waits until f has
-// returned, ignores its error, and campaigns again.
+// Lead campaigns in an election, and calls f when this process becomes the leader. Other
+// clients see value, such as an address, as the leader's value. The context passed to f is
+// cancelled when ctx is done or the leadership is lost. After a loss, Lead waits for f to
+// return, ignores its error, and campaigns again.
 //
-// If f returns while it still leads, Lead resigns and returns the error of f.
-// Lead also returns if ctx ends, or a campaign fails permanently, as with
-// [ErrDenied] or [ErrOtherCluster]. [TTL], [Delay] and [Timeout] apply to each campaign.
+// If f returns while the process is still the leader, Lead resigns and returns f's error. Lead
+// also returns if ctx is done or a campaign fails permanently, for example with [ErrDenied] or
+// [ErrOtherCluster]. [TTL], [Delay] and [Timeout] apply to each campaign.
 func (c *Client) Lead(ctx context.Context, name, value string, f func(context.Context, *Lock) error, options ...LockOption) error {
 	options = append(slices.Clone(options), func(o *lockOptions) {
 		o.request.Campaign, o.request.Value = true, []byte(value)
@@ -37,8 +37,8 @@ func (c *Client) Lead(ctx context.Context, name, value string, f func(context.Co
 	}
 }
 
-// Proclaim changes the value of a leader with a fenced write. The token stays.
-// The next campaign of [Client.Lead] has the original value again.
+// Proclaim changes the leader's value with a fenced write. The token does not change. When
+// [Client.Lead] campaigns again, it uses the original value.
 func (l *Lock) Proclaim(ctx context.Context, value string) error {
 	if !l.isLeadership || strings.HasPrefix(value, reservedPrefix) {
 		return fmt.Errorf("%w: only a leader can proclaim a value, which must not begin with %q", ErrNotApplied, reservedPrefix)
@@ -49,7 +49,7 @@ func (l *Lock) Proclaim(ctx context.Context, value string) error {
 
 // A Leader is the leader of an election.
 type Leader struct {
-	Value string // what it has passed to [Client.Lead] or [Lock.Proclaim]
+	Value string // the value passed to [Client.Lead] or [Lock.Proclaim]
 	Key   string // its [Lock.Key]
 	Token int64  // its [Lock.Token]
 }
@@ -64,9 +64,9 @@ func (c *Client) Leader(ctx context.Context, name string) (*Leader, error) {
 	return &Leader{string(out.Kv.Value), string(out.Kv.Key), out.Kv.CreateRevision}, nil
 }
 
-// Observe yields the present leader of an election and then each new one, with
-// nil for a vacancy. It goes on while the cluster is unavailable. Its last
-// element is an error: ctx or the client has ended, or a read was refused.
+// Observe yields the current leader of an election and then each new one, or nil when there is
+// no leader. It keeps retrying while the cluster is unavailable. The last element is an error,
+// which means that ctx is done, the client has terminated, or a read was rejected.
 func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[*Leader, error] {
 	return func(yield func(*Leader, error) bool) {
 		m := newMirror(prefixSpan(name + "/"))

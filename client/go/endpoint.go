@@ -29,7 +29,8 @@ type endpoint struct {
 	members []*member // from the last lookup that succeeded
 }
 
-// newEndpoint takes a result of endpointURL. secure is nil if there is no option for TLS.
+// newEndpoint creates an endpoint from a result of endpointURL. secure is nil if no TLS option
+// is set.
 func newEndpoint(text string, secure credentials.TransportCredentials) *endpoint {
 	scheme, rest, _ := strings.Cut(text, "://")
 	if scheme == "http" || scheme == "unix" {
@@ -41,7 +42,7 @@ func newEndpoint(text string, secure credentials.TransportCredentials) *endpoint
 		return grpc.NewClient(target, append(options, grpc.WithTransportCredentials(tap{secure, l}), grpc.WithAuthority(filepath.Base(rest)))...)
 	}
 	e := &endpoint{url: text}
-	// gRPC obeys HTTPS_PROXY, and leaves the name to the proxy.
+	// gRPC honours HTTPS_PROXY, and lets the proxy resolve the name.
 	proxy, _ := http.ProxyFromEnvironment(&http.Request{URL: &url.URL{Scheme: "https", Host: rest}})
 	switch {
 	case strings.HasPrefix(scheme, "unix"):
@@ -59,7 +60,8 @@ func newEndpoint(text string, secure credentials.TransportCredentials) *endpoint
 	return e
 }
 
-// A tap shows a link each byte that arrives, because a large message may take long.
+// A tap wraps a connection so that its link sees data as it arrives. A large message can take a
+// long time, during which the member must not look unresponsive.
 type tap struct {
 	credentials.TransportCredentials
 	link *link
@@ -91,7 +93,7 @@ func (e *endpoint) known() []*member {
 	return e.members
 }
 
-// setAddresses replaces the members of e, but keeps those whose address stays.
+// setAddresses replaces the members of e, but keeps those whose address is unchanged.
 func (e *endpoint) setAddresses(addresses []net.IPAddr) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -116,14 +118,15 @@ func (e *endpoint) isUnresponsive() bool {
 	return len(members) > 0
 }
 
-// hasUntriedMember reports whether e may have a member that is neither left in this round nor unresponsive.
+// hasUntriedMember reports whether e may have a member that is responsive and has not failed in
+// this round.
 func (e *endpoint) hasUntriedMember() bool {
 	members := e.known()
 	return members == nil || slices.ContainsFunc(members, func(m *member) bool { return !m.failedInRound.Load() && !m.isUnresponsive.Load() })
 }
 
-// resolve returns the members of e, or the last ones if the lookup fails or is
-// slow. The lookup outlasts ctx, so that a slow one serves the next search.
+// resolve returns the members of e, or the previous result if the DNS lookup fails or is slow.
+// The lookup continues after ctx is done, so that the next search can use its result.
 func (e *endpoint) resolve(ctx context.Context) ([]*member, error) {
 	if e.host == "" {
 		e.setAddresses([]net.IPAddr{{}}) // There is one member, and dial ignores its address.

@@ -5,19 +5,19 @@ import (
 	"strings"
 )
 
-// These errors tell what became of a call. Test for them with [errors.Is]. If
-// a context has ended the call, the error also matches the error of the context.
+// These errors report the outcome of a call. Test for them with [errors.Is]. If the call failed
+// because its context was done, the error also matches the context's error.
 var (
 	// ErrNotApplied means that the call has changed nothing, and never will.
 	ErrNotApplied error = &kind{text: "not applied"}
 	// ErrMaybeApplied means that a write may have taken effect, or may still
 	// do so, at most once. Read the key to find out.
 	ErrMaybeApplied error = &kind{text: "maybe applied"}
-	// ErrResultLost means that a write was applied, but its response is gone.
-	// The comparisons of a transaction were true.
+	// ErrResultLost means that a write was applied, but its response is no longer available.
+	// For a transaction, the comparisons succeeded.
 	ErrResultLost error = &kind{text: "applied, but the result is lost"}
-	// ErrComparisonFailed means that a transaction has executed its Else
-	// operations, and its response is gone.
+	// ErrComparisonFailed means that a transaction executed its Else operations, but its
+	// response is no longer available.
 	ErrComparisonFailed error = &kind{text: "the comparison failed, and the result is lost"}
 )
 
@@ -27,17 +27,18 @@ var (
 	ErrFenced error = &kind{"fenced", ErrNotApplied}
 	// ErrNotAcquired means that a lock was not free in time.
 	ErrNotAcquired error = &kind{"not acquired", ErrNotApplied}
-	// ErrDenied means that the login failed, or that the user lacks a permission.
+	// ErrDenied means that the login failed, or that the user does not have a required
+	// permission.
 	ErrDenied error = &kind{"denied", ErrNotApplied}
-	// ErrUnsupported means that a write cannot be protected: the server is not
-	// pawl, or a proxy drops the metadata of requests.
+	// ErrUnsupported means that a write cannot be fenced or deduplicated, because the server is
+	// not pawl or a proxy drops request metadata.
 	ErrUnsupported error = &kind{"unsupported", ErrNotApplied}
-	// ErrOtherCluster means that the cluster is not the one that the client has
-	// used so far, as after a recovery. The client has ended: connect again.
+	// ErrOtherCluster means that the cluster ID has changed, as it does after disaster
+	// recovery. The client has terminated; create a new one.
 	ErrOtherCluster error = &kind{"other cluster", ErrNotApplied}
 	// ErrUnavailable means that no member has served the call in time.
 	ErrUnavailable error = &kind{"unavailable", ErrNotApplied}
-	// ErrCompacted means that the next change for [Client.Changes] is no longer stored.
+	// ErrCompacted means that the next change for [Client.Changes] has been compacted.
 	ErrCompacted error = &kind{"compacted", ErrNotApplied}
 	// ErrClosed means that the client, view or registration is closed.
 	ErrClosed error = &kind{"closed", ErrNotApplied}
@@ -45,7 +46,7 @@ var (
 
 // One of these errors is the [context.Cause] of [Lock.Context].
 var (
-	// ErrLockLost means that the lock was lost. The text has the reason.
+	// ErrLockLost means that the lock was lost. The error message gives the reason.
 	ErrLockLost error = &kind{text: "lock lost"}
 	// ErrReleased means that the program has released the lock or closed the client.
 	ErrReleased error = &kind{text: "lock released"}

@@ -15,24 +15,25 @@ import (
 // These are the values of the trailer pawl-outcome: see docs/exactly-once.md.
 const (
 	outcomeUnknown          = "unknown"
-	outcomeNotApplied       = "not-applied" // is about this attempt alone
-	outcomeFailed           = "failed"      // is about all attempts, as the next two are
+	outcomeNotApplied       = "not-applied" // applies to this attempt only
+	outcomeFailed           = "failed"      // applies to all attempts, like the next two
 	outcomeApplied          = "applied"
 	outcomeComparisonFailed = "comparison-failed"
 )
 
-// A failure is an attempt that has failed.
+// A failure describes a failed attempt.
 type failure struct {
 	err          error
 	kind         error // ErrNotApplied, or one of its reasons
 	outcome      string
-	mayRetry     bool // Another member may serve the request, or this one later.
+	mayRetry     bool // A retry may succeed, on another member or later.
 	needsLogin   bool
-	isFromMember bool // It has a name of pawl or a text of etcd, so no proxy has made it.
-	isTimeout    bool // No response has come in time.
+	isFromMember bool // The error has a pawl name or an etcd message, so it is not from a proxy.
+	isTimeout    bool // No response arrived in time.
 }
 
-// etcdErrorNames has the names for the texts of etcd, which sends none: see docs/reference/errors.md.
+// etcdErrorNames maps etcd's error messages to pawl's error names, because etcd sends no names.
+// See docs/reference/errors.md.
 var etcdErrorNames = map[string]string{
 	rpctypes.ErrUserEmpty.Error():        "USER_EMPTY",
 	rpctypes.ErrAuthOldRevision.Error():  "AUTH_OLD_REVISION",
@@ -46,16 +47,17 @@ var etcdErrorNames = map[string]string{
 	"auth: authentication failed, password was given for no password user": "NO_PASSWORD_USER",
 }
 
-// isNamed reports whether err is an error of a member with one of the names.
+// isNamed reports whether err is a server error with one of the given names.
 func isNamed(err error, names ...string) bool {
 	e, ok := errors.AsType[serverError](err)
 	return ok && slices.Contains(names, e.name)
 }
 
-// errResourceExhausted matches each error of a member with the code RESOURCE_EXHAUSTED.
+// errResourceExhausted matches every server error with the code RESOURCE_EXHAUSTED.
 var errResourceExhausted = errors.New("resource exhausted")
 
-// A serverError also matches the error of rpctypes that has its text, for programs that test for those.
+// A serverError is an error from a member. It also matches the rpctypes error with the same
+// message, for programs that test for those errors.
 type serverError struct {
 	code       codes.Code
 	name, text string
@@ -73,8 +75,9 @@ func (e serverError) Is(target error) bool {
 
 func isOwnMethod(method string) bool { return strings.HasPrefix(method, "/pawl.") }
 
-// classify interprets an error of a method. Once the cluster is known to serve that
-// method, only a member can refuse it permanently: any other error is of a proxy, and is transient.
+// classify interprets an error from a method. Once the cluster is known to serve that method,
+// only a member can reject it permanently. Any other error comes from a proxy, and is
+// transient.
 func (c *Client) classify(method string, err error, trailer metadata.MD) *failure {
 	f := classify(err, trailer)
 	isReached := c.clusterID.Load() != 0
@@ -85,9 +88,10 @@ func (c *Client) classify(method string, err error, trailer metadata.MD) *failur
 	return f
 }
 
-// statusOf returns the status for an error of gRPC, of a context, or of clientv3.
+// statusOf converts a gRPC, context or clientv3 error to a gRPC status.
 func statusOf(err error) *status.Status {
-	if etcdErr, ok := errors.AsType[rpctypes.EtcdError](err); ok { // from a login of the program's client
+	if etcdErr, ok := errors.AsType[rpctypes.EtcdError](err); ok {
+		// The error comes from a login by the application's etcd client.
 		return status.New(etcdErr.Code(), etcdErr.Error())
 	}
 	if s, ok := status.FromError(err); ok {
@@ -96,13 +100,13 @@ func statusOf(err error) *status.Status {
 	return status.FromContextError(err)
 }
 
-// isRefusal reports whether a server uses a code only before it has changed anything.
+// isRefusal reports whether a server returns code only before it has changed anything.
 func isRefusal(code codes.Code) bool {
 	return code == codes.InvalidArgument || code == codes.FailedPrecondition || code == codes.NotFound || code == codes.OutOfRange
 }
 
-// classify interprets an error of gRPC. The result does not wrap it, because
-// clientv3 would replace an error that has a gRPC status.
+// classify interprets a gRPC error. The result does not wrap that error, because clientv3 would
+// replace an error that has a gRPC status.
 func classify(err error, trailer metadata.MD) *failure {
 	s := statusOf(err)
 	code, text := s.Code(), s.Message()
@@ -136,7 +140,7 @@ func classify(err error, trailer metadata.MD) *failure {
 	case !isRefusal(code):
 		f.outcome = outcomeUnknown
 	}
-	// The trailers of pawl replace the class that was guessed from the error.
+	// pawl's trailers override the classification that was inferred from the error.
 	if values := trailer.Get("pawl-retry"); len(values) > 0 {
 		f.mayRetry = values[0] == "true"
 	}

@@ -16,7 +16,7 @@ type KeyValue struct {
 	Key, Value     string
 	CreateRevision int64 // when the key was created
 	ModRevision    int64 // when it was last written
-	Version        int64 // how often it was written since it was created
+	Version        int64 // the number of puts since the key was created
 	Lease          int64 // 0 if it has none
 }
 
@@ -32,7 +32,7 @@ func first(out *pb.RangeResponse) *KeyValue {
 	return new(keyValue(out.Kvs[0]))
 }
 
-// A span is a range of keys as etcd's API names it. Without end it is one key.
+// A span is a key range as in etcd's API. If end is empty, it is a single key.
 type span struct{ key, end []byte }
 
 func prefixSpan(prefix string) span {
@@ -44,7 +44,7 @@ func (c *Client) read(ctx context.Context, in *pb.RangeRequest) (*pb.RangeRespon
 	return call[pb.RangeResponse](ctx, c, request{method: pb.KV_Range_FullMethodName, in: in})
 }
 
-// Get returns a key, or nil if it does not exist. As all reads, it is linearizable.
+// Get returns a key, or nil if it does not exist. Like all reads, it is linearizable.
 func (c *Client) Get(ctx context.Context, key string) (*KeyValue, error) {
 	out, err := c.read(ctx, &pb.RangeRequest{Key: []byte(key)})
 	return first(out), err
@@ -57,7 +57,7 @@ func (c *Client) GetPrefix(ctx context.Context, prefix string) ([]KeyValue, erro
 }
 
 const (
-	pageBytes     = 1 << 20 // about the size of a page, which must arrive within one attempt
+	pageBytes     = 1 << 20 // the target size of a page, which must arrive within one attempt
 	firstPageKeys = 16
 	pageKeysMax   = 1000
 )
@@ -76,10 +76,10 @@ func (c *Client) readAll(ctx context.Context, s span) (kvs []KeyValue, revision 
 			continue
 		case err != nil:
 			return nil, 0, err
-		case in.Revision == 0: // The later pages have the revision of the first.
+		case in.Revision == 0: // Later pages are read at the revision of the first.
 			in.Revision = out.Header.GetRevision()
 		}
-		size := int64(1) // It is a divisor.
+		size := int64(1) // Start at 1 to avoid a division by zero.
 		for _, kv := range out.Kvs {
 			size += int64(len(kv.Key) + len(kv.Value))
 			kvs = append(kvs, keyValue(kv))
@@ -96,7 +96,7 @@ func (c *Client) readAll(ctx context.Context, s span) (kvs []KeyValue, revision 
 // A Change is a put or a delete of a key.
 type Change struct {
 	Revision int64
-	Value    string // what was put; after a break of a lock, its reason
+	Value    string // the value that was put, or the reason if a lock was broken
 	Deleted  bool
 	Time     time.Time // in whole seconds, by the clock of the cluster's leader
 	User     string    // empty without authentication, or if a lease has expired
@@ -121,8 +121,8 @@ func (c *Client) History(ctx context.Context, key string) ([]Change, error) {
 	}
 }
 
-// A Writer is a [Client] or a [Lock]. Each of its writes takes effect at most
-// once, also if it is retried at another member. Those of a Lock are fenced.
+// A Writer is a [Client] or a [Lock]. Each write takes effect at most once, even if it is
+// retried on another member. Writes through a Lock are fenced.
 type Writer interface {
 	Put(ctx context.Context, key, value string) (revision int64, err error)
 	Delete(ctx context.Context, key string) (deleted int64, err error)
@@ -174,16 +174,16 @@ func (t txnClient) Txn(ctx context.Context, in *pb.TxnRequest, _ ...grpc.CallOpt
 	return write[pb.TxnResponse](ctx, t.w, "Txn", in)
 }
 
-// Update replaces the value of a key by the result of f, and returns the new
-// value. If the value that f got turns out to be stale, f is called again, so it
-// should have no side effects. If f fails, Update writes nothing and returns its error.
+// Update replaces the value of a key with the result of f, and returns the new value. If the
+// value passed to f turns out to be stale, f is called again, so it should have no side
+// effects. If f fails, Update writes nothing and returns f's error.
 func (w *writer) Update(ctx context.Context, key string, f func(old string, exists bool) (string, error)) (string, error) {
 	if err := w.check(); err != nil {
 		return "", err
 	}
 	c := w.client
 	old, isGuess := c.lastUpdate.Swap(nil).guess(key)
-	isKnown := isGuess   // old needs no read.
+	isKnown := isGuess   // old does not have to be read.
 	isContended := false // A comparison has failed, so the next Update should not guess.
 	for ; ; isGuess = false {
 		if !isKnown {
@@ -197,7 +197,7 @@ func (w *writer) Update(ctx context.Context, key string, f func(old string, exis
 			old = &KeyValue{}
 		}
 		value, err := f(old.Value, old.ModRevision != 0)
-		if err != nil && isGuess { // No comparison would show that the guess is wrong.
+		if err != nil && isGuess { // Without a write, no comparison would reveal a wrong guess.
 			isKnown = false
 			continue
 		}
@@ -233,8 +233,8 @@ type update struct {
 	at time.Time
 }
 
-// guess returns the probable state of a key, if u has just written it. That saves
-// the read in a series of updates. A wrong guess only fails the comparison.
+// guess returns the probable state of key, if u was a write to that key. This saves the read in
+// a series of updates. A wrong guess only makes the comparison fail.
 func (u *update) guess(key string) (*KeyValue, bool) {
 	isRecent := u != nil && time.Since(u.at) <= 100*time.Millisecond
 	if !isRecent || u.kv.Key != key {

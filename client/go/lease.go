@@ -17,53 +17,54 @@ import (
 
 const (
 	defaultTTL  = 10 * time.Second
-	counterBits = 24 // of the id of a lease; the others are the block
+	counterBits = 24 // the low bits of a lease ID; the remaining bits are the block number
 	blockMax    = 1<<(63-counterBits) - 1
-	renewalsMax = 1000 // the leases in one call
-	// renewalLimitMin lets an attempt at a follower outlast an election.
+	renewalsMax = 1000 // the maximum number of leases in one renewal call
+	// renewalLimitMin is long enough for an attempt on a follower to outlast a leader election.
 	renewalLimitMin = 600 * time.Millisecond
-	// inFlightMax limits the requests for locks, and the releases. If thousands ran
-	// at once on a slow machine, all of them would time out and be retried.
+	// inFlightMax limits the number of concurrent lock requests, and of concurrent releases. If
+	// thousands ran at once on a slow machine, all of them would time out and be retried.
 	inFlightMax = 64
 )
 
-// leases has all leases of a client: see docs/lock-protocol.md. Its times are by now().
+// leases holds all leases of a client. See "Leases" in docs/lock-protocol.md. All times come
+// from now().
 type leases struct {
-	block     int64  // the high bits of all ids; one stream reports on a whole block
-	wake      signal // for renewLeases
+	block     int64  // the high bits of all IDs; one Subscribe stream covers a whole block
+	wake      signal // wakes renewLeases
 	queueing  semaphore
 	revoking  semaphore
-	revokedAt atomic.Int64   // when a member has last confirmed a revocation
-	unrevoked sync.WaitGroup // counts the leases that are not done
+	revokedAt atomic.Int64   // when a member last confirmed a revocation
+	unrevoked sync.WaitGroup // counts the leases whose done channel is still open
 
 	mu            sync.Mutex
 	byID          map[int64]*lease
-	counter       int64         // of the last id
+	counter       int64         // the counter part of the last ID
 	wakeAt        time.Duration // when renewLeases runs next
-	isSubscribed  bool          // subscribe runs.
-	lastMessageAt time.Duration // when a stream with a complete list has last sent a message
-	listed        int64         // the listed_revision of its stream, or 0
+	isSubscribed  bool          // The subscribe goroutine is running.
+	lastMessageAt time.Duration // when the last message arrived on a stream whose initial list is complete
+	listed        int64         // the listed_revision of the current stream, or 0
 }
 
-// A lease belongs to a lock, a registered key or the session. It is renewed
-// until its context ends, and then revoked. A lease that has ended stays so.
+// A lease belongs to a lock, a registered key or the session. It is renewed until its context
+// is cancelled, and is then revoked. A lease that has ended is never revived.
 type lease struct {
 	client  *Client
 	id      int64
-	ttl     time.Duration // for how long it counts as valid after a renewal was sent
+	ttl     time.Duration // how long the lease counts as valid after a renewal was sent
 	ctx     context.Context
 	end     context.CancelCauseFunc
-	changed signal // It was renewed, is no longer valid, or its lock was granted.
+	changed signal // raised when the lease is renewed or becomes invalid, or its lock is granted
 
-	done      chan struct{} // is closed after the revocation
-	revokeErr error         // may be read after that
+	done      chan struct{} // closed after the revocation
+	revokeErr error         // may be read after done is closed
 
 	// leases.mu guards the other fields.
 	renewedAt  time.Duration
-	retryAt    time.Duration // No renewal begins earlier.
-	isRenewing bool          // The other fields of the renewals do not change meanwhile.
-	isTimed    bool          // The clock can end it: see startClock.
-	keyState   *keyState     // nil unless it belongs to a lock
+	retryAt    time.Duration // No renewal starts before this time.
+	isRenewing bool          // A renewal is in flight, and the other renewal fields do not change.
+	isTimed    bool          // The lease can expire on the local clock: see startClock.
+	keyState   *keyState     // nil unless the lease belongs to a lock
 }
 
 var (
@@ -110,8 +111,8 @@ func (c *Client) grant(ctx context.Context, ttl, delay time.Duration) (*lease, e
 	}
 }
 
-// keep starts to renew a lease whose grant was sent at sentAt. With
-// letExpire, the lease is not revoked after it has ended by the clock.
+// keep starts renewing a lease whose grant was sent at sentAt. If letExpire is set, the lease
+// is not revoked after it has expired on the local clock.
 func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *lease {
 	l := &lease{client: c, id: id, ttl: ttl, renewedAt: sentAt, changed: newSignal(), done: make(chan struct{})}
 	l.ctx, l.end = context.WithCancelCause(context.Background())
@@ -120,7 +121,7 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l.check(now())
-	if l.ctx.Err() != nil { // Close may be waiting already. The lease has no key, and expires.
+	if l.ctx.Err() != nil { // Close may already be waiting. The lease has no key, so it can be left to expire.
 		close(l.done)
 		return l
 	}
@@ -147,7 +148,8 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 
 func (l *lease) validUntil() time.Duration { return l.renewedAt + l.ttl }
 
-// check ends the lease if its time has passed at t, or the client has ended. It needs leases.mu.
+// check ends the lease if it has expired at time t, or if the client has terminated. The caller
+// must hold leases.mu.
 func (l *lease) check(t time.Duration) {
 	switch cause := context.Cause(l.client.ctx); {
 	case l.isTimed && t >= l.validUntil():
@@ -161,8 +163,8 @@ func (l *lease) check(t time.Duration) {
 	}
 }
 
-// remaining returns for how long the lease is valid, and why it has ended, if it
-// has. It reads the clock itself, because timers are late in a process that was paused.
+// remaining returns how much longer the lease is valid, and the reason if it has ended. It
+// reads the clock directly, because timers fire late in a process that was paused.
 func (l *lease) remaining() (time.Duration, error) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
@@ -179,15 +181,15 @@ func (l *lease) err() error {
 	return err
 }
 
-// startClock makes the lease end when its TTL has passed without a renewal. The
-// lease of a waiter has no such clock, so that it keeps its place through an outage.
+// startClock makes the lease end when its TTL passes without a renewal. A waiter's lease does
+// not expire locally, so the waiter keeps its queue position during an outage.
 func (l *lease) startClock() {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
 	l.isTimed = true
 }
 
-// release ends the lease. It returns false if the lease was lost before.
+// release ends the lease. It returns false if the lease was already lost.
 func (l *lease) release() bool {
 	if l.err() == nil {
 		l.end(ErrReleased)
@@ -195,7 +197,8 @@ func (l *lease) release() bool {
 	return context.Cause(l.ctx) == ErrReleased
 }
 
-// releaseAndWait also waits for the revocation, unless the lease was lost before.
+// releaseAndWait is like release, but also waits for the revocation, unless the lease was
+// already lost.
 func (l *lease) releaseAndWait(ctx context.Context) error {
 	if !l.release() {
 		return nil
@@ -208,16 +211,16 @@ func (l *lease) releaseAndWait(ctx context.Context) error {
 	}
 }
 
-// giveUp ends a lease. It waits for the revocation for the time of one attempt;
-// after that, the revocation goes on in the background.
+// giveUp ends a lease, and waits up to one attempt timeout for the revocation. After that, the
+// revocation continues in the background.
 func (l *lease) giveUp() {
 	ctx, cancel := context.WithTimeout(context.Background(), l.client.timeout/3)
 	defer cancel()
 	_ = l.releaseAndWait(ctx) // If that fails, the lease expires.
 }
 
-// renewLeases is the one loop that renews leases and ends them on time. It never
-// waits for the network. Its last round ends all leases.
+// renewLeases is the loop that renews all leases and ends those that have expired. It never
+// waits for the network. Its last iteration ends all leases.
 func (c *Client) renewLeases() {
 	for {
 		hasEnded := c.ctx.Err() != nil
@@ -236,13 +239,13 @@ func (c *Client) renewLeases() {
 	}
 }
 
-// plan checks all leases. It returns those to renew now, the most urgent first,
-// and the time of the next round.
+// plan checks all leases. It returns those to renew now, most urgent first, and the time of the
+// next iteration.
 func (ls *leases) plan() (due []*lease, wakeAt time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	t, isAnyDue := now(), false
-	ls.wakeAt = t + time.Second // Go's timers stop while the machine sleeps.
+	ls.wakeAt = t + time.Second // Go's timers stop while the machine is suspended.
 	for _, l := range ls.byID {
 		l.check(t)
 		if l.ctx.Err() != nil {
@@ -264,7 +267,8 @@ func (ls *leases) plan() (due []*lease, wakeAt time.Duration) {
 		} else {
 			isAnyDue = true
 		}
-		if t >= max(l.renewedAt+l.ttl/6, l.retryAt) { // It joins early, so that leases gather in few calls.
+		if t >= max(l.renewedAt+l.ttl/6, l.retryAt) {
+			// Renew the lease early, so that renewals are batched into few calls.
 			due = append(due, l)
 		}
 	}
@@ -278,16 +282,19 @@ func (ls *leases) plan() (due []*lease, wakeAt time.Duration) {
 	return due, ls.wakeAt
 }
 
-// renewalLimit returns the time for one attempt to renew l.
+// renewalLimit returns the timeout for one attempt to renew l.
 func (l *lease) renewalLimit() time.Duration {
 	return max(min(l.ttl/3, l.client.timeout), renewalLimitMin)
 }
 
-// batches divides leases into calls, and keeps their order. After a failed attempt a lease
-// shares a call only with those of a similar limit, so that a short TTL cannot starve it.
+// batches splits leases into renewal calls, preserving their order. After a failed attempt, a
+// lease is batched only with leases that have a similar attempt timeout, so that a lease with a
+// short TTL cannot starve it.
 func batches(due []*lease) (all [][]*lease) {
 	var fresh []*lease
-	var failed [64][]*lease // by the bit length of the limit, so the limits in a group differ at most twofold
+	// failed is indexed by the bit length of the timeout, so the timeouts in a group differ at most
+	// twofold.
+	var failed [64][]*lease
 	for _, l := range due {
 		if hasFailed := l.retryAt > l.renewedAt; hasFailed {
 			group := bits.Len64(uint64(l.renewalLimit()))
@@ -323,7 +330,8 @@ func (c *Client) renew(batch []*lease) {
 		l.isRenewing = false
 		isUnknown := f != nil || i >= len(out.TTLs) || out.TTLs[i] < 0
 		switch {
-		case f != nil && errors.Is(f.err, errUnresponsive): // The wait for that member was the backoff.
+		case f != nil && errors.Is(f.err, errUnresponsive):
+			// The time spent waiting for that member serves as the backoff.
 			l.retryAt = t
 		case isUnknown:
 			l.retryAt = t + time.Duration(jitter*float64(min(l.ttl/20, 250*time.Millisecond)))
@@ -336,18 +344,18 @@ func (c *Client) renew(batch []*lease) {
 	c.leases.wake.raise()
 }
 
-// extend records a renewal whose response has arrived at t. It needs leases.mu.
+// extend records a renewal whose response arrived at t. The caller must hold leases.mu.
 func (l *lease) extend(sentAt, t time.Duration) {
 	l.check(t)
 	l.renewedAt = sentAt
 	l.changed.raise()
 }
 
-// revoke revokes a lease. The wait for its turn does not count as long as other
-// revocations succeed, so that Close releases any number of locks.
+// revoke revokes a lease. Time spent queued behind other revocations does not count towards the
+// timeout as long as they succeed, so Close can release any number of locks.
 func (c *Client) revoke(id int64) error {
 	ls, start := &c.leases, now()
-	_ = ls.revoking.take(context.Background()) // Only a context can fail it.
+	_ = ls.revoking.take(context.Background()) // This fails only if the context is done.
 	defer ls.revoking.release()
 	err := ErrUnavailable
 	progressAt := max(start, time.Duration(ls.revokedAt.Load()))
@@ -369,5 +377,5 @@ func (c *Client) revoke(id int64) error {
 	return err
 }
 
-// seconds rounds up.
+// seconds converts d to whole seconds, rounding up.
 func seconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }

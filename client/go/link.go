@@ -16,13 +16,13 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// A lane is a kind of traffic with a connection of its own, so that it never
-// waits behind the data of another kind.
+// A trafficClass is a kind of traffic that has a dedicated connection, so that it is never
+// delayed by the data of another class.
 type trafficClass int
 
 const (
 	classCalls  trafficClass = iota
-	classLeases              // the renewals, and the reports about locks
+	classLeases              // lease renewals and the Subscribe stream
 	classWatches
 	classCount
 )
@@ -31,47 +31,47 @@ const (
 type link struct {
 	*grpc.ClientConn
 	member            *member
-	liveCtx           context.Context // that of the member when the link was made
+	liveCtx           context.Context // the member's liveCtx when the link was created
 	connectTime       time.Duration
-	received          atomic.Int64 // bytes; stays 0 with Config.Etcd
-	endpoint, address int          // indexes
-	users             int          // its lane and the attempts on it; the last one closes it
-	stop              func() bool  // detaches it from links.ctx
+	received          atomic.Int64 // bytes received; stays 0 with Config.Etcd
+	endpoint, address int          // indexes into links.endpoints and the endpoint's members
+	users             int          // reference count: one for its class, and one for each attempt
+	stop              func() bool  // detaches the link from links.ctx
 }
 
-// links has the connections of a client.
+// links manages a client's connections.
 type links struct {
 	endpoints []*endpoint
-	ctx       context.Context // Its end closes all connections.
+	ctx       context.Context // Cancelling it closes all connections.
 	close     context.CancelFunc
 
 	mu          sync.Mutex
 	current     [classCount]*link
 	searches    [classCount]*search
 	first       int           // the endpoint with which the next search begins
-	connectTime time.Duration // of the last link
+	connectTime time.Duration // how long the last link took to connect
 }
 
-// A search finds the next link of a lane, for all attempts that need it.
+// A search finds the next link for a traffic class. All attempts that need the link share it.
 type search struct {
 	start    time.Time
-	limitMin time.Duration // No attempt ends it earlier.
+	limitMin time.Duration // An attempt that times out does not cancel a younger search.
 	ctx      context.Context
 	cancel   context.CancelFunc
 	done     chan struct{}
 	err      error
-	earlier  error // the error of the previous search, which a caller gets in place of a timeout
+	earlier  error // the previous search's error, which is returned instead of a timeout
 }
 
 const (
-	searchInterval = 25 * time.Millisecond  // the least time between the searches of a lane
-	searchLimitMin = 2 * time.Second        // lets handshakes finish, however short the attempts are
-	backoffMin     = 20 * time.Millisecond  // after the first refusal of a member in a search
-	staggerMax     = 250 * time.Millisecond // the head start of an endpoint or address
+	searchInterval = 25 * time.Millisecond  // the minimum time between searches for one class
+	searchLimitMin = 2 * time.Second        // lets handshakes finish, however short the attempt timeout is
+	backoffMin     = 20 * time.Millisecond  // the delay after a member's first failure in a search
+	staggerMax     = 250 * time.Millisecond // the maximum delay before the next endpoint or address is tried
 )
 
-// take returns the link of a lane, which the caller must release. It connects
-// if necessary, and tries all endpoints within limit.
+// take returns the link for a traffic class, which the caller must release. It connects if
+// necessary, trying all endpoints within limit.
 func (ls *links) take(ctx context.Context, class trafficClass, limit time.Duration) (*link, error) {
 	start := time.Now()
 	for {
@@ -86,7 +86,7 @@ func (ls *links) take(ctx context.Context, class trafficClass, limit time.Durati
 			}
 		case <-time.After(limit - time.Since(start)):
 			if time.Since(s.start) >= s.limitMin {
-				s.cancel() // A stream may have begun this search, with a limit too long for a renewal.
+				s.cancel() // A stream may have started this search, with a timeout too long for a renewal.
 			}
 			return nil, cmp.Or(s.earlier, errors.New("no endpoint responds"))
 		case <-ctx.Done():
@@ -95,7 +95,8 @@ func (ls *links) take(ctx context.Context, class trafficClass, limit time.Durati
 	}
 }
 
-// linkOrSearch returns the link of a lane, or else its search, which it starts if none runs.
+// linkOrSearch returns the link for a traffic class. If there is none, it returns the search
+// for one, which it starts if necessary.
 func (ls *links) linkOrSearch(class trafficClass, limit time.Duration) (*link, *search) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -123,7 +124,7 @@ func (ls *links) linkOrSearch(class trafficClass, limit time.Duration) (*link, *
 	return nil, s
 }
 
-// search races the endpoints, and gives the first link to the lane.
+// search connects to the endpoints in parallel, and assigns the first link to the class.
 func (ls *links) search(class trafficClass, s *search, first int, limit time.Duration) {
 	defer s.cancel()
 	order := roundRobin(ls.endpoints, first, (*endpoint).isUnresponsive)
@@ -131,7 +132,7 @@ func (ls *links) search(class trafficClass, s *search, first int, limit time.Dur
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	s.err = err
-	if err != nil || l.member.failedInRound.Load() { // All others have had their turn.
+	if err != nil || l.member.failedInRound.Load() { // All other members have been tried.
 		ls.beginRound()
 	}
 	if err == nil {
@@ -149,7 +150,8 @@ func (ls *links) raceAddresses(ctx context.Context, i int, limit time.Duration) 
 	}
 	order := roundRobin(members, int(e.first.Load()), func(m *member) bool { return m.isUnresponsive.Load() })
 	return race(order, limit/3, func(j int) (*link, error) {
-		if members[j].failedInRound.Load() { // It starts late, or it would win again if it is the nearest.
+		if members[j].failedInRound.Load() {
+			// Delay a member that has failed, or it would win again if it is the closest.
 			sleep(ctx, min(limit/3, time.Second))
 		}
 		l, err := ls.raceConnections(ctx, members[j], i, j)
@@ -160,8 +162,9 @@ func (ls *links) raceAddresses(ctx context.Context, i int, limit time.Duration) 
 	})
 }
 
-// raceConnections connects to one address, and returns the first result. It adds a connection
-// after each timeout without one, because a load balancer may have chosen a dead member.
+// raceConnections connects to one address, and returns the first result. Each time a timeout
+// passes without a result, it opens another connection, because a load balancer may have chosen
+// a dead member.
 func (ls *links) raceConnections(ctx context.Context, m *member, endpoint, address int) (*link, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -191,7 +194,8 @@ func (ls *links) raceConnections(ctx context.Context, m *member, endpoint, addre
 	}
 }
 
-// adopt makes a new link that of a lane. The next search begins with its address. It needs ls.mu.
+// adopt makes l the link for a traffic class. The next search will start at its address. The
+// caller must hold ls.mu.
 func (ls *links) adopt(class trafficClass, l *link) {
 	l.stop = context.AfterFunc(ls.ctx, func() { l.Close() })
 	m := l.member
@@ -204,7 +208,8 @@ func (ls *links) adopt(class trafficClass, l *link) {
 	ls.endpoints[l.endpoint].first.Store(int64(l.address))
 }
 
-// roundRobin returns the indexes of the candidates from first on, with the unresponsive ones last.
+// roundRobin returns the candidates' indexes in round-robin order starting at first, with the
+// unresponsive candidates last.
 func roundRobin[T any](candidates []T, first int, isUnresponsive func(T) bool) []int {
 	var order, last []int
 	for offset := range candidates {
@@ -218,9 +223,9 @@ func roundRobin[T any](candidates []T, first int, isUnresponsive func(T) bool) [
 	return append(order, last...)
 }
 
-// race returns the link of the first candidate that connects. They start
-// in the given order, all within spread, and earlier after a failure. Those
-// that fail try again until all have failed, so an unresponsive one does not hold them up.
+// race returns the link of the first candidate that connects. The candidates start in the given
+// order, staggered over at most spread, and a failure starts the next one early. Candidates
+// that fail keep retrying until all have failed, so an unresponsive one does not hold them up.
 func race(order []int, spread time.Duration, connect func(int) (*link, error)) (*link, error) {
 	n := len(order)
 	won, failed, over := make(chan *link), make(chan error, n), make(chan struct{})
@@ -230,7 +235,7 @@ func race(order []int, spread time.Duration, connect func(int) (*link, error)) (
 		if err != nil {
 			failed <- err
 		}
-		delay := backoffMin // The first delays are short, because an election ends soon.
+		delay := backoffMin // The first delays are short, because a leader election finishes quickly.
 		for err != nil {
 			select {
 			case <-time.After(delay):
@@ -264,8 +269,9 @@ func race(order []int, spread time.Duration, connect func(int) (*link, error)) (
 	return nil, errors.Join(errs...)
 }
 
-// connect gives l a connection that has passed a health check, or whose server does not
-// offer one. A handshake would not do, since a proxy completes it for a dead member.
+// connect gives l a connection that has passed a health check, or whose server has no health
+// service. A successful handshake is not enough, because a proxy completes it even for a dead
+// member.
 func (l *link) connect(ctx context.Context, e *endpoint) error {
 	start := now()
 	conn, err := e.dial(l)
@@ -296,7 +302,8 @@ func (ls *links) release(l *link) {
 	l.dropUser()
 }
 
-// dropUser closes l after its last user, unless the end of the client does that. It needs links.mu.
+// dropUser closes l when its last user is gone, unless the client's shutdown is closing it. The
+// caller must hold links.mu.
 func (l *link) dropUser() {
 	l.users--
 	if l.users == 0 && l.stop() {
@@ -304,9 +311,10 @@ func (l *link) dropUser() {
 	}
 }
 
-// leave moves a lane to the next endpoint after a failure on l. With allClasses the
-// other lanes leave that member too, because a NAT may have forgotten them all.
-// Attempts in flight go on: retrying them would add to the load of a slow member.
+// failOver moves a traffic class to the next endpoint after a failure on l. With allClasses,
+// the other classes fail over from that member too, because a NAT gateway may have dropped all
+// their connections. Attempts in flight continue, since retrying them would add to the load on
+// a slow member.
 func (ls *links) failOver(class trafficClass, l *link, allClasses bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -315,7 +323,7 @@ func (ls *links) failOver(class trafficClass, l *link, allClasses bool) {
 	}
 }
 
-// beginRound gives each member a new turn.
+// beginRound starts a new round, in which every member counts as untried.
 func (ls *links) beginRound() {
 	for _, e := range ls.endpoints {
 		for _, m := range e.known() {
@@ -324,8 +332,8 @@ func (ls *links) beginRound() {
 	}
 }
 
-// drop takes l from its lane. Its member starts late in the next searches, until all others
-// have had their turn. It needs ls.mu.
+// drop detaches l from its traffic class. Later searches delay its member until all other
+// members have been tried. The caller must hold ls.mu.
 func (ls *links) drop(l *link, allClasses bool) {
 	l.member.failedInRound.Store(true)
 	if !slices.ContainsFunc(ls.endpoints, (*endpoint).hasUntriedMember) {

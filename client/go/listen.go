@@ -13,7 +13,7 @@ type notifier struct {
 	queue []func()   // The first one is running.
 }
 
-// A condition is true at first. Its listeners get each change.
+// A condition is a boolean that is initially true. Its listeners are called on each change.
 type condition struct {
 	isFalse   bool
 	listeners []func(bool)
@@ -46,7 +46,7 @@ func (n *notifier) post(listener func(bool), value bool) {
 	}
 }
 
-// run calls f, and starts the next listener however f ends.
+// run calls f, and then starts the next listener, even if f does not return normally.
 func (n *notifier) run(f func()) {
 	defer func() {
 		if p := recover(); p != nil {
@@ -62,21 +62,21 @@ func (n *notifier) run(f func()) {
 	f()
 }
 
-// contact records whether members serve the client. The times are by now().
+// reachability records whether any member is serving the client. All times come from now().
 type reachability struct {
 	isReachable condition
 
 	mu           sync.Mutex
 	servedAt     time.Duration
-	failingSince time.Duration // 0: no attempt has failed after servedAt
+	failingSince time.Duration // 0 if no attempt has failed since servedAt
 }
 
-// OnConnection adds a listener. It gets false when no member has served the
-// client for [Config.Timeout], and true with the next response. A client
-// without calls, locks or views notices nothing.
+// OnConnection adds a listener, which receives false when no member has served the client for
+// [Config.Timeout], and true at the next response. A client with no calls, locks or views does
+// not detect an outage.
 //
-// All listeners of a client run one at a time, and may call the client. One
-// that is added while its state is false gets that first. A panic is logged.
+// A client's listeners run one at a time, and may call the client. If the state is false when a
+// listener is added, the listener is first called with false. A panic in a listener is logged.
 func (c *Client) OnConnection(listener func(isReachable bool)) {
 	c.notifier.listen(&c.reachability.isReachable, listener)
 }
@@ -94,7 +94,7 @@ func (c *Client) recordServed() {
 	c.notifier.set(&c.reachability.isReachable, true)
 }
 
-// recordUnserved records that a call or stream has no member from one time until another.
+// recordUnserved records that no member served a call or stream between from and until.
 func (c *Client) recordUnserved(from, until time.Duration) {
 	c.reachability.mu.Lock()
 	defer c.reachability.mu.Unlock()

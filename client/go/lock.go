@@ -21,16 +21,17 @@ type lockOptions struct {
 	request             acquireRequest
 }
 
-// TTL sets for how long the lock outlives a holder that has died or cannot
-// reach the cluster. The default is 10 s. It is rounded up to whole seconds.
+// TTL sets how long the lock outlives a holder that has crashed or cannot reach the cluster.
+// The default is 10 s. It is rounded up to whole seconds.
 func TTL(d time.Duration) LockOption { return func(o *lockOptions) { o.ttl = d } }
 
-// Delay keeps the lock taken for d after its TTL has passed. So the last
-// requests of a failed holder can arrive at a resource that cannot check tokens.
+// Delay sets the lock-delay: the lock remains unavailable for d after its TTL has passed. This
+// gives a failed holder's in-flight requests time to arrive at a resource that cannot check
+// tokens.
 func Delay(d time.Duration) LockOption { return func(o *lockOptions) { o.delay = d } }
 
-// Timeout limits the wait for the lock. By default only the context does. If no
-// member responds, the last request may take [Config.Timeout] longer.
+// Timeout limits the wait for the lock. By default, only the context limits it. If no member
+// responds, the last request may take up to [Config.Timeout] longer.
 func Timeout(d time.Duration) LockOption { return func(o *lockOptions) { o.timeout = d } }
 
 // Shared asks for a lock that any number of readers may hold at the same time.
@@ -48,7 +49,7 @@ var defaultOwner = sync.OnceValue(func() string {
 	if u, err := user.Current(); err == nil {
 		name = u.Username
 	}
-	host, _ := os.Hostname() // The owner is only a hint for people.
+	host, _ := os.Hostname() // The owner is informational only.
 	return fmt.Sprintf("%s@%s, pid %d", name, host, os.Getpid())
 })
 
@@ -78,17 +79,18 @@ func (l *Lock) Key() string { return l.key }
 // request. Once it has returned false, it always does.
 func (l *Lock) IsHeld() bool { return l.lease.err() == nil }
 
-// Context returns a context that ends when the lock is lost or released. Its
-// [context.Cause] is [ErrReleased], or matches [ErrLockLost] and has the reason.
+// Context returns a context that is cancelled when the lock is lost or released. Its
+// [context.Cause] is either [ErrReleased] or an error that matches [ErrLockLost] and gives the
+// reason.
 func (l *Lock) Context() context.Context { return l.lease.ctx }
 
-// Release passes the lock on. It does nothing if the lock was lost before. If
-// ctx ends, the release goes on in the background. If it fails, the lock expires.
+// Release releases the lock. It does nothing if the lock was already lost. If ctx is done, the
+// release continues in the background. If the release fails, the lock expires.
 func (l *Lock) Release(ctx context.Context) error { return l.lease.releaseAndWait(ctx) }
 
-// WithLock waits for a lock, calls f, and releases the lock when f has returned.
-// The context of f ends when ctx does or the lock is lost. WithLock returns the
-// error of f. If the lock was lost meanwhile, the error also matches [ErrLockLost].
+// WithLock waits for a lock, calls f, and releases the lock when f returns. The context passed
+// to f is cancelled when ctx is done or the lock is lost. WithLock returns f's error. If the
+// lock was lost in the meantime, the error also matches [ErrLockLost].
 func (c *Client) WithLock(ctx context.Context, name string, f func(context.Context, *Lock) error, options ...LockOption) error {
 	l, err := c.Lock(ctx, name, options...)
 	if err != nil {
@@ -97,7 +99,8 @@ func (c *Client) WithLock(ctx context.Context, name string, f func(context.Conte
 	return l.run(ctx, f)
 }
 
-// run calls f, and releases the lock however f ends. It adds a loss to the error of f.
+// run calls f and releases the lock, even if f panics. If the lock was lost, it adds that to
+// f's error.
 func (l *Lock) run(ctx context.Context, f func(context.Context, *Lock) error) (err error) {
 	ctx, cancel := joined(ctx, l.lease.ctx)
 	defer cancel()
@@ -115,12 +118,12 @@ func (c *Client) TryLock(ctx context.Context, name string, options ...LockOption
 	return c.Lock(ctx, name, append(slices.Clone(options), Timeout(0))...)
 }
 
-// Lock waits for a lock, which the caller must release. Waiters get it in the
-// order in which they came, and go on waiting while the cluster is unavailable,
-// full or frozen. Lock fails with [ErrNotAcquired] if the [Timeout] passes or ctx
-// ends. After Lock has returned, ctx has no effect on the lock.
+// Lock waits for a lock, which the caller must release. Waiters acquire the lock in request
+// order, and keep waiting while the cluster is unavailable, full or frozen. Lock fails with
+// [ErrNotAcquired] if the [Timeout] passes or ctx is done. After Lock has returned, ctx has no
+// effect on the lock.
 //
-// A lock is not reentrant: a second call waits, also in the same goroutine.
+// Locks are not reentrant: a second call waits, even in the same goroutine.
 func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
 	o := lockOptions{ttl: defaultTTL, timeout: math.MaxInt64}
 	o.request = acquireRequest{Name: []byte(name), Value: []byte(defaultOwner())}
@@ -155,7 +158,7 @@ func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (
 	}
 }
 
-// A waiter is a call of [Client.Lock].
+// A waiter holds the state of one call to [Client.Lock].
 type waiter struct {
 	lockOptions
 	client             *Client
@@ -168,8 +171,8 @@ var (
 	errNoReports    = errors.New("no reports arrive, so only another Acquire can show a grant")
 )
 
-// wait waits for the lock with one lease. If it fails, it revokes the lease, so
-// that a late copy of a request cannot take the lock.
+// wait waits for the lock, using a single lease. If it fails, it revokes the lease, so that a
+// delayed duplicate of a request cannot acquire the lock.
 func (w *waiter) wait(ctx context.Context) (_ *Lock, err error) {
 	w.lease = nil
 	defer func() {
@@ -230,16 +233,16 @@ func (w *waiter) enqueue(ctx context.Context) (err error) {
 
 // awaitGrant waits until the queued key holds the lock, and the grant can be trusted.
 func (w *waiter) awaitGrant(ctx context.Context) (*Lock, error) {
-	timeout := time.After(time.Until(w.deadline)) // It fires once.
+	timeout := time.After(time.Until(w.deadline)) // The timer fires only once.
 	hasTimedOut := false
 	for {
 		l, isGranted := w.lease.hold()
 		switch {
 		case l != nil:
 			return l, nil
-		case hasTimedOut && !isGranted: // A grant may still wait for a renewal.
+		case hasTimedOut && !isGranted: // A granted lock may still be waiting for a renewal.
 			return nil, fmt.Errorf("%w: the lock %q is taken", ErrNotAcquired, w.request.Name)
-		case w.lease.needsConfirmation(): // Each renewal leads here.
+		case w.lease.needsConfirmation(): // This case is checked after each renewal.
 			return nil, errNoReports
 		}
 		select {
@@ -257,8 +260,8 @@ func (w *waiter) awaitGrant(ctx context.Context) (*Lock, error) {
 	}
 }
 
-// refused ends the lock after the cluster has refused its token. The report gets
-// a moment to end the lock first, because only the report has the reason of a break.
+// refused marks the lock as lost after the cluster has rejected its token. It first waits
+// briefly for a Subscribe report, because only the report says why a lock was broken.
 func (l *Lock) refused() {
 	sleep(l.lease.ctx, min(l.client.timeout/10, 250*time.Millisecond))
 	l.lease.end(fmt.Errorf("%w: the cluster has refused its token", ErrLockLost))

@@ -11,25 +11,26 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// A member is one address of an endpoint. Its fields tell an unresponsive member from a busy
-// one: see "Failover" in docs/lock-protocol.md. The times are by now().
+// A member is one address of an endpoint. It tracks what is needed to distinguish an
+// unresponsive member from a busy one: see "Failover" in docs/lock-protocol.md. All times come
+// from now().
 //
-// If a call waits and nothing arrives for the probe delay, a probe is sent. A member that
-// answers it is busy. One that sends nothing within the timeout is unresponsive.
+// If a call is pending and nothing arrives for the probe delay, a probe is sent. A member that
+// answers the probe is busy. One that sends nothing within the probe timeout is unresponsive.
 type member struct {
 	address        string
 	heardAt        atomic.Int64 // when anything last arrived, on any connection
-	isUnresponsive atomic.Bool  // It has missed a probe, and nothing has arrived since.
-	failedInRound  atomic.Bool  // It has failed in the present round: see links.drop.
+	isUnresponsive atomic.Bool  // It missed a probe, and nothing has arrived since.
+	failedInRound  atomic.Bool  // It has failed in the current round: see links.drop.
 
 	// links.mu guards the other fields.
-	liveCtx      context.Context // ends with errUnresponsive; nil until a link needs it
+	liveCtx      context.Context // cancelled with errUnresponsive; nil until a link needs it
 	cancelLive   context.CancelCauseFunc
-	waiting      map[*link]int // the calls that wait for a response
+	waiting      map[*link]int // the number of pending calls on each link
 	waitingSince time.Duration
-	isMonitored  bool          // monitor runs.
+	isMonitored  bool          // The monitor goroutine is running.
 	roundTrip    time.Duration // the shortest recent time to connect or to respond
-	busyProbes   int           // the probes that it has answered since its last prompt response
+	busyProbes   int           // the number of probes answered since the last prompt response
 	slowestProbe time.Duration
 	slowestAt    time.Duration
 }
@@ -37,22 +38,22 @@ type member struct {
 const (
 	probeDelayMin   = 150 * time.Millisecond
 	probeTimeoutMin = 250 * time.Millisecond
-	probeMemory     = 10 * time.Second        // for how long a slow probe lengthens the timeout
-	probeTimeMax    = 1500 * time.Millisecond // A slower probe counts as this.
-	doublingsMax    = 4                       // of the probe delay
-	stepsPerTimeout = 5                       // the parts in which the timeout is counted: see probe
-	probeStepsMax   = 8 * stepsPerTimeout     // for which a late response is awaited
+	probeMemory     = 10 * time.Second        // how long a slow probe extends the probe timeout
+	probeTimeMax    = 1500 * time.Millisecond // A probe's measured time is capped at this value.
+	doublingsMax    = 4                       // how many times the probe delay can double
+	stepsPerTimeout = 5                       // The probe timeout is counted in this many steps: see probe.
+	probeStepsMax   = 8 * stepsPerTimeout     // how many steps a probe stays open for a late response
 )
 
 var errUnresponsive = errors.New("the member is unresponsive")
 
-// hear records that something has arrived from m.
+// recordArrival records that data has arrived from m.
 func (m *member) recordArrival() {
 	m.heardAt.Store(int64(now()))
 	m.isUnresponsive.Store(false)
 }
 
-// measure records a response time. The round trip falls at once and rises slowly.
+// measure records a response time. The round-trip estimate falls immediately and rises slowly.
 func (m *member) measure(d time.Duration) {
 	if m.roundTrip != 0 {
 		d = min(d, m.roundTrip*9/8+time.Millisecond)
@@ -60,11 +61,11 @@ func (m *member) measure(d time.Duration) {
 	m.roundTrip = d
 }
 
-// probeDelay returns the idle time after which the first probe is due. A response within it is
-// prompt.
+// probeDelay returns the idle time after which the first probe is due. A response that arrives
+// within this time counts as prompt.
 func (m *member) probeDelay() time.Duration { return max(probeDelayMin, 2*m.roundTrip) }
 
-// probeAt returns when the next probe is due, if a call still waits then.
+// probeAt returns when the next probe is due, if a call is still pending at that time.
 func (m *member) probeAt() time.Duration {
 	quietSince := max(m.waitingSince, time.Duration(m.heardAt.Load()))
 	delay := m.probeDelay() << min(m.busyProbes, doublingsMax)
@@ -79,7 +80,7 @@ func (m *member) probeTimeout() time.Duration {
 	return max(probeTimeoutMin, 2*m.slowestProbe, 2*m.roundTrip)
 }
 
-// expect records that a call waits on l, until the caller calls done.
+// expect records that a call is pending on l, until the caller calls done.
 func (ls *links) expect(l *link) (done func(hasResponse bool)) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -111,7 +112,7 @@ func (ls *links) expect(l *link) (done func(hasResponse bool)) {
 	}
 }
 
-// monitor sends the probes for a member, one at a time, for as long as calls wait there.
+// monitor probes a member, one probe at a time, as long as calls to it are pending.
 func (ls *links) monitor(m *member) {
 	for ls.ctx.Err() == nil {
 		step, isWaiting := ls.nextStep(m)
@@ -129,12 +130,13 @@ func (ls *links) monitor(m *member) {
 
 // A monitorStep is a probe that is due, or else a delay.
 type monitorStep struct {
-	link    *link // for the probe; the monitor must release it
+	link    *link // the link to probe, which the monitor must release
 	timeout time.Duration
 	delay   time.Duration
 }
 
-// nextStep returns what the monitor of m does next. If no call waits, the monitor must end.
+// nextStep returns what m's monitor should do next. If no call is pending, the monitor must
+// exit.
 func (ls *links) nextStep(m *member) (_ monitorStep, isWaiting bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -149,11 +151,12 @@ func (ls *links) nextStep(m *member) (_ monitorStep, isWaiting bool) {
 	return monitorStep{}, false
 }
 
-// probe sends a probe, and leaves the member if nothing arrives within timeout. It counts
-// that time in steps, and omits those that end late, because the process did not run then.
+// probe sends a probe, and fails over if nothing arrives within timeout. It counts the time in
+// steps, and disregards steps that finish late, because the process was not running during
+// them.
 //
-// A probe that fails without a response is not an answer. Unless something else has
-// arrived, it lasts for the timeout too, so that the monitor does not spin.
+// A probe that fails without a response does not count as answered. Unless other data has
+// arrived, probe still waits for the full timeout, so that the monitor does not spin.
 func (ls *links) probe(l *link, timeout time.Duration) {
 	ctx, cancel := context.WithCancel(ls.ctx)
 	defer cancel()
@@ -194,14 +197,15 @@ func (ls *links) probe(l *link, timeout time.Duration) {
 
 // answersProbe sends a probe on l, and reports whether it gets a response.
 func (l *link) answersProbe(ctx context.Context) bool {
-	// A member refuses an unknown service at once. For its own status it may ask the leader.
+	// A member rejects an unknown service immediately, but may contact the leader for its own
+	// status.
 	in := &grpc_health_v1.HealthCheckRequest{Service: "probe"}
 	var trailer metadata.MD
 	_, err := grpc_health_v1.NewHealthClient(l).Check(ctx, in, grpc.Trailer(&trailer))
 	return hasResponse(err, trailer)
 }
 
-// recordAnswer records that m has answered a probe within the time took.
+// recordAnswer records that m has answered a probe, and how long that took.
 func (ls *links) recordAnswer(m *member, took time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -210,18 +214,19 @@ func (ls *links) recordAnswer(m *member, took time.Duration) {
 	m.recordProbeTime(took)
 }
 
-// recordProbeTime makes the timeout at least twice as long as took.
+// recordProbeTime extends the probe timeout to at least twice took.
 func (m *member) recordProbeTime(took time.Duration) {
 	if took >= m.slowestProbe {
 		m.slowestProbe, m.slowestAt = min(took, probeTimeMax), now()
 	}
 }
 
-// lengthened returns the timeout that follows one without a response.
+// lengthened returns the timeout to use after one that expired without a response.
 func lengthened(timeout time.Duration) time.Duration { return timeout * 5 / 4 }
 
-// failOverUnresponsive drops the links of all lanes to the member of l.
-// The attempts there end. Only a write without a sequence stays, because it cannot be retried.
+// failOverUnresponsive drops the links of all traffic classes to l's member, and cancels the
+// attempts on them. Only a write without a sequence number keeps waiting, because it cannot be
+// retried.
 func (ls *links) failOverUnresponsive(l *link) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

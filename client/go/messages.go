@@ -5,10 +5,10 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// These are the messages of pawl.proto that the package uses. The protobuf
-// library encodes them by their tags, and a test compares the tags with
-// pawl.proto. Generated code would register the names of pawl.proto for the
-// whole process, and a program with its own code from that file would panic.
+// This file defines the messages from pawl.proto that the package uses. The protobuf library
+// encodes them by their struct tags, and a test compares the tags with pawl.proto. Generated
+// code is avoided because it would register pawl.proto's names process-wide, and a program that
+// had its own generated code for that file would panic.
 
 // message has the methods by which the protobuf library recognizes a message.
 type message struct{}

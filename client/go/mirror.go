@@ -8,16 +8,17 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
-// A mirror is a copy of a span at a revision. Views, observers and registrations have one.
+// A mirror is a local copy of a key range at one revision. Each view, observer and registration
+// has one.
 type mirror struct {
 	cursor
-	keys map[string]KeyValue // nil: the span must be read
+	keys map[string]KeyValue // nil if the range must be read
 }
 
 func newMirror(s span) *mirror { return &mirror{cursor: cursor{span: s}} }
 
-// onChange is called after a mirror was read, and after each revision. With
-// more, the next revision follows at once. It returns whether to go on.
+// onChange is called after a mirror has been read, and after each revision. If more is true,
+// the next revision follows immediately. It returns whether to continue.
 type onChange func(more bool) bool
 
 func (c *Client) load(ctx context.Context, m *mirror) error {
@@ -53,8 +54,8 @@ func (m *mirror) apply(events []*mvccpb.Event, changed onChange) bool {
 	return true
 }
 
-// maintain keeps m up to date until changed returns false, or with an error until
-// ctx or the client ends or a read is refused permanently.
+// maintain keeps m up to date until changed returns false. It fails if ctx is done, the client
+// terminates, or a read is rejected permanently.
 func (c *Client) maintain(ctx context.Context, m *mirror, changed onChange) error {
 	for {
 		if m.keys == nil {

@@ -12,9 +12,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// A Registration is a key that ends with its process. If the key expires or is
-// deleted, it is put back. If another client overwrites it, it is put back only
-// when it is vacant again.
+// A Registration is an ephemeral key, which is deleted when its process exits. If the key
+// expires or is deleted, it is re-created. If another client overwrites it, it is re-created
+// only after it has been deleted.
 type Registration struct {
 	client       *Client
 	key          string
@@ -22,19 +22,19 @@ type Registration struct {
 	ctx          context.Context
 	end          context.CancelCauseFunc
 	writing      semaphore // The writes run one at a time.
-	wake         signal    // for repair
+	wake         signal    // wakes repair
 	isRegistered condition
 
 	mu       sync.Mutex
-	value    string // of the last Update
+	value    string // the value of the last Update
 	lease    *lease
 	stored   KeyValue // the newest known state of the key; zero if it does not exist
-	revision int64    // of that state
+	revision int64    // the revision of that state
 }
 
-// Register puts a key that ends when the registration or the client is closed,
-// or ttl after the process has died. A ttl of 0 means 10 s. With [Client.View]
-// this is service discovery. After Register has returned, ctx has no effect.
+// Register writes a key that is deleted when the registration or the client is closed, or ttl
+// after the process dies. A ttl of 0 means 10 s. Use it with [Client.View] for service
+// discovery. After Register has returned, ctx has no effect.
 func (c *Client) Register(ctx context.Context, key, value string, ttl time.Duration) (*Registration, error) {
 	if ttl < 0 {
 		return nil, fmt.Errorf("%w: the TTL of a registration must not be negative", ErrNotApplied)
@@ -54,22 +54,22 @@ func (c *Client) Register(ctx context.Context, key, value string, ttl time.Durat
 	return r, nil
 }
 
-// IsRegistered reports whether the key has the lease of this registration, and
-// that lease is valid. It sends no request.
+// IsRegistered reports whether the key is attached to this registration's lease, and that lease
+// is valid. It sends no request.
 func (r *Registration) IsRegistered() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.report()
 }
 
-// OnChange adds a listener, which gets false at a loss of the key, and true when
-// the key is back. [Client.OnConnection] has the rules for listeners.
+// OnChange adds a listener, which receives false when the key is lost, and true when it is
+// registered again. See [Client.OnConnection] for the rules that apply to listeners.
 func (r *Registration) OnChange(listener func(isRegistered bool)) {
 	r.client.notifier.listen(&r.isRegistered, listener)
 }
 
-// Update changes the value. It fails with [ErrNotApplied] while the key is lost.
-// A key that is put back gets this value, even if Update has failed.
+// Update changes the value. It fails with [ErrNotApplied] while the key is lost. When the key
+// is re-created, it gets this value, even if Update failed.
 func (r *Registration) Update(ctx context.Context, value string) error {
 	r.mu.Lock()
 	r.value = value
@@ -97,7 +97,7 @@ func (r *Registration) Update(ctx context.Context, value string) error {
 	return context.Cause(r.ctx)
 }
 
-// Close ends the key, unless it belongs to another client. If that fails, the key expires.
+// Close deletes the key, unless it belongs to another client. If that fails, the key expires.
 func (r *Registration) Close() error {
 	r.end(ErrClosed)
 	lease, _, _ := r.state()
@@ -110,8 +110,8 @@ func (r *Registration) state() (_ *lease, stored KeyValue, value string) {
 	return r.lease, r.stored, r.value
 }
 
-// report returns whether the key is registered, and passes that on to the
-// listeners and to repair. It needs r.mu.
+// report returns whether the key is registered, and notifies the listeners and repair. The
+// caller must hold r.mu.
 func (r *Registration) report() bool {
 	left, err := r.lease.remaining()
 	isLeaseValid := err == nil && left > 0
@@ -137,7 +137,7 @@ func (r *Registration) learn(stored KeyValue, revision int64) {
 	}
 }
 
-// grant gets a new lease, and reports each of its changes until it or r ends.
+// grant obtains a new lease, and monitors it until the lease or r ends.
 func (r *Registration) grant(ctx context.Context) error {
 	lease, err := r.client.grant(ctx, r.ttl, 0)
 	if err != nil {
@@ -150,7 +150,8 @@ func (r *Registration) grant(ctx context.Context) error {
 	return nil
 }
 
-// monitorLease reports each change of a lease, including its end. It releases the lease when r ends.
+// monitorLease reports each change in a lease's state, including its end. It releases the lease
+// when r ends.
 func (r *Registration) monitorLease(lease *lease) {
 	stop := context.AfterFunc(r.ctx, func() { lease.release() })
 	defer stop()
@@ -168,7 +169,8 @@ func (r *Registration) putIf(ctx context.Context, conditions ...clientv3.Cmp) (i
 	put := clientv3.OpPut(r.key, value, clientv3.WithLease(clientv3.LeaseID(lease.id)))
 	out, err := r.client.Txn(ctx).If(conditions...).Then(put).Else(clientv3.OpGet(r.key)).Commit()
 	switch {
-	case errors.Is(err, ErrResultLost), errors.Is(err, ErrComparisonFailed): // observe learns the state.
+	case errors.Is(err, ErrResultLost), errors.Is(err, ErrComparisonFailed):
+		// observe will record the key's state.
 		return errors.Is(err, ErrResultLost), nil
 	case isNamed(err, "LEASE_NOT_FOUND"):
 		lease.end(errLeaseGone)
@@ -187,7 +189,7 @@ func (r *Registration) putIf(ctx context.Context, conditions ...clientv3.Cmp) (i
 	return out.Succeeded, nil
 }
 
-// observe learns each state of the key, until r ends.
+// observe records each state of the key, until r ends.
 func (r *Registration) observe() error {
 	m := newMirror(span{key: []byte(r.key)})
 	return r.client.maintain(r.ctx, m, func(bool) bool {
@@ -196,10 +198,10 @@ func (r *Registration) observe() error {
 	})
 }
 
-// repair puts the key back after each loss.
+// repair re-creates the key whenever it is lost.
 func (r *Registration) repair() error {
 	for r.wake.wait(r.ctx) {
-		// The end of the lease wakes this loop again.
+		// If the lease no longer exists, its end wakes this loop again.
 		if err := r.client.persist(r.ctx, r.recreate); err != nil && !isNamed(err, "LEASE_NOT_FOUND") {
 			return err
 		}
@@ -207,7 +209,7 @@ func (r *Registration) repair() error {
 	return r.ctx.Err()
 }
 
-// recreate replaces a lease that has ended, and fills a vacancy.
+// recreate replaces the lease if it has ended, and writes the key if it does not exist.
 func (r *Registration) recreate() (err error) {
 	if err := r.writing.take(r.ctx); err != nil {
 		return err
@@ -224,7 +226,7 @@ func (r *Registration) recreate() (err error) {
 	return err
 }
 
-// fail ends the registration after a permanent refusal.
+// fail terminates the registration after a permanent error.
 func (r *Registration) fail(err error) {
 	if r.ctx.Err() == nil && r.client.ctx.Err() == nil {
 		r.end(err)

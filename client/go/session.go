@@ -11,8 +11,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// A session lets the cluster recognize the attempts of one write by their
-// sequence, and execute only the first: see docs/exactly-once.md.
+// A session lets the cluster recognize the attempts of one write by their sequence number, and
+// execute only the first. See docs/exactly-once.md.
 type session struct {
 	lease *lease
 	name  string
@@ -20,17 +20,17 @@ type session struct {
 
 const slotCount = 64
 
-// slots hands out sequences. Each write in flight needs a slot of its own,
-// which is its sequence modulo slotCount.
+// slots allocates sequence numbers. Each write in flight needs a separate slot, which is its
+// sequence number modulo slotCount.
 type slots struct {
 	busy semaphore
 
 	mu    sync.Mutex
 	used  uint64 // has a bit for each slot in use
-	count uint64 // of all writes
+	count uint64 // the total number of writes
 }
 
-// take returns a new sequence in the lowest free slot.
+// take returns a new sequence number in the lowest free slot.
 func (s *slots) take(ctx context.Context) (uint64, error) {
 	if err := s.busy.take(ctx); err != nil {
 		return 0, err
@@ -72,8 +72,8 @@ func (c *Client) openSession(ctx context.Context) (*session, error) {
 	})
 }
 
-// write calls a method of the service KV so that it takes effect once. It is
-// fenced if w belongs to a lock.
+// write calls a method of the KV service with exactly-once semantics. The write is fenced if w
+// belongs to a lock.
 func write[T any, R response[T]](ctx context.Context, w *writer, method string, in any) (*T, error) {
 	c := w.client
 	r := request{method: "/pawl.v1.KV/" + method, in: in, deadline: time.Now().Add(c.timeout), isWrite: true}
@@ -93,7 +93,7 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 	defer c.slots.free(sequence)
 
 	for isFirst := true; ; isFirst = false {
-		r := r // Each session starts from the request without a session.
+		r := r // Copy the original request, which has no session metadata.
 		s, err := c.openSession(steps)
 		switch {
 		case err == nil:
@@ -110,7 +110,8 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 		if w.lock != nil && isNamed(err, "FENCED") {
 			w.lock.refused()
 		}
-		// ErrMaybeApplied has no name: a new session could apply that write again.
+		// ErrMaybeApplied never matches an error name, so such a write is not resent: a new
+		// session could apply it again.
 		if s == nil || !isNamed(err, "SESSION_ENDED") {
 			return out, err
 		}
@@ -131,7 +132,7 @@ func (w *writer) check() error {
 	return nil
 }
 
-// notSent returns the error of a write that has failed in a step before it was sent.
+// notSent returns the error for a write that failed before it was sent.
 func (w *writer) notSent(err error) error {
 	if fenced := w.check(); fenced != nil {
 		return fenced

@@ -11,14 +11,16 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// idleTimeout is the time of three heartbeats, after which a stream has failed.
+// idleTimeout is three heartbeat intervals. A stream that is idle for this long has failed.
 func (c *Client) idleTimeout() time.Duration { return max(c.timeout, 300*time.Millisecond) }
 
-// progressBytes is more than the control frames that a proxy sends for a dead member.
+// progressBytes is the amount of data that counts as progress. It exceeds the control frames
+// that a proxy sends on behalf of a dead member.
 const progressBytes = 4096
 
-// awaitIdleTimeout returns when ctx ends, or no message of a stream has arrived for idleTimeout.
-// A message of a watch may take longer, and a new stream would only begin it again.
+// awaitIdleTimeout returns when ctx is done, or when a stream has received no message for
+// idleTimeout. A large watch message may take longer as long as data keeps arriving, because a
+// new stream would only start that message again.
 func (c *Client) awaitIdleTimeout(ctx context.Context, class trafficClass, l *link, arrived signal) {
 	for {
 		before := l.received.Load()
@@ -35,8 +37,8 @@ func (c *Client) awaitIdleTimeout(ctx context.Context, class trafficClass, l *li
 	}
 }
 
-// stream runs one stream until it fails or ctx ends. send runs in a goroutine of its
-// own, and may ignore errors, because they also end the stream. receive must not block.
+// stream runs one stream until it fails or ctx is done. send runs in a separate goroutine, and
+// may ignore errors, because they also terminate the stream. receive must not block.
 func stream[T any, R response[T]](ctx context.Context, c *Client, class trafficClass, method string, send func(grpc.ClientStream), receive func(*T)) *failure {
 	return c.attempt(ctx, class, c.timeout/3, func(ctx context.Context, l *link, token *string) *failure {
 		interval := strconv.FormatInt(c.idleTimeout().Milliseconds()/3, 10)

@@ -8,22 +8,23 @@ import (
 	"google.golang.org/grpc"
 )
 
-// A place is the key of a lease in the queue of a lock. The response of Acquire and
-// the reports of Subscribe arrive in any order: see "Subscribe" in docs/lock-protocol.md.
+// A keyState is what the client knows about a lease's key in a lock's queue. The Acquire
+// response and the Subscribe reports can arrive in any order: see "Subscribe" in
+// docs/lock-protocol.md.
 type keyState struct {
-	reports     map[int64]*lockReport // of the present stream, by token
+	reports     map[int64]*lockReport // the current stream's reports, by token
 	key         string
 	token       int64 // 0 until Acquire has responded
 	holderToken int64
-	queuedAt    time.Duration // when Acquire has responded
+	queuedAt    time.Duration // when the Acquire response arrived
 	isGranted   bool
-	isGone      bool // The key has ended, and explainLoss looks for the reason.
+	isGone      bool // The key was deleted, and explainLoss is looking up the reason.
 }
 
-// reservedPrefix begins the values that pawl writes to the key of a lock.
+// reservedPrefix is the prefix of the values that pawl itself writes to a lock key.
 const reservedPrefix = "pawl-lock: "
 
-// expectReports makes l the lease of a lock. It must precede Acquire.
+// expectReports marks l as the lease of a lock. It must be called before Acquire.
 func (l *lease) expectReports() {
 	ls := &l.client.leases
 	ls.mu.Lock()
@@ -35,7 +36,7 @@ func (l *lease) expectReports() {
 	}
 }
 
-// queued records the response of Acquire.
+// queued records the Acquire response.
 func (l *lease) queued(out *acquireResponse) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
@@ -45,21 +46,23 @@ func (l *lease) queued(out *acquireResponse) {
 	l.applyReport()
 }
 
-// confirmedUntil returns when the newest confirmation of the key of a lock becomes too
-// old. A renewal confirms nothing, because a break leaves the lease. It needs leases.mu.
+// confirmedUntil returns when the latest confirmation of the lock key expires. A renewal is not
+// a confirmation, because breaking a lock does not revoke its lease. The caller must hold
+// leases.mu.
 func (l *lease) confirmedUntil() time.Duration {
 	return max(l.keyState.queuedAt, l.client.leases.lastMessageAt) + l.ttl + l.client.idleTimeout()
 }
 
-// needsConfirmation reports whether l goes on, but the confirmation of its key is about to expire.
+// needsConfirmation reports whether l is still active, but the confirmation of its key is about
+// to expire.
 func (l *lease) needsConfirmation() bool {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
 	return l.ctx.Err() == nil && l.confirmedUntil()-now() < l.ttl/3
 }
 
-// hold returns the lock and starts its clock, if it is granted and neither the lease
-// nor the confirmation is about to end, as they may be after a pause or an outage.
+// hold returns the lock and starts its expiry clock, if the lock is granted and neither the
+// lease nor the confirmation is about to expire, as they may be after a pause or an outage.
 func (l *lease) hold() (_ *Lock, isGranted bool) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
@@ -74,10 +77,12 @@ func (l *lease) hold() (_ *Lock, isGranted bool) {
 	return lock, true
 }
 
-// isQueued reports whether l belongs to a lock, and Acquire has responded. It needs leases.mu.
+// isQueued reports whether l belongs to a lock, and Acquire has responded. The caller must hold
+// leases.mu.
 func (l *lease) isQueued() bool { return l.keyState != nil && l.keyState.token != 0 }
 
-// applyReport grants or ends the place of l, if it has one. It needs leases.mu.
+// applyReport marks l's lock key, if it has one, as granted or deleted, according to the stored
+// report. The caller must hold leases.mu.
 func (l *lease) applyReport() {
 	p := l.keyState
 	if !l.isQueued() || p.isGone || l.ctx.Err() != nil {
@@ -105,8 +110,8 @@ func (l *lease) applyReport() {
 	}
 }
 
-// explainLoss ends a lock whose key was deleted while no stream was open. It
-// briefly asks the member that has just responded for the reason of a break.
+// explainLoss marks a lock as lost whose key was deleted while no stream was open. It first
+// asks the member that has just responded, with a short timeout, why the lock was broken.
 func (l *lease) explainLoss(key string) {
 	defer l.end(errKeyGone)
 	timer := time.AfterFunc(min(l.client.timeout/3, l.ttl/10), func() { l.end(errKeyGone) })
@@ -120,7 +125,8 @@ func (l *lease) explainLoss(key string) {
 	}
 }
 
-// subscribe keeps one stream of reports open, until that fails while there is no lock.
+// subscribe keeps a Subscribe stream open. It returns if the stream fails while the client has
+// no locks.
 func (c *Client) subscribe() {
 	send := func(s grpc.ClientStream) {
 		_ = s.SendMsg(&subscribeRequest{Block: c.leases.block})
@@ -178,8 +184,8 @@ func (ls *leases) receive(out *subscribeResponse) {
 	}
 }
 
-// failWaiters fails the pending lock requests if a stream was refused before its list, since no
-// grant could reach them.
+// failWaiters fails the pending lock requests if a stream was rejected before its initial list
+// was complete, since no grant could reach them.
 func (ls *leases) failWaiters(err error) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

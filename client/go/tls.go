@@ -15,16 +15,16 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// tlsFiles are credentials that read their files again for each connection.
+// tlsFiles are transport credentials that reload their files for each connection.
 type tlsFiles struct {
-	credentials.TransportCredentials // only names the protocol
+	credentials.TransportCredentials // used only to name the protocol
 
 	ca, cert, key string // absolute paths, or empty
 	skipsVerify   bool
 	lastGood      atomic.Pointer[tls.Config]
 }
 
-// tls returns nil if there is no option for TLS.
+// tls returns the TLS credentials, or nil if no TLS option is set.
 func (cfg Config) tls() (_ credentials.TransportCredentials, err error) {
 	f := &tlsFiles{
 		TransportCredentials: credentials.NewTLS(nil),
@@ -50,7 +50,7 @@ func (cfg Config) tls() (_ credentials.TransportCredentials, err error) {
 	return f, f.read()
 }
 
-// read replaces lastGood if all files are good.
+// read loads the files, and replaces lastGood if all of them are valid.
 func (f *tlsFiles) read() error {
 	config := &tls.Config{InsecureSkipVerify: f.skipsVerify}
 	if f.ca != "" {
@@ -81,5 +81,5 @@ func (f *tlsFiles) ClientHandshake(ctx context.Context, authority string, conn n
 	return credentials.NewTLS(f.lastGood.Load()).ClientHandshake(ctx, authority, conn)
 }
 
-// Clone replaces the embedded method, whose result would trust the CAs of the system.
+// Clone overrides the embedded method, whose result would trust the system's CAs.
 func (f *tlsFiles) Clone() credentials.TransportCredentials { return f }

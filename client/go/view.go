@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// A Snapshot has the keys below a prefix as they were at one revision. It never changes.
+// A Snapshot holds the keys under a prefix at one revision. It is immutable.
 type Snapshot struct {
 	revision int64
 	keys     map[string]KeyValue
@@ -40,9 +40,10 @@ func (s *Snapshot) All() iter.Seq2[string, string] {
 	}
 }
 
-// A View follows the keys below a prefix, also after a lost connection or a
-// compaction. It never shows a part of a transaction, and never goes back. While
-// the cluster is unavailable, it keeps its last snapshot, but is not current.
+// A View is a local copy of the keys under a prefix, which stays up to date even after a lost
+// connection or a compaction. It never shows part of a transaction, and never goes back to an
+// older revision. While the cluster is unavailable, it keeps its last snapshot, but
+// [View.IsCurrent] returns false.
 type View struct {
 	client   *Client
 	cursor   *cursor
@@ -51,9 +52,9 @@ type View struct {
 	end      context.CancelCauseFunc
 }
 
-// View reads the keys that begin with prefix, and follows their changes until
-// the view or the client is closed. Only the first read depends on ctx. Each
-// change copies all keys, so a view suits thousands of keys, but not millions.
+// View reads the keys that begin with prefix, and watches them until the view or the client is
+// closed. ctx applies only to the initial read. Each change copies all keys, so a view is
+// suitable for thousands of keys, but not for millions.
 func (c *Client) View(ctx context.Context, prefix string) (*View, error) {
 	m := newMirror(prefixSpan(prefix))
 	if err := c.load(ctx, m); err != nil {
@@ -85,9 +86,9 @@ func (c *Client) View(ctx context.Context, prefix string) (*View, error) {
 // Snapshot returns the newest snapshot. It sends no request.
 func (v *View) Snapshot() *Snapshot { return v.snapshot.Load() }
 
-// IsCurrent reports whether the view has caught up with a member that serves it.
-// It turns false when the connection breaks or receives nothing for [Config.Timeout],
-// and permanently when the view ends: see [View.Err].
+// IsCurrent reports whether the view has caught up with the member that serves it. It becomes
+// false when the connection breaks or is idle for [Config.Timeout], and permanently false when
+// the view terminates: see [View.Err].
 func (v *View) IsCurrent() bool { return v.StaleSince().IsZero() }
 
 // StaleSince returns when the view was last known to be current, or the zero
@@ -101,8 +102,8 @@ func (v *View) StaleSince() time.Time {
 	return time.Time{}
 }
 
-// Wait returns the newest snapshot as soon as its revision is higher than after.
-// It fails if ctx or the view ends first.
+// Wait returns the latest snapshot as soon as its revision is higher than after. It fails if
+// ctx is done or the view terminates first.
 func (v *View) Wait(ctx context.Context, after int64) (*Snapshot, error) {
 	for {
 		s := v.Snapshot()
@@ -119,8 +120,8 @@ func (v *View) Wait(ctx context.Context, after int64) (*Snapshot, error) {
 	}
 }
 
-// Changes yields the present snapshot, and then the newest one after each
-// change. A slow loop skips snapshots. The last element is the error of [View.Wait].
+// Changes yields the current snapshot, and then the latest one after each change. A slow
+// consumer skips snapshots. The last element is the error from [View.Wait].
 func (v *View) Changes(ctx context.Context) iter.Seq2[*Snapshot, error] {
 	return func(yield func(*Snapshot, error) bool) {
 		s, err := v.Wait(ctx, 0)
@@ -130,9 +131,9 @@ func (v *View) Changes(ctx context.Context) iter.Seq2[*Snapshot, error] {
 	}
 }
 
-// Err returns nil while the view follows changes. After that it returns the
-// reason, such as [ErrClosed], [ErrDenied] or [ErrOtherCluster].
+// Err returns nil while the view is active. After it has terminated, Err returns the reason,
+// such as [ErrClosed], [ErrDenied] or [ErrOtherCluster].
 func (v *View) Err() error { return context.Cause(v.ctx) }
 
-// Close ends the view. Its last snapshot stays available.
+// Close stops the view. Its last snapshot remains available.
 func (v *View) Close() { v.end(ErrClosed) }

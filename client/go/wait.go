@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// A semaphore admits as many goroutines as its capacity, in their order.
+// A semaphore admits as many goroutines as its capacity, in arrival order.
 type semaphore chan struct{}
 
 func (s semaphore) take(ctx context.Context) error {
@@ -32,7 +32,7 @@ func (s signal) raise() {
 	}
 }
 
-// wait returns false if ctx has ended.
+// wait waits for the signal. It returns false if ctx is done.
 func (s signal) wait(ctx context.Context) bool {
 	select {
 	case <-s:
@@ -44,7 +44,8 @@ func (s signal) wait(ctx context.Context) bool {
 // shared is a value that one goroutine fetches for all that need it.
 type shared[T any] struct{ value atomic.Pointer[T] }
 
-// get returns the value. Of the callers with the same turn, one at a time fetches it.
+// get returns the value, and fetches it if necessary. Callers that pass the same mutex fetch
+// one at a time.
 func (s *shared[T]) get(ctx context.Context, mutex semaphore, fetch func() (*T, error)) (*T, error) {
 	if value := s.value.Load(); value != nil {
 		return value, nil
@@ -66,14 +67,14 @@ func (s *shared[T]) get(ctx context.Context, mutex semaphore, fetch func() (*T, 
 // forget makes the next get fetch a new value, unless old was replaced already.
 func (s *shared[T]) forget(old *T) { s.value.CompareAndSwap(old, nil) }
 
-// joined returns a child of ctx that also ends with other, and with its cause.
+// joined returns a child of ctx that is also cancelled when other is, with the same cause.
 func joined(ctx, other context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(other, func() { cancel(context.Cause(other)) })
 	return ctx, func() { stop(); cancel(nil) }
 }
 
-// sleep returns false if ctx ends first.
+// sleep waits for d. It returns false if ctx is done first.
 func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
@@ -82,5 +83,5 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	return ctx.Err() == nil
 }
 
-// reason returns why ctx has ended. The error matches ctx.Err() and the cause.
+// reason returns why ctx is done. The error matches both ctx.Err() and the cause.
 func reason(ctx context.Context) error { return because(ctx.Err(), context.Cause(ctx)) }

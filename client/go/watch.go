@@ -15,18 +15,19 @@ import (
 	"google.golang.org/grpc"
 )
 
-// watches puts all watches of a client on one stream, until that refuses one: see
-// addWatch. A watch ends with its stream, and its cursor then adds another one.
+// watches multiplexes all of a client's watches on one stream, until that stream rejects a
+// watch: see addWatch. When a stream fails, its watches end, and each cursor then adds a new
+// watch.
 type watches struct {
 	mu     sync.Mutex   // also guards all streams
-	stream *watchStream // for new watches; nil while it would have none
+	stream *watchStream // the stream for new watches; nil if it would have no watches
 }
 
-// A watchStream is one call of Watch, with the watches that it has requested.
+// A watchStream is one Watch RPC, together with the watches that were requested on it.
 type watchStream struct {
 	*watches
 	cancel     context.CancelFunc
-	token      *string // of the client when the stream began
+	token      *string // the client's authentication token when the stream was opened
 	hasRefused bool    // The member has refused a watch, perhaps because of that token.
 	byID       map[int64]*watch
 	requested  int64 // the number of create requests; the n-th one has the id n
@@ -39,8 +40,8 @@ type watch struct {
 	stream  *watchStream
 	id      int64
 	batches chan batch   // is closed when the watch has ended
-	err     error        // may be read after that
-	bytes   atomic.Int64 // of the batches that wait
+	err     error        // may be read after batches is closed
+	bytes   atomic.Int64 // the total size of the queued batches
 }
 
 // A batch is a message for one watch.
@@ -49,7 +50,7 @@ type batch struct {
 	revision  int64           // the new position; with isCreated, the revision of the member
 	events    []*mvccpb.Event // whole revisions
 	bytes     int64
-	at        time.Time // of its arrival
+	at        time.Time // when the message arrived
 }
 
 // A watch whose consumer is this far behind is removed, so that it cannot block the stream.
@@ -58,7 +59,7 @@ const (
 	batchBytesMax = 4 << 20
 )
 
-// allWatches is the id in a heartbeat.
+// allWatches is the watch ID in a heartbeat.
 const allWatches = -1
 
 var (
@@ -71,10 +72,11 @@ func (c *Client) addWatch(keys span, after int64) *watch {
 	ws, token := &c.watches, c.token.value.Load()
 	ws.mu.Lock()
 	defer ws.mu.Unlock()
-	// A stream keeps its first token, which may have expired. clientv3 hides its token, so that counts as changed.
+	// A stream keeps the token with which it was opened, and that token may have expired.
+	// clientv3 hides its token, so it is assumed to have changed.
 	if s := ws.stream; s != nil && s.hasRefused {
 		if hasNewToken := s.token != token || c.usesEtcd; hasNewToken {
-			ws.stream = nil // Its watches go on, so that a refused one does not interrupt them.
+			ws.stream = nil // The old stream stays open, so a rejection does not interrupt its other watches.
 		}
 	}
 	if ws.stream == nil {
@@ -130,7 +132,7 @@ func (s *watchStream) receive(out *pb.WatchResponse) {
 		s.created++
 	}
 	switch {
-	case out.Created && out.Canceled: // A refusal has no id, but these responses come in order.
+	case out.Created && out.Canceled: // A rejection has no ID, but these responses arrive in request order.
 		s.hasRefused = true
 		s.remove(s.created, errors.New(out.CancelReason))
 	case out.Canceled && out.CompactRevision != 0:
@@ -142,7 +144,7 @@ func (s *watchStream) receive(out *pb.WatchResponse) {
 		s.remove(out.WatchId, fmt.Errorf("%w: %s", errWatchEnded, out.CancelReason))
 	case out.WatchId == allWatches:
 		for id := range s.byID {
-			if id <= s.created { // The progress does not cover a watch that the member lacks.
+			if id <= s.created { // Progress applies only to the watches that the member has created.
 				s.deliver(id, b)
 			}
 		}
@@ -171,10 +173,11 @@ func (s *watchStream) deliver(id int64, b batch) {
 		return
 	}
 	w.bytes.Add(b.bytes)
-	w.batches <- b // It has space, since only the holder of s.mu sends.
+	w.batches <- b // This cannot block, since only the holder of s.mu sends.
 }
 
-// remove ends a watch, and after the last one the stream, which would be idle.
+// remove ends a watch. After the last watch it also closes the stream, which would receive no
+// heartbeats.
 func (s *watchStream) remove(id int64, err error) {
 	w := s.byID[id]
 	if w == nil {

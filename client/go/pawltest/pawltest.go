@@ -1,5 +1,5 @@
-// Package pawltest starts a real pawld for a test. It runs the program that the
-// variable PAWLD names, or else pawld from the PATH.
+// Package pawltest starts a real pawld for a test. It runs the program named by the environment
+// variable PAWLD, or else pawld from the PATH.
 package pawltest
 
 import (
@@ -19,7 +19,7 @@ import (
 	"pawl.invalid/pawl"
 )
 
-// A Server is an empty cluster of one member, with its data in a temporary directory.
+// A Server is an empty single-member cluster, with its data in a temporary directory.
 type Server struct {
 	Client   *pawl.Client // is connected to the server
 	Endpoint string       // is "http://127.0.0.1:PORT"
@@ -102,7 +102,7 @@ func (s *Server) start(flags []string) error {
 	}
 	s.process = cmd.Process
 
-	// Only the log shows that the port belongs to this pawld, and not to another one.
+	// Only the log can show that the port belongs to this pawld, and not to another one.
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	for !bytes.Contains(s.log(), []byte("serves clients on")) {

@@ -4,7 +4,7 @@
         while lock.is_held:
             lock.put("reports/today", next_part())  # fenced, and applied once
 
-`pawl.aio` has the same for asyncio, and `pawl.testing` has a server for tests.
+`pawl.aio` has the same API for asyncio, and `pawl.testing` has a server for tests.
 """
 
 from . import aio
@@ -67,6 +67,6 @@ __all__ = [
     "connect",
 ]
 
-# A traceback shows pawl.Fenced, the name by which a program catches it.
+# Make tracebacks show the public name, such as pawl.Fenced, that a program uses to catch the error.
 for _error in (PawlError, *PawlError.__subclasses__(), *NotApplied.__subclasses__()):
     _error.__module__ = __name__

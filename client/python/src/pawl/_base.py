@@ -1,4 +1,4 @@
-"""The logger, the clock, and waits."""
+"""The logger, the clock, and helpers for waiting."""
 
 import _thread
 import asyncio
@@ -22,7 +22,7 @@ log = logging.getLogger("pawl")
 
 
 def now() -> float:
-    """Return the seconds of a clock that also runs while the machine sleeps, if there is one."""
+    """Return the time in seconds, on a clock that also runs during suspend if there is one."""
     if sys.platform == "linux":
         return time.clock_gettime(time.CLOCK_BOOTTIME)
     elif sys.platform == "darwin":
@@ -40,14 +40,17 @@ async def next_change(changed: asyncio.Event, timeout: float | None = None) -> N
 
 
 def in_thread(function: Callable[[], T]) -> asyncio.Future[T]:
-    """Start a thread, or raise RuntimeError. An executor would stop with the main thread."""
+    """Run `function` in a new thread, or raise RuntimeError if none can be started.
+
+    An executor is not used, because it would shut down when the main thread exits.
+    """
     future: Future[T] = Future()
     future.set_running_or_notify_cancel()
 
     def run() -> None:
         try:
             future.set_result(function())
-        except BaseException as error:  # A SystemExit must not end the event loop.
+        except BaseException as error:  # A SystemExit must not stop the event loop.
             future.set_exception(error if isinstance(error, Exception) else Exception(repr(error)))
 
     _thread.start_new_thread(run, ())

@@ -1,6 +1,6 @@
 """The blocking interface.
 
-A function that the program passes runs in the calling thread, and a listener in a new thread.
+Functions that the application passes run in the calling thread. Listeners run in a new thread.
 """
 
 import asyncio
@@ -43,15 +43,15 @@ def connect(
     user: str | None = None,
     password: str | None = None,
 ) -> "Client":
-    """Return a client. It opens its connections when it needs them.
+    """Return a client, which opens connections when it needs them.
 
-    An option that is not given comes from the variable of pawlctl in parentheses, or from the
-    same variable with ETCDCTL_.
+    An omitted option is read from the pawlctl environment variable shown in parentheses, or else
+    from the same variable with the prefix ETCDCTL_.
 
     Args:
         endpoints: The members, as a list or separated by commas (PAWLCTL_ENDPOINTS). The
             default is 127.0.0.1:2379. Without a scheme, `ca` or `cert` selects TLS.
-        timeout: The seconds that a call may take, with all its retries.
+        timeout: The time limit for a call in seconds, including its retries.
         ca: The file of the CAs that sign the members' certificates (PAWLCTL_CACERT).
         cert: The file of the client's certificate (PAWLCTL_CERT).
         key: The file of its private key (PAWLCTL_KEY).
@@ -59,7 +59,7 @@ def connect(
         password: Its password (PAWLCTL_PASSWORD).
 
     Raises:
-        ValueError: An option is wrong, or a file for TLS cannot be loaded.
+        ValueError: An option is invalid, or a TLS file cannot be loaded.
         RuntimeError: The thread of the client cannot be started.
     """
     return Client(
@@ -70,9 +70,9 @@ def connect(
 
 
 class Writer:
-    """The writes that a client and a lock have in common. Those of a lock are fenced.
+    """The write methods shared by `Client` and `Lock`. Writes through a lock are fenced.
 
-    Each write takes effect once, however often it must be sent. A write that is ended by
+    A write is never applied twice, however often it is retried. A write that is interrupted by
     KeyboardInterrupt may have been applied.
     """
 
@@ -83,9 +83,9 @@ class Writer:
         """Set `key` to `value`, and return the revision of the write.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was applied, but its response is gone.
+            ResultLost: The write was applied, but its response is lost.
         """
         return self._run(self._core.put(key, value))
 
@@ -93,9 +93,9 @@ class Writer:
         """Delete `key`. Return 1, or 0 if it did not exist.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was applied, but its response is gone.
+            ResultLost: The write was applied, but its response is lost.
         """
         return self._run(self._core.delete(key))
 
@@ -103,9 +103,9 @@ class Writer:
         """Delete all keys that begin with `prefix`, and return their number.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was applied, but its response is gone.
+            ResultLost: The write was applied, but its response is lost.
         """
         return self._run(self._core.delete_prefix(prefix))
 
@@ -118,9 +118,9 @@ class Writer:
         """Execute `then` if all comparisons hold, or else `otherwise`, in one atomic step.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: It was executed, but its response is gone. `succeeded` tells the branch.
+            ResultLost: It was executed, but the response is lost. `succeeded` gives the branch.
             ValueError: A comparison has an unknown field or operator.
             TypeError: An operand or an operation has the wrong type.
         """
@@ -133,9 +133,9 @@ class Writer:
         client has changed the key meanwhile.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            Exception: What `function` has raised. Nothing was written.
+            Exception: Whatever `function` raised. Nothing was written.
         """
         old = self._run(self._core._get(key))
         while True:
@@ -149,9 +149,9 @@ class Writer:
 
 
 class Client(Writer):
-    """A client, from `connect()`. Threads may share it; a forked process needs its own.
+    """A client, as returned by `connect()`. Threads may share it; a forked process needs its own.
 
-    Each call that sends a request raises `NotApplied` after `close()` or in a forked process, and
+    Every call that sends a request raises `NotApplied` after `close()` or in a forked process, and
     `MaybeApplied` if the client's thread is blocked. A key or value that is neither str nor bytes
     raises `TypeError`.
     """
@@ -166,7 +166,7 @@ class Client(Writer):
         """Return `key` with its value, or None if it does not exist.
 
         Raises:
-            NotApplied: The read has failed, as with `Unavailable`, `Denied` or `OtherCluster`.
+            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `OtherCluster`).
         """
         return self._thread.run(self._core.get(key))
 
@@ -174,7 +174,7 @@ class Client(Writer):
         """Return all keys that begin with `prefix`, at one revision.
 
         Raises:
-            NotApplied: The read has failed, as with `Unavailable`, `Denied` or `OtherCluster`.
+            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `OtherCluster`).
         """
         return self._thread.run(self._core.get_prefix(prefix))
 
@@ -183,7 +183,7 @@ class Client(Writer):
 
         Raises:
             Unsupported: The server is not pawl.
-            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+            NotApplied: The read failed for another reason (e.g. `Unavailable` or `Denied`).
         """
         return self._thread.run(self._core.history(key))
 
@@ -202,10 +202,10 @@ class Client(Writer):
 
         Args:
             name: The lock's queue consists of the keys "NAME/<lease in hex>".
-            ttl: The seconds after which the lock is lost if it cannot be renewed.
-            timeout: The seconds after which `NotAcquired` is raised. Without it, the wait has
-                no end, and goes on while the cluster is unavailable.
-            delay: The seconds for which the lock stays taken after its TTL has run out.
+            ttl: The lock is lost if it cannot be renewed for this many seconds.
+            timeout: Raise `NotAcquired` after this many seconds. Without it, the wait is
+                unlimited, and continues while the cluster is unavailable.
+            delay: The lock-delay: how many seconds the lock stays unavailable after its TTL.
             shared: Hold the lock together with other shared holders. They cannot write.
             permits: Use the lock as a semaphore with this number of holders.
             owner: What `pawlctl locks` shows. The default is "user@host, pid N".
@@ -213,8 +213,8 @@ class Client(Writer):
         Raises:
             NotAcquired: The lock was not free within `timeout`.
             Unavailable: `timeout` has passed while no member served the request.
-            NotApplied: The request was refused, as with `Denied`, `Unsupported` or `OtherCluster`.
-            ValueError: `ttl` is not positive, a time is negative, or `permits` is wrong.
+            NotApplied: The request was rejected (e.g. `Denied`, `Unsupported` or `OtherCluster`).
+            ValueError: `ttl` is not positive, a time is negative, or `permits` is invalid.
         """
         core = self._core.lock(
             name, ttl=ttl, timeout=timeout, delay=delay, shared=shared, permits=permits, owner=owner
@@ -231,12 +231,12 @@ class Client(Writer):
         permits: int | None = None,
         owner: Data | None = None,
     ) -> "Lock":
-        """Like `lock()`, but `NotAcquired` is raised at once if the lock is not free.
+        """Like `lock()`, but `NotAcquired` is raised immediately if the lock is not free.
 
         Raises:
             NotAcquired: The lock is not free.
-            NotApplied: The request has failed, as with `Unavailable`, `Denied` or `Unsupported`.
-            ValueError: `ttl` is not positive, a time is negative, or `permits` is wrong.
+            NotApplied: The request failed (e.g. `Unavailable`, `Denied` or `Unsupported`).
+            ValueError: `ttl` is not positive, a time is negative, or `permits` is invalid.
         """
         return self.lock(
             name, ttl=ttl, timeout=0, delay=delay, shared=shared, permits=permits, owner=owner
@@ -247,7 +247,7 @@ class Client(Writer):
 
         Raises:
             Unsupported: The server is not pawl.
-            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+            NotApplied: The read failed for another reason (e.g. `Unavailable` or `Denied`).
         """
         return self._thread.run(self._core.queue(name))
 
@@ -256,7 +256,7 @@ class Client(Writer):
 
         Raises:
             Unsupported: The server is not pawl.
-            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+            NotApplied: The read failed for another reason (e.g. `Unavailable` or `Denied`).
         """
         return self._thread.run(self._core.holder(name))
 
@@ -272,19 +272,20 @@ class Client(Writer):
     ) -> T | None:
         """Run `function(lock)` in this thread whenever this process leads the election `name`.
 
-        Other clients see `value` as the leader. After a loss of the leadership, `lock.is_held`
-        is false and its writes raise `Fenced`. The function must then return or raise an
-        error, and the next campaign begins. If it returns or fails while it leads, the process
-        resigns and this call ends in the same way.
+        Other clients see `value` as the leader's value. If the leadership is lost, `lock.is_held`
+        becomes false and writes through the lock raise `Fenced`. The function must then return or
+        raise, and the next campaign begins. If the function returns or raises while the process is
+        the leader, the process resigns, and this call returns the result or raises the exception.
 
-        Setting `stop` ends a campaign, and this call returns None. For a leader it makes
-        `lock.is_held` false; the process resigns when the function has returned.
+        Setting `stop` cancels a campaign, and this call returns None. If the process is the leader,
+        setting it makes `lock.is_held` false, and the process resigns when the function has
+        returned.
 
         Raises:
-            NotApplied: A campaign was refused, as with `Denied`, `Unsupported` or `OtherCluster`.
+            NotApplied: A campaign was rejected (e.g. `Denied`, `Unsupported` or `OtherCluster`).
             ValueError: `ttl` is not positive, or `delay` is negative.
             TypeError: `function` is an async function.
-            Exception: What `function` has raised while it was leading.
+            Exception: Whatever `function` raised while the process was the leader.
         """
         if inspect.iscoroutinefunction(function):
             raise TypeError("an async function needs the client of pawl.aio.connect()")
@@ -311,36 +312,36 @@ class Client(Writer):
 
         Raises:
             Unsupported: The server is not pawl.
-            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+            NotApplied: The read failed for another reason (e.g. `Unavailable` or `Denied`).
         """
         return self._thread.run(self._core.leader(name))
 
     def observe(self, name: Data) -> Generator[KeyValue | None, None, None]:
-        """Yield the present leader of an election, and then each new one. None is a vacancy.
+        """Yield the current leader of an election and then each new one, or None for no leader.
 
         Raises:
-            NotApplied: The client is closed, or a read was refused, as with `Denied` or
-                `OtherCluster`. An outage raises nothing.
+            NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
+                `OtherCluster`). An outage does not raise.
         """
         return self._iterate(self._core.observe(name))
 
     def changes(self, prefix: Data, after: int) -> Generator[Event, None, None]:
-        """Yield each change below `prefix` after the revision `after`.
+        """Yield each change under `prefix` after the revision `after`.
 
         Raises:
-            Compacted: The next change is no longer stored.
-            NotApplied: The client is closed, or a read was refused, as with `Denied` or
-                `OtherCluster`. An outage raises nothing.
+            Compacted: The next change has been compacted.
+            NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
+                `OtherCluster`). An outage does not raise.
         """
         return self._iterate(self._core.changes(prefix, after))
 
     def register(self, key: Data, value: Data, *, ttl: float = 10) -> "Registration":
-        """Put a key that ends with its registration, or `ttl` seconds after this process.
+        """Write a key that lasts until it is closed, or until `ttl` seconds after the process dies.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was applied, but its response is gone.
+            ResultLost: The write was applied, but its response is lost.
             ValueError: `ttl` is not positive.
         """
         return Registration(self._core.register(key, value, ttl=ttl), self._thread)
@@ -350,15 +351,15 @@ class Client(Writer):
         self._thread.post(partial(self._core.on_connection, partial(_call_in_thread, listener)))
 
     def view(self, prefix: Data) -> "View":
-        """Read the keys that begin with `prefix`, and follow their changes from then on.
+        """Read the keys that begin with `prefix`, and keep a local copy of them up to date.
 
         Raises:
-            NotApplied: The read has failed, as with `Unavailable`, `Denied` or `OtherCluster`.
+            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `OtherCluster`).
         """
         return View(self._thread.run(self._core.view(prefix).__aenter__()), self._thread)
 
     def close(self) -> None:
-        """Release all locks, end all views and registrations, and close the connections.
+        """Release all locks, close all views and registrations, and close the connections.
 
         This also happens when Python exits.
         """
@@ -377,7 +378,7 @@ class Client(Writer):
         try:
             while True:
                 yield self._thread.run(next_item(), is_wait=True)
-        except GeneratorExit:  # Any other exception has ended `items` too.
+        except GeneratorExit:  # Any other exception has already terminated `items`.
             self._thread.finish(items.aclose)
 
 
@@ -387,13 +388,13 @@ async def _call_in_thread(listener: Listener, state: bool) -> None:
     while not call:
         try:
             call = in_thread(partial(listener, state))
-        except RuntimeError:  # The process has no thread left at present.
+        except RuntimeError:  # The process cannot start a thread at the moment.
             await asyncio.sleep(0.1)
     await call
 
 
 def _stop_at(stop: threading.Event, lock: aio.Lock) -> None:
-    """End a campaign or a leadership when `stop` is set. An event loop can only poll for that."""
+    """Stop a campaign or a leadership once `stop` is set. An event loop has to poll for that."""
     if not stop.is_set():
         if not lock._ends:
             asyncio.get_running_loop().call_later(0.05, _stop_at, stop, lock)
@@ -404,10 +405,10 @@ def _stop_at(stop: threading.Event, lock: aio.Lock) -> None:
 
 
 class Lock(Writer):
-    """A lock, from `Client.lock()`. Its writes are refused unless it is held when they apply.
+    """A lock, as returned by `Client.lock()`. Its writes are applied only while it is held.
 
-    `with` releases it. If it was lost before the end of the block, the block raises `LockLost`.
-    A lock is also released when the program has no reference to it left.
+    Leaving a `with` block releases the lock. If the lock was lost before the end of the block, the
+    block raises `LockLost`. A lock is also released when it is garbage collected.
 
     Raises:
         LockLost: The lock was lost before the end of the block.
@@ -426,11 +427,11 @@ class Lock(Writer):
 
     def __init__(self, core: aio.Lock, thread: LoopThread) -> None:
         self._core, self._thread = core, thread
-        # An exception from a signal handler may come before `with` begins, or as it ends.
+        # A signal handler may raise an exception just before `with` begins, or while it exits.
         core._owner = weakref.ref(self, lambda _: thread.post(core._release_orphan))
         try:
             thread.run(core._acquire(), is_wait=True)
-        except BaseException:  # A KeyboardInterrupt may come together with the grant.
+        except BaseException:  # A KeyboardInterrupt may coincide with the grant.
             self.release()
             raise
         self.name, self.key = core.name, core.key
@@ -438,7 +439,7 @@ class Lock(Writer):
 
     @property
     def is_held(self) -> bool:
-        """Whether the lock is held, as far as this process can know. False is final."""
+        """Whether the lock is held, as far as this process knows. Once false, it stays false."""
         return not self._thread.is_forked and self._core.is_held
 
     @property
@@ -452,18 +453,18 @@ class Lock(Writer):
         return not self.is_held
 
     def proclaim(self, value: Data) -> None:
-        """Change the value of a leader, with a fenced write. The token stays.
+        """Change the leader's value with a fenced write. The token does not change.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was applied, but its response is gone.
+            ResultLost: The write was applied, but its response is lost.
             ValueError: This is not a leadership, or the value begins with "pawl-lock: ".
         """
         self._run(self._core.proclaim(value))
 
     def release(self) -> None:
-        """Release the lock. This may be called again, also after a loss, and never fails.
+        """Release the lock. This is idempotent, is safe after a loss, and never fails.
 
         If no member responds, a warning is logged, and the lock expires after its TTL.
         """
@@ -485,17 +486,17 @@ class Lock(Writer):
         return repr(self._core)
 
     def _run(self, work: Coroutine[Any, Any, T]) -> T:
-        if not self.is_held:  # The error is Fenced, even if the client is closed.
+        if not self.is_held:  # Raise Fenced even if the client is closed.
             work.close()
             raise Fenced(str(self.loss or f"lock {self.name!r} is not held by this process"))
         return self._thread.run(work)
 
 
 class View:
-    """The keys below a prefix, kept up to date in the background. From `Client.view()`.
+    """A local copy of the keys under a prefix, kept up to date. See `Client.view()`.
 
-    `for` yields the present snapshot, and then the newest one after each change, until the
-    view is closed. While no member responds, the view keeps its last snapshot.
+    Iterating yields the current snapshot, and then the latest one after each change, until the view
+    is closed. While no member responds, the view keeps its last snapshot.
     """
 
     def __init__(self, core: aio.View, thread: LoopThread) -> None:
@@ -506,7 +507,7 @@ class View:
         """The newest snapshot.
 
         Raises:
-            NotApplied: The view has failed permanently, as with `Denied` or `OtherCluster`.
+            NotApplied: The view has failed permanently (e.g. `Denied` or `OtherCluster`).
                 A forked process gets this too.
         """
         self._thread.check_process()
@@ -514,7 +515,7 @@ class View:
 
     @property
     def is_current(self) -> bool:
-        """Whether a member keeps the snapshot up to date.
+        """Whether a member is keeping the snapshot up to date.
 
         Raises:
             NotApplied: The view belongs to the parent of this forked process.
@@ -523,7 +524,7 @@ class View:
 
     @property
     def stale_since(self) -> datetime | None:
-        """When the view was last known to be current. None while it is.
+        """When the view was last known to be current, or None if it is current now.
 
         Raises:
             NotApplied: The view belongs to the parent of this forked process.
@@ -537,12 +538,12 @@ class View:
         Return None if `timeout` passes first, or if the view is closed.
 
         Raises:
-            NotApplied: The view has failed permanently, as with `Denied` or `OtherCluster`.
+            NotApplied: The view has failed permanently (e.g. `Denied` or `OtherCluster`).
         """
         return self._thread.wait_if_open(self._core.wait(after, timeout))
 
     def close(self) -> None:
-        """Stop following the changes."""
+        """Stop updating the view."""
         self._thread.finish(self._core.close)
 
     def __iter__(self) -> Generator[Snapshot, None, None]:
@@ -559,37 +560,37 @@ class View:
 
 
 class Registration:
-    """A key that is renewed, and put back after a loss. From `Client.register()`."""
+    """An ephemeral key that is re-created if it is lost. See `Client.register()`."""
 
     def __init__(self, core: aio.Registration, thread: LoopThread) -> None:
         self._core, self._thread = core, thread
         try:
             thread.run(core.__aenter__())
-        except BaseException:  # A KeyboardInterrupt may come together with the response.
+        except BaseException:  # A KeyboardInterrupt may coincide with the response.
             self.close()
             raise
 
     @property
     def is_registered(self) -> bool:
-        """Whether the key exists and belongs to this registration, as far as it can know."""
+        """Whether the key exists and belongs to this registration, as far as the client knows."""
         return not self._thread.is_forked and self._core.is_registered
 
     def on_change(self, listener: Listener) -> None:
-        """Call `listener` with False at each loss of the key, and with True when it is back."""
+        """Call `listener` with False when the key is lost, and with True when it is re-created."""
         self._thread.post(partial(self._core.on_change, partial(_call_in_thread, listener)))
 
     def update(self, value: Data) -> None:
-        """Change the value. Even if this fails, a lost key is put back with the new value.
+        """Change the value. Even if this fails, a lost key is re-created with the new value.
 
         Raises:
-            NotApplied: The key is not registered at present, or the write was not applied.
+            NotApplied: The key is not currently registered, or the write was not applied.
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was executed, but its response is gone.
+            ResultLost: The write was executed, but its response is lost.
         """
         self._thread.run(self._core.update(value))
 
     def close(self) -> None:
-        """End the key. If no member responds, it expires after its TTL."""
+        """Delete the key. If no member responds, it expires after its TTL."""
         self._thread.finish(self._core.close)
 
     def __enter__(self) -> "Registration":

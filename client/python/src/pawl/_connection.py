@@ -1,7 +1,8 @@
-"""The engine of a client, and its retry loop: the choice of a member, the login, the session.
+"""The client's engine and its retry loop, including failover, login and the session.
 
-A *call* is one request with all its *attempts*. A *handle* is a long-lived object, such as a lock,
-a wait or a view. An error is *transient* if a handle goes on after it: see docs/lock-protocol.md.
+A *call* is one request together with all its *attempts*. A *handle* is a long-lived object, such as
+a lock, a pending lock request or a view. An error is *transient* if handles keep retrying after it.
+See docs/lock-protocol.md.
 """
 
 import asyncio
@@ -25,13 +26,13 @@ from ._watches import Watches
 
 Listener = Callable[[bool], object]
 
-_SLOTS = 64  # The slots of a session. A write uses the one with the number of its channel.
-_POOL = 8  # The channels for calls. The renewals and the two streams have their own.
-_SLOW = 0.05  # The seconds after which a cancelled attempt counts against its member.
-_RESTART_DELAY = 0.1  # The seconds after which a loop that has died is started again.
-_USABLE = 0.9  # The part of the timeout in which an attempt may begin.
+_SLOTS = 64  # The number of session slots. A write uses the slot with its channel's number.
+_POOL = 8  # The number of channels for calls. Renewals and the two streams have dedicated ones.
+_SLOW = 0.05  # An attempt that is cancelled after this many seconds causes a failover.
+_RESTART_DELAY = 0.1  # The delay in seconds before a crashed loop is restarted.
+_USABLE = 0.9  # The fraction of the timeout during which a new attempt may start.
 
-# These are names of errors, from docs/reference/errors.md.
+# These are error names from docs/reference/errors.md.
 _BAD_LOGIN = ("AUTH_FAILED", "NO_PASSWORD_USER")
 _STALE_LOGIN = ("INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "USER_EMPTY")
 _STALE_SESSION = ("SESSION_ENDED", "OLD_SEQUENCE", "REUSED_SEQUENCE")
@@ -43,7 +44,7 @@ _BAD_REQUEST = (Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED)  # A quick retry
 
 
 def is_transient(error: errors.PawlError) -> bool:
-    """Return whether a handle, such as a wait or a view, goes on after this error."""
+    """Return whether a handle, such as a lock request or a view, retries after this error."""
     if isinstance(error.__cause__, Failure) and error.__cause__.is_transient:
         return True
     transient = errors.Unavailable | errors.MaybeApplied | errors.ResultLost
@@ -58,11 +59,11 @@ class _Session:
 
 @dataclass
 class _Write:
-    """What the attempts of one write have in common."""
+    """The state shared by all attempts of one write."""
 
     headers: Headers | None = None
     check: Callable[[], None] = lambda: None
-    sequence: int = 0  # It stays 0 in a read.
+    sequence: int = 0  # The sequence number, or 0 for a read.
     session: _Session | None = None
     is_uncertain: bool = False  # An attempt may have been applied.
 
@@ -97,7 +98,7 @@ class Flag:
 
 
 class Loop:
-    """A task of the engine. If an exception or a foreign cancellation ends it, it starts again."""
+    """A background task that is restarted if it crashes or is cancelled by other code."""
 
     def __init__(
         self, connection: "Connection", name: str, run: Callable[[], Coroutine[Any, Any, None]]
@@ -117,7 +118,8 @@ class Loop:
 
     def _on_stream_done(self, task: asyncio.Task[None]) -> None:
         error = asyncio.CancelledError() if task.cancelled() else task.exception()
-        if error and not self._is_stopped:  # An event loop that shuts down ends within the delay.
+        if error and not self._is_stopped:
+            # If the event loop is shutting down, it stops before the restart delay has passed.
             task.get_loop().call_later(_RESTART_DELAY, self._restart, error)
 
     def _restart(self, error: BaseException) -> None:
@@ -135,24 +137,24 @@ class Connection:
 
     def __init__(self, settings: Settings) -> None:
         self.timeout = settings.timeout
-        self.idle_timeout = max(self.timeout, 0.3)  # In seconds. A stream fails after it.
-        self.end: errors.NotApplied | None = None  # Why no call can be made any more.
+        self.idle_timeout = max(self.timeout, 0.3)  # In seconds. A stream idle for this long fails.
+        self.end: errors.NotApplied | None = None  # Why the client has terminated, if it has.
         self.on_end: set[Callable[[], object]] = set()
         self._settings = settings
         self._served_at = self._warned_at = -math.inf
         self._is_closed = False
-        self._cluster_id = ""  # It is empty until the cluster is reached.
-        self._is_pawl = False  # The cluster has responded as etcd would not.
-        self._token: str | None = None  # None needs a login. Empty while authentication is off.
+        self._cluster_id = ""  # Empty until the first response.
+        self._is_pawl = False  # A response has shown that the server is pawl and not etcd.
+        self._token: str | None = None  # None if a login is needed; empty if authentication is off.
         self._session: _Session | None = None
         self._logging_in, self._opening = asyncio.Lock(), asyncio.Lock()
         self._sequences = itertools.count(_SLOTS, _SLOTS)
         self._channels: list[Channel] = []
-        # The pool has the first channels. It is a stack, so that few connections are opened.
+        # The first channels form the pool, which is a stack so that few connections are opened.
         self._idle = [self.new_channel() for _ in range(_POOL)]
         self._idle.reverse()
-        self._calling = asyncio.Semaphore(_POOL)  # Each holder finds a channel in `_idle`.
-        self._revoking = asyncio.Semaphore(_POOL - 1)  # One channel stays for the other calls.
+        self._calling = asyncio.Semaphore(_POOL)  # Each permit guarantees a channel in `_idle`.
+        self._revoking = asyncio.Semaphore(_POOL - 1)  # Reserve one channel for other calls.
         self._tasks: set[asyncio.Task[Any]] = set()
         self._revocations: set[asyncio.Task[None]] = set()
         self.listening, self.reachable = asyncio.Lock(), Flag(self)
@@ -165,7 +167,7 @@ class Connection:
         return channel
 
     def check(self) -> None:
-        """Raise a copy of the error with which the client has ended, if it has."""
+        """Raise a copy of the error that terminated the client, if there is one."""
         if self.end:
             raise type(self.end)(*self.end.args)
 
@@ -178,10 +180,10 @@ class Connection:
         headers: Headers | None = None,
         check: Callable[[], None] | None = None,
     ) -> Json:
-        """Retry a request until a member decides on it, or the timeout has passed.
+        """Retry a request until it has a definite result, or the timeout has passed.
 
-        A request must be idempotent, unless it `is_write`. `check` runs before each attempt,
-        and can end the call.
+        The request must be idempotent unless `is_write` is set. `check` runs before each attempt,
+        and can abort the call.
         """
         write = _Write(headers, check or self.check)
         start = now()
@@ -222,7 +224,7 @@ class Connection:
         raise errors.Unavailable(text)
 
     async def attempt(self, channel: Channel, path: str, body: Json, limit: float) -> Json:
-        """Make one attempt of at most `limit` seconds, without a wait for other calls."""
+        """Make one attempt of at most `limit` seconds, without queueing behind other calls."""
         async with self._logged_in(channel, path) as token:
             return await self._post(channel, path, body, token, limit=limit)
 
@@ -234,9 +236,9 @@ class Connection:
         receive: Callable[[Json], None],
         heartbeat: float = math.inf,
     ) -> errors.PawlError | None:
-        """Pass on the messages of one stream until it fails. Return a permanent error.
+        """Deliver the messages of one stream until it fails. Return the error if it is permanent.
 
-        `heartbeat` shortens the seconds between two heartbeats.
+        `heartbeat` can shorten the heartbeat interval, in seconds.
         """
 
         def accept(message: Json) -> None:
@@ -268,20 +270,20 @@ class Connection:
             await asyncio.sleep(random.uniform(0, 1))
 
     def warn(self, state: str, reason: object, failing_since: float = math.inf) -> None:
-        """Log at most one warning in each timeout, since thousands of waiters may fail together."""
+        """Log at most one warning per call timeout, since thousands of waiters may fail at once."""
         self._record_outage(failing_since)
         if not self.end and now() > self._warned_at + self.timeout:
             self._warned_at = now()
             log.warning("%s: %s", state, reason)
 
     async def back_off(self, attempts: int) -> None:
-        """Sleep for a random time if each endpoint has had an attempt."""
+        """Sleep for a random time if every endpoint has been tried."""
         rounds = attempts // len(self._settings.endpoints)
         if rounds > 0:
             await asyncio.sleep(random.uniform(0, 0.025 * 2 ** min(rounds, 5)))
 
     def start_loop(self, name: str, run: Callable[[], Coroutine[Any, Any, None]]) -> Loop:
-        """Run `run()` in the background until it returns or is stopped, or the client ends."""
+        """Run `run()` in the background until it returns, is stopped, or the client terminates."""
         return Loop(self, name, run)
 
     def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
@@ -294,11 +296,11 @@ class Connection:
         return task
 
     def revoke(self, lease: Lease) -> asyncio.Task[None]:
-        """Revoke a lease in a task of its own, so that a cancelled caller does not stop it."""
+        """Revoke a lease in a separate task, so that cancelling the caller does not stop it."""
 
         async def run() -> None:
             try:
-                async with self._revoking:  # The wait for a turn does not use up the timeout.
+                async with self._revoking:  # Queueing here does not use up the timeout.
                     await self.call("lease/revoke", {"ID": str(lease.id)}, check=lambda: None)
             except errors.PawlError as error:
                 is_gone = name_of(error) == "LEASE_NOT_FOUND" or type(error) is errors.OtherCluster
@@ -318,14 +320,14 @@ class Connection:
             notify()
 
     async def close(self) -> None:
-        """Wait for the revocations while members respond, and then end all tasks and channels."""
+        """Wait for revocations as long as members respond, then close all tasks and channels."""
         session, self._session = self._session, None
         try:
             while self._revocations:
                 await asyncio.wait(self._revocations, timeout=self.timeout)
                 if now() > self._served_at + self.timeout / 2:
                     break
-            if session:  # No other client waits for this lease to end, so the wait is short.
+            if session:  # No other client is waiting for the session's lease, so wait only briefly.
                 await asyncio.wait([self.revoke(session.lease)], timeout=self.timeout / 5)
         finally:
             tasks = self._tasks - {asyncio.current_task()}  # A listener may close its client.
@@ -352,14 +354,14 @@ class Connection:
             raise self._error(failure, _Write()) from failure
 
     async def _log_in(self, channel: Channel) -> str | None:
-        """Return the token, or None if the client has no user. One call logs in for all."""
+        """Return the token, or None if the client has no user. Concurrent calls share a login."""
         if self._settings.user and self._token is None:
             is_of_pool = channel.number < _POOL
             if is_of_pool:
                 async with self._logging_in:
                     if self._token is None:
                         self._token = await self._authenticate(channel)
-            else:  # The renewals and the streams do not wait for the login of a call.
+            else:  # Renewals and streams do not wait for another call's login.
                 self._token = await self._authenticate(channel)
         return self._token
 
@@ -392,7 +394,7 @@ class Connection:
     async def _write(
         self, channel: Channel, path: str, body: Json, token: str | None, write: _Write
     ) -> Json:
-        """Make one attempt of a write. It is uncertain from its start until a member decides."""
+        """Make one attempt at a write, which counts as uncertain until a member responds."""
         was_uncertain = write.is_uncertain
         if not was_uncertain:  # A new session has no record of an earlier attempt.
             write.session = await self._open_session(channel, token)
@@ -409,7 +411,7 @@ class Connection:
                 channel, path, body, token, headers, is_retryable=bool(write.session)
             )
         except Failure as failure:
-            if failure.outcome == "failed":  # It is the result of all attempts.
+            if failure.outcome == "failed":  # This outcome applies to all attempts.
                 write.is_uncertain = False
             elif failure.outcome == "not-applied":
                 write.is_uncertain = was_uncertain
@@ -432,7 +434,8 @@ class Connection:
                 route, path, body, headers, limit or self.timeout / 3, is_retryable=is_retryable
             )
         except asyncio.CancelledError:
-            # A caller with a short timeout of its own must also get away from a member that hangs.
+            # Fail over from a member that hangs, even if the caller's own short timeout always
+            # cancels the attempt first.
             if now() - start > _SLOW:
                 self._members.fail_over(route)
             raise
@@ -446,7 +449,7 @@ class Connection:
         return {name: value for name, value in headers.items() if value}
 
     def _accept(self, route: Route, response: Json) -> Json:
-        """Check the cluster id of a response: the first requests are sent without an id."""
+        """Check the cluster ID of a response, because the first requests are sent without one."""
         number = int(response["header"].get("cluster_id", 0))
         if number:
             self._cluster_id = self._cluster_id or f"{number:x}"
@@ -465,9 +468,9 @@ class Connection:
             self.reachable.set(False)
 
     def _allow_for_proxies(self, failure: Failure, path: str, write: _Write) -> None:
-        """Once the cluster is reached, an error without a name is from a proxy, and is transient.
+        """Treat unnamed errors as transient proxy errors, once the cluster has been reached.
 
-        So is a failed login, since the password has been right.
+        A failed login is then transient too, since the password was accepted before.
         """
         needs_pawl = path.startswith("pawl/") or bool(write.sequence)
         may_be_etcd = failure.code == Code.UNIMPLEMENTED and needs_pawl and not self._is_pawl
@@ -483,7 +486,7 @@ class Connection:
             self.stop(errors.OtherCluster(f"{failure}; after a recovery, connect again"))
             return False
         self._allow_for_proxies(failure, path, write)
-        if failure.name and not failure.may_retry:  # A refusal shows that the member serves.
+        if failure.name and not failure.may_retry:  # The member is serving requests.
             self._served_at = now()
         is_decided = failure.outcome in ("failed", "applied", "comparison-failed")
         if is_decided:
@@ -510,7 +513,7 @@ class Connection:
         return False
 
     def _error(self, failure: Failure, write: _Write) -> errors.PawlError:
-        """Return the error of a call that ends with this failure."""
+        """Return the exception for a call that ends with this failure."""
         if write.session and failure.outcome in ("applied", "comparison-failed"):
             lost = errors.ResultLost(failure.text)
             lost.succeeded = failure.outcome == "applied"

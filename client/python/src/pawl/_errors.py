@@ -1,4 +1,4 @@
-"""The errors. The type of an error tells what became of a write."""
+"""The exceptions. The type of an exception indicates the outcome of a write."""
 
 
 class PawlError(Exception):
@@ -10,7 +10,7 @@ class NotApplied(PawlError):
 
 
 class Fenced(NotApplied):
-    """The write was refused: its lock is not held, or the key needs the token of a lock."""
+    """The write was rejected: its lock is not held, or the key is under a guarded prefix."""
 
 
 class NotAcquired(NotApplied):
@@ -18,7 +18,7 @@ class NotAcquired(NotApplied):
 
 
 class Denied(NotApplied):
-    """The login has failed, or the user lacks a permission."""
+    """The login failed, or the user does not have a required permission."""
 
 
 class Unsupported(NotApplied):
@@ -26,7 +26,7 @@ class Unsupported(NotApplied):
 
 
 class OtherCluster(NotApplied):
-    """A member belongs to another cluster, as after a recovery. Connect again."""
+    """The cluster ID has changed, as it does after disaster recovery. Create a new client."""
 
 
 class Unavailable(NotApplied):
@@ -34,7 +34,7 @@ class Unavailable(NotApplied):
 
 
 class Compacted(NotApplied):
-    """The next changes are no longer stored. Read the keys again."""
+    """The next changes have been compacted. Read the keys again."""
 
 
 class MaybeApplied(PawlError):
@@ -42,11 +42,11 @@ class MaybeApplied(PawlError):
 
 
 class ResultLost(PawlError):
-    """The write was executed once, but its response is gone."""
+    """The write was executed once, but its response is no longer available."""
 
     succeeded: bool = True
     """False for a transaction whose comparison failed, so that `otherwise` was executed."""
 
 
 class LockLost(PawlError):
-    """A lock or a leadership was lost. The text has the reason."""
+    """A lock or a leadership was lost. The message gives the reason."""

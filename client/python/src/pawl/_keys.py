@@ -1,4 +1,4 @@
-"""Writes, and the reads of a range of keys: once, or followed through its changes."""
+"""Writes, range reads, and local copies of a range that a watch keeps up to date."""
 
 import time
 from collections.abc import Callable, Iterable
@@ -19,10 +19,10 @@ _PAGE_KEYS_MAX = 1000
 
 
 class Writer:
-    """The writes that a client and a lock have in common. Those of a lock are fenced.
+    """The write methods shared by `Client` and `Lock`. Writes through a lock are fenced.
 
-    Each write takes effect once, however often it must be sent. A write that is cancelled
-    may have been applied.
+    A write is never applied twice, however often it is retried. A write that is cancelled may have
+    been applied.
     """
 
     _connection: Connection
@@ -31,9 +31,9 @@ class Writer:
         """Set `key` to `value`, and return the revision of the write.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was applied, but its response is gone.
+            ResultLost: The write was applied, but its response is lost.
         """
         body = {"key": encode(key), "value": encode(value)}
         return types.revision_of(await self._write("kv/put", body))
@@ -42,9 +42,9 @@ class Writer:
         """Delete `key`. Return 1, or 0 if it did not exist.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was applied, but its response is gone.
+            ResultLost: The write was applied, but its response is lost.
         """
         return int((await self._write("kv/deleterange", {"key": encode(key)})).get("deleted", 0))
 
@@ -52,9 +52,9 @@ class Writer:
         """Delete all keys that begin with `prefix`, and return their number.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was applied, but its response is gone.
+            ResultLost: The write was applied, but its response is lost.
         """
         response = await self._write("kv/deleterange", types.prefix_range(prefix))
         return int(response.get("deleted", 0))
@@ -68,9 +68,9 @@ class Writer:
         """Execute `then` if all comparisons hold, or else `otherwise`, in one atomic step.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: It was executed, but its response is gone. `succeeded` tells the branch.
+            ResultLost: It was executed, but the response is lost. `succeeded` gives the branch.
             ValueError: A comparison has an unknown field or operator.
             TypeError: An operand or an operation has the wrong type.
         """
@@ -90,9 +90,9 @@ class Writer:
         client has changed the key meanwhile.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            Exception: What `function` has raised. Nothing was written.
+            Exception: Whatever `function` raised. Nothing was written.
         """
         old = await self._get(key)
         while True:
@@ -104,7 +104,7 @@ class Writer:
     async def _swap(
         self, key: Data, old: KeyValue | None, new: Data
     ) -> tuple[bool, KeyValue | None]:
-        """Put `new` if the key is still `old`. If it is not, return what it is now."""
+        """Put `new` if the key still equals `old`. Otherwise, return its current state."""
         unchanged = Compare(key, "mod_revision", "==", old.mod_revision if old else 0)
         try:
             result = await self.txn([unchanged], [Put(key, new)], [Get(key)])
@@ -145,7 +145,7 @@ async def read(connection: Connection, keys: Json) -> tuple[dict[str, KeyValue],
                 raise
             request, pairs = {**keys, "limit": request["limit"]}, {}
             continue
-        revision = request.setdefault("revision", types.revision_of(page))  # The first page's.
+        revision = request.setdefault("revision", types.revision_of(page))  # Use the first page's.
         pairs.update((pair.key, pair) for pair in map(types.parse_pair, page.get("kvs", ())))
         if not page.get("more"):
             return pairs, revision
@@ -168,7 +168,7 @@ class Mirror(Watch):
         self.position, self._current_at = self.revision, time.time()
 
     async def advance(self, *, to_newest: bool = False) -> None:
-        """Wait for the next revision, and apply it, or all that have arrived."""
+        """Wait for the next revision and apply it, or with `to_newest` all that have arrived."""
         while True:
             for event in await self.next():
                 pair = types.parse_pair(event["kv"])
@@ -179,7 +179,7 @@ class Mirror(Watch):
                 return
 
     def read_again(self) -> None:
-        """Have the next `advance()` read the keys, since changes may have been dropped."""
+        """Make the next `advance()` reread the keys, since changes may have been dropped."""
         self._unread.clear()
         self.close({"canceled": True})  # As after a compaction, `next()` then calls `_skip_gap()`.
 

@@ -1,4 +1,4 @@
-"""All leases of a client: one loop renews them, and one stream reports the keys of their locks."""
+"""Lease management: one loop renews all leases, and one stream reports on their lock keys."""
 
 import asyncio
 import base64
@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
 ENDED = "its lease has ended"
 UNLISTED = "its key was deleted while no member reported its changes"
-_BLOCK = 2**24  # The number of lease ids that one stream covers.
-_BATCH = 1000  # The most leases in one renewal.
-_ELECTION = 0.6  # The seconds that a renewal may need while the cluster replaces its leader.
+_BLOCK = 2**24  # The number of lease IDs that one Subscribe stream covers.
+_BATCH = 1000  # The maximum number of leases in one renewal call.
+_ELECTION = 0.6  # How many seconds a renewal may take during a leader election.
 
 
 @dataclass
@@ -32,12 +32,13 @@ class Lease:
     id: int
     ttl: float
     renewed_at: float  # When the last successful grant or renewal was sent.
-    notify: Callable[[], None] = lambda: None  # It runs after each change, and after the TTL.
-    end: str = ""  # Why the lease, or the key of its lock, has ended.
+    notify: Callable[[], None] = lambda: None  # Called after each change, and when the TTL passes.
+    end: str = ""  # Why the lease ended or its lock key was deleted.
     token: int = 0  # The fencing token of that key.
-    acquired_at: float = math.inf  # When Acquire has last returned that key.
-    holder_token: int = 0  # It is 0 until the grant.
-    reports: dict[int, Json] = field(default_factory=dict)  # The present stream's, by token.
+    acquired_at: float = math.inf  # When Acquire last returned that key.
+    holder_token: int = 0  # 0 until the lock is granted.
+    # The current stream's reports, by token.
+    reports: dict[int, Json] = field(default_factory=dict)
     error: PawlError | None = None  # Why no reports can arrive.
 
     @property
@@ -49,12 +50,12 @@ class Lease:
         return self.renewed_at + self.ttl - now()
 
     def is_due_soon(self) -> bool:
-        """A lease joins a renewal early, so that the leases gather in few calls."""
+        """Whether to renew the lease early, so that renewals are batched into few calls."""
         return self.time_left() < self.ttl * 5 / 6
 
 
 class Leases:
-    """The sections "Leases" and "Subscribe" of docs/lock-protocol.md have the rules."""
+    """All leases of a client. See "Leases" and "Subscribe" in docs/lock-protocol.md."""
 
     def __init__(self, connection: "Connection") -> None:
         self._connection = connection
@@ -64,10 +65,11 @@ class Leases:
         self._leases: dict[int, Lease] = {}
         self._shortest_ttl = math.inf
         self._timers: list[Loop] = []
-        self._n_timeouts = 0  # The attempts to renew that have reached their limit, in a row.
+        self._n_timeouts = 0  # The number of consecutive renewal attempts that timed out.
         self._stream: Loop | None = None
-        self._listed = 0  # The revision of the present stream's list; 0 until that is complete.
-        self._reported_at = -math.inf  # The last message of a stream whose list is complete.
+        # The revision of the current stream's initial list; 0 until it is complete.
+        self._listed = 0
+        self._reported_at = -math.inf  # When a stream with a complete list last sent a message.
 
     async def grant(self, ttl: float, delay: float, notify: Callable[[], None]) -> Lease:
         exact = {"pawl-exact-ttl": "true"}
@@ -86,7 +88,8 @@ class Leases:
     def keep(self, lease: Lease) -> Lease:
         """Renew `lease` until it ends or is forgotten."""
         self._leases[lease.id] = lease
-        if lease.ttl < self._shortest_ttl:  # The loops restart: they may wait beyond this TTL.
+        if lease.ttl < self._shortest_ttl:
+            # Restart the loops, because they may be waiting for longer than this TTL.
             self._shortest_ttl = lease.ttl
             for timer in self._timers:
                 timer.stop()
@@ -110,14 +113,14 @@ class Leases:
         self._apply_report(lease)
 
     def confirmation_left(self, lease: Lease) -> float:
-        """Return the seconds until the confirmation of its key expires. Any thread may ask."""
+        """Return the seconds until the confirmation of the lock key expires. Thread-safe."""
         newest = max(lease.acquired_at, self._reported_at)
         return newest + lease.ttl + self._connection.idle_timeout - now()
 
     async def _expire(self) -> None:
-        """Notify the owner of each lease whose time or confirmation has run out."""
+        """Notify the owner of each lease whose TTL or confirmation has expired."""
         while not self._connection.end:
-            delay = min(self._shortest_ttl / 3, 1)  # Timers stand still while the machine sleeps.
+            delay = min(self._shortest_ttl / 3, 1)  # Timers stop while the machine is suspended.
             for lease in list(self._leases.values()):
                 left = min(lease.time_left(), self.confirmation_left(lease))
                 if left > 0:
@@ -137,7 +140,7 @@ class Leases:
                     await self._renew([lease for lease in leases if lease.is_due_soon()])
             except PawlError as error:
                 self._connection.warn("leases are not renewed", error, due_at)
-                # An attempt that has waited for an unresponsive member has had its backoff.
+                # Time spent waiting for an unresponsive member counts towards the backoff.
                 await asyncio.sleep(began + random.uniform(0, backoff) - now())
             else:
                 await asyncio.sleep(max(backoff, min(due_at - now(), 3 * backoff)))
@@ -148,15 +151,19 @@ class Leases:
             batch, sent = leases[start : start + _BATCH], now()
             result = await self._attempt(batch)
             for lease, ttl in zip(batch, map(int, result.get("ttls", ())), strict=False):
-                lease.notify()  # A late response must not bring a lock back.
+                lease.notify()  # A late response must not revive a lost lock.
                 if ttl > 0:
                     lease.renewed_at = sent
-                elif ttl == 0:  # A negative one means that nothing is known.
+                elif ttl == 0:  # A negative TTL means that the lease's state is unknown.
                     lease.end = lease.end or ENDED
                 lease.notify()
 
     async def _attempt(self, batch: list[Lease]) -> Json:
-        """Leave time for another attempt within the shortest TTL, unless that starves the rest."""
+        """Make one attempt to renew a batch of leases.
+
+        The timeout leaves room for a retry within the shortest TTL, unless such a short timeout
+        would prevent the other leases from being renewed.
+        """
         shortest = self._limit_for(self._shortest_ttl)
         longest = self._limit_for(max(lease.ttl for lease in batch))
         limit = min(shortest * 2**self._n_timeouts, longest)
@@ -172,7 +179,7 @@ class Leases:
         return result
 
     def _limit_for(self, ttl: float) -> float:
-        """Return the seconds for one attempt to renew a lease with this TTL."""
+        """Return the timeout in seconds for one attempt to renew a lease with this TTL."""
         return max(min(ttl / 3, self._connection.timeout), _ELECTION)
 
     async def _subscribe(self) -> None:

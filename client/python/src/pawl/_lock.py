@@ -1,4 +1,4 @@
-"""A lock or a leadership: its lease, the wait for it, and the notice of its loss."""
+"""Locks and leaderships: managing the lease, waiting for the grant, and detecting a loss."""
 
 import asyncio
 import getpass
@@ -20,7 +20,8 @@ from ._leases import UNLISTED, Lease
 from ._types import Data, Json, KeyValue, decode, encode, to_text
 
 _POSITION_LOST = ("LEASE_NOT_FOUND", "LOCK_LOST")
-_RESERVED = "pawl-lock: "  # The prefix of the values that pawl writes for a mode or a break.
+# The prefix of the values that pawl writes for a lock mode or a broken lock.
+_RESERVED = "pawl-lock: "
 
 
 def default_owner() -> str:
@@ -32,15 +33,15 @@ def default_owner() -> str:
 
 
 class Lock(Writer):
-    """A lock, from `Client.lock()`. Its writes are refused unless it is held when they apply.
+    """A lock, as returned by `Client.lock()`. Its writes are applied only while it is held.
 
-    `async with` acquires and releases it. A loss cancels the task that is inside the block,
-    and the block raises `LockLost`. `await` only acquires it, and cancels nothing.
+    `async with` acquires and releases the lock. If the lock is lost, the task inside the block is
+    cancelled, and the block raises `LockLost`. `await` only acquires the lock, and cancels nothing.
 
     Raises:
-        NotAcquired: The lock was not free within its timeout, or `release()` has ended the wait.
+        NotAcquired: The lock was not free within its timeout, or `release()` cancelled the wait.
         Unavailable: The timeout has passed while no member served the request.
-        NotApplied: The request was refused, as with `Denied`, `Unsupported` or `OtherCluster`.
+        NotApplied: The request was rejected (e.g. `Denied`, `Unsupported` or `OtherCluster`).
         LockLost: The lock was lost before the end of the block.
         RuntimeError: The object was used for another block, or for a wait that has failed.
     """
@@ -66,17 +67,18 @@ class Lock(Writer):
         if not ttl > 0 or has_negative_time:
             raise ValueError("ttl must be positive, and timeout and delay must not be negative")
         self.name = to_text(name)
-        self.key, self.token, self.holder_token = "", 0, 0  # The grant sets these.
+        # These are set when the lock is granted.
+        self.key, self.token, self.holder_token = "", 0, 0
         self._connection = connection
         self._request = {"name": encode(name), **mode}
         self._ttl, self._timeout, self._delay = ttl, timeout, delay
-        self._loop: asyncio.AbstractEventLoop | None = None  # It is None until the wait begins.
+        self._loop: asyncio.AbstractEventLoop | None = None  # None until the wait begins.
         self._lease: Lease | None = None
         self._changed = asyncio.Event()
         self._owner: object = None  # A weak reference to the blocking lock, until the release.
         self._revocation: asyncio.Task[None] | None = None
-        # The first item tells how the lock ended: by a loss, or with None by a release. It is
-        # a list because any thread may notice the end, and append() is atomic.
+        # The first item records how the lock ended: a LockLost for a loss, or None for a release.
+        # This is a list because any thread may detect the end, and append() is atomic.
         self._ends: list[LockLost | None] = []
         self._ended = asyncio.Event()
         self._expiry = self._lost(f"no member has renewed its lease for {ttl:g} s")
@@ -85,12 +87,12 @@ class Lock(Writer):
         )
         self._inside: asyncio.Task[Any] | None = None  # The task in `async with`.
         self._was_entered = False
-        self._earlier_cancels = 0  # Those of that task before the block.
+        self._earlier_cancels = 0  # That task's cancellation count before the block.
         self._has_cancelled = False  # A loss has cancelled that task.
 
     @property
     def is_held(self) -> bool:
-        """Whether the lock is held, as far as this process can know. False is final."""
+        """Whether the lock is held, as far as this process knows. Once false, it stays false."""
         self._detect_loss()
         return bool(self.token) and not self._ends
 
@@ -107,12 +109,12 @@ class Lock(Writer):
         return not self.is_held
 
     async def proclaim(self, value: Data) -> None:
-        """Change the value of a leader, with a fenced write. The token stays.
+        """Change the leader's value with a fenced write. The token does not change.
 
         Raises:
-            NotApplied: Nothing was written, as with `Fenced`, `Denied` or `Unavailable`.
+            NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was applied, but its response is gone.
+            ResultLost: The write was applied, but its response is lost.
             ValueError: This is not a leadership, or the value begins with "pawl-lock: ".
         """
         if "campaign" not in self._request or to_text(value).startswith(_RESERVED):
@@ -121,7 +123,7 @@ class Lock(Writer):
         await self._write("kv/put", body)
 
     async def release(self) -> None:
-        """Release the lock. This may be called again, also after a loss, and never fails.
+        """Release the lock. This is idempotent, is safe after a loss, and never fails.
 
         If no member responds, a warning is logged, and the lock expires after its TTL.
         """
@@ -193,7 +195,7 @@ class Lock(Writer):
         return self
 
     async def _enqueue_and_wait(self, deadline: float) -> None:
-        """Enter the queue, and wait until the grant, the deadline, or the loss of the place."""
+        """Join the queue, and wait until the grant, the deadline, or the loss of the lock key."""
         connection, check = self._connection, self._check_wanted
         check()
         lease = self._lease or await connection.leases.grant(self._ttl, self._delay, self._notify)
@@ -209,7 +211,7 @@ class Lock(Writer):
             # While no reports arrive, only another Acquire can show a grant.
             if connection.leases.confirmation_left(lease) <= self._ttl / 3:
                 return
-            # After a pause or an outage, a grant may be old. It then waits for a renewal.
+            # After a pause or an outage, a grant may be outdated, so wait for a renewal first.
             if lease.is_granted and lease.time_left() > self._ttl / 3:
                 self.key, self.holder_token = decode(response["key"]), lease.holder_token
                 self.token = lease.token
@@ -239,12 +241,13 @@ class Lock(Writer):
         if not lease:
             return
         has_lost_contact = self.loss in (self._expiry, self._unconfirmed)
-        if self._delay and has_lost_contact:  # The delay is for this case: the lease must run out.
+        if self._delay and has_lost_contact:
+            # The lock-delay exists for this case, so the lease must be left to expire.
             self._connection.leases.forget(lease)
         else:
             self._revocation = self._connection.revoke(lease)
 
-    # ---- the end
+    # ---- release and loss
 
     def _start_release(self) -> None:
         self._owner = None
@@ -259,7 +262,7 @@ class Lock(Writer):
         self._start_release()
 
     def _end_hold(self) -> None:
-        """Make `is_held` false. The lease goes on, so no other client gets the lock yet."""
+        """Make `is_held` false, but keep the lease, so that no other client gets the lock yet."""
         self._detect_loss()
         self._end(None)
 
@@ -272,7 +275,7 @@ class Lock(Writer):
             log.warning("the leader of %r has failed after its loss", self.name, exc_info=error)
 
     def _detect_loss(self) -> None:
-        """End a held lock if there is any sign of its loss. Any thread may call this."""
+        """Mark a held lock as lost if there is any sign of a loss. Thread-safe."""
         if not self.token:
             return
         lease = self._lease  # The event loop may drop it meanwhile.
@@ -289,7 +292,7 @@ class Lock(Writer):
         if not self._ends:
             self._ends.append(loss)
             if self._loop and not self._loop.is_closed():
-                # In a callback the task is suspended, so it gets the cancellation in the block.
+                # The task is suspended during a callback, so it is cancelled inside the block.
                 self._loop.call_soon_threadsafe(self._handle_end)
 
     def _handle_end(self) -> None:
@@ -302,7 +305,7 @@ class Lock(Writer):
         self._announce_end()
 
     async def _look_up_break(self, loss: LockLost) -> None:
-        """Put the reason of a break into `loss`, if the history of the key has one."""
+        """Add to `loss` the reason why the lock was broken, if the key's history has one."""
         with suppress(PawlError, LookupError, asyncio.TimeoutError):
             async with time_limit(min(self._connection.timeout, self._ttl) / 3):
                 body = {"key": encode(self.key), "limit": 1}

@@ -1,4 +1,4 @@
-"""The choice of a member: see "Failover" in docs/lock-protocol.md."""
+"""Member selection: see "Failover" in docs/lock-protocol.md."""
 
 import asyncio
 import math
@@ -21,25 +21,26 @@ class Members:
         self._connection = connection
         self._members = [Member(url, self._watch) for url in urls]
         self._channels = {member: connection.new_channel() for member in self._members}
-        self._probes: dict[Member, asyncio.Task[None]] = {}  # Those that are in flight.
+        self._probes: dict[Member, asyncio.Task[None]] = {}  # The probes in flight.
         self._watched: set[Member] = set()
         self.route = Route(self._members, 0)
 
     def fail_over(self, route: Route) -> None:
-        """Go on to the next member. An unresponsive one is skipped until it answers a probe."""
-        if self.route is not route:  # Another call has moved on already.
+        """Fail over to the next member. An unresponsive one is skipped until it answers a probe."""
+        if self.route is not route:  # Another call has already failed over.
             return
         numbers = range(route.number + 1, route.number + 1 + len(self._members))
         routes = [Route(self._members, number) for number in numbers]
         self.route = min(routes, key=self._failover_rank)
         for other in routes:
-            # Other machines may have died with this one. Their timeouts must not add up.
+            # Other machines may have failed too. Probe them now, so that their timeouts do not add
+            # up.
             may_be_dead_too = route.member.is_unresponsive and other is not self.route
             if other.member.is_unresponsive or may_be_dead_too:
                 self._probe(other, keeps_connection=False)
 
     def _failover_rank(self, route: Route) -> tuple[bool, bool]:
-        """Return a key that sorts the unresponsive members last, after those with an open probe."""
+        """Return a sort key that puts members with a pending probe late, unresponsive ones last."""
         return route.member.is_unresponsive, route.member in self._probes
 
     def _watch(self, route: Route) -> None:
@@ -54,9 +55,11 @@ class Members:
             quiet_since = max(member.waiting_since(), member.heard_at)
             until_probe = quiet_since + delay * 2**member.n_probes - now()
             if until_probe > 0:
-                await asyncio.sleep(min(until_probe, delay))  # A prompt response ends the doubling.
+                # A prompt response resets the probe backoff.
+                await asyncio.sleep(min(until_probe, delay))
                 continue
-            if self.route.member is member:  # The client may have come back by a newer route.
+            if self.route.member is member:
+                # The client may have returned to this member by a newer route.
                 route = self.route
             if await self._responds(route):
                 continue
@@ -65,7 +68,7 @@ class Members:
             if self.route.member is member:
                 self.fail_over(self.route)
             member.interrupt()
-            await asyncio.sleep(delay)  # A write without a sequence may have stayed.
+            await asyncio.sleep(delay)  # A write without a sequence number may still be pending.
         self._watched.remove(member)
 
     async def _responds(self, route: Route) -> bool:

@@ -1,4 +1,4 @@
-"""The fixtures. pytest finds them through the entry point of this package."""
+"""The pytest fixtures, which pytest finds through this package's entry point."""
 
 import os
 from collections.abc import Iterator

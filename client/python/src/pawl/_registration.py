@@ -1,4 +1,4 @@
-"""A key that ends with its process: see "Register a key" in docs/lock-protocol.md."""
+"""Ephemeral keys: see "Register a key" in docs/lock-protocol.md."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator
@@ -15,17 +15,17 @@ from ._types import Data, KeyValue, encode, first_pair, revision_of, to_text
 
 
 def _no_lease(ttl: float) -> Lease:
-    """Return what a registration has before its grant and after its end: an ended lease, id 0."""
+    """Return a placeholder for a registration without a lease: an ended lease with ID 0."""
     return Lease(0, ttl, 0, end=ENDED)
 
 
 class Registration:
-    """A key that is renewed, and put back after a loss. From `Client.register()`.
+    """An ephemeral key that is re-created if it is lost. See `Client.register()`.
 
     Raises:
-        NotApplied: The first put was not applied, as with `Fenced`, `Denied` or `Unavailable`.
+        NotApplied: The first put was not applied (e.g. `Fenced`, `Denied` or `Unavailable`).
         MaybeApplied: It is unknown whether it was applied.
-        ResultLost: It was applied, but its response is gone. After each error the key is ended.
+        ResultLost: It was applied, but its response is lost. Any error closes the registration.
     """
 
     def __init__(self, connection: Connection, key: Data, value: Data, ttl: float) -> None:
@@ -34,7 +34,7 @@ class Registration:
         self._connection, self._key, self._value = connection, to_text(key), encode(value)
         self._mirror = Mirror(connection, {"key": encode(key)})
         self._lease = _no_lease(ttl)
-        self._revision = 0  # That of the newest known state of the key; 0 before the first.
+        self._revision = 0  # The revision of the key's latest known state, or 0.
         self._stored: KeyValue | None = None  # The key at that revision, if it exists.
         self._registered = Flag(connection)
         self._writing, self._changed = asyncio.Lock(), asyncio.Event()
@@ -43,32 +43,33 @@ class Registration:
 
     @property
     def is_registered(self) -> bool:
-        """Whether the key exists and belongs to this registration, as far as it can know."""
+        """Whether the key exists and belongs to this registration, as far as the client knows."""
         lease, stored = self._lease, self._stored
         is_own = stored is not None and stored.lease == lease.id
         return is_own and not lease.end and lease.time_left() > 0
 
     def on_change(self, listener: Listener) -> None:
-        """Call `listener` with False at each loss of the key, and with True when it is back."""
+        """Call `listener` with False when the key is lost, and with True when it is re-created."""
         self._registered.listen(listener)
 
     async def update(self, value: Data) -> None:
-        """Change the value. Even if this fails, a lost key is put back with the new value.
+        """Change the value. Even if this fails, a lost key is re-created with the new value.
 
         Raises:
-            NotApplied: The key is not registered at present, or the write was not applied.
+            NotApplied: The key is not currently registered, or the write was not applied.
             MaybeApplied: It is unknown whether the write was applied.
-            ResultLost: The write was executed, but its response is gone.
+            ResultLost: The write was executed, but its response is lost.
         """
         self._value = encode(value)
-        async with self._writing:  # A put back with the previous value may be in flight.
+        async with self._writing:
+            # The key may be in the process of being re-created with the previous value.
             while self.is_registered:
                 if await self._put(self._stored):
                     return
-        raise NotApplied(f"key {self._key!r} is not registered at present")
+        raise NotApplied(f"key {self._key!r} is not currently registered")
 
     async def close(self) -> None:
-        """End the key. If no member responds, it expires after its TTL."""
+        """Delete the key. If no member responds, it expires after its TTL."""
         if revocation := self._end():
             await asyncio.wait([revocation], timeout=self._connection.timeout)
 
@@ -112,7 +113,7 @@ class Registration:
             raise
 
     async def _recreate(self) -> None:
-        """Do the next step that a lost key needs, or else wait for a change."""
+        """Take the next step towards re-creating a lost key, or else wait for a change."""
         if self._lease.end:
             await self._grant()
         elif not self._stored:
@@ -126,7 +127,7 @@ class Registration:
         self._lease = await self._connection.leases.grant(self._lease.ttl, 0, self._notify)
 
     async def _put(self, old: KeyValue | None, *, is_first: bool = False) -> bool:
-        """Put the newest value if the key is still `old`. So a delayed request has no effect."""
+        """Put the latest value if the key still equals `old`, so a delayed request is harmless."""
         if self._is_closed:
             raise NotApplied(f"the registration of key {self._key!r} is closed")
         key, lease = self._mirror.keys, self._lease
@@ -146,7 +147,7 @@ class Registration:
         return bool(response.get("succeeded"))
 
     def _learn(self, revision: int, stored: KeyValue | None) -> None:
-        if revision >= self._revision:  # Responses and the watch have no order between them.
+        if revision >= self._revision:  # Responses and watch events can arrive in any order.
             self._revision, self._stored = revision, stored
             self._notify()
 

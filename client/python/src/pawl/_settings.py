@@ -1,4 +1,4 @@
-"""The options of a client, completed from the variables of pawlctl."""
+"""Client options, with defaults from pawlctl's environment variables."""
 
 import os
 import pathlib
@@ -86,8 +86,8 @@ def _parse_endpoint(text: str, wants_tls: bool) -> str:
 
 
 def _reloading_context(files: list[str], skips_verify: bool) -> ssl.SSLContext:
-    """Return a context that gives each connection the present files, or the last good ones."""
-    # The program may change its directory.
+    """Return a context that reloads the files for each connection, or uses the last valid ones."""
+    # The program may change its working directory.
     ca, cert, key = (str(pathlib.Path(file).absolute()) if file else "" for file in files)
     good = _tls_context(ca, cert, key, skips_verify)
     loaded: list[bytes] = []  # The contents of the files at the last good reload.
@@ -102,7 +102,7 @@ def _reloading_context(files: list[str], skips_verify: bool) -> ssl.SSLContext:
             log.warning("the last good TLS files stay in use: %s", error)
         return good.wrap_bio(*arguments, **options)
 
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # By itself it trusts no CA.
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # This outer context trusts no CA.
     context.wrap_bio = wrap_bio  # type: ignore[method-assign]
     return context
 
@@ -112,7 +112,7 @@ def _tls_context(ca: str, cert: str, key: str, skips_verify: bool) -> ssl.SSLCon
         context = ssl.create_default_context(cafile=ca or None)
         if cert:
             context.load_cert_chain(cert, key or None)
-    except OSError as error:  # Its text does not name the file.
+    except OSError as error:  # The original message does not name the file.
         files = ", ".join(filter(None, (ca, cert, key)))
         raise ValueError(f"cannot load the TLS files {files}: {error}") from error
     # Since 3.13, Python by default rejects certificates that pawlctl accepts.

@@ -1,7 +1,8 @@
-"""The background thread that runs the asyncio client for the blocking one.
+"""The background thread in which the blocking client runs the asyncio client.
 
-Signal handlers and destructors may call in at any point, so there is no mutex. Under gevent and
-eventlet the thread is a greenlet; they may patch the standard library after this import.
+Signal handlers and destructors may call this code at any point, so it uses no mutex. Under gevent
+and eventlet, the thread is a greenlet. They may patch the standard library after this module has
+been imported.
 """
 
 import _thread
@@ -24,11 +25,11 @@ from ._types import T
 
 
 class _Loop(asyncio.SelectorEventLoop):
-    """An event loop that counts its turns, so that other threads can see whether it is blocked."""
+    """An event loop that counts its iterations, so other threads can tell if it is blocked."""
 
     def __init__(self) -> None:
         self.pid, self.iterations = os.getpid(), 0
-        # A forked child shares the parent's epoll, and would change it when it exits.
+        # Avoid epoll: a forked child would share the parent's instance, and modify it on exit.
         selector: Any = getattr(selectors, "PollSelector", selectors.SelectSelector)()
         self._select = selector.select
         selector.select = self._select_and_count
@@ -36,14 +37,15 @@ class _Loop(asyncio.SelectorEventLoop):
 
     def _select_and_count(self, timeout: float | None) -> object:
         events = self._select(timeout)
-        while os.getpid() != self.pid:  # A greenlet survives a fork. The sockets are the parent's.
+        while os.getpid() != self.pid:
+            # A greenlet survives a fork, but must not use the parent's sockets.
             time.sleep(3600)
         self.iterations += 1
         return events
 
 
 class _Tracer:
-    """Hides our loops from other greenlets, because asyncio allows one loop in a real thread."""
+    """Hides our event loops from other greenlets, because asyncio allows one per OS thread."""
 
     def __init__(self, greenlet: Any) -> None:
         self.hidden = weakref.WeakKeyDictionary[object, asyncio.AbstractEventLoop | None]()
@@ -64,18 +66,18 @@ class _Tracer:
 
 
 class LoopThread:
-    """An event loop in a daemon thread. `cleanup` runs at the close, or when the process exits."""
+    """An event loop in a daemon thread. `cleanup` runs on `close()` or when the process exits."""
 
     def __init__(self, cleanup: Callable[[], Coroutine[Any, Any, None]], timeout: float) -> None:
         self._cleanup = cleanup
         self._stall_timeout = min(
             max(timeout, 1), 3600
-        )  # Seconds without a turn mean a blocked loop.
+        )  # The loop counts as blocked after this many seconds without an iteration.
         self._loop = _Loop()
-        self._hub = 0  # The thread id of the greenlet that schedules all others.
+        self._hub = 0  # The thread ID of the hub, the greenlet that schedules all others.
         self._is_closed = False
         self._closing = asyncio.Event()
-        self._running = threading.Lock()  # It is held until the thread ends.
+        self._running = threading.Lock()  # Held until the thread exits.
         self._running.acquire()
         _thread.start_new_thread(self._main, ())
         atexit.register(self.close)
@@ -133,7 +135,7 @@ class LoopThread:
         return task.result()
 
     def wait_if_open(self, work: Coroutine[Any, Any, T]) -> T | None:
-        """Run a wait without a limit. Return None if the client is closed or forked."""
+        """Run `work` without a timeout. Return None if the client is closed or forked."""
         try:
             return self.run(work, is_wait=True)
         except NotApplied as error:
@@ -142,7 +144,7 @@ class LoopThread:
             raise
 
     def finish(self, end: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Run `end`, and wait for it where that is possible. Nothing cancels it."""
+        """Run `end`, and wait for it if possible. It is never cancelled."""
         done = threading.Lock()
         done.acquire()
 
@@ -155,19 +157,23 @@ class LoopThread:
     def close(self) -> None:
         self.post(self._closing.set)
         self._is_closed = True
-        if not self.is_forked and self._wait(self._running):  # A forked child lacks the thread.
+        if not self.is_forked and self._wait(self._running):
+            # The thread does not exist in a forked child.
             self._running.release()
             self._finalizer.cancel()
             atexit.unregister(self.close)
 
     def _may_block(self) -> bool:
-        """A destructor or handler may run in the loop or in the hub, which must never wait."""
+        """Return False in the event loop or the hub, where a destructor or handler may run.
+
+        Neither of them may ever block.
+        """
         is_loop = isinstance(asyncio._get_running_loop(), _Loop)
         return not is_loop and _thread.get_ident() != self._hub
 
     def _wait(self, done: threading.Lock, is_endless: bool = False) -> bool:
-        """Acquire `done`. Give up if the loop is blocked, as by a mutex that the caller holds."""
-        iterations = None  # Those of the loop before the last wait.
+        """Acquire `done`. Give up if the loop is blocked, for example on the caller's mutex."""
+        iterations = None  # The loop's iteration count before the last wait.
         while self._may_block() and not self._loop.is_closed():
             is_blocked = iterations == self._loop.iterations
             if is_blocked and not is_endless:
@@ -178,13 +184,16 @@ class LoopThread:
         return done.acquire(blocking=False)
 
     def _end_child(self) -> None:
-        """A child of multiprocessing skips atexit, and has not yet waited for its threads."""
+        """Close the client in a multiprocessing child, after waiting for the child's threads.
+
+        Such a child skips atexit, and has not yet joined its threads at this point.
+        """
         if multiprocessing.parent_process():
             threading._shutdown()  # type: ignore[attr-defined]
             self.close()
 
     def _hide_from_greenlets(self) -> None:
-        """Do nothing in a real thread, whose greenlet has no parent."""
+        """Hide the loop from other greenlets, unless this is an OS thread (no parent greenlet)."""
         greenlet = sys.modules.get("greenlet")
         if not greenlet:
             return
@@ -215,6 +224,6 @@ class LoopThread:
     async def _serve(self) -> None:
         await self._closing.wait()
         await self._cleanup()
-        # The calls of other threads fail now, each with the error that fits its outcome.
+        # Fail the pending calls of other threads, each with the error that matches its outcome.
         while calls := asyncio.all_tasks() - {asyncio.current_task()}:
             await asyncio.wait(calls)

@@ -49,7 +49,7 @@ class KeyValue:
     """A key with its value."""
 
     key: str
-    """Bytes that are not UTF-8 are kept as in file names, with `surrogateescape`."""
+    """The key. Bytes that are not UTF-8 are decoded with `surrogateescape`, like file names."""
     value: bytes
     create_revision: int
     """The revision that created the key. For a leader, this is its fencing token."""
@@ -58,7 +58,7 @@ class KeyValue:
     version: int
     """The number of puts since the key was created."""
     lease: int = 0
-    """The lease whose end deletes the key, or 0."""
+    """The ID of the lease to which the key is attached, or 0."""
 
     @property
     def text(self) -> str:
@@ -135,7 +135,7 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class LockKey:
-    """A holder or a waiter of a lock. The owner of a candidate is its value."""
+    """A holder or a waiter of a lock. In an election, `owner` is the candidate's value."""
 
     token: int
     owner: str
@@ -143,7 +143,7 @@ class LockKey:
 
 
 class Snapshot(Mapping[str, KeyValue]):
-    """The keys below a prefix at one revision, by whole key and sorted. It never changes."""
+    """An immutable mapping of the keys under a prefix at one revision, sorted by full key."""
 
     def __init__(self, pairs: Mapping[str, KeyValue], revision: int) -> None:
         self._pairs = dict(pairs)
@@ -216,7 +216,7 @@ class Delete:
 
 
 Operation = Get | Put | Delete
-"""A step of a transaction."""
+"""An operation in a transaction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,7 +227,7 @@ class TxnResult:
     """True if all comparisons held, so that `then` was executed."""
     revision: int
     results: tuple[KeyValue | int | None, ...]
-    """One for each operation that was executed."""
+    """One result for each operation that was executed."""
 
 
 _TARGETS = {

@@ -15,37 +15,41 @@ from ._types import Json, revision_of
 if TYPE_CHECKING:
     from ._connection import Connection, Loop
 
-_BACKLOG = 100  # The unread revisions at which a watch leaves the stream, until they are read.
-_REOPEN_DELAY = 0.05  # The seconds in which new watches gather for one new stream.
-_ALL_WATCHES = -1  # The id in a heartbeat.
+_BACKLOG = 100  # A watch with this many unread revisions is paused until they have been read.
+_REOPEN_DELAY = 0.05  # New watches are batched for this many seconds before the stream is reopened.
+_ALL_WATCHES = -1  # The watch ID in a heartbeat.
 _CATCH_UP_TIME = (
-    1  # The seconds for which a stream that must catch up has quick heartbeats, at least.
+    1  # The minimum time in seconds for which a catch-up stream has frequent heartbeats.
 )
 
 
 def _is_refusal(end: Json) -> bool:
-    """A running watch is refused too, if its login has ended or its permission is gone."""
+    """Return whether a watch was rejected.
+
+    That also happens to a running watch, if its login has expired or its permission was revoked.
+    """
     return bool(end.get("created")) or end.get("cancel_reason", "").startswith("rpc error")
 
 
 class Watch:
-    """The changes of a range of keys after `position`, for one consumer.
+    """The changes to a key range after `position`, for one consumer.
 
-    It *runs* once the present stream has created it, and has *caught up* when it has all changes
-    up to the revision of that time.
+    A watch is *running* once the current stream has created it. It has *caught up* when it has
+    received all changes up to the revision at which it was created.
     """
 
     def __init__(self, connection: "Connection", keys: Json, position: int = 0) -> None:
         self._connection, self._watches = connection, connection.watches
         self.keys, self.position = keys, position
-        self.id = 0  # It is 0 while the watch is not in the stream.
-        self.created_at: int | None = None  # The revision at which it began to run, if it runs.
+        self.id = 0  # 0 while the watch is not part of the stream.
+        self.created_at: int | None = None  # The revision at its creation, if it is running.
         self.changed = asyncio.Event()
         self._unread: deque[list[Json]] = deque()
         self._end: Json | PawlError | None = None  # The message or error that has ended it.
-        self._refusals = 0  # Those since it was last current.
-        self._current_at = time.time()  # The time of day at which it was last known to be current.
-        self._stale_since: float | None = None  # That time, once it has left the stream.
+        self._refusals = 0  # The number of rejections since it was last current.
+        self._current_at = time.time()  # The wall-clock time when it was last known to be current.
+        # That time, once it has been removed from the stream.
+        self._stale_since: float | None = None
 
     @property
     def is_running(self) -> bool:
@@ -57,7 +61,7 @@ class Watch:
 
     @property
     def stale_since(self) -> float | None:
-        """The time of day at which the consumer was last current, or None. Any thread may ask."""
+        """The wall-clock time when the consumer was last current, or None. Thread-safe."""
         current_at, stale_since = self._current_at, self._stale_since
         if stale_since is not None:
             return stale_since
@@ -67,7 +71,7 @@ class Watch:
     async def probe(self) -> None:
         """Read one key. That renews the login, or fails with a named error."""
         response = await self._connection.call("kv/range", {**self.keys, "limit": 1})
-        # A watch that begins in the future would stop the heartbeats of the whole stream.
+        # A watch that starts at a future revision would stop the heartbeats of the whole stream.
         self.position = min(self.position, revision_of(response))
 
     async def next(self) -> list[Json]:
@@ -93,7 +97,7 @@ class Watch:
         return self._unread.popleft()
 
     def close(self, end: Json | PawlError | None = None) -> None:
-        """Leave the stream. `next()` acts on `end`, and enters the stream again."""
+        """Remove the watch from the stream. `next()` handles `end`, and adds the watch again."""
         self._end = end
         self.created_at = None
         if self._stale_since is None:
@@ -120,17 +124,18 @@ class Watch:
         self.changed.set()
 
     async def _skip_gap(self, end: Json) -> None:
-        """Go on after changes that cannot be had any more. Only a subclass can do that."""
+        """Recover from changes that are no longer available. Only a subclass can do so."""
         if "compact_revision" in end:
             raise Compacted(f"the changes after revision {self.position} are compacted")
         raise NotApplied(f"the changes end at revision {self.position}: {end.get('cancel_reason')}")
 
 
 class Watches:
-    """The JSON API cannot change the watches of an open stream, so a change reopens it.
+    """The shared watch stream. It is reopened to change its watches, as the JSON API requires.
 
-    Constant changes must not starve the older watches. So if a stream ends before they have
-    caught up, the next one is *hurried*: it has quick heartbeats, and stays open until they have.
+    Frequent reopening must not starve the existing watches. If a stream is closed before they have
+    caught up, the next one is therefore a *catch-up stream*: it has frequent heartbeats, and stays
+    open until they have caught up.
     """
 
     def __init__(self, connection: "Connection") -> None:
@@ -138,11 +143,11 @@ class Watches:
         self._watches: dict[int, Watch] = {}
         self._ids = itertools.count(1)
         self._loop: Loop | None = None
-        # The rest describes the present stream.
+        # The remaining fields describe the current stream.
         self._opened_at = 0.0
-        self._uncreated: deque[int] = deque()  # The ids that await "created", in their order.
+        self._uncreated: deque[int] = deque()  # The IDs that await "created", in request order.
         self._is_catch_up, self._has_caught_up = False, True
-        self._outdated = asyncio.Event()  # Its watches are not the wanted ones.
+        self._outdated = asyncio.Event()  # The set of watches has changed since it was opened.
         self._may_end = asyncio.Event()  # It has served its watches, or has ended.
         connection.on_end.add(self._close_all)
 
@@ -169,7 +174,7 @@ class Watches:
             watch.close(error)
 
     async def _run(self) -> None:
-        """Open one stream after the other, for as long as there are watches."""
+        """Keep a stream open, reopening it as needed, as long as there are watches."""
         while self._watches:
             stream = self._connection.spawn(self._stream(self._begin()))
             stream.add_done_callback(self._on_stream_done)
@@ -182,12 +187,12 @@ class Watches:
                 stream.cancel()
             await asyncio.wait([stream])
             if not stream.cancelled():
-                stream.result()  # An exception ends this loop too, which then starts again.
+                stream.result()  # An exception also crashes this loop, which is then restarted.
             await self._connection.back_off(self._channel.failures)
         self._loop, self._has_caught_up = None, True
 
     def _begin(self) -> list[Json]:
-        """Forget the previous stream, and return the requests of the next."""
+        """Reset the state of the previous stream, and return the requests for the next one."""
         self._is_catch_up = not self._has_caught_up
         self._has_caught_up = False
         self._opened_at = now()
@@ -213,7 +218,8 @@ class Watches:
         self._outdated.set()
 
     def _receive(self, message: Json) -> None:
-        if message.get("created"):  # A refusal has no id, but these messages come in order.
+        if message.get("created"):
+            # A rejection has no ID, but these messages arrive in request order.
             number = self._uncreated.popleft()
         else:
             number = int(message.get("watch_id", 0))
@@ -230,7 +236,7 @@ class Watches:
                 self._may_end.set()
 
     def _has_served(self, message: Json, is_heartbeat: bool) -> bool:
-        """Return whether the running watches have had their turn, with this message."""
+        """Return whether, with this message, the running watches have made enough progress."""
         if "events" in message:  # A long backlog must not starve the new watches either.
             return now() > self._opened_at + _CATCH_UP_TIME
         if is_heartbeat:

@@ -38,7 +38,7 @@ def connect(
     """Return a client for `async with`. The options are those of `pawl.connect()`.
 
     Raises:
-        ValueError: An option is wrong, or a file for TLS cannot be loaded.
+        ValueError: An option is invalid, or a TLS file cannot be loaded.
     """
     return Client(Connection(_settings.resolve(endpoints, timeout, ca, cert, key, user, password)))
 
@@ -57,7 +57,7 @@ class Client(_keys.Writer):
         """Return `key` with its value, or None if it does not exist.
 
         Raises:
-            NotApplied: The read has failed, as with `Unavailable`, `Denied` or `OtherCluster`.
+            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `OtherCluster`).
         """
         return await self._get(key)
 
@@ -65,7 +65,7 @@ class Client(_keys.Writer):
         """Return all keys that begin with `prefix`, at one revision.
 
         Raises:
-            NotApplied: The read has failed, as with `Unavailable`, `Denied` or `OtherCluster`.
+            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `OtherCluster`).
         """
         return Snapshot(*await _keys.read(self._connection, types.prefix_range(prefix)))
 
@@ -74,7 +74,7 @@ class Client(_keys.Writer):
 
         Raises:
             Unsupported: The server is not pawl.
-            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+            NotApplied: The read failed for another reason (e.g. `Unavailable` or `Denied`).
         """
         request: Json = {"key": encode(key), "limit": 100}
         changes: list[Change] = []
@@ -99,8 +99,8 @@ class Client(_keys.Writer):
         """Return a lock for `async with` or `await`. See `pawl.Client.lock()` for the options.
 
         Raises:
-            ValueError: `ttl` is not positive, a time is negative, or `permits` is wrong.
-                `Lock` has the errors of the wait.
+            ValueError: `ttl` is not positive, a time is negative, or `permits` is invalid.
+                See `Lock` for errors raised while waiting.
         """
         if permits is not None and (shared or permits < 1):
             raise ValueError("permits must be at least 1, and a shared lock has none")
@@ -118,11 +118,11 @@ class Client(_keys.Writer):
         permits: int | None = None,
         owner: Data | None = None,
     ) -> Lock:
-        """Like `lock()`, but `NotAcquired` is raised at once if the lock is not free.
+        """Like `lock()`, but `NotAcquired` is raised immediately if the lock is not free.
 
         Raises:
-            ValueError: `ttl` is not positive, a time is negative, or `permits` is wrong.
-                `Lock` has the errors of the wait.
+            ValueError: `ttl` is not positive, a time is negative, or `permits` is invalid.
+                See `Lock` for errors raised while waiting.
         """
         return self.lock(
             name, ttl=ttl, timeout=0, delay=delay, shared=shared, permits=permits, owner=owner
@@ -133,7 +133,7 @@ class Client(_keys.Writer):
 
         Raises:
             Unsupported: The server is not pawl.
-            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+            NotApplied: The read failed for another reason (e.g. `Unavailable` or `Denied`).
         """
         return await self._inspect(name, 0)
 
@@ -142,7 +142,7 @@ class Client(_keys.Writer):
 
         Raises:
             Unsupported: The server is not pawl.
-            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+            NotApplied: The read failed for another reason (e.g. `Unavailable` or `Denied`).
         """
         keys = await self._inspect(name, 1)
         return keys[0] if keys else None
@@ -158,14 +158,15 @@ class Client(_keys.Writer):
     ) -> T:
         """Run `function(lock)` whenever this process leads the election `name`.
 
-        Other clients see `value` as the leader. A loss of the leadership cancels the function;
-        when it has ended, the next campaign begins. If it returns or fails while it leads, or
-        if this call is cancelled, the process resigns and the call ends in the same way.
+        Other clients see `value` as the leader's value. If the leadership is lost, the function is
+        cancelled, and the next campaign begins once it has exited. If the function returns or
+        raises while the process is the leader, or if this call is cancelled, the process resigns,
+        and the result or exception is passed on to the caller.
 
         Raises:
-            NotApplied: A campaign was refused, as with `Denied`, `Unsupported` or `OtherCluster`.
+            NotApplied: A campaign was rejected (e.g. `Denied`, `Unsupported` or `OtherCluster`).
             ValueError: `ttl` is not positive, or `delay` is negative.
-            Exception: What `function` has raised while it was leading.
+            Exception: Whatever `function` raised while the process was the leader.
         """
         while True:
             lock = self._candidate(name, value, ttl, delay)
@@ -182,17 +183,17 @@ class Client(_keys.Writer):
 
         Raises:
             Unsupported: The server is not pawl.
-            NotApplied: The read has failed otherwise, as with `Unavailable` or `Denied`.
+            NotApplied: The read failed for another reason (e.g. `Unavailable` or `Denied`).
         """
         response = await self._connection.call("pawl/election/leader", {"name": encode(name)})
         return types.parse_pair(response["kv"]) if "kv" in response else None
 
     async def observe(self, name: Data) -> AsyncGenerator[KeyValue | None, None]:
-        """Yield the present leader of an election, and then each new one. None is a vacancy.
+        """Yield the current leader of an election and then each new one, or None for no leader.
 
         Raises:
-            NotApplied: The client is closed, or a read was refused, as with `Denied` or
-                `OtherCluster`. An outage raises nothing.
+            NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
+                `OtherCluster`). An outage does not raise.
         """
         queue = types.prefix_range(types.to_bytes(name) + b"/")
         with closing(_keys.Mirror(self._connection, queue)) as mirror:
@@ -204,12 +205,12 @@ class Client(_keys.Writer):
                     await mirror.advance()
 
     async def changes(self, prefix: Data, after: int) -> AsyncGenerator[Event, None]:
-        """Yield each change below `prefix` after the revision `after`.
+        """Yield each change under `prefix` after the revision `after`.
 
         Raises:
-            Compacted: The next change is no longer stored.
-            NotApplied: The client is closed, or a read was refused, as with `Denied` or
-                `OtherCluster`. An outage raises nothing.
+            Compacted: The next change has been compacted.
+            NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
+                `OtherCluster`). An outage does not raise.
         """
         with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
             await self._connection.persist("a watch has not begun", watch.probe)
@@ -221,10 +222,10 @@ class Client(_keys.Writer):
                         yield Event(pair.key, pair.mod_revision, value)
 
     def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
-        """Return a key that ends with this process, for `async with` or `await`.
+        """Return an ephemeral key that lasts as long as this process, for `async with` or `await`.
 
         Raises:
-            ValueError: `ttl` is not positive. `Registration` has the errors of the put.
+            ValueError: `ttl` is not positive. See `Registration` for errors of the put.
         """
         return Registration(self._connection, key, value, ttl)
 
@@ -237,7 +238,7 @@ class Client(_keys.Writer):
         return View(self._connection, prefix)
 
     async def close(self) -> None:
-        """Release all locks, end all views and registrations, and close the connections."""
+        """Release all locks, close all views and registrations, and close the connections."""
         self._connection.stop(NotApplied("the client is closed"))
         await self._connection.close()
 
@@ -272,13 +273,13 @@ def _leader(name: Data, mirror: _keys.Mirror) -> KeyValue | None:
 
 
 class View:
-    """The keys below a prefix, kept up to date in the background. From `Client.view()`.
+    """A local copy of the keys under a prefix, kept up to date. See `Client.view()`.
 
-    `async for` yields the present snapshot, and then the newest one after each change, until
-    the view is closed. While no member responds, the view keeps its last snapshot.
+    `async for` yields the current snapshot, and then the latest one after each change, until the
+    view is closed. While no member responds, the view keeps its last snapshot.
 
     Raises:
-        NotApplied: The first read has failed, as with `Unavailable` or `Denied`. `async for` has
+        NotApplied: The first read failed (e.g. `Unavailable` or `Denied`). `async for` has
             the errors of `wait()`.
     """
 
@@ -296,7 +297,7 @@ class View:
         """The newest snapshot.
 
         Raises:
-            NotApplied: The view has failed permanently, as with `Denied` or `OtherCluster`.
+            NotApplied: The view has failed permanently (e.g. `Denied` or `OtherCluster`).
             RuntimeError: The view is not open yet.
         """
         if self._error:
@@ -307,12 +308,12 @@ class View:
 
     @property
     def is_current(self) -> bool:
-        """Whether a member keeps the snapshot up to date."""
+        """Whether a member is keeping the snapshot up to date."""
         return self.stale_since is None
 
     @property
     def stale_since(self) -> datetime | None:
-        """When the view was last known to be current. None while it is."""
+        """When the view was last known to be current, or None if it is current now."""
         since = self._mirror.stale_since
         return None if since is None else datetime.fromtimestamp(since, timezone.utc)
 
@@ -322,7 +323,7 @@ class View:
         Return None if `timeout` passes first, or if the view is closed.
 
         Raises:
-            NotApplied: The view has failed permanently, as with `Denied` or `OtherCluster`.
+            NotApplied: The view has failed permanently (e.g. `Denied` or `OtherCluster`).
             RuntimeError: The view is not open yet.
         """
         with suppress(asyncio.TimeoutError):
@@ -332,7 +333,7 @@ class View:
         return self.snapshot if self.snapshot.revision > after else None
 
     async def close(self) -> None:
-        """Stop following the changes."""
+        """Stop updating the view."""
         self._end()
         if self._loop:
             await asyncio.wait([self._loop.task])
@@ -363,13 +364,13 @@ class View:
             while True:
                 await self._mirror.advance(to_newest=True)
                 self._snapshot = Snapshot(self._mirror.pairs, self._mirror.revision)
-                self._changed.set()  # This wakes the present waiters, and no later ones.
+                self._changed.set()  # Wake the current waiters, but not later ones.
                 self._changed.clear()
         except PawlError as error:
             self._error = error
             self._end()
         finally:
-            self._mirror.read_again()  # This matters only if the loop has died.
+            self._mirror.read_again()  # This matters only after the loop has crashed.
 
     def _end(self) -> None:
         if not self._is_closed and isinstance(self._connection.end, OtherCluster):

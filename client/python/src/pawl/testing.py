@@ -16,14 +16,14 @@ _START_SECONDS = 60
 
 
 class Server:
-    """A pawld with one member, on a free port and in a temporary directory.
+    """A single-member pawld, on a free port and in a temporary directory.
 
-    The program is $PAWLD, or else pawld in $PATH. It gets `flags` as further arguments. The
-    server accepts calls when the constructor returns. Use `with`, or call `close()`.
+    The program is $PAWLD, or else pawld from $PATH. `flags` are passed to it as additional
+    arguments. The server is ready when the constructor returns. Use `with`, or call `close()`.
 
     Raises:
         FileNotFoundError: The program was not found.
-        RuntimeError: pawld has not started. The text has its log.
+        RuntimeError: pawld has not started. The message contains its log.
         Unavailable: pawld has started, but serves no call.
     """
 
@@ -52,7 +52,7 @@ class Server:
         return (self._directory / "log").read_text(errors="replace")
 
     def connect(self, timeout: float = 5) -> Client:
-        """Return a new client of this server, whatever the variables of pawlctl say.
+        """Return a new client for this server, ignoring pawlctl's environment variables.
 
         Raises:
             ValueError: `timeout` is not positive.
@@ -60,7 +60,7 @@ class Server:
         return connect(self.endpoint, timeout=timeout, user="")
 
     def close(self) -> None:
-        """End the server, and delete its data."""
+        """Stop the server, and delete its data."""
         if hasattr(self, "process"):
             self.process.kill()
             self.process.wait()
@@ -90,7 +90,7 @@ class Server:
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment
             )
         deadline = time.monotonic() + _START_SECONDS
-        # Only the log shows that it is this process that listens on the port.
+        # Only the log can show that the port belongs to this process, and not to another one.
         while "serves clients on" not in self.log:
             if self.process.poll() is not None or time.monotonic() > deadline:
                 if address in self.log and "in use" in self.log:

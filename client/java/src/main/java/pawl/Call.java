@@ -6,17 +6,17 @@ import java.util.HashSet;
 import java.util.Map;
 import java.util.Set;
 
-/** A request, and what its attempts have shown so far. One thread uses it. */
+/** A request, together with the state of its attempts so far. It is used by a single thread. */
 final class Call {
-  /** What may be done after an attempt that had no response. */
+  /** Determines whether the request may be retried after an attempt that got no response. */
   enum Kind {
     /** A read, or a request that does no harm if it is applied twice. */
     IDEMPOTENT,
-    /** A write with a sequence. It is retried, since the server applies it once. */
+    /** A write with a sequence number. It is retried, since the server applies it only once. */
     SEQUENCED_WRITE,
-    /** A write without a sequence. It is not retried. */
+    /** A write without a sequence number. It is not retried. */
     PLAIN_WRITE,
-    /** The response stays open after the first message. */
+    /** A streaming call, whose response stays open after the first message. */
     STREAM
   }
 
@@ -25,19 +25,19 @@ final class Call {
   final Map<String, String> headers = new HashMap<>();
   Kind kind = Kind.IDEMPOTENT;
 
-  /** The end of all attempts. */
+  /** The deadline for all attempts together. */
   Deadline deadline;
 
-  /** The time after which the next attempt is given up. */
+  /** The timeout for the next attempt. */
   Duration attemptLimit;
 
-  /** The limit doubles after each attempt that has reached it, up to this one. */
+  /** The maximum attempt timeout. The timeout doubles whenever an attempt times out. */
   final Duration maxAttemptLimit;
 
-  /** The bound of the backoff between two attempts. */
+  /** The maximum backoff between two attempts. */
   Duration maxBackoff;
 
-  /** Whether the call has a connection of its own, and so never waits for other calls. */
+  /** Whether the call has a dedicated connection, and so never waits for other calls. */
   boolean isUrgent;
 
   /** Whether this is a write, and one of its attempts may have been applied. */
@@ -46,10 +46,10 @@ final class Call {
   /** When the last attempt was sent. */
   Deadline sentAt;
 
-  /** The member of the last attempt, or null if it has found none. */
+  /** The member that the last attempt used, or null if it found none. */
   Member member;
 
-  /** The members that the call has tried in the present round. */
+  /** The members that the call has tried in the current round. */
   final Set<Member> tried = new HashSet<>();
 
   /** Whether the last attempt got no response in time. */
@@ -81,19 +81,19 @@ final class Call {
     return kind == Kind.SEQUENCED_WRITE || kind == Kind.PLAIN_WRITE;
   }
 
-  /** Returns whether another attempt cannot apply the request a second time. */
+  /** Returns whether the request can be retried without the risk of applying it twice. */
   boolean isRetryable() {
     return kind != Kind.PLAIN_WRITE || !isUncertain;
   }
 
-  /** Returns whether the method is one of pawl's own, which etcd lacks. */
+  /** Returns whether the method is specific to pawl, and does not exist in etcd. */
   boolean needsPawl() {
     return path.startsWith("pawl/");
   }
 
   /**
-   * Returns for how long the next attempt may be put off. One with almost no time left would fail,
-   * end a write as "maybe applied", and make all calls leave a healthy member.
+   * Returns how long the next attempt may be delayed. An attempt with almost no time left would
+   * fail, leave a write as "maybe applied", and make all calls fail over from a healthy member.
    */
   long spareNanos() {
     return deadline.nanosLeft() - attemptLimit.toNanos() / 4;
@@ -113,7 +113,7 @@ final class Call {
     return member != null && member.isUnresponsive();
   }
 
-  /** Ends an open stream. Any thread may call it. */
+  /** Closes an open stream. Any thread may call this. */
   void cancelStream() {
     isCancelled = true;
     stream.close();

@@ -19,7 +19,7 @@ import java.util.stream.Stream;
  * program. Its reads are linearizable. Keys, values and names are text or {@link Bytes}.
  */
 public final class Client extends KeyWriter implements AutoCloseable {
-  /** From this number of leases on, several threads revoke them at a close. */
+  /** The number of leases from which {@link #close} uses several threads to revoke them. */
   private static final int MANY_LEASES = 100;
 
   final Transport transport;
@@ -49,7 +49,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
     return KeyValue.allOf(transport.call("kv/range", Json.key(key))).stream().findFirst();
   }
 
-  /** Returns all keys with a prefix, in their order, as they were at one revision. */
+  /** Returns all keys with a prefix, sorted, at a single revision. */
   public List<KeyValue> getPrefix(CharSequence prefix) {
     return List.copyOf(Watch.read(transport, Json.prefix(prefix)).entries().values());
   }
@@ -66,14 +66,15 @@ public final class Client extends KeyWriter implements AutoCloseable {
     return List.copyOf(changes);
   }
 
-  /** Reads all keys with a prefix, and follows their changes until the view is closed. */
+  /** Reads all keys with a prefix, and keeps a local copy up to date until the view is closed. */
   public View view(CharSequence prefix) {
     return new View(watches, Json.prefix(prefix));
   }
 
   /**
-   * Calls {@code consumer} with each change of a prefix after a revision, once and in order. It
-   * does that in this thread, until the thread is interrupted or the client is closed.
+   * Calls {@code consumer} with every change under a prefix after a revision, exactly once and in
+   * order. The consumer runs in the calling thread, until that thread is interrupted or the client
+   * is closed.
    *
    * @throws CompactedException if the next change is compacted
    */
@@ -92,13 +93,19 @@ public final class Client extends KeyWriter implements AutoCloseable {
     return register(key, value, LockOptions.defaults().ttl());
   }
 
-  /** Writes a key that ends when it or the client is closed, or one TTL after the process. */
+  /**
+   * Writes an ephemeral key, which is deleted when the registration or the client is closed, or one
+   * TTL after the process dies.
+   */
   public Registration register(CharSequence key, CharSequence value, Duration ttl) {
     LockOptions.checkTtl(ttl);
     return new Registration(this, Bytes.of(key), Bytes.of(value), ttl);
   }
 
-  /** Adds a listener. It gets false after a timeout without a serving member, and then true. */
+  /**
+   * Adds a listener, which receives false when no member has served the client for the call
+   * timeout, and true when one does again.
+   */
   public void onConnection(Consumer<Boolean> listener) {
     transport.reachable.listen(listener);
   }
@@ -125,23 +132,24 @@ public final class Client extends KeyWriter implements AutoCloseable {
   }
 
   /**
-   * Waits for a lock, also through a loss of the quorum. Each call is a holder of its own: a second
-   * call waits for the first, even in the same thread. {@link #getLock} is reentrant.
+   * Waits for a lock, and keeps waiting even if the cluster loses its quorum. The lock is not
+   * reentrant: a second call waits for the first to be released, even in the same thread. For a
+   * reentrant lock, see {@link #getLock}.
    *
    * @throws NotAcquiredException if the lock was not free within the timeout of the options
    * @throws UnavailableException if no member has queued the request within that timeout
-   * @throws InterruptedException after the request has left the queue
+   * @throws InterruptedException after the request has been removed from the queue
    */
   public Lock lock(CharSequence name, LockOptions options) throws InterruptedException {
     return new Waiter(this, name, null, options, true).acquire();
   }
 
-  /** Takes an exclusive lock if it is free. */
+  /** Acquires an exclusive lock if it is free. */
   public Optional<Lock> tryLock(CharSequence name) {
     return tryLock(name, LockOptions.defaults());
   }
 
-  /** Takes a lock if that needs no wait. The timeout of the options is ignored. */
+  /** Acquires a lock if it is available immediately. The timeout in the options is ignored. */
   public Optional<Lock> tryLock(CharSequence name, LockOptions options) {
     Waiter waiter = new Waiter(this, name, null, options.withTimeout(Duration.ZERO), false);
     try {
@@ -151,29 +159,31 @@ public final class Client extends KeyWriter implements AutoCloseable {
     }
   }
 
-  /** Returns an exclusive lock as a {@link java.util.concurrent.locks.Lock}, without taking it. */
+  /**
+   * Returns an exclusive lock as a {@link java.util.concurrent.locks.Lock}, without acquiring it.
+   */
   public FencedLock getLock(CharSequence name) {
     return getLock(name, LockOptions.defaults());
   }
 
-  /** Returns a lock as a {@link java.util.concurrent.locks.Lock}, without taking it. */
+  /** Returns a lock as a {@link java.util.concurrent.locks.Lock}, without acquiring it. */
   public FencedLock getLock(CharSequence name, LockOptions options) {
     return new FencedLock(this, Bytes.of(name), options);
   }
 
-  /** Leads with {@link LockOptions#defaults()}. The other {@code lead} has the details. */
+  /** Campaigns with {@link LockOptions#defaults()}. See the other overload for details. */
   public <E extends Exception> void lead(CharSequence name, CharSequence value, LeaderTask<E> task)
       throws E, InterruptedException {
     lead(name, value, LockOptions.defaults(), task);
   }
 
   /**
-   * Campaigns in an election, and runs a task in another thread while this client leads. Observers
-   * see {@code value} meanwhile.
+   * Campaigns in an election, and runs a task in a separate thread while this client is the leader.
+   * Observers see {@code value} as the leader's value.
    *
-   * <p>At a loss, the task's lock is no longer held and its thread is interrupted. When the task
-   * has returned or thrown, the client campaigns again. This method resigns and ends if the task
-   * returns or throws while it still leads, or if the client is closed.
+   * <p>If the leadership is lost, the task's lock is no longer held and its thread is interrupted.
+   * When the task has returned or thrown, the client campaigns again. This method resigns and exits
+   * if the task returns or throws while the client is still the leader, or if the client is closed.
    *
    * @param options the TTL, the delay, and the timeout of each campaign
    * @throws E what the task has thrown while it was leading
@@ -205,8 +215,9 @@ public final class Client extends KeyWriter implements AutoCloseable {
   }
 
   /**
-   * Calls {@code consumer} with the leader of an election, and then with each new leader or
-   * vacancy. It does that in this thread, until the thread is interrupted or the client is closed.
+   * Calls {@code consumer} with the leader of an election, and then whenever there is a new leader
+   * or no leader. The consumer runs in the calling thread, until that thread is interrupted or the
+   * client is closed.
    */
   public void observe(CharSequence name, Consumer<Optional<Leader>> consumer)
       throws InterruptedException {
@@ -224,12 +235,13 @@ public final class Client extends KeyWriter implements AutoCloseable {
   }
 
   /**
-   * Releases all locks, cancels all pending lock requests, and ends all registrations and views. If
-   * no member responds, it returns after the timeout, and the locks expire. Later calls throw
-   * {@link NotAppliedException}.
+   * Releases all locks, cancels all pending lock requests, and closes all registrations and views.
+   * If no member responds, this method returns after the timeout, and the locks expire. Later calls
+   * throw {@link NotAppliedException}.
    */
   @Override
-  public synchronized void close() { // A second caller waits, or the program could exit too early.
+  public synchronized void close() {
+    // A second caller must wait too, or the program could exit before the locks are released.
     if (!isClosed) {
       isClosed = true;
       locks.forEach(Lock::giveUp);
@@ -237,11 +249,12 @@ public final class Client extends KeyWriter implements AutoCloseable {
       locks.forEach(lock -> all.add(lock.lease)); // A lost lock may still have its lease.
       revoke(new ConcurrentLinkedQueue<>(all));
       transport.end(Client::closedError);
-      all.forEach(lease -> lease.onChange.run()); // No report wakes the waiter of a revoked lease.
+      // Wake the waiters, because no report does so for a revoked lease.
+      all.forEach(lease -> lease.onChange.run());
     }
   }
 
-  /** Revokes leases while members respond. Parallel requests share the syncs of the log. */
+  /** Revokes leases as long as members respond. Parallel requests share the log's fsyncs. */
   private static void revoke(Queue<Lease> left) {
     Runnable work =
         () -> {
@@ -270,7 +283,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
     return get(key);
   }
 
-  /** Registers a new lock and returns it. If the client has ended, it releases the lock. */
+  /** Registers a new lock and returns it. If the client has terminated, the lock is released. */
   Lock addLock(Lock lock) {
     locks.add(lock);
     if (isClosed || transport.ended.isDone()) {

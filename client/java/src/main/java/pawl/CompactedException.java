@@ -1,6 +1,9 @@
 package pawl;
 
-/** The next change is compacted. Read the keys again, and go on from the revision of that read. */
+/**
+ * The next change has been compacted. Read the keys again, and continue from the revision of that
+ * read.
+ */
 public final class CompactedException extends NotAppliedException {
   private static final long serialVersionUID = 1L;
 

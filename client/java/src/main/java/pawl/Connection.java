@@ -11,15 +11,15 @@ import java.time.Duration;
 import java.util.Map;
 
 /**
- * One connection with HTTP/1.1. Its methods block until it is closed, or the thread is interrupted.
- * The JDK's client does not fit: it tries one address of a name, rejects names such as pawl_1, and
- * cannot drop its idle connections.
+ * One HTTP/1.1 connection. Its blocking methods can be aborted by closing it or by interrupting the
+ * thread. The JDK's HTTP client is unsuitable: it tries only one address per host name, rejects
+ * names such as pawl_1, and cannot drop its idle connections.
  */
 final class Connection {
   final Member member;
 
   private final SocketChannel channel;
-  private Socket socket; // that of the channel, or TLS on top of it; null until it is connected
+  private Socket socket; // the channel's socket, or TLS on top of it; null until connected
   private ResponseReader response;
   private volatile boolean isDropped;
 
@@ -28,7 +28,7 @@ final class Connection {
     channel = SocketChannel.open();
   }
 
-  /** Connects, unless that is done. */
+  /** Connects, unless already connected. */
   void connect(Tls tls) throws IOException {
     if (socket == null) {
       Deadline began = Deadline.now();
@@ -72,7 +72,8 @@ final class Connection {
     try {
       socket.getOutputStream().write(request.toString().getBytes(UTF_8));
     } catch (IOException e) {
-      // A server may refuse a large request before its end. Without a response, the read fails.
+      // A server may reject a large request before receiving all of it, so try to read the
+      // response. If there is none, the read fails.
     }
     return response.readHead();
   }
@@ -89,7 +90,8 @@ final class Connection {
 
   /**
    * Returns whether an idle connection is open, and has received nothing since its last response. A
-   * write on a closed one would be uncertain, and surplus bytes would pass for the next response.
+   * write on a closed connection would have an unknown outcome, and surplus bytes would be mistaken
+   * for the next response.
    */
   boolean isReusable() {
     try {
@@ -103,12 +105,12 @@ final class Connection {
     }
   }
 
-  /** Returns whether the client has closed the connection, as it does after each time limit. */
+  /** Returns whether the client has closed the connection, as it does after every timeout. */
   boolean isDropped() {
     return isDropped;
   }
 
-  /** Closes the connection without a wait. Any thread may call it. */
+  /** Closes the connection without blocking. Any thread may call this. */
   void close() {
     isDropped = true;
     member.end(this);

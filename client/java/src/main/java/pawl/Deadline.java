@@ -4,7 +4,9 @@ import java.time.Duration;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 
-/** A point in time by {@link System#nanoTime()}, which runs on while the process is stopped. */
+/**
+ * A point in time on {@link System#nanoTime()}, which keeps running while the process is stopped.
+ */
 record Deadline(long nanoTime) {
   /** About 146 years. A longer time would overflow. */
   private static final long MAX_NANOS = Long.MAX_VALUE / 2;
@@ -33,7 +35,7 @@ record Deadline(long nanoTime) {
     return isBefore(other) ? other : this;
   }
 
-  /** Takes a lock before this deadline, or throws an error with the given text. */
+  /** Acquires a lock before this deadline, or throws an exception with the given message. */
   void lock(ReentrantLock lock, String obstacle) {
     if (!Background.uninterruptibly(() -> lock.tryLock(nanosLeft(), TimeUnit.NANOSECONDS))) {
       throw new UnavailableException(obstacle + " in time", null);

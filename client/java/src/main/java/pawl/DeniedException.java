@@ -1,6 +1,6 @@
 package pawl;
 
-/** The login has failed, or the user lacks a permission. */
+/** The login failed, or the user does not have a required permission. */
 public final class DeniedException extends NotAppliedException {
   private static final long serialVersionUID = 1L;
 

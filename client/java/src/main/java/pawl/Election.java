@@ -15,8 +15,9 @@ final class Election {
   private Election() {}
 
   /**
-   * Runs a task until it has returned. Returns whether the leadership had ended before. The task
-   * has a thread of its own, so that the interrupt at a loss is never taken for one of the caller.
+   * Runs a task to completion, and returns whether the leadership ended before the task did. The
+   * task runs in a separate thread, so that the interrupt that signals a loss is never mistaken for
+   * an interrupt of the caller.
    */
   static <E extends Exception> boolean runWhileLeading(Lock lock, LeaderTask<E> task)
       throws E, InterruptedException {
@@ -62,7 +63,7 @@ final class Election {
     return wasStopped.get();
   }
 
-  /** Reports each new leader or vacancy. */
+  /** Reports each change of leader, including when there is no leader. */
   static final class Observer {
     final Bytes prefix;
     private final Consumer<Optional<Leader>> consumer;

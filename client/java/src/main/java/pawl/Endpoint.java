@@ -41,7 +41,10 @@ final class Endpoint {
         "the endpoint \"" + text + "\" is not host:port, with or without http:// or https://");
   }
 
-  /** Refreshes the addresses. A name needs the executor, because a lookup has no timeout. */
+  /**
+   * Refreshes the addresses. A host name is resolved on the executor, because a DNS lookup has no
+   * timeout.
+   */
   CompletableFuture<Void> lookUp(Executor executor) {
     if (lookup == null || lookup.isDone()) {
       boolean isNumeric = host.matches("[\\d.]+|\\[.*");

@@ -27,13 +27,16 @@ final class Endpoints {
   /** One address of an endpoint. */
   record Route(Endpoint endpoint, InetSocketAddress address) {}
 
-  /** With this many addresses, the first call saves the probe and tries the first one. */
+  /** With at most this many addresses, the first call skips probing and tries the first one. */
   private static final int MAX_UNPROBED = 3;
 
-  /** The longest head start of a probe before the next one. */
+  /** The maximum delay between the start of one probe and the next. */
   private static final long MAX_STAGGER_NANOS = 250_000_000;
 
-  /** The longest head start of the untried members before those that have failed. */
+  /**
+   * The maximum hedging delay: how much later members that have failed are probed than untried
+   * ones.
+   */
   private static final long MAX_HEDGING_DELAY_NANOS = 1_000_000_000;
 
   final List<Endpoint> all;
@@ -41,12 +44,13 @@ final class Endpoints {
   private final Background background;
   private final Executor lookups;
   private final Deque<Connection> idle = new ConcurrentLinkedDeque<>();
-  private final Deque<Connection> reserved = new ConcurrentLinkedDeque<>(); // for urgent calls
+  // Idle connections for urgent calls.
+  private final Deque<Connection> reserved = new ConcurrentLinkedDeque<>();
   private final AtomicReference<Member> current = new AtomicReference<>(); // null after a failure
   private final ReentrantLock searchLock = new ReentrantLock();
 
   // searchLock guards these two.
-  private final Map<Route, Member> members = new HashMap<>(); // of the last search
+  private final Map<Route, Member> members = new HashMap<>(); // from the last search
   private Member previous; // the result of the last search, or null
 
   private volatile boolean isClosed;
@@ -58,9 +62,9 @@ final class Endpoints {
     lookups = background.growingExecutor("pawl-lookup");
   }
 
-  /** Sets the member of a call, and returns an idle or new connection for it. */
+  /** Chooses the member for a call, and returns an idle or new connection to it. */
   Connection take(Call call) throws IOException, InterruptedException {
-    call.member = null; // If no socket can be opened, leave() must keep the present member.
+    call.member = null; // If no socket can be opened, failOver() must keep the current member.
     Member member = current.get();
     if (member == null) {
       member = search(call.attemptDeadline(), call.tried);
@@ -76,7 +80,7 @@ final class Endpoints {
     return connection;
   }
 
-  /** Returns an idle connection to a member, or null. It closes the useless ones that it finds. */
+  /** Returns an idle connection to a member, or null. Unusable connections are closed. */
   private Connection reuse(Member member, boolean isUrgent) {
     while (true) {
       Deque<Connection> pool = isUrgent && !reserved.isEmpty() ? reserved : idle;
@@ -116,7 +120,9 @@ final class Endpoints {
     return isClosed;
   }
 
-  /** Makes the next attempt search for an address, unless another call has done that already. */
+  /**
+   * Makes the next attempt search for another address, unless another call has already failed over.
+   */
   void failOver(Member member) {
     current.compareAndSet(member, null);
   }
@@ -142,11 +148,11 @@ final class Endpoints {
   }
 
   /**
-   * Begins the list after the member that was left, and moves the tried and then the unresponsive
-   * ones to its end. Returns the number of the others.
+   * Rotates the list so that it starts after the previous member, and moves the tried members and
+   * then the unresponsive ones to the end. Returns the number of remaining, untried members.
    */
   private int sortRoundRobin(List<Member> order, Set<Member> tried) {
-    int first = order.indexOf(previous) + 1; // It is 0 if the list lacks that member.
+    int first = order.indexOf(previous) + 1; // 0 if that member is not in the list
     Collections.rotate(order, -first);
     List<Member> unresponsive = order.stream().filter(Member::isUnresponsive).toList();
     order.removeAll(unresponsive);
@@ -156,11 +162,12 @@ final class Endpoints {
     return untried;
   }
 
-  /** Returns a member for each address. It waits for the lookups for at most this time. */
+  /** Returns a member for each address, waiting at most {@code nanos} for the DNS lookups. */
   private List<Member> resolve(long nanos) throws IOException, InterruptedException {
     Semaphore done = new Semaphore(0);
     all.forEach(endpoint -> endpoint.lookUp(lookups).thenRun(done::release));
-    done.tryAcquire(all.size(), nanos, NANOSECONDS); // A slow lookup serves a later search.
+    // The result of a slow lookup is used by a later search.
+    done.tryAcquire(all.size(), nanos, NANOSECONDS);
     List<Member> found = new ArrayList<>();
     for (Endpoint each : all) {
       for (InetAddress ip : each.addresses) {
@@ -176,9 +183,10 @@ final class Endpoints {
   }
 
   /**
-   * Returns the first member that responds. The probes start in turn, within half of the time.
-   * While one of them is unresponsive, those that have failed are retried. The untried members get
-   * a head start, or near ones that refuse each call would always win.
+   * Returns the first member that responds. The probes are staggered over half of the remaining
+   * time. As long as a probe is unanswered, members whose probes failed are retried. Untried
+   * members start earlier, by the hedging delay; otherwise a nearby member that rejects every call
+   * would always win.
    */
   private Member race(List<Member> order, int untried, Deadline deadline) throws IOException {
     long hedgingDelay = Math.min(MAX_HEDGING_DELAY_NANOS, deadline.nanosLeft() / 3);
@@ -225,7 +233,8 @@ final class Endpoints {
   /** Waits once for the probes, and advances them. Returns a member that has responded, or null. */
   private static Member awaitResponse(Selector selector, Deadline until) throws IOException {
     selector.selectedKeys().clear();
-    selector.select(Math.max(1, NANOSECONDS.toMillis(until.nanosLeft()))); // 0 would be no limit.
+    // 0 would mean no timeout.
+    selector.select(Math.max(1, NANOSECONDS.toMillis(until.nanosLeft())));
     for (SelectionKey key : selector.selectedKeys()) {
       Probe probe = (Probe) key.attachment();
       if (probe.advance()) {

@@ -7,7 +7,7 @@ import java.util.Map;
 import java.util.Set;
 
 /**
- * Why an attempt has failed, and what follows from that.
+ * Describes why an attempt failed, and how the client should react.
  *
  * @param code the status code of gRPC
  * @param name a name from docs/reference/errors.md, or an empty string
@@ -29,10 +29,10 @@ record Failure(
   static final int UNAVAILABLE = 14;
   static final int UNAUTHENTICATED = 16;
 
-  /** The part of a proxy's page that goes into the text of an error. */
+  /** How many characters of a proxy's error page are included in an error message. */
   private static final int MAX_QUOTED_CHARS = 200;
 
-  /** etcd sends no names. */
+  /** Maps etcd's error messages to pawl's error names, because etcd sends no names. */
   private static final Map<String, String> ETCD_ERROR_NAMES =
       Map.of(
           "invalid auth token", "INVALID_AUTH_TOKEN",
@@ -56,7 +56,7 @@ record Failure(
           UNIMPLEMENTED,
           UNAUTHENTICATED);
 
-  /** Returns the failure for an error of etcd or of a proxy. */
+  /** Returns the failure for an error from etcd or from a proxy. */
   private static Failure unnamed(int code, String text, String outcome) {
     var known =
         ETCD_ERROR_NAMES.keySet().stream()
@@ -77,8 +77,9 @@ record Failure(
   }
 
   /**
-   * Returns the failure of a read whose result is too large for this process. It is like the
-   * server's own refusal: any member would send the same, and only a smaller request helps.
+   * Returns the failure for a read whose result is too large for this process. It is treated like
+   * the server's own size limit: any member would send the same result, and only a smaller request
+   * helps.
    */
   static Failure ofTooLargeRead(Exception error) {
     return new Failure(
@@ -98,7 +99,7 @@ record Failure(
             : unnamed(code, text, outcome);
       }
     } catch (IOException | RuntimeException e) {
-      // The body is not an error of the JSON API, so the status decides.
+      // The body is not a JSON API error, so use the HTTP status.
     }
     int code =
         switch (status) {
@@ -111,13 +112,16 @@ record Failure(
     return unnamed(code, "HTTP status " + status + ": " + quoted, outcome);
   }
 
-  /** A stream has its error in a field, and another call in the whole body. */
+  /** Returns the error object, which is a field in a stream, and the whole body otherwise. */
   private static Json errorIn(Json body) {
     Json ofStream = body.child("error");
     return ofStream.has("message") ? ofStream : body;
   }
 
-  /** A proxy may use the same fields for an HTTP status, and etcd does for an unknown path. */
+  /**
+   * Returns whether an error comes from the JSON API. A proxy may use the same fields for an HTTP
+   * status, and so does etcd for an unknown path.
+   */
   private static boolean isFromJsonApi(Json error) {
     boolean hasGrpcCode = error.has("code") && error.number("code") <= UNAUTHENTICATED;
     return hasGrpcCode && error.has("message") && !error.text("message").equals("Not Found");

@@ -50,7 +50,7 @@ final class Feed extends Watch {
     }
     events.forEach(event -> backlogBytes += size(event.child("kv")));
     backlog.add(() -> onEvents.accept(events));
-    position = revision; // The next step may fail, and must not repeat these events.
+    position = revision; // The next step may fail, and these events must not be delivered again.
     if (backlogBytes > MAX_BACKLOG_BYTES && !isPaused) {
       backlog.add(() -> watches.add(this)); // The watch resumes when the consumer has caught up.
       isPaused = true;

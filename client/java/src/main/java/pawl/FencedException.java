@@ -1,8 +1,8 @@
 package pawl;
 
 /**
- * A write was refused because it did not come from a holder of the lock: the lock is lost, released
- * or shared, or the key is below a guarded prefix.
+ * A write was rejected because it did not come from a holder of the lock. The lock was lost or
+ * released, the lock is shared, or the key is under a guarded prefix.
  */
 public final class FencedException extends NotAppliedException {
   private static final long serialVersionUID = 1L;

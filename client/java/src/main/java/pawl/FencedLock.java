@@ -6,21 +6,22 @@ import java.util.concurrent.atomic.AtomicLong;
 import java.util.concurrent.locks.Condition;
 
 /**
- * A lock of pawl as a {@link java.util.concurrent.locks.Lock}. See {@link Client#getLock}.
+ * A pawl lock that implements {@link java.util.concurrent.locks.Lock}. See {@link Client#getLock}.
  *
- * <p>It is owned by a thread, and it is reentrant. Threads wait in the same fair queue as other
- * processes. All objects of one client with the same name are the same lock; a thread that holds it
- * keeps the token and the options of its first call. If it requests another mode (exclusive,
- * shared, or a number of permits), it gets an {@link IllegalStateException}.
+ * <p>It is owned by a thread, and is reentrant. Threads wait in the same fair queue as other
+ * processes. Within one client, all objects with the same name are the same lock, and a thread that
+ * holds it keeps the token and the options from its first call. If that thread requests another
+ * mode (exclusive, shared, or a number of permits), it gets an {@link IllegalStateException}.
  *
- * <p>Unlike a local lock, it can be lost. Then the owner's calls to lock and unlock it throw {@link
- * LockLostException}, until it has called {@link #unlock()} as often as it had locked it.
+ * <p>Unlike a local lock, it can be lost. The owner's calls to lock and unlock it then throw {@link
+ * LockLostException}, until the owner has called {@link #unlock()} as many times as it had locked
+ * it.
  */
 public final class FencedLock implements java.util.concurrent.locks.Lock {
   /** Each unlock and lock increments this, so an unlock happens-before the next lock. */
   private static final AtomicLong HANDOVERS = new AtomicLong();
 
-  /** A grant, and how often its thread has locked it. */
+  /** A lock grant, and its thread's hold count. */
   static final class Hold {
     private final Lock lock;
     private int count = 1;
@@ -42,7 +43,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
     this.options = options;
   }
 
-  /** Waits for the lock. After an interrupt the wait goes on, at the same place in the queue. */
+  /** Waits for the lock. After an interrupt, it keeps waiting at the same queue position. */
   @Override
   public void lock() {
     lockAndGetFence();
@@ -69,7 +70,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
   }
 
   /**
-   * Undoes one call that has locked it. The last one releases the lock.
+   * Decrements the hold count, and releases the lock when the count reaches zero.
    *
    * @throws IllegalMonitorStateException if this thread has not locked it
    * @throws LockLostException if the lock was lost meanwhile; the call still counts
@@ -112,7 +113,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
   }
 
   /**
-   * Returns the grant of this thread, for fenced writes and the notice of a loss.
+   * Returns this thread's lock grant, which offers fenced writes and loss notification.
    *
    * @throws IllegalMonitorStateException if this thread has not locked it
    */

@@ -10,7 +10,7 @@ import java.util.List;
  * @param createRevision the revision at which the key was created
  * @param modRevision the revision of its last put
  * @param version the number of puts since it was created
- * @param lease the lease whose end deletes it, or 0
+ * @param lease the lease to which it is attached, or 0
  */
 public record KeyValue(
     Bytes key, Bytes value, long createRevision, long modRevision, long version, long lease) {

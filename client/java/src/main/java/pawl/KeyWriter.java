@@ -5,10 +5,10 @@ import java.util.Optional;
 import java.util.function.Function;
 
 /**
- * The writes of a {@link Client}, and of a {@link Lock}, which fences them with its token.
+ * The write methods shared by {@link Client} and {@link Lock}. A lock fences them with its token.
  *
- * <p>Each write takes effect once, also if the library has to retry it at another member. It throws
- * {@link NotAppliedException} or a subtype if nothing was changed, and {@link
+ * <p>A write is never applied twice, even if the library has to retry it on another member. It
+ * throws {@link NotAppliedException} or a subtype if nothing was changed, and {@link
  * MaybeAppliedException} if the outcome is still unknown at the timeout. Keys and values are text
  * or {@link Bytes}.
  */
@@ -18,7 +18,7 @@ public abstract sealed class KeyWriter permits Client, Lock {
   /** Sends a write. The method is the last part of its path. */
   abstract Json write(String method, Json request);
 
-  /** Reads the key for the first round of an update. */
+  /** Reads the key for the first iteration of an update. */
   abstract Optional<KeyValue> readForUpdate(CharSequence key);
 
   /** Sets the value of a key, and returns the revision of the change. */
@@ -39,7 +39,7 @@ public abstract sealed class KeyWriter permits Client, Lock {
   /**
    * Executes {@code then} if all comparisons hold, and else {@code otherwise}, in one atomic step.
    *
-   * @throws ResultLostException if the transaction was executed, but its response is gone
+   * @throws ResultLostException if the transaction was executed, but its response is lost
    */
   public final TxnResult txn(List<Compare> compare, List<Op> then, List<Op> otherwise) {
     Json request =

@@ -3,19 +3,19 @@ package pawl;
 import java.time.Duration;
 import java.util.concurrent.locks.ReentrantLock;
 
-/** A lease that {@link Leases} renews, and the clock that tells how long it is valid. */
+/** A lease that {@link Leases} renews, together with its local expiry time. */
 final class Lease {
   final long id;
   final Duration ttl;
   final Subscription.KeyState keyState = new Subscription.KeyState();
 
-  /** Runs after each change of the validity or of the place, in any thread. It must not block. */
+  /** Runs in any thread after each change of the validity or the key state. It must not block. */
   volatile Runnable onChange = () -> {};
 
   /** Whether a member has responded that the lease does not exist. */
   volatile boolean isGone;
 
-  /** Whether the renewals have ended. */
+  /** Whether renewal has stopped. */
   volatile boolean isStopped;
 
   /** One TTL after the last successful grant or renewal was sent. */
@@ -23,7 +23,7 @@ final class Lease {
 
   volatile Deadline renewAt;
 
-  /** It is false after a revoke, and if the lease must be left to expire. */
+  /** False after the lease was revoked, or if it must be left to expire. */
   volatile boolean needsRevoke = true;
 
   private final Leases leases;
@@ -44,21 +44,19 @@ final class Lease {
     return !hasLapsed;
   }
 
-  /**
-   * Returns whether neither the lease nor its key in the queue of a lock is known to have ended.
-   */
+  /** Returns true unless the lease is known to be gone, or its lock key is known to be deleted. */
   boolean mayBeQueued() {
     return !isGone && keyState.end == null;
   }
 
-  /** Returns whether the lease is valid at present, whatever it was before. */
+  /** Returns whether the lease is valid now, regardless of any earlier lapse. */
   boolean isValidNow() {
     return !isGone && !validUntil.hasPassed();
   }
 
   /**
-   * Forgets that the lease was invalid during the wait. Returns whether the lease is valid now,
-   * with enough time left for a renewal.
+   * Forgets any lapse of the lease while the lock request was waiting. Returns whether the lease is
+   * valid now, with enough time left for a renewal.
    */
   synchronized boolean startValidity() {
     hasLapsed = false;
@@ -80,7 +78,7 @@ final class Lease {
     renewAt = sentAt.plus(ttl.dividedBy(3));
   }
 
-  /** Ends the renewals. */
+  /** Stops renewing the lease. */
   synchronized void stop() {
     isStopped = true;
     expiry.cancel();
@@ -92,9 +90,9 @@ final class Lease {
     stop();
   }
 
-  /** Ends the lease. Returns false if no member responds; the lease then expires. */
+  /** Revokes the lease. Returns false if no member responds, in which case the lease expires. */
   boolean revoke() {
-    revokeLock.lock(); // A second caller waits, or the program could exit too early.
+    revokeLock.lock(); // A second caller must wait too, or the program could exit too early.
     try {
       if (needsRevoke) {
         needsRevoke = false;

@@ -10,23 +10,28 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
 
-/** Grants the leases of a client, and renews them together in one thread: docs/lock-protocol.md. */
+/**
+ * Grants a client's leases, and renews them in batches in one thread. See "Leases" in
+ * docs/lock-protocol.md.
+ */
 final class Leases {
   private static final int MAX_PER_CALL = 1000;
 
-  /** An attempt to renew outlasts an election, also if the TTL is 1 s. */
+  /**
+   * The minimum timeout of a renewal attempt. It outlasts a leader election, even with a 1 s TTL.
+   */
   private static final Duration MIN_ATTEMPT = Duration.ofMillis(600);
 
   private static final Duration MAX_BACKOFF = Duration.ofMillis(250);
 
   private static final SecureRandom RANDOM = new SecureRandom();
 
-  /** The id of a lease is the block, followed by a counter with this many bits. */
+  /** A lease ID consists of the block number, followed by a counter with this many bits. */
   private static final int COUNTER_BITS = 24;
 
   private static final int COUNTER_MASK = (1 << COUNTER_BITS) - 1;
 
-  /** The high bits of the ids of this client's leases. One stream reports on a whole block. */
+  /** The high bits of this client's lease IDs. One Subscribe stream covers a whole block. */
   final long block = RANDOM.nextLong(1, 1L << (63 - COUNTER_BITS));
 
   final Map<Long, Lease> byId = new ConcurrentHashMap<>();
@@ -34,7 +39,7 @@ final class Leases {
   private final AtomicInteger counter = new AtomicInteger(RANDOM.nextInt());
   private final Thread renewer = Background.daemon("pawl-renew", this::run);
   private Deadline wakeAt = Deadline.now();
-  private Duration shortest = Duration.ZERO; // of the TTLs and three timeouts of a call
+  private Duration shortest = Duration.ZERO; // the shortest TTL, or 3 call timeouts if less
 
   Leases(Transport transport) {
     this.transport = transport;
@@ -42,7 +47,7 @@ final class Leases {
     transport.ended.thenRun(renewer::interrupt);
   }
 
-  /** Grants a lease of the block. The delay does not count as valid time. */
+  /** Grants a lease in this client's block. The lock-delay does not count towards its validity. */
   Lease grant(Duration ttl, Duration delay) throws InterruptedException {
     long seconds = ttl.plus(delay).plusNanos(999_999_999).toSeconds(); // rounded up
     Deadline deadline = Deadline.in(transport.timeout);
@@ -68,7 +73,7 @@ final class Leases {
     Lease lease = new Lease(this, id, ttl, sentAt);
     byId.put(id, lease);
     if (ttl.compareTo(shortest) < 0) {
-      renewer.interrupt(); // The present attempt may last too long for this TTL.
+      renewer.interrupt(); // The current attempt may take too long for this TTL.
     } else if (lease.renewAt.isBefore(wakeAt)) {
       notifyAll();
     }
@@ -89,7 +94,7 @@ final class Leases {
           renew(due.subList(i, Math.min(due.size(), i + MAX_PER_CALL)));
         }
       } catch (InterruptedException e) {
-        // The client has ended, or the limit of an attempt has changed.
+        // The client has terminated, or the attempt timeout has changed.
       }
     }
   }
@@ -102,7 +107,7 @@ final class Leases {
   /** Waits until a lease is due. Returns those that are due soon, the most urgent first. */
   private synchronized List<Lease> awaitDue() throws InterruptedException {
     do {
-      byId.values().removeIf(lease -> lease.isStopped); // stop() may have lacked the memory.
+      byId.values().removeIf(lease -> lease.isStopped); // stop() may have run out of memory.
       shortest = transport.timeout.multipliedBy(3);
       wakeAt = Deadline.in(Duration.ofDays(1));
       for (Lease lease : byId.values()) {
@@ -117,12 +122,12 @@ final class Leases {
         .toList();
   }
 
-  /** A lease joins a renewal early, so that the leases gather in few calls. */
+  /** Returns whether to renew a lease early, so that renewals are batched into few calls. */
   private static boolean isDueSoon(Lease lease) {
     return lease.renewAt.nanosLeft() <= lease.ttl.toNanos() / 6;
   }
 
-  /** Returns the time for one attempt to renew a lease with this TTL. */
+  /** Returns the timeout for one attempt to renew a lease with this TTL. */
   private Duration attemptLimitFor(Duration ttl) {
     Duration limit = Collections.min(List.of(ttl.dividedBy(3), transport.timeout));
     return Collections.max(List.of(limit, MIN_ATTEMPT));
@@ -140,7 +145,8 @@ final class Leases {
     List<Long> ttls = List.of();
     try {
       ttls = transport.callInterruptibly(call).numbers("ttls");
-    } catch (RuntimeException e) { // The clock decides when it is too late.
+    } catch (RuntimeException e) {
+      // Keep retrying; the lease's expiry time decides when it is lost.
       transport.warn("leases were not renewed", e);
     }
     for (int i = 0; i < batch.size(); i++) {

@@ -48,7 +48,10 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     review();
   }
 
-  /** Runs after each renewal. The lease's timer does not cover the confirmation of the key. */
+  /**
+   * Runs after each renewal, and schedules a check for when the key's confirmation expires. The
+   * lease's own timer does not cover that.
+   */
   private void review() {
     Deadline confirmedUntil = client.subscription.confirmedUntil(lease);
     if (isHeld() && confirmedUntil.isBefore(lease.validUntil)) {
@@ -93,15 +96,16 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   }
 
   /**
-   * Returns a new future that completes with the reason when the lock is lost. It is cancelled if
-   * the lock is released before. Its callbacks may block. The lock keeps each such future until its
-   * end, so a loop should reuse one.
+   * Returns a new future that completes with the reason when the lock is lost, or is cancelled if
+   * the lock is released first. Its callbacks may block. The lock retains every such future until
+   * it is lost or released, so reuse one future in a loop.
    */
   public CompletableFuture<LockLostException> lost() {
     CompletableFuture<LockLostException> own = new CompletableFuture<>();
     Background background = client.transport.background;
     Runnable tell = background.guarded(() -> tell(own));
-    // A loss happens once, so each step up to the listener must outlast a lack of memory.
+    // A loss is reported only once, so each step that leads to the listener must survive an
+    // OutOfMemoryError.
     Runnable handOver = background.guarded(() -> background.losses.execute(tell));
     notification.thenRun(notification.isDone() ? tell : handOver);
     return own;
@@ -116,7 +120,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     }
   }
 
-  /** Changes the value of a leader, by a fenced write. The token stays. */
+  /** Changes the leader's value with a fenced write. The token does not change. */
   public void proclaim(CharSequence value) {
     if (!isLeader) {
       throw new IllegalStateException("\"" + name + "\" is a lock, and not an election");
@@ -127,8 +131,8 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   }
 
   /**
-   * Releases the lock. It does no harm if the lock is lost or released already, and it never
-   * throws: if no member responds within the timeout of the client, the lock expires after its TTL.
+   * Releases the lock. This is harmless if the lock is already lost or released, and it never
+   * throws. If no member responds within the client's timeout, the lock expires after its TTL.
    */
   public void release() {
     giveUp();
@@ -142,9 +146,9 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     release();
   }
 
-  /** Makes the lock count as released. Other clients still cannot take it. */
+  /** Marks the lock as released locally. Other clients cannot acquire it yet. */
   void giveUp() {
-    isHeld(); // A loss by the clock must be reported, also if no timer has noticed it yet.
+    isHeld(); // An expired lock must be reported as lost, even if no timer has fired yet.
     if (ended.complete("it was released")) {
       notification.complete(null);
     }
@@ -161,7 +165,10 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     }
   }
 
-  /** Ends the lock at once. Its listeners wait until the history has shown a better reason. */
+  /**
+   * Marks the lock as lost immediately, but notifies its listeners only after looking up a more
+   * precise reason in the key's history.
+   */
   private void loseAndAskWhy(String reason) {
     Background background = client.transport.background;
     Deadline end = Deadline.in(client.transport.timeout.dividedBy(3));
@@ -208,7 +215,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     return client.get(updated);
   }
 
-  /** Reads why the key is gone from its history, because no report has the reason. */
+  /** Reads from the key's history why it was deleted, because no report gave the reason. */
   private String askForReason(Deadline end) {
     Call call = client.transport.newCall("pawl/history/changes", Json.key(key).with("limit", 1));
     try {

@@ -9,12 +9,13 @@ import java.time.temporal.ChronoUnit;
 import java.util.Objects;
 
 /**
- * How a lock is taken. Start with {@link #defaults()}, and change what differs.
+ * The options for acquiring a lock. Start with {@link #defaults()}, and override what you need.
  *
  * @param ttl how long the lock outlives the last renewal that a member has confirmed; 10 s by
  *     default
  * @param timeout how long to wait for the lock; indefinitely by default
- * @param delay how long the lock stays taken after the TTL of a failed holder; none by default
+ * @param delay how long the lock stays unavailable after the TTL of a failed holder; none by
+ *     default
  * @param shared whether other shared holders are allowed; such a lock cannot write
  * @param permits the number of holders of a semaphore; 0 for other locks
  * @param owner the text that {@code pawlctl locks} shows; "user@host, pid N" by default
@@ -85,7 +86,7 @@ public record LockOptions(
   }
 
   private static String processName() {
-    Path file = Path.of("/proc/sys/kernel/hostname"); // The JDK's way may wait for a DNS server.
+    Path file = Path.of("/proc/sys/kernel/hostname"); // The JDK's method may wait for a DNS server.
     String host;
     try {
       host = Files.exists(file) ? Files.readString(file) : InetAddress.getLocalHost().getHostName();

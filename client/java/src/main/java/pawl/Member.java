@@ -9,12 +9,12 @@ import java.util.List;
 import java.util.Set;
 
 /**
- * One address of an endpoint. It tells an unresponsive member from a busy one, and closes the
- * connections to an unresponsive one: "Failover" in docs/lock-protocol.md. The timer drives its
- * probe.
+ * One address of an endpoint. This class distinguishes an unresponsive member from a busy one, and
+ * closes the connections to an unresponsive one: see "Failover" in docs/lock-protocol.md. Its
+ * probes run on the timer's thread.
  *
- * <p>If an attempt waits and nothing arrives for the <i>probe delay</i>, a {@link Probe} is sent. A
- * member that answers it is busy. One that sends nothing within the <i>probe timeout</i> is
+ * <p>If an attempt is pending and nothing arrives for the <i>probe delay</i>, a {@link Probe} is
+ * sent. A member that answers it is busy. One that sends nothing within the <i>probe timeout</i> is
  * unresponsive.
  */
 final class Member {
@@ -22,18 +22,20 @@ final class Member {
   private static final long MIN_PROBE_TIMEOUT_NANOS = MILLISECONDS.toNanos(250);
   private static final int MAX_DOUBLINGS = 4;
 
-  /** A probe needs two round trips, because it connects first. The others are a margin. */
+  /** A probe needs two round trips, because it connects first. The rest is a safety margin. */
   private static final int ROUND_TRIPS_PER_TIMEOUT = 4;
 
   /** A probe stays open for this many timeouts, because a late response lengthens the timeout. */
   private static final int TIMEOUTS_PER_PROBE = 8;
 
-  /** A slower probe counts as this. */
+  /** A probe's measured time is capped at this value. */
   private static final long MAX_PROBE_NANOS = MILLISECONDS.toNanos(1500);
 
   private static final Duration POLL = Duration.ofMillis(10);
 
-  /** The rest of a longer time between two polls does not count, since the client did not run. */
+  /**
+   * At most this much time counts between two polls. During any excess, the client was not running.
+   */
   private static final long MAX_POLL_NANOS = 3 * POLL.toNanos();
 
   /** A slow probe lengthens the timeout for this long. */
@@ -42,17 +44,18 @@ final class Member {
   final Endpoints.Route route;
   private final Endpoints endpoints;
   private final Background background;
-  private final Set<Connection> waiting = new HashSet<>(); // for a response
-  private final Set<Connection> movable = new HashSet<>(); // attempts and streams
+  private final Set<Connection> waiting = new HashSet<>(); // connections that await a response
+  // Attempts and streams that can fail over.
+  private final Set<Connection> movable = new HashSet<>();
 
-  /** When anything last arrived, or when a request began to wait while no other one did. */
+  /** When data last arrived, or when a request became pending while no other request was. */
   private volatile Deadline quietSince = Deadline.now();
 
   private volatile boolean isUnresponsive;
   private boolean isWatched; // whether the timer will run watch()
-  private int doublings; // of the delay before a probe
+  private int doublings; // how many times the probe delay has doubled
 
-  private long roundTripNanos; // It falls at once and rises slowly.
+  private long roundTripNanos; // This estimate falls immediately and rises slowly.
   private boolean hasResponded;
   private long slowestProbeNanos;
   private Deadline slowestProbeUntil = Deadline.now();
@@ -60,7 +63,7 @@ final class Member {
   private Probe probe; // the one in flight, or null
   private Deadline probedAt;
   private Deadline polledAt;
-  private long probeNanos; // for how long the client has run since probedAt
+  private long probeNanos; // how long the client has been running since probedAt
 
   Member(Endpoints.Route route, Endpoints endpoints, Background background) {
     this.route = route;
@@ -68,12 +71,15 @@ final class Member {
     this.background = background;
   }
 
-  /** Returns whether a probe is overdue. That ends with the probe, or when anything arrives. */
+  /** Returns whether a probe is overdue. This is reset when the probe ends or any data arrives. */
   boolean isUnresponsive() {
     return isUnresponsive;
   }
 
-  /** Notes that an attempt waits on a connection, which is closed if the member is unresponsive. */
+  /**
+   * Records that an attempt is pending on a connection, which will be closed if the member becomes
+   * unresponsive.
+   */
   synchronized void begin(Connection connection) {
     if (waiting.isEmpty() && probe == null) {
       quietSince = Deadline.now();
@@ -91,12 +97,14 @@ final class Member {
     movable.remove(connection);
   }
 
-  /** Notes that a connection has become an open stream. It does not wait, but it can be moved. */
+  /**
+   * Records that a connection has become an open stream, which is not pending but can fail over.
+   */
   synchronized void keepAsStream(Connection connection) {
     waiting.remove(connection);
   }
 
-  /** Notes that a connection is idle or closed. */
+  /** Records that a connection is idle or closed. */
   synchronized void end(Connection connection) {
     waiting.remove(connection);
     movable.remove(connection);
@@ -107,14 +115,17 @@ final class Member {
     isUnresponsive = false;
   }
 
-  /** Takes the time to connect. A proxy may be nearer than its member, so a response is better. */
+  /**
+   * Records the connection setup time. A response time is preferred, because a proxy may be closer
+   * than the member behind it.
+   */
   synchronized void recordConnect(Deadline began) {
     if (!hasResponded) {
       roundTripNanos = began.nanosAgo();
     }
   }
 
-  /** Takes the time of a response to a call or to a probe. */
+  /** Records the response time of a call or a probe. */
   synchronized void recordResponse(Deadline sentAt) {
     recordArrival();
     long nanos = sentAt.nanosAgo();
@@ -123,7 +134,7 @@ final class Member {
     hasResponded = true;
   }
 
-  /** Takes the time of a response to a call. A prompt one shows that the member is not busy. */
+  /** Records the response time of a call. A prompt response shows that the member is not busy. */
   synchronized void recordServed(Deadline sentAt) {
     if (sentAt.nanosAgo() < probeDelayNanos()) {
       doublings = 0;
@@ -166,7 +177,7 @@ final class Member {
     return (probeDelayNanos() << doublings) - quietSince.nanosAgo();
   }
 
-  /** Runs in the timer's thread, again and again while a request or a probe waits. */
+  /** Runs repeatedly in the timer's thread while a request or a probe is pending. */
   private synchronized void watch() {
     boolean isProbeDue = !waiting.isEmpty() && nanosUntilProbe() <= 0;
     if (probe == null && isProbeDue) {
@@ -193,11 +204,11 @@ final class Member {
     try {
       probe = new Probe(this, endpoints.tls);
     } catch (IOException e) {
-      // The process has no descriptor left, which shows nothing about the member.
+      // The process is out of file descriptors, which says nothing about the member.
     }
   }
 
-  /** Advances the probe, and leaves the member if the timeout has passed without any input. */
+  /** Advances the probe, and fails over if the timeout has passed without any data arriving. */
   private void poll() {
     probeNanos += Math.min(polledAt.nanosAgo(), MAX_POLL_NANOS);
     polledAt = Deadline.now();

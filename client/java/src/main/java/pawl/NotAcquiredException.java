@@ -1,6 +1,6 @@
 package pawl;
 
-/** The lock was not free within the timeout. The request has left the queue. */
+/** The lock was not free within the timeout. The request has been removed from the queue. */
 public final class NotAcquiredException extends NotAppliedException {
   private static final long serialVersionUID = 1L;
 

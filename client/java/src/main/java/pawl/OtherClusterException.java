@@ -1,8 +1,8 @@
 package pawl;
 
 /**
- * A member belongs to another cluster than the first response did, for example after a recovery.
- * The locks of the client are lost, and all its calls fail. Close it, and connect again.
+ * A member reported a different cluster ID from the first response, for example after disaster
+ * recovery. The client's locks are lost, and all its calls fail. Close it, and create a new one.
  */
 public final class OtherClusterException extends NotAppliedException {
   private static final long serialVersionUID = 1L;

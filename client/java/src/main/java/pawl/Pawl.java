@@ -26,7 +26,7 @@ import javax.net.ssl.SSLContext;
 public final class Pawl {
   private Pawl() {}
 
-  /** Returns a client that is configured by the variables of pawlctl. See {@link Builder}. */
+  /** Returns a client configured from pawlctl's environment variables. See {@link Builder}. */
   public static Client connect() {
     return builder().connect();
   }
@@ -37,9 +37,9 @@ public final class Pawl {
   }
 
   /**
-   * The options of a client. What is not set comes from the variable {@code PAWLCTL_X}, or else
-   * from {@code ETCDCTL_X}. X is ENDPOINTS, USER, PASSWORD, CACERT, CERT, KEY, INSECURE_TRANSPORT
-   * or INSECURE_SKIP_TLS_VERIFY.
+   * The options of a client. An option that is not set is read from the environment variable {@code
+   * PAWLCTL_X}, or else {@code ETCDCTL_X}, where X is ENDPOINTS, USER, PASSWORD, CACERT, CERT, KEY,
+   * INSECURE_TRANSPORT or INSECURE_SKIP_TLS_VERIFY.
    */
   public static final class Builder {
     private final Map<String, String> given = new HashMap<>();
@@ -50,15 +50,18 @@ public final class Pawl {
     private Builder() {}
 
     /**
-     * Sets the members, as {@code host}, {@code host:port} or URLs; an argument may be a list with
-     * commas. The default is 127.0.0.1:2379. Without a scheme, TLS is used if an option for it is
-     * set.
+     * Sets the members, as {@code host}, {@code host:port} or URLs. Each argument may be a
+     * comma-separated list. The default is 127.0.0.1:2379. An endpoint without a scheme uses TLS if
+     * any TLS option is set.
      */
     public Builder endpoints(String... endpoints) {
       return set("ENDPOINTS", String.join(",", endpoints));
     }
 
-    /** Sets the limit of a call with all its retries; 5 s by default. One attempt gets a third. */
+    /**
+     * Sets the timeout for a call, including its retries. The default is 5 s. Each attempt gets a
+     * third of it.
+     */
     public Builder timeout(Duration timeout) {
       if (timeout.toMillis() <= 0 || timeout.toDays() > 0) {
         throw new IllegalArgumentException("the timeout must be between a millisecond and a day");
@@ -72,7 +75,10 @@ public final class Pawl {
       return set("CACERT", file.toString());
     }
 
-    /** Sets the PEM file with the client's certificate. Without a login, it names the user. */
+    /**
+     * Sets the PEM file with the client certificate for mTLS. If no user logs in, the certificate
+     * identifies the user.
+     */
     public Builder cert(Path file) {
       return set("CERT", file.toString());
     }
@@ -110,7 +116,7 @@ public final class Pawl {
      * Returns the client. It sends nothing before its first call.
      *
      * @throws IllegalArgumentException if an option is wrong, or a file cannot be used
-     * @throws UnavailableException if the process has no thread or descriptor left
+     * @throws UnavailableException if the process is out of threads or file descriptors
      */
     public Client connect() {
       Tls tls = tls();
@@ -122,7 +128,8 @@ public final class Pawl {
         tls = new Tls(() -> Tls.context(null, null, null, false), false);
       }
       try {
-        // The first use of these classes needs descriptors, and the JVM never retries a failed one.
+        // Initializing these classes needs file descriptors, and the JVM never retries a failed
+        // initialization, so do it now.
         SocketChannel.open().close();
         Json.parse("{}");
         return new Client(new Transport(endpoints, tls, timeout, credentials()));
@@ -157,7 +164,7 @@ public final class Pawl {
       };
     }
 
-    /** Returns null if no option for TLS is set. */
+    /** Returns the TLS configuration, or null if no TLS option is set. */
     private Tls tls() {
       if (sslContext != null) {
         SSLContext fixed = sslContext;
@@ -174,7 +181,7 @@ public final class Pawl {
       return new Tls(() -> Tls.context(ca, cert, key, skipVerify), skipVerify, ca, cert, key);
     }
 
-    /** Returns the request of a login, or null. */
+    /** Returns the login request, or null. */
     private Json credentials() {
       String user = option("USER");
       if (user == null || user.isEmpty()) {

@@ -2,7 +2,7 @@ package pawl;
 
 import java.util.List;
 
-/** The base of all errors of this library. The subtype tells what became of a write. */
+/** The base class of this library's exceptions. The subtype indicates the outcome of a write. */
 public abstract class PawlException extends RuntimeException {
   private static final long serialVersionUID = 1L;
 
@@ -20,7 +20,7 @@ public abstract class PawlException extends RuntimeException {
     return List.of(names).contains(name);
   }
 
-  /** Returns whether a wait without an end goes on after this error. */
+  /** Returns whether an operation without a deadline keeps retrying after this error. */
   boolean isTransient() {
     return isMarkedTransient
         || this instanceof UnavailableException

@@ -10,9 +10,9 @@ import java.nio.channels.SocketChannel;
 import java.nio.channels.UnsupportedAddressTypeException;
 
 /**
- * Asks a member for a liveness signal, on a new connection: {@code GET /version}, or the first
- * message of TLS. Even a member that hangs accepts connections. No method blocks, so it needs no
- * thread.
+ * Checks whether a member is alive, by sending {@code GET /version} or a TLS ClientHello on a new
+ * connection. Connecting is not enough, because even a member that hangs accepts connections. No
+ * method blocks, so a probe needs no thread.
  */
 final class Probe {
   final Member member;
@@ -27,7 +27,10 @@ final class Probe {
     channel.configureBlocking(false);
   }
 
-  /** Does what is possible now. Returns true if a response has arrived. A failure closes it. */
+  /**
+   * Makes as much progress as is possible without blocking. Returns true if a response has arrived.
+   * A failure closes the probe.
+   */
   boolean advance() {
     try {
       if (sentAt == null) {

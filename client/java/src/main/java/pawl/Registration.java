@@ -5,7 +5,10 @@ import java.util.List;
 import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 
-/** A key that ends with its process, and is put back after a loss. See {@link Client#register}. */
+/**
+ * An ephemeral key, which is deleted when its process exits and re-created if it is lost. See
+ * {@link Client#register}.
+ */
 public final class Registration implements AutoCloseable {
   private final Object monitor = new Object();
   private final ReentrantLock writeLock = new ReentrantLock();
@@ -18,7 +21,8 @@ public final class Registration implements AutoCloseable {
   private volatile Lease lease;
   private volatile KeyValue stored; // the key at knownRevision, or null if it does not exist
   private long knownRevision;
-  private boolean isRepairing; // from the decision to put the key back until the delay after it
+  // True while the key is being re-created, and during the delay afterwards.
+  private boolean isRepairing;
   private volatile boolean isClosed;
 
   Registration(Client client, Bytes key, Bytes value, Duration ttl) {
@@ -39,19 +43,19 @@ public final class Registration implements AutoCloseable {
     client.watches.add(watch);
   }
 
-  /** Returns whether the key exists for this registration. It sends no request. */
+  /** Returns whether the key exists and belongs to this registration. It sends no request. */
   public boolean isRegistered() {
     boolean isOpen = !client.isClosed && !watch.isClosed;
     return isOpen && isOwn(stored) && lease.isValidNow();
   }
 
-  /** Adds a listener, which gets false at a loss, and true when the key is back. */
+  /** Adds a listener, which receives false when the key is lost, and true when it is re-created. */
   public void onChange(Consumer<Boolean> listener) {
     signal.listen(listener);
   }
 
   /**
-   * Changes the value. A lost key is put back with this value, even if the call fails.
+   * Changes the value. A lost key is re-created with this value, even if the call fails.
    *
    * @throws NotAppliedException also if the key is lost, or another client has overwritten it
    */
@@ -71,7 +75,10 @@ public final class Registration implements AutoCloseable {
     throw new NotAppliedException("the key \"" + key + "\" is not registered now", null);
   }
 
-  /** Ends the key, unless another client has overwritten it. Without a response, it expires. */
+  /**
+   * Deletes the key, unless another client has overwritten it. If no member responds, the key
+   * expires.
+   */
   @Override
   public void close() {
     isClosed = true;
@@ -87,7 +94,7 @@ public final class Registration implements AutoCloseable {
     Deadline.in(client.transport.timeout).lock(writeLock, "an earlier write has not ended");
   }
 
-  /** Puts the newest value if the conditions hold. Either way, it learns the state of the key. */
+  /** Puts the latest value if the conditions hold. Either way, it records the key's state. */
   private TxnResult putIf(Compare... conditions) {
     lockWrites();
     try {
@@ -103,7 +110,7 @@ public final class Registration implements AutoCloseable {
     }
   }
 
-  /** Takes a state of the key. Responses and events have no order between them. */
+  /** Records a state of the key. Responses and watch events can arrive in any order. */
   private void learn(long revision, KeyValue state) {
     synchronized (monitor) {
       if (revision >= knownRevision) {
@@ -114,7 +121,7 @@ public final class Registration implements AutoCloseable {
     }
   }
 
-  /** Passes the present state to the listeners, and starts to put a lost key back. */
+  /** Passes the current state to the listeners, and starts re-creating the key if it is lost. */
   private void review() {
     synchronized (monitor) {
       boolean isRegistered = isRegistered();

@@ -15,18 +15,20 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 
 /**
- * Reads the responses of one connection with HTTP/1.1 (RFC 9112): each head, and then its body.
+ * Reads HTTP/1.1 responses (RFC 9112) from one connection: first the head (the status line and
+ * headers), and then the body.
  *
  * <p>The bytes may come from any proxy or server. A response that is malformed, incomplete or too
- * large ends in an {@link IOException}, after which the connection must be closed.
+ * large causes an {@link IOException}, after which the connection must be closed.
  */
 final class ResponseReader {
-  /** The limit of a head, and of the lines between two chunks or after the last one. */
+  /** The maximum size of a head, and of the lines between two chunks or after the last one. */
   private static final int MAX_FRAMING_BYTES = 64 << 10;
 
   /**
-   * The limit of a body, and of one message of a stream. pawl's largest response has 256 MiB before
-   * it becomes JSON. Parsing copies the text, so a larger part of the heap would exhaust it.
+   * The maximum size of a body, or of one message in a stream. pawl's largest response is 256 MiB
+   * before conversion to JSON. Parsing copies the text, so allowing a larger fraction of the heap
+   * would exhaust it.
    */
   private static final long MAX_TEXT_BYTES =
       Math.min(1 << 30, Runtime.getRuntime().maxMemory() / 4);
@@ -51,13 +53,13 @@ final class ResponseReader {
     }
   }
 
-  /** How the end of the present body is found. */
+  /** How the end of the current body is determined. */
   private enum Framing {
     /** It ends after {@code bytesLeft}. */
     LENGTH,
     /** It has chunks, and the size of the first one comes next. */
     FIRST_CHUNK,
-    /** The present chunk ends after {@code bytesLeft}, and the size of another one follows. */
+    /** The current chunk ends after {@code bytesLeft}, and the size of the next one follows. */
     CHUNK,
     /** It ends with the connection. */
     CLOSE
@@ -72,7 +74,7 @@ final class ResponseReader {
 
   private Framing framing = Framing.LENGTH;
   private long bytesLeft; // never negative
-  private int framingBytesLeft; // of MAX_FRAMING_BYTES
+  private int framingBytesLeft; // what remains of MAX_FRAMING_BYTES
 
   /** Creates a reader. {@code onArrival} runs whenever a part of a body has arrived. */
   ResponseReader(InputStream in, Runnable onArrival) {
@@ -80,7 +82,10 @@ final class ResponseReader {
     this.onArrival = onArrival;
   }
 
-  /** Reads the head of the next response, and returns its status. The last body must be read. */
+  /**
+   * Reads the head of the next response, and returns its status. The previous body must have been
+   * read.
+   */
   int readHead() throws IOException {
     framingBytesLeft = MAX_FRAMING_BYTES;
     int status = Integer.parseInt(match(STATUS_LINE, readLine(), "status line").group(1));
@@ -153,7 +158,9 @@ final class ResponseReader {
     return new String(text, 0, size, UTF_8);
   }
 
-  /** Grows an array by what has arrived, and never by a length that the server has announced. */
+  /**
+   * Grows an array to fit the data that has arrived, never to a length that the server announced.
+   */
   private static byte[] withCapacity(byte[] text, int needed) throws IOException {
     if (needed > MAX_TEXT_BYTES) {
       throw new TooLargeException();
@@ -165,7 +172,10 @@ final class ResponseReader {
     return Arrays.copyOf(text, (int) Math.min(doubled, MAX_TEXT_BYTES));
   }
 
-  /** Waits for the next part of the body, and puts it in {@code unread}. False means its end. */
+  /**
+   * Waits for the next part of the body, and puts it in {@code unread}. Returns false at the end of
+   * the body.
+   */
   private boolean receive() throws IOException {
     boolean isChunked = framing == Framing.FIRST_CHUNK || framing == Framing.CHUNK;
     if (isChunked && bytesLeft == 0) {

@@ -1,6 +1,9 @@
 package pawl;
 
-/** A transaction was executed once, but its response is gone, for example after a compaction. */
+/**
+ * A transaction was executed once, but its response is no longer available, for example after a
+ * compaction.
+ */
 public final class ResultLostException extends PawlException {
   private static final long serialVersionUID = 1L;
 

@@ -8,10 +8,14 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 
 /**
- * Gives each write a session and a sequence, so that it takes effect once: docs/exactly-once.md.
+ * Gives each write a session and a sequence number, so that it is never applied twice. See
+ * docs/exactly-once.md.
  */
 final class Session {
-  /** Each write in flight needs a slot of its own, which is its sequence modulo this number. */
+  /**
+   * The number of slots. Each write in flight needs a separate slot, which is its sequence number
+   * modulo this value.
+   */
   private static final int SLOTS = 64;
 
   private record Opened(String name, Lease lease) {}
@@ -21,22 +25,22 @@ final class Session {
   private final Semaphore freeSlots = new Semaphore(SLOTS, true);
   private final BitSet busySlots = new BitSet(SLOTS);
   private final ReentrantLock openLock = new ReentrantLock();
-  private Opened opened; // or null; openLock guards it
-  private long writes; // The monitor guards it, and busySlots.
+  private Opened opened; // may be null; guarded by openLock
+  private long writes; // This field and busySlots are guarded by the monitor.
 
   Session(Leases leases) {
     this.leases = leases;
     transport = leases.transport;
   }
 
-  /** Sends a write. The fence has the headers of a lock's token, or is empty. */
+  /** Sends a write. {@code fence} contains a lock's fencing headers, or is empty. */
   Json write(String method, Json request, Map<String, String> fence) {
     Deadline deadline = Deadline.in(transport.timeout);
     long sequence = takeSequence(deadline);
     try {
       while (true) {
         Opened session = open(deadline);
-        // pawl's own methods refuse a request that has lost its metadata on the way.
+        // pawl's own methods reject a request whose metadata was dropped in transit.
         boolean hasMetadata = session != null || !fence.isEmpty();
         String service = hasMetadata ? "pawl/kv/" : "kv/";
         Call call = transport.newCall(service + method, request).until(deadline);
@@ -50,7 +54,8 @@ final class Session {
         call.headers.put("pawl-sequence", Long.toString(sequence));
         try {
           return transport.call(call);
-        } catch (NotAppliedException e) { // An uncertain write never goes on in another session.
+        } catch (NotAppliedException e) {
+          // A write with an unknown outcome is never retried in another session.
           if (!e.is("SESSION_ENDED", "OLD_SEQUENCE", "REUSED_SEQUENCE")) {
             throw e;
           }
@@ -69,7 +74,7 @@ final class Session {
     freeSlots.release();
   }
 
-  /** Returns a sequence in the lowest free slot. It is higher than all earlier ones. */
+  /** Returns a sequence number in the lowest free slot. It is higher than all earlier ones. */
   private long takeSequence(Deadline deadline) {
     if (!Background.uninterruptibly(
         () -> freeSlots.tryAcquire(deadline.nanosLeft(), TimeUnit.NANOSECONDS))) {
@@ -84,7 +89,10 @@ final class Session {
     }
   }
 
-  /** Returns the session, or null if the cluster is too full for one. It still accepts deletes. */
+  /**
+   * Returns the session, or null if the cluster is too full to grant one. A full cluster still
+   * accepts deletes.
+   */
   private Opened open(Deadline deadline) {
     deadline.lock(openLock, "no member has opened a session");
     try {

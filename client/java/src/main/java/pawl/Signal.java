@@ -5,9 +5,11 @@ import java.util.List;
 import java.util.concurrent.Executor;
 import java.util.function.Consumer;
 
-/** A condition that is true at first, and the listeners of its changes. */
+/** A boolean that is initially true, with listeners that are called when it changes. */
 final class Signal {
-  /** The state that each listener has got last. A lack of memory may leave some of them behind. */
+  /**
+   * The last state that each listener received. Some listeners may lag after an OutOfMemoryError.
+   */
   private final List<Boolean> told = new ArrayList<>();
 
   private final List<Consumer<Boolean>> listeners = new ArrayList<>();

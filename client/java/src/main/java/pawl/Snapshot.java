@@ -9,7 +9,7 @@ import java.util.TreeMap;
  * All keys with a prefix, as they were at one revision. It never changes.
  *
  * @param revision the revision of the store
- * @param entries the pairs by their whole keys, with the prefix
+ * @param entries the pairs by their full keys, including the prefix
  */
 public record Snapshot(long revision, SortedMap<Bytes, KeyValue> entries) {
   /** Copies the entries. */
@@ -17,12 +17,12 @@ public record Snapshot(long revision, SortedMap<Bytes, KeyValue> entries) {
     entries = Collections.unmodifiableSortedMap(new TreeMap<>(entries));
   }
 
-  /** Returns the pair of a whole key, with the prefix. */
+  /** Returns the key-value pair for a full key, including the prefix. */
   public Optional<KeyValue> get(CharSequence key) {
     return Optional.ofNullable(entries.get(Bytes.of(key)));
   }
 
-  /** Returns the value of a whole key as text. */
+  /** Returns the value of a full key as text. */
   public Optional<String> text(CharSequence key) {
     return get(key).map(KeyValue::text);
   }

@@ -4,40 +4,42 @@ import java.util.HashMap;
 import java.util.Map;
 
 /**
- * The one stream with the grants and losses of all locks: "Subscribe" in docs/lock-protocol.md.
+ * The single stream that reports the grants and losses of all locks. See "Subscribe" in
+ * docs/lock-protocol.md.
  *
- * <p>Each stream first lists the keys that exist. After that, each of its messages is a
- * <i>confirmation</i> that the keys without a report of their end still exist.
+ * <p>Each stream first lists the existing lock keys. After that, each of its messages is a
+ * <i>confirmation</i> that every key whose deletion has not been reported still exists.
  */
 final class Subscription {
-  /** What is known about the key of a lease in the queue of a lock. */
+  /** What the client knows about a lease's key in a lock's queue. */
   static final class KeyState {
     /** The response or report with the grant, or null. */
     volatile Json grant;
 
-    /** The report of the key's end, or null. It is empty if no stream was open at that time. */
+    /** The report of the key's deletion, or null. It is empty if no stream was open at the time. */
     volatile Json end;
 
-    /** A permanent refusal of the stream, or null. */
+    /** The error with which the stream was permanently rejected, or null. */
     volatile NotAppliedException refusal;
 
     private final Map<Long, Json> reports = new HashMap<>(); // by token
     private long token; // 0 until Acquire has responded
-    private volatile Deadline queuedAt; // when the response of Acquire arrived
+    private volatile Deadline queuedAt; // when the Acquire response arrived
   }
 
   private final Transport transport;
   private final Leases leases;
   private boolean isStarted;
-  private long listed; // the revision of the present stream's list; 0 until that is complete
-  private volatile Deadline heardAt = Deadline.now(); // from a stream whose list is complete
+  private long listed; // the revision of the current stream's list; 0 until it is complete
+  // When a stream with a complete initial list last sent a message.
+  private volatile Deadline heardAt = Deadline.now();
 
   Subscription(Leases leases) {
     this.leases = leases;
     transport = leases.transport;
   }
 
-  /** Takes the response of Acquire. */
+  /** Records the Acquire response. */
   synchronized void queued(Lease lease, Json response) {
     lease.keyState.queuedAt = Deadline.now();
     lease.keyState.token = response.number("token");
@@ -49,7 +51,7 @@ final class Subscription {
     }
   }
 
-  /** Returns when the last confirmation of the key that a lease has queued expires. */
+  /** Returns when the latest confirmation of a lease's lock key expires. */
   Deadline confirmedUntil(Lease lease) {
     return lease.keyState.queuedAt.max(heardAt).plus(lease.ttl.plus(transport.idleTimeout));
   }
@@ -92,7 +94,7 @@ final class Subscription {
     }
   }
 
-  /** Grants or ends a place, by the stored report for its token. */
+  /** Marks a lock key as granted or deleted, according to the stored report for its token. */
   private void decide(Lease lease) {
     KeyState keyState = lease.keyState;
     Json report = keyState.reports.get(keyState.token);

@@ -5,13 +5,13 @@ import java.util.concurrent.TimeUnit;
 import java.util.function.UnaryOperator;
 
 /**
- * Runs tasks at given times, in one thread. The JDK's scheduler does not fit: it needs memory to
- * wait, so its thread dies when the heap is full.
+ * Runs tasks at given times, in one thread. The JDK's scheduler is unsuitable, because it allocates
+ * memory while waiting, so its thread dies when the heap is full.
  */
 final class Timer {
-  /** A task that waits for its time. */
+  /** A scheduled task. */
   final class Alarm implements Comparable<Alarm> {
-    private final long number = ++alarmsMade; // It orders the alarms with the same time.
+    private final long number = ++alarmsMade; // This breaks ties between alarms with the same time.
     private final Deadline when;
     private final Runnable task;
 
@@ -20,7 +20,7 @@ final class Timer {
       this.task = task;
     }
 
-    /** Returns true if the task has not started, and now never will. */
+    /** Cancels the task. Returns true if it had not started, in which case it never will. */
     boolean cancel() {
       return remove(this);
     }
@@ -35,11 +35,14 @@ final class Timer {
   private final TreeSet<Alarm> alarms = new TreeSet<>();
   private final Runnable loop;
   private long alarmsMade;
-  private Alarm awaited; // The thread sleeps until its time, even if it is cancelled.
+  private Alarm awaited; // The thread sleeps until this alarm is due, even if it is cancelled.
   private boolean isRunning = true;
   private boolean isClosed;
 
-  /** Starts the thread. The guard wraps its loop, which no task may end with an exception. */
+  /**
+   * Starts the thread. {@code guard} wraps its loop, so that a task's exception cannot terminate
+   * it.
+   */
   Timer(UnaryOperator<Runnable> guard) {
     loop = guard.apply(this::run);
     Background.daemon("pawl-timer", loop).start();
@@ -56,7 +59,7 @@ final class Timer {
     return alarm;
   }
 
-  /** Lets the thread end after its last task. A later task starts it again. */
+  /** Lets the thread exit after its last task. A later task restarts it. */
   synchronized void close() {
     isClosed = true;
     notifyAll();
@@ -75,7 +78,9 @@ final class Timer {
     }
   }
 
-  /** Waits until a task is due, and returns it. After null, the calling thread must end. */
+  /**
+   * Waits until a task is due, and returns it. If the result is null, the calling thread must exit.
+   */
   private synchronized Runnable takeOrEnd() {
     while (!isClosed || !alarms.isEmpty()) {
       awaited = alarms.isEmpty() ? null : alarms.first();
@@ -87,7 +92,7 @@ final class Timer {
         long nanos = awaited == null ? Long.MAX_VALUE : awaited.when.nanosLeft();
         TimeUnit.NANOSECONDS.timedWait(this, nanos);
       } catch (InterruptedException e) {
-        // Only close() ends the thread.
+        // Only close() stops the thread.
       }
     }
     isRunning = false;

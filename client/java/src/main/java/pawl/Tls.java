@@ -36,7 +36,9 @@ import javax.net.ssl.TrustManager;
 import javax.net.ssl.TrustManagerFactory;
 import javax.net.ssl.X509TrustManager;
 
-/** Secures connections, each with the present PEM files or else the last good ones. */
+/**
+ * Sets up TLS on connections, reloading the PEM files each time or else using the last valid ones.
+ */
 final class Tls {
   private static final Pattern KEY =
       Pattern.compile("-----BEGIN (RSA |EC |)PRIVATE KEY-----([A-Za-z0-9+/=\\s]+)-----END");
@@ -56,7 +58,9 @@ final class Tls {
   private List<String> lastContents;
   private volatile SSLContext lastGood;
 
-  /** The source makes a context from the files, each of which may be null. */
+  /**
+   * Creates an instance. {@code source} builds a context from the files, each of which may be null.
+   */
   Tls(Supplier<SSLContext> source, boolean skipVerify, String... files) {
     this.source = source;
     this.skipVerify = skipVerify;
@@ -118,7 +122,7 @@ final class Tls {
     return DNS_NAME.equals(name.get(0)) && host.equalsIgnoreCase((String) name.get(1));
   }
 
-  /** Returns the first message of a handshake. */
+  /** Returns a ClientHello, the first message of a handshake. */
   ByteBuffer hello(Endpoint endpoint) throws IOException {
     SSLEngine engine = lastGood.createSSLEngine(endpoint.host, endpoint.port);
     engine.setUseClientMode(true);
@@ -175,7 +179,7 @@ final class Tls {
     return factory.getKeyManagers();
   }
 
-  /** Returns whether two keys belong together. They may not while their files are replaced. */
+  /** Returns whether two keys form a pair. They may not while their files are being replaced. */
   private static boolean isPair(PrivateKey secret, PublicKey open) throws GeneralSecurityException {
     if (secret instanceof RSAKey a && open instanceof RSAKey b) {
       return a.getModulus().equals(b.getModulus());
@@ -223,8 +227,9 @@ final class Tls {
   }
 
   /**
-   * Wraps a key of PKCS #1 or SEC 1, which the JDK cannot read. PKCS #8 is the DER sequence of the
-   * version 0, the algorithm, and that key. The algorithm is the first element of the public key.
+   * Converts a PKCS #1 or SEC 1 key, which the JDK cannot read, to PKCS #8. That format is a DER
+   * sequence of the version 0, the algorithm, and the original key. The algorithm is the first
+   * element of the public key.
    */
   private static byte[] toPkcs8(byte[] key, byte[] publicKey) {
     int firstOfLength = Byte.toUnsignedInt(publicKey[1]);

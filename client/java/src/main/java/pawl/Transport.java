@@ -20,30 +20,33 @@ import java.util.function.Consumer;
 import java.util.function.Supplier;
 
 /**
- * The one retry loop of all calls, with the endpoints, the login and the identity of the cluster.
+ * The retry loop for all calls, including failover, login and the cluster ID check.
  *
- * <p>A <i>call</i> is one request with all its <i>attempts</i>. An error is <i>transient</i> if a
- * later call may succeed, so that waits and views go on after it: see docs/lock-protocol.md.
+ * <p>A <i>call</i> is one request together with all its <i>attempts</i>. An error is
+ * <i>transient</i> if a later call may succeed; lock requests and views keep retrying after such an
+ * error. See docs/lock-protocol.md.
  */
 final class Transport {
   /** The delay before a call that has failed with all its attempts is retried. */
   static final Duration RETRY_DELAY = Duration.ofMillis(500);
 
-  /** The most attempts at a time, apart from urgent ones. Each needs a connection. */
+  /**
+   * The maximum number of concurrent attempts, not counting urgent ones. Each needs a connection.
+   */
   static final int MAX_CALLS = 8;
 
   private static final String LOGIN = "auth/authenticate";
 
-  /** pawl adds this header to its response to a grant, and etcd does not. */
+  /** pawl adds this header to its response to a lease grant, and etcd does not. */
   private static final String SESSION_HEADER = "grpc-metadata-pawl-session";
 
   private static final long FIRST_BACKOFF_NANOS = TimeUnit.MILLISECONDS.toNanos(50);
-  private static final int MAX_DOUBLINGS = 4; // of that backoff
+  private static final int MAX_DOUBLINGS = 4; // how many times that backoff can double
 
-  /** The limit of a call with all its attempts. */
+  /** The timeout for a call, including all its attempts. */
   final Duration timeout;
 
-  /** Completes when no more calls are possible, with a source of the error that they get. */
+  /** Completes when the client terminates, with a supplier of the exception for later calls. */
   final CompletableFuture<Supplier<NotAppliedException>> ended = new CompletableFuture<>();
 
   /** A stream has failed if nothing arrives for this time. */
@@ -61,7 +64,7 @@ final class Transport {
   private final Set<Call> streams = ConcurrentHashMap.newKeySet();
   private final ReentrantLock loginLock = new ReentrantLock();
 
-  /** It is null if a login is needed, and empty while authentication is off. */
+  /** The authentication token: null if a login is needed, and empty while authentication is off. */
   private final AtomicReference<String> authToken = new AtomicReference<>();
 
   /** Whether a response has shown that the cluster is pawl, and not etcd. */
@@ -70,10 +73,10 @@ final class Transport {
   /** Whether the credentials were accepted once. */
   private volatile boolean hasLoggedIn;
 
-  /** The start of the present series of failed attempts, or null after a response. */
+  /** When the current series of failed attempts began, or null after a response. */
   private Deadline failingSince;
 
-  /** Creates a transport. The credentials are the request of a login, or null. */
+  /** Creates a transport. {@code credentials} is the login request, or null. */
   Transport(List<Endpoint> all, Tls tls, Duration timeout, Json credentials) {
     endpoints = new Endpoints(all, tls, background);
     reachable = new Signal(background.listeners);
@@ -91,12 +94,12 @@ final class Transport {
     return call(newCall(path, body));
   }
 
-  /** Runs a call to its end. An interrupt ends only the present attempt. */
+  /** Runs a call to completion. An interrupt aborts only the current attempt. */
   Json call(Call call) {
     return Background.uninterruptibly(() -> callInterruptibly(call));
   }
 
-  /** Runs a call. This is the only place that decides on "maybe applied". */
+  /** Runs a call. This is the only place that classifies a write as "maybe applied". */
   Json callInterruptibly(Call call) throws InterruptedException {
     try {
       return retry(call);
@@ -124,7 +127,7 @@ final class Transport {
       if (isStray || call.failure.isTemporary()) {
         recordUnserved(began);
       } else {
-        recordServed(); // A refusal shows that the member serves.
+        recordServed(); // A rejection shows that the member is serving requests.
       }
       if (call.failure.is("OTHER_CLUSTER")) {
         end(call.failure::toException);
@@ -135,7 +138,10 @@ final class Transport {
     }
   }
 
-  /** Throws if the failure tells the result of all attempts, and else notes any doubt. */
+  /**
+   * Throws if the failure gives the outcome of all attempts. Otherwise records whether the write
+   * may have been applied.
+   */
   private static void applyOutcome(Call call) {
     Failure failure = call.failure;
     switch (failure.outcome()) {
@@ -179,8 +185,8 @@ final class Transport {
   }
 
   /**
-   * Returns whether the cluster is known to have the method of a call. An error without a name is
-   * then a stray one: it comes from a proxy or from the wrong server, and is transient.
+   * Returns whether the cluster is known to serve a call's method. If so, an error without a name
+   * is a <i>stray</i> error: it comes from a proxy or from the wrong server, and is transient.
    */
   private boolean hasReached(Call call) {
     return call.needsPawl() ? isPawl : clusterId.get() != 0;
@@ -215,7 +221,7 @@ final class Transport {
     reachable.set(true);
   }
 
-  /** Notes a failed attempt. The listeners learn of an outage if it lasts for the timeout. */
+  /** Records a failed attempt. The listeners are notified if the outage lasts for the timeout. */
   private synchronized void recordUnserved(Deadline began) {
     if (failingSince == null) {
       failingSince = began;
@@ -229,7 +235,10 @@ final class Transport {
     }
   }
 
-  /** Makes an attempt when one of the {@link #MAX_CALLS} is free, or at once if it is urgent. */
+  /**
+   * Makes an attempt once fewer than {@link #MAX_CALLS} are running, or immediately if it is
+   * urgent.
+   */
   private Json attemptWithPermit(Call call, String token) throws InterruptedException {
     if (call.isUrgent) {
       return attempt(call, token);
@@ -299,7 +308,7 @@ final class Transport {
         return null;
       }
       if (connection != null) {
-        endpoints.closeIdle(); // A NAT may have forgotten them too.
+        endpoints.closeIdle(); // A NAT gateway may have dropped the idle connections too.
       }
       call.failure = Failure.of(e, isSent);
       return null;
@@ -341,7 +350,7 @@ final class Transport {
     return headers;
   }
 
-  /** Keeps the cluster ID of the first response. Another ID ends the client. */
+  /** Stores the cluster ID from the first response. A different ID terminates the client. */
   private void checkCluster(Call call, Json response) throws IOException {
     long id;
     try {
@@ -387,17 +396,17 @@ final class Transport {
     }
     endpoints.failOver(call.member);
     if (!call.hasUnresponsiveMember()) {
-      TimeUnit.NANOSECONDS.sleep(FIRST_BACKOFF_NANOS); // The next stream may fail at once too.
+      TimeUnit.NANOSECONDS.sleep(FIRST_BACKOFF_NANOS); // The next stream may fail immediately too.
     }
     return false;
   }
 
-  /** Serves one stream from its start to its end. */
+  /** Runs one stream from when it is opened until it is closed. */
   interface Round {
     void run() throws InterruptedException;
   }
 
-  /** Serves one stream after the other in a new thread, until the client ends. */
+  /** Runs streams one after another in a new thread, until the client terminates. */
   void repeat(String name, Round round) {
     Runnable loop =
         () -> {
@@ -419,7 +428,7 @@ final class Transport {
     }
   }
 
-  /** Returns the token for a call, or an empty string. One thread logs in for all. */
+  /** Returns the token for a call, or an empty string. Concurrent calls share one login. */
   private String tokenFor(Call call) throws InterruptedException {
     boolean needsToken = credentials != null && !call.path.equals(LOGIN);
     if (!needsToken) {
@@ -460,7 +469,7 @@ final class Transport {
         authToken.set("");
         return "";
       }
-      // A password that was right may become right again.
+      // A password that was accepted before may be accepted again.
       boolean wasRight = hasLoggedIn && e instanceof DeniedException;
       throw wasRight ? markTransient(e) : e;
     }

@@ -10,21 +10,23 @@ import java.util.TreeMap;
 import java.util.concurrent.TimeUnit;
 
 /**
- * A local copy of all keys with a prefix, which follows their changes. It never shows half a
- * transaction, and never goes back. While no member responds, it keeps its last state.
+ * A local copy of all keys with a prefix, which is kept up to date. It never shows part of a
+ * transaction, and never goes back to an older revision. While no member responds, it keeps its
+ * last state.
  *
- * <p>A view ends when it or its client is closed, with {@link DeniedException}, or with {@link
- * OtherClusterException}. It is not current then, and {@code awaitChange} throws that error.
+ * <p>A view terminates when it or its client is closed, or when it fails with {@link
+ * DeniedException} or {@link OtherClusterException}. It is then no longer current, and {@code
+ * awaitChange} throws that error.
  */
 public final class View implements AutoCloseable {
   private final Object monitor = new Object();
   private final Watches watches;
   private final Watch watch;
   private SortedMap<Bytes, KeyValue> entries;
-  private List<Json> unapplied; // the events of the revision, until the entries have all of them
+  private List<Json> unapplied; // the revision's events, until all have been applied to the entries
   private long revision;
   private Snapshot snapshot; // a copy of the entries; null until it is asked for
-  private RuntimeException error; // why the view has ended, or null
+  private RuntimeException error; // why the view has terminated, or null
 
   View(Watches watches, Json range) {
     this.watches = watches;
@@ -32,7 +34,7 @@ public final class View implements AutoCloseable {
     watches.load(watch);
   }
 
-  /** Returns whether the view follows a member, and has caught up with it. */
+  /** Returns whether the view is connected to a member, and has caught up with it. */
   public boolean isCurrent() {
     return staleSince().isEmpty();
   }
@@ -55,7 +57,10 @@ public final class View implements AutoCloseable {
     }
   }
 
-  /** A lack of memory may have interrupted an earlier call. It does no harm to repeat events. */
+  /**
+   * Applies the pending events. An OutOfMemoryError may have interrupted an earlier call, but
+   * applying events twice is harmless.
+   */
   private void completeRevision() {
     if (unapplied != null) {
       Watch.update(entries, unapplied);
@@ -84,7 +89,7 @@ public final class View implements AutoCloseable {
     }
   }
 
-  /** Stops following the changes. */
+  /** Stops updating the view. */
   @Override
   public void close() {
     watches.close(watch);

@@ -4,8 +4,9 @@ import java.util.concurrent.Semaphore;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Puts a key in the queue of a lock, and waits for its grant, in the caller's thread. Every way of
- * giving up revokes the lease, so a late copy of a request cannot take the lock.
+ * Adds a key to a lock's queue and waits for the grant, in the caller's thread. Every path that
+ * abandons the request revokes the lease, so a delayed duplicate of the request cannot acquire the
+ * lock.
  */
 final class Waiter {
   private final Client client;
@@ -16,7 +17,9 @@ final class Waiter {
   private final Deadline deadline;
   private final Bytes name;
 
-  /** Prepares a wait. The value is that of a candidate in an election, or null for a lock. */
+  /**
+   * Prepares a lock request. The value is the candidate's value in an election, or null for a lock.
+   */
   Waiter(
       Client client,
       CharSequence name,
@@ -62,7 +65,10 @@ final class Waiter {
     }
   }
 
-  /** Returns the lock, or null if it is taken at the deadline, or the lease or its key is lost. */
+  /**
+   * Returns the lock, or null if it is still held by others at the deadline, or if the lease or its
+   * key is lost.
+   */
   private Lock waitWith(Lease lease) throws InterruptedException {
     Semaphore changed = new Semaphore(0);
     lease.onChange = changed::release;
@@ -80,12 +86,13 @@ final class Waiter {
       if (lease.keyState.refusal != null) {
         throw lease.keyState.refusal;
       }
-      // While no reports arrive, only another Acquire can show a grant. Each renewal leads here.
+      // While no reports arrive, only another Acquire can reveal a grant. This is checked after
+      // each renewal.
       if (!isConfirmed) {
         queued = enqueue(lease);
         continue;
       }
-      // A grant that is about to end by the clock needs a renewal first.
+      // If the lease is about to expire, the grant must wait for a renewal.
       Deadline end = isGranted ? deadline.plus(transport.timeout) : deadline;
       if (!await(() -> changed.tryAcquire(end.nanosLeft(), TimeUnit.NANOSECONDS))) {
         break;

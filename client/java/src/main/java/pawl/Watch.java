@@ -5,9 +5,9 @@ import java.util.List;
 import java.util.SortedMap;
 import java.util.TreeMap;
 
-/** A range of keys that {@link Watches} follows. Its abstract methods must not block. */
+/** A key range that {@link Watches} watches. The abstract methods must not block. */
 abstract class Watch {
-  /** About the size of a page, which must arrive within one attempt. */
+  /** The target size of a page, which must arrive within one attempt. */
   private static final long PAGE_BYTES = 1 << 20;
 
   private static final long FIRST_PAGE_KEYS = 16;
@@ -17,10 +17,10 @@ abstract class Watch {
   final boolean needsEachChange; // If true, a read cannot replace missed changes.
   long id;
   long position; // the revision up to which it has all changes
-  long createdAt; // the revision at which the present stream has created it, or 0
+  long createdAt; // the revision at which the current stream created it, or 0
   Deadline confirmedAt = Deadline.now(); // when it was last known to be current
   Instant staleSince; // null while it is current
-  boolean isPaused; // whether it takes no messages until Watches.add() resumes it
+  boolean isPaused; // whether it ignores messages until Watches.add() resumes it
   volatile boolean isClosed;
 
   Watch(Json range, boolean needsEachChange) {
@@ -28,10 +28,10 @@ abstract class Watch {
     this.needsEachChange = needsEachChange;
   }
 
-  /** Takes all keys, at the start or after changes were missed. */
+  /** Receives all keys, initially or after changes were missed. */
   abstract void reset(Snapshot snapshot);
 
-  /** Takes all events of one revision. */
+  /** Receives all events of one revision. */
   abstract void apply(long revision, List<Json> events);
 
   abstract void fail(PawlException error);
@@ -40,7 +40,7 @@ abstract class Watch {
   static Snapshot read(Transport transport, Json range) {
     SortedMap<Bytes, KeyValue> entries = new TreeMap<>();
     long limit = FIRST_PAGE_KEYS;
-    long revision = 0; // This requests the newest one, until the first page has arrived.
+    long revision = 0; // 0 requests the latest revision, for the first page.
     while (true) {
       Json request = range.copy().with("limit", limit).with("revision", revision);
       if (!entries.isEmpty()) {
@@ -70,7 +70,10 @@ abstract class Watch {
     }
   }
 
-  /** Returns how many keys like those of a page fill the next one. It grows at most fourfold. */
+  /**
+   * Returns the key limit for the next page, from the key sizes in this one. The limit grows at
+   * most fourfold.
+   */
   private static long nextLimit(long limit, Json page) {
     long size = 1 + page.children("kvs").stream().mapToLong(Watch::size).sum();
     long fitting = limit * PAGE_BYTES / size + 1;
@@ -93,12 +96,12 @@ abstract class Watch {
     return event.text("type").equals("DELETE");
   }
 
-  /** Returns about how many bytes a pair has in a message. */
+  /** Returns the approximate size of a key-value pair in a message, in bytes. */
   static long size(Json kv) {
     return 100 + kv.text("key").length() + kv.text("value").length();
   }
 
-  /** Notes that the stream has sent all changes of its running watches up to a revision. */
+  /** Records that the stream has sent all changes for its running watches up to a revision. */
   void advance(long revision) {
     if (createdAt != 0 && !isPaused) {
       position = Math.max(position, revision);
@@ -108,7 +111,10 @@ abstract class Watch {
     }
   }
 
-  /** Returns whether it runs, and may lack changes from before the start of its stream. */
+  /**
+   * Returns whether the watch is running, but may still be missing changes from before its stream
+   * was opened.
+   */
   boolean isBehind() {
     return !isPaused && position < createdAt;
   }
@@ -118,7 +124,7 @@ abstract class Watch {
     staleSince = null;
   }
 
-  /** Takes a message for this watch, and applies its events one revision at a time. */
+  /** Handles a message for this watch, and applies its events one revision at a time. */
   void receive(Json message) {
     if (message.flag("created")) {
       createdAt = message.revision();

@@ -11,34 +11,37 @@ import java.util.Queue;
 import java.util.concurrent.Executor;
 
 /**
- * The one stream of all watches: docs/lock-protocol.md. Its monitor also guards their state.
+ * The single stream that carries all watches: see "Watch" in docs/lock-protocol.md. Its monitor
+ * also guards the watches' state.
  *
- * <p>A new watch needs a new stream, so a series of them could starve the old watches. Therefore a
- * stream that is replaced while a watch is behind is followed by a <i>catch-up stream</i>. That one
- * has frequent heartbeats, and lasts until no watch is behind.
+ * <p>Adding a watch requires a new stream, so a series of additions could starve the existing
+ * watches. If a stream is replaced while a watch is behind, the next one is therefore a <i>catch-up
+ * stream</i>, which has frequent heartbeats and stays open until no watch is behind.
  */
 final class Watches {
-  /** No stream is replaced earlier, so that many new watches share one new stream. */
+  /** The minimum lifetime of a stream, so that many new watches are batched into one new stream. */
   private static final Duration MIN_LIFE = Duration.ofMillis(50);
 
   private static final Duration CATCH_UP_HEARTBEAT = Duration.ofMillis(100);
 
-  /** A heartbeat has this id. It is meant for all running watches. */
+  /** The watch ID in a heartbeat, which applies to all running watches. */
   private static final long ALL_WATCHES = -1;
 
-  /** The reason of a cancel begins so if a permission is missing, or a login is invalid. */
+  /** The prefix of the cancel reason if a permission is missing or a login is invalid. */
   private static final String DENIAL = "rpc error";
 
   private final Transport transport;
   private final Background background;
-  private final Executor reads; // A large one must not delay the put back of a registered key.
+  // A separate executor, so that a large read cannot delay re-creating a registered key.
+  private final Executor reads;
   private final Map<Long, Watch> byId = new HashMap<>();
-  private final Queue<Long> uncreated = new ArrayDeque<>(); // the ids that await "created", in turn
+  // The IDs that await "created", in request order.
+  private final Queue<Long> uncreated = new ArrayDeque<>();
   private long lastId;
   private boolean isStarted;
-  private Call call; // of the newest stream
+  private Call call; // the call of the latest stream
   private Deadline openedAt; // when its first message arrived, or null
-  private boolean isOutdated; // whether the stream lacks a watch, or has none left
+  private boolean isOutdated; // whether a watch is missing from the stream, or none is left
   private boolean isCatchingUp; // whether it is a catch-up stream
 
   Watches(Transport transport) {
@@ -48,7 +51,10 @@ final class Watches {
     transport.ended.thenRun(background.guarded(() -> failAll(transport.ended.join().get())));
   }
 
-  /** Starts or resumes a watch after its position. The present stream does not have its new id. */
+  /**
+   * Starts or resumes a watch after its position, with a new ID that the current stream does not
+   * have.
+   */
   synchronized void add(Watch watch) {
     if (transport.ended.isDone()) {
       fail(watch, transport.ended.join().get());
@@ -69,7 +75,7 @@ final class Watches {
     }
   }
 
-  /** Reads the keys of a watch, and follows them from there. */
+  /** Reads a watch's keys, and watches them from that revision. */
   void load(Watch watch) {
     Snapshot snapshot = Watch.read(transport, watch.range);
     synchronized (this) {
@@ -82,7 +88,10 @@ final class Watches {
     }
   }
 
-  /** Starts a watch in the background, after a read that renews the login or names the error. */
+  /**
+   * Starts a watch in the background, after a read that renews the login or fails with a named
+   * error.
+   */
   synchronized void restart(Watch watch, Deadline when) {
     markStale(watch);
     background.at(when, () -> reads.execute(background.guarded(() -> repair(watch))));
@@ -95,7 +104,7 @@ final class Watches {
         return;
       } else if (watch.needsEachChange) {
         long now = transport.call("kv/range", watch.range.copy().with("limit", 1)).revision();
-        // A watch that begins in the future would stop the heartbeats of the whole stream.
+        // A watch that starts at a future revision would stop the heartbeats of the whole stream.
         watch.position = Math.min(watch.position, now);
         add(watch);
       } else {
@@ -107,7 +116,7 @@ final class Watches {
       } else {
         fail(watch, e);
       }
-    } catch (RuntimeException | OutOfMemoryError e) { // The response is garbled, or too large.
+    } catch (RuntimeException | OutOfMemoryError e) { // The response is malformed or too large.
       Background.warn("the keys of a watch were not read", e);
       restart(watch, Deadline.in(Transport.RETRY_DELAY));
     }
@@ -146,7 +155,7 @@ final class Watches {
     notifyAll();
   }
 
-  /** Ends a stream that is outdated, or a catch-up stream that has done its job. */
+  /** Closes a stream that is outdated, or a catch-up stream whose watches have caught up. */
   private synchronized void replaceIfDue() {
     boolean isOldEnough = openedAt != null && openedAt.plus(MIN_LIFE).hasPassed();
     if (!isOldEnough || call.isCancelled) {
@@ -163,7 +172,10 @@ final class Watches {
     return !uncreated.isEmpty() || byId.values().stream().anyMatch(Watch::isBehind);
   }
 
-  /** New watches do not wait forever for one that cannot catch up. It has made some progress. */
+  /**
+   * Closes an outdated stream after one heartbeat interval, so that new watches do not wait forever
+   * for one that cannot catch up. That watch has made some progress by then.
+   */
   private void replaceIfOverdue() {
     if (isOutdated && openedAt.plus(transport.heartbeat).hasPassed()) {
       call.cancelStream();
@@ -222,7 +234,7 @@ final class Watches {
       openedAt = Deadline.now();
       background.at(openedAt.plus(MIN_LIFE), this::replaceIfDue);
     }
-    // A refusal has no id, but the responses to the create requests come in their order.
+    // A rejection has no ID, but the responses to create requests arrive in request order.
     long id = message.flag("created") ? uncreated.remove() : message.number("watch_id");
     Watch watch = byId.get(id);
     if (id == ALL_WATCHES) {
@@ -240,7 +252,7 @@ final class Watches {
     }
   }
 
-  /** Takes the message with which a member has ended a watch. */
+  /** Handles the message with which a member has cancelled a watch. */
   private void restartOrFail(Watch watch, Json end) {
     String reason = end.text("cancel_reason");
     boolean isRefusal = end.flag("created") || reason.startsWith(DENIAL);

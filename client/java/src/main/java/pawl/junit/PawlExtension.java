@@ -7,12 +7,12 @@ import pawl.Client;
 import pawl.testing.TestServer;
 
 /**
- * Gives a JUnit 5 test a server of its own, through parameters of the types {@link Client} and
+ * Gives each JUnit 5 test a separate server, through parameters of the types {@link Client} and
  * {@link TestServer}. The server stops after the test. If a constructor or a {@code @BeforeAll}
- * method asks for one, all tests of the class share it.
+ * method asks for a server, all tests in the class share it.
  *
- * <p>Register it with {@code @ExtendWith(PawlExtension.class)}. No other class of the library needs
- * JUnit.
+ * <p>Register the extension with {@code @ExtendWith(PawlExtension.class)}. No other class in the
+ * library needs JUnit.
  */
 public final class PawlExtension implements ParameterResolver {
   private static final ExtensionContext.Namespace NAMESPACE =

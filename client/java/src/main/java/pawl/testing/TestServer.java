@@ -19,7 +19,7 @@ import pawl.Client;
 import pawl.Pawl;
 
 /**
- * A cluster of one member for a test, on a free port and in a temporary directory. The program is
+ * A single-member cluster for a test, on a free port and in a temporary directory. The program is
  * {@code $PAWLD}, or else {@code pawld} from the PATH. For JUnit 5, see {@code pawl.junit}. Both
  * packages are in the jar with the classifier {@code testing}.
  */
@@ -71,7 +71,9 @@ public final class TestServer implements AutoCloseable {
     return client;
   }
 
-  /** Returns a builder for more clients of the server. It ignores the variables of pawlctl. */
+  /**
+   * Returns a builder for more clients of the server. It ignores pawlctl's environment variables.
+   */
   public Pawl.Builder builder() {
     return Pawl.builder().environment(Map.of()).endpoints(endpoint);
   }
@@ -117,7 +119,7 @@ public final class TestServer implements AutoCloseable {
     }
   }
 
-  /** Waits by reading the log, because another server could respond at the port. */
+  /** Waits for the server by reading its log, because another server could respond on the port. */
   private boolean becomesLeader(Path log) throws IOException {
     long start = System.nanoTime();
     while (process.isAlive() && System.nanoTime() - start < START_TIMEOUT.toNanos()) {
