@@ -174,7 +174,7 @@ check-release: ## every long check once, with fixed seeds and one table; CHECKS=
 	@scripts/check-release
 
 test-programs: unit-programs $(SIM) $(E2E_PROGRAMS) $(B)/tinylock $(B)/pawl-bench ## only build the tests
-unit-programs: $(TESTS)
+unit-programs: $(call selected,$(TESTS))
 
 check-units: $(addsuffix .ran,$(UNIT_TESTS)) # also for `make coverage`
 

@@ -1,4 +1,4 @@
-name: Search
+name: Nightly
 
 on:
   schedule:
@@ -9,6 +9,32 @@ permissions:
   contents: read
 
 jobs:
+  full:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      image: debian:12
+      # The end-to-end tests create network namespaces and mount small file systems.
+      options: --privileged --shm-size 6g --init
+    steps:
+      - name: Install git and make
+        run: |
+          apt-get update
+          apt-get install -y --no-install-recommends ca-certificates git make
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: actions/checkout@v4
+      - uses: actions/setup-go@v5 # Debian's Go is too old for etcd's client
+        with:
+          go-version-file: client/go/go.mod
+      - run: .ci/run --full
+      - name: Keep the logs
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs
+          path: build/**/*.log
+          if-no-files-found: ignore
+
   search:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
