@@ -173,7 +173,7 @@ const struct seen_config *configs_at(const struct configs *c,
     for (size_t i = c->n; i > 0; i--) {
         const struct seen_config *s = &c->items[i - 1];
 
-        if (s->index <= upto && history_holds(h, s->index, &s->place)) {
+        if (s->index <= upto && history_holds(h, s->index, &s->entry)) {
             return s;
         }
     }
@@ -184,7 +184,7 @@ static bool is_known(const struct configs *c, const struct seen_config *s)
 {
     for (size_t i = 0; i < c->n; i++) {
         if (c->items[i].index == s->index &&
-            c->items[i].place.prefix == s->place.prefix) {
+            c->items[i].entry.prefix == s->entry.prefix) {
             return true;
         }
     }
@@ -209,7 +209,7 @@ static void insert(struct configs *c, const struct seen_config *s)
 const char *configs_note(struct configs *c, const struct history *h,
                          const struct raft_entry *e)
 {
-    struct seen_config s = {.index = e->index, .place = h->places[e->index]};
+    struct seen_config s = {.index = e->index, .entry = h->entries[e->index]};
     const struct seen_config *before = configs_at(c, h, e->index - 1);
     const char *wrong = NULL;
 

@@ -14,7 +14,7 @@
 
 struct seen_config {
     raft_index index;
-    struct place place;
+    struct history_entry entry;
     unsigned n;
     struct raft_server servers[CONFIG_SERVERS_MAX];
 };

@@ -121,24 +121,24 @@ void net_heal(struct net *net)
     memset(net->clogged_until_us, 0, sizeof net->clogged_until_us);
 }
 
-void net_isolate(struct net *net, unsigned place)
+void net_isolate(struct net *net, unsigned slot)
 {
     for (unsigned a = 0; a < net->n_nodes; a++) {
-        net->blocked[a][place] = net->blocked[place][a] = a != place;
+        net->blocked[a][slot] = net->blocked[slot][a] = a != slot;
     }
 }
 
-void net_clog(struct net *net, unsigned place, uint64_t until_us)
+void net_clog(struct net *net, unsigned slot, uint64_t until_us)
 {
     uint64_t shape = rng_below(&net->rng, 3);
     unsigned other = (unsigned)rng_below(&net->rng, net->n_nodes);
 
     for (unsigned a = 0; a < net->n_nodes; a++) {
         if (shape != 1 && (shape != 2 || a == other)) {
-            net->clogged_until_us[a][place] = until_us;
+            net->clogged_until_us[a][slot] = until_us;
         }
         if (shape != 0 && (shape != 2 || a == other)) {
-            net->clogged_until_us[place][a] = until_us;
+            net->clogged_until_us[slot][a] = until_us;
         }
     }
 }
@@ -189,12 +189,12 @@ static void cut_in_two(struct net *net, bool one_way)
 /* One member receives nothing, or sends nothing, or both. */
 static void cut_off_one(struct net *net, bool one_way)
 {
-    unsigned place = (unsigned)rng_below(&net->rng, net->n_nodes);
+    unsigned slot = (unsigned)rng_below(&net->rng, net->n_nodes);
     bool isolates_input = one_way && rng_below(&net->rng, 2);
 
     for (unsigned a = 0; a < net->n_nodes; a++) {
-        net->blocked[a][place] = a != place && !isolates_input;
-        net->blocked[place][a] = a != place && (isolates_input || !one_way);
+        net->blocked[a][slot] = a != slot && !isolates_input;
+        net->blocked[slot][a] = a != slot && (isolates_input || !one_way);
     }
 }
 

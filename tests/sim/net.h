@@ -42,12 +42,12 @@ void net_send(struct net *net, struct events *events,
 bool net_delivers(const struct net *net, const struct raft_message *m);
 void net_heal(struct net *net);
 /* Block all links from and to the member at this place. */
-void net_isolate(struct net *net, unsigned place);
+void net_isolate(struct net *net, unsigned slot);
 /*
  * Clog the links from or to this member, or those between it and one other
  * member, at random.
  */
-void net_clog(struct net *net, unsigned place, uint64_t until_us);
+void net_clog(struct net *net, unsigned slot, uint64_t until_us);
 
 /*
  * The graphs of links that are known to keep clusters without a leader, though

@@ -159,10 +159,10 @@ static void draw_members(struct run_options *o, struct rng *g)
     static const unsigned sizes[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 6, 7};
 
     o->n_nodes = sizes[rng_below(g, sizeof sizes / sizeof sizes[0])];
-    o->n_places = o->n_nodes;
+    o->n_slots = o->n_nodes;
     if (rng_below(g, 2)) {
         o->change_every_us = scaled(o, log_between(g, 100000, 3000000));
-        o->n_places += (unsigned)between(g, 0, NODES_MAX - o->n_nodes);
+        o->n_slots += (unsigned)between(g, 0, NODES_MAX - o->n_nodes);
         /*
          * Without pre-vote, a removed member that has not learned of its
          * removal keeps asking for votes.
@@ -231,7 +231,7 @@ static void draw_usurpers(struct run_options *o, struct rng *g)
         o->pause_between = rng_below(g, 2) ? 0 : 5000;
         if (o->n_nodes < 3) {
             o->n_nodes = 3;
-            o->n_places = o->n_places < 3 ? 3 : o->n_places;
+            o->n_slots = o->n_slots < 3 ? 3 : o->n_slots;
         }
     }
 }
@@ -511,10 +511,10 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
                               ? between(&g, 0, rng_below(&g, 2) ? 5 : 100)
                               : LOG_IS_KEPT;
     o->state_wal_pages = rng_below(&g, 4) ? (unsigned)between(&g, 4, 50) : 0;
-    o->n_places = o->n_nodes;
+    o->n_slots = o->n_nodes;
     o->change_every_us = 0;
     if (rng_below(&g, 2)) {
-        o->n_places += (unsigned)between(&g, 1, NODES_MAX - o->n_nodes);
+        o->n_slots += (unsigned)between(&g, 1, NODES_MAX - o->n_nodes);
         o->change_every_us = between(&g, 100, 3000) * 1000;
     }
     o->snapshot_rate = between(&g, 1, rng_below(&g, 2) ? 50 : 20000) * 40000;
@@ -534,7 +534,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     draw_stalls(o, &g);
     if (has_damage(o) && rng_below(&g, 2)) {
         o->change_every_us = 0;
-        o->n_places = o->n_nodes;
+        o->n_slots = o->n_nodes;
         o->wipes = 0;
     }
     if (o->change_every_us > 0 || o->wipes > 0) {
@@ -576,12 +576,12 @@ static void show_core(const struct run_options *o, char *text, size_t size)
 {
     (void)snprintf(
         text, size,
-        " places=%u change-every=%" PRIu64 "ms stall=%u "
+        " slots=%u change-every=%" PRIu64 "ms stall=%u "
         "clocks=%" PRIu64 " uptime=%" PRIu64 " compact=%" PRIu64 "%s-%" PRIu64
         " lost=%u duplicate=%u failed=%u crashed=%u clog=%u isolate=%u "
         "disconnect=%u "
         "between=%u%s%s",
-        o->n_places, o->change_every_us / 1000, o->raft.disk_stall_ticks,
+        o->n_slots, o->change_every_us / 1000, o->raft.disk_stall_ticks,
         o->drift_permille, o->uptime_ticks, o->compact_every,
         o->compacts_early ? "early" : "", o->keep_entries, o->snapshot_loss,
         o->snapshot_duplication, o->install_failure, o->install_crash, o->clogs,
@@ -627,7 +627,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             " stop=%u suspend=%u break=%u rot=%u misplace=%u "
             "lose=%u disjoint=%u diverge=%u wipe=%u drift=%u%% "
             "%smemory-quota=%" PRIu64 " backend-quota=%" PRIu64 " "
-            "keep=%zu places=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
+            "keep=%zu slots=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
             " lookup=%" PRIu64 "ms lookup-failure=%u%%"
             " request=%ums isolate=%u "
             "stalls=%u volume=%" PRIu64 " upgrade=%u%%%s%s",
@@ -635,7 +635,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             o->breaks, o->rots, o->misplaced, o->lost_writes, o->disjoint,
             o->divergences, o->wipes, o->drift_percent,
             o->has_limits ? "limits " : "", o->memory_quota_bytes,
-            o->backend_quota_bytes, o->log_keep_entries, o->n_places,
+            o->backend_quota_bytes, o->log_keep_entries, o->n_slots,
             o->change_every_us / 1000, o->slowdown, o->lookup_us / 1000,
             o->lookup_failure / 10000, o->request_timeout_ms,
             o->isolating_transfers, o->disk_stall_elections, o->volume_bytes,

@@ -16,7 +16,7 @@
 struct run_options {
     uint64_t seed;
     unsigned n_nodes, n_clients;
-    unsigned n_places;  /* core: members at first and all that may join */
+    unsigned n_slots;   /* core: members at first and all that may join */
     uint64_t length_us; /* with faults; then they stop and it must recover */
     uint64_t tick_us;
     /* The time of day of all machines when the run begins, in seconds since

@@ -705,7 +705,7 @@ static size_t find_leader(struct cluster *c)
     struct member_status s[CLUSTER_MAX];
     bool ok[CLUSTER_MAX];
     uint64_t term = 0, leader = 0;
-    size_t followers = 0, place = c->config.n;
+    size_t followers = 0, slot = c->config.n;
 
     for (size_t i = 0; i < c->config.n; i++) {
         ok[i] = cluster_status(c, i, &s[i]);
@@ -717,10 +717,10 @@ static size_t find_leader(struct cluster *c)
     for (size_t i = 0; i < c->config.n && leader != 0; i++) {
         if (ok[i] && s[i].term == term && s[i].leader == leader) {
             followers++;
-            place = s[i].member == leader ? i : place;
+            slot = s[i].member == leader ? i : slot;
         }
     }
-    return followers > c->config.n / 2 ? place : c->config.n;
+    return followers > c->config.n / 2 ? slot : c->config.n;
 }
 
 /* Fail at once if a server has exited by itself, instead of waiting for it. */

@@ -13,7 +13,8 @@ static void ensure_capacity(struct history *h, raft_index last)
 {
     if (last >= h->capacity) {
         h->capacity = 2 * (size_t)last + 16;
-        h->places = raft_mem_realloc(h->places, h->capacity, sizeof *h->places);
+        h->entries =
+            raft_mem_realloc(h->entries, h->capacity, sizeof *h->entries);
     }
 }
 
@@ -21,12 +22,12 @@ void history_init(struct history *h)
 {
     *h = (struct history){0};
     ensure_capacity(h, 0);
-    h->places[0] = (struct place){0};
+    h->entries[0] = (struct history_entry){0};
 }
 
 void history_release(struct history *h)
 {
-    raft_mem_free(h->places);
+    raft_mem_free(h->entries);
     *h = (struct history){0};
 }
 
@@ -38,36 +39,36 @@ static raft_index common(const struct history *a, const struct history *b)
 {
     raft_index i = a->last < b->last ? a->last : b->last;
 
-    while (i > 0 && a->places[i].prefix != b->places[i].prefix) {
+    while (i > 0 && a->entries[i].prefix != b->entries[i].prefix) {
         i--;
     }
     return i;
 }
 
 /* Copy the entries up to last, but not the hard state. */
-static void copy_places(struct history *to, const struct history *from,
-                        raft_index last)
+static void copy_entries(struct history *to, const struct history *from,
+                         raft_index last)
 {
     raft_index same = common(to, from);
 
     ensure_capacity(to, last);
     if (last > same) {
-        memcpy(to->places + same + 1, from->places + same + 1,
-               (last - same) * sizeof *to->places);
+        memcpy(to->entries + same + 1, from->entries + same + 1,
+               (last - same) * sizeof *to->entries);
     }
     to->last = last;
 }
 
 void history_copy(struct history *to, const struct history *from)
 {
-    copy_places(to, from, from->last);
+    copy_entries(to, from, from->last);
     to->hard_state = from->hard_state;
 }
 
 bool history_equal(const struct history *a, const struct history *b)
 {
     return a->last == b->last &&
-           a->places[a->last].prefix == b->places[b->last].prefix &&
+           a->entries[a->last].prefix == b->entries[b->last].prefix &&
            a->hard_state.term == b->hard_state.term &&
            a->hard_state.voted_for == b->hard_state.voted_for &&
            a->hard_state.commit == b->hard_state.commit;
@@ -76,7 +77,7 @@ bool history_equal(const struct history *a, const struct history *b)
 bool history_is(const struct history *h, const struct raft_store_content *c)
 {
     const struct raft_hard_state *hs = &c->hard_state;
-    struct place p;
+    struct history_entry p;
 
     if (c->first_prev_index > h->last ||
         c->first_prev_index + c->n_entries != h->last ||
@@ -85,23 +86,24 @@ bool history_is(const struct history *h, const struct raft_store_content *c)
         hs->commit != h->hard_state.commit) {
         return false;
     }
-    p = h->places[c->first_prev_index];
+    p = h->entries[c->first_prev_index];
     if (p.term != c->first_prev_term) {
         return false;
     }
     for (size_t i = 0; i < c->n_entries; i++) {
-        p = place_of(&p, &c->entries[i]);
+        p = history_entry_of(&p, &c->entries[i]);
     }
-    return p.prefix == h->places[h->last].prefix;
+    return p.prefix == h->entries[h->last].prefix;
 }
 
-struct place place_of(const struct place *before, const struct raft_entry *e)
+struct history_entry history_entry_of(const struct history_entry *before,
+                                      const struct raft_entry *e)
 {
     uint64_t numbers[] = {before->prefix, e->index, e->term, (uint64_t)e->type,
                           e->size};
     uint64_t seed = XXH3_64bits(numbers, sizeof numbers);
 
-    return (struct place){
+    return (struct history_entry){
         .term = e->term,
         .bytes = before->bytes + e->size,
         .prefix = XXH3_64bits_withSeed(e->size > 0 ? (const void *)e->data : "",
@@ -112,7 +114,7 @@ void history_append(struct history *h, const struct raft_entry *e)
 {
     ASSERT(e->index == h->last + 1);
     ensure_capacity(h, e->index);
-    h->places[e->index] = place_of(&h->places[h->last], e);
+    h->entries[e->index] = history_entry_of(&h->entries[h->last], e);
     h->last = e->index;
 }
 
@@ -133,11 +135,11 @@ void history_restore(struct history *h, const struct history *committed,
                      raft_index index)
 {
     ASSERT(index <= committed->last);
-    copy_places(h, committed, index);
+    copy_entries(h, committed, index);
 }
 
 bool history_holds(const struct history *h, raft_index index,
-                   const struct place *p)
+                   const struct history_entry *p)
 {
-    return index <= h->last && h->places[index].prefix == p->prefix;
+    return index <= h->last && h->entries[index].prefix == p->prefix;
 }

@@ -8,14 +8,14 @@
 
 #include "raft/store/store.h"
 
-struct place {
+struct history_entry {
     raft_term term;
     uint64_t prefix; /* hash of all entries up to this one */
     uint64_t bytes;  /* of their data */
 };
 
 struct history {
-    struct place *places; /* [0, last]; [0] is before the log */
+    struct history_entry *entries; /* [0, last]; [0] is before the log */
     size_t capacity;
     raft_index last;
     struct raft_hard_state hard_state;
@@ -27,7 +27,8 @@ void history_copy(struct history *to, const struct history *from);
 bool history_equal(const struct history *a, const struct history *b);
 /* Does the history equal the store's content, including term and vote? */
 bool history_is(const struct history *h, const struct raft_store_content *c);
-struct place place_of(const struct place *before, const struct raft_entry *e);
+struct history_entry history_entry_of(const struct history_entry *before,
+                                      const struct raft_entry *e);
 void history_append(struct history *h, const struct raft_entry *e);
 void history_write(struct history *h, const struct raft_store_batch *b);
 /* A snapshot replaced the log up to that index: it equals the committed log
@@ -36,6 +37,6 @@ void history_restore(struct history *h, const struct history *committed,
                      raft_index index);
 /* Does the history have the entry p at this index? */
 bool history_holds(const struct history *h, raft_index index,
-                   const struct place *p);
+                   const struct history_entry *p);
 
 #endif

@@ -12,7 +12,7 @@
 
 struct known {
     raft_index index; /* 0: free */
-    struct place place;
+    struct history_entry entry;
 };
 
 void oracle_init(struct oracle *o, unsigned n_nodes)
@@ -118,7 +118,7 @@ static struct known *find_known(struct oracle *o, raft_index index,
     size_t i = (size_t)XXH3_64bits(key, sizeof key) & (o->known_capacity - 1);
 
     while (o->known[i].index != 0 &&
-           (o->known[i].index != index || o->known[i].place.term != term)) {
+           (o->known[i].index != index || o->known[i].entry.term != term)) {
         i = (i + 1) & (o->known_capacity - 1);
     }
     return &o->known[i];
@@ -133,13 +133,14 @@ static void grow_known(struct oracle *o)
     o->known = raft_mem_alloc(o->known_capacity, sizeof *o->known);
     for (size_t i = 0; i < n; i++) {
         if (old[i].index != 0) {
-            *find_known(o, old[i].index, old[i].place.term) = old[i];
+            *find_known(o, old[i].index, old[i].entry.term) = old[i];
         }
     }
     raft_mem_free(old);
 }
 
-void oracle_holds(struct oracle *o, raft_index index, const struct place *p)
+void oracle_holds(struct oracle *o, raft_index index,
+                  const struct history_entry *p)
 {
     struct known *k;
 
@@ -150,7 +151,7 @@ void oracle_holds(struct oracle *o, raft_index index, const struct place *p)
     if (k->index == 0) {
         *k = (struct known){index, *p};
         o->n_known++;
-    } else if (k->place.prefix != p->prefix) {
+    } else if (k->entry.prefix != p->prefix) {
         oracle_fail(
             o, "O3: two logs differ up to entry %" PRIu64 " of term %" PRIu64,
             index, p->term);
@@ -171,7 +172,7 @@ void oracle_configures(struct oracle *o, const struct history *log,
     }
     before = configs_at(&o->configs, log, e->index - 1);
     if (o->configs.n > n && before != NULL && before->index > commit &&
-        !history_holds(&o->committed, before->index, &before->place)) {
+        !history_holds(&o->committed, before->index, &before->entry)) {
         oracle_fail(o,
                     "C1: the members change at %" PRIu64
                     ", the change at %" PRIu64 " is not committed",
@@ -251,7 +252,7 @@ void oracle_leader_log(struct oracle *o, raft_id id, raft_term term,
     while (i > 1 && o->commit_terms[i] >= term) {
         i--;
     }
-    if (!history_holds(log, i, &o->committed.places[i])) {
+    if (!history_holds(log, i, &o->committed.entries[i])) {
         oracle_fail(o,
                     "O4: %" PRIu64 " leads term %" PRIu64
                     " without committed entry %" PRIu64,
@@ -262,10 +263,10 @@ void oracle_leader_log(struct oracle *o, raft_id id, raft_term term,
 void oracle_appends(struct oracle *o, raft_id id, const struct history *log,
                     raft_index index)
 {
-    raft_term term = log->places[index].term;
+    raft_term term = log->entries[index].term;
     struct history at_election = *log;
 
-    oracle_holds(o, index, &log->places[index]);
+    oracle_holds(o, index, &log->entries[index]);
     if (term == 1 || (term < o->n_leaders && o->leaders[term] != 0)) {
         return; /* the bootstrap term has no leader */
     }
@@ -276,7 +277,7 @@ void oracle_appends(struct oracle *o, raft_id id, const struct history *log,
 }
 
 static uint64_t who_holds(const struct oracle *o, raft_index index,
-                          const struct place *p,
+                          const struct history_entry *p,
                           const struct history *const *durable)
 {
     uint64_t ids = 0;
@@ -299,7 +300,7 @@ static bool quorum_holds(const struct oracle *o, raft_id id, raft_index index,
                          const struct history *log,
                          const struct history *const *durable)
 {
-    uint64_t ids = who_holds(o, index, &log->places[index], durable);
+    uint64_t ids = who_holds(o, index, &log->entries[index], durable);
     const struct seen_config *s = configs_at(&o->configs, log, log->last);
     const struct seen_config *stood_by = &o->stood_by[id - 1];
 
@@ -328,7 +329,7 @@ void oracle_commits(struct oracle *o, raft_id id, raft_term term,
     }
     if (commit <= i) {
         i = commit;
-        if (!history_holds(log, i, &o->committed.places[i])) {
+        if (!history_holds(log, i, &o->committed.entries[i])) {
             oracle_fail(o,
                         "O4: %" PRIu64 " commits entry %" PRIu64
                         " where another one was committed",
@@ -336,7 +337,7 @@ void oracle_commits(struct oracle *o, raft_id id, raft_term term,
         }
         return;
     }
-    if (!history_holds(log, i, &o->committed.places[i])) {
+    if (!history_holds(log, i, &o->committed.entries[i])) {
         oracle_fail(o,
                     "O4: %" PRIu64 " commits past entry %" PRIu64
                     ", which it does not hold",
@@ -351,9 +352,10 @@ void oracle_commits(struct oracle *o, raft_id id, raft_term term,
                     id, commit);
     }
     for (i = o->committed.last + 1; i <= commit; i++) {
-        o->committed.places = grow(o->committed.places, &o->committed.capacity,
-                                   i, sizeof *o->committed.places);
-        o->committed.places[i] = log->places[i];
+        o->committed.entries =
+            grow(o->committed.entries, &o->committed.capacity, i,
+                 sizeof *o->committed.entries);
+        o->committed.entries[i] = log->entries[i];
         o->commit_terms = grow(o->commit_terms, &o->n_commit_terms, i,
                                sizeof *o->commit_terms);
         o->commit_terms[i] = term;
@@ -366,7 +368,7 @@ static void check_vote_request(struct oracle *o, const struct raft_message *m,
 {
     raft_index i = m->log_index;
 
-    if (i > durable->last || durable->places[i].term != m->log_term) {
+    if (i > durable->last || durable->entries[i].term != m->log_term) {
         oracle_fail(o,
                     "O6, A5: %" PRIu64 " campaigns with entry %" PRIu64
                     " of term %" PRIu64 ", which it has not synced",

@@ -96,7 +96,8 @@ void oracle_is_elected(struct oracle *o, raft_id id, raft_term term,
 void oracle_votes(struct oracle *o, raft_id id, raft_term term,
                   raft_id voted_for);
 /* O3: a log has the entry p at this index. */
-void oracle_holds(struct oracle *o, raft_index index, const struct place *p);
+void oracle_holds(struct oracle *o, raft_index index,
+                  const struct history_entry *p);
 /*
  * O1 to O4: a member has appended the entry at this index of its log. The first
  * member that has an entry of a term has won that term, even if it has stepped

@@ -19,7 +19,7 @@ struct stream {
     struct inbox inbox;
     struct stream_metadata metadata;
     unsigned number, client;
-    unsigned place;   /* of the member */
+    unsigned slot;    /* of the member */
     uint64_t read_us; /* when it was requested, or the last message was read */
     /* The revisions of the last two heartbeats, the older one first; or 0. */
     int64_t heartbeats[2];
@@ -87,7 +87,7 @@ static void send_request(const struct stream *s, uint64_t after_us)
 {
     struct cluster *c = s->inbox.cluster;
 
-    cluster_put(c, EVENT_SUBSCRIBE_REQUEST, s->place,
+    cluster_put(c, EVENT_SUBSCRIBE_REQUEST, s->slot,
                 after_us + cluster_between(c, 10, 2000), s->number, 0);
 }
 
@@ -104,7 +104,7 @@ static void check_idle_timeout_later(const struct stream *s)
                 idle_deadline_us(s) - cluster_now(c), CHECK_IDLE_TIMEOUT, 0);
 }
 
-static void open_stream(struct cluster *c, unsigned client, unsigned place)
+static void open_stream(struct cluster *c, unsigned client, unsigned slot)
 {
     struct engines *all = &c->engines;
     struct stream *s = mem_alloc(1, sizeof *s);
@@ -112,7 +112,7 @@ static void open_stream(struct cluster *c, unsigned client, unsigned place)
 
     s->number = (unsigned)all->n_streams;
     s->client = client;
-    s->place = place;
+    s->slot = slot;
     s->read_us = cluster_now(c) + backoff_us;
     s->inbox = (struct inbox){
         .cluster = c,
@@ -131,7 +131,7 @@ static void open_stream(struct cluster *c, unsigned client, unsigned place)
 void engine_start(struct cluster *c, unsigned client)
 {
     if (c->sessions[client].engine.stream == NULL) {
-        open_stream(c, client, cluster_draw_place(c)->place);
+        open_stream(c, client, cluster_draw_slot(c)->slot);
     }
 }
 
@@ -146,13 +146,13 @@ static void leave(struct stream *s)
 static void move_to_next_member(struct stream *s)
 {
     struct cluster *c = s->inbox.cluster;
-    unsigned place = s->place;
+    unsigned slot = s->slot;
 
     do { /* there is always one */
-        place = (place + 1) % c->n_places;
-    } while (!c->processes[place].in_use);
+        slot = (slot + 1) % c->n_slots;
+    } while (!c->processes[slot].in_use);
     leave(s);
-    open_stream(c, s->client, place);
+    open_stream(c, s->client, slot);
 }
 
 /*
@@ -167,7 +167,7 @@ static void check_heartbeat(struct stream *s, const struct inbox_message *m,
     const struct reports *r = &engine_of(s)->reports;
     const struct block_key *missing;
 
-    check_staleness(&c->processes[s->place], m->behind_us,
+    check_staleness(&c->processes[s->slot], m->behind_us,
                     "a heartbeat of Subscribe");
     if (r->listed == 0 || m->is_within_entry || s->inbox.was_full) {
         s->heartbeats[0] = s->heartbeats[1] = 0;
@@ -238,7 +238,7 @@ static uint8_t *take(struct ask *a, size_t size)
 {
     struct stream *s = (struct stream *)a;
 
-    return inbox_add(&s->inbox, &s->inbox.cluster->processes[s->place], size);
+    return inbox_add(&s->inbox, &s->inbox.cluster->processes[s->slot], size);
 }
 
 static bool has_space(struct ask *a)

@@ -67,7 +67,7 @@ static void start_attempt(struct cluster *c, uint64_t number)
 {
     struct op *op = &c->ops[number];
     const struct session *s = session_of(c, op);
-    unsigned to = draws(c, 70) ? s->hint : cluster_draw_place(c)->place;
+    unsigned to = draws(c, 70) ? s->hint : cluster_draw_slot(c)->slot;
     uint64_t attempt = cluster_attempt(c, number);
     uint64_t client_timeout_us = c->options.client_timeout_us;
 
@@ -875,7 +875,7 @@ static void take_lock(struct cluster *c, const struct op *op)
  */
 static bool has_one_diverged(const struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         if (c->processes[i].damaged.diverged) {
             return true;
         }
@@ -1075,7 +1075,7 @@ static void try_again(struct cluster *c, struct op *op, bool refused)
     struct session *s = session_of(c, op);
     bool is_retryable = kinds[op->kind].is_retryable || op->session != 0;
 
-    s->hint = cluster_draw_place(c)->place;
+    s->hint = cluster_draw_slot(c)->slot;
     if (op->tries < TRIES_MAX && (refused || is_retryable)) {
         start_attempt(c, (uint64_t)(op - c->ops));
         return;

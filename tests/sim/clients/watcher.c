@@ -32,7 +32,7 @@ static void send_request(struct watcher *w)
 {
     if (!w->request_due) {
         w->request_due = true;
-        cluster_put(w->cluster, EVENT_WATCH_REQUEST, w->place,
+        cluster_put(w->cluster, EVENT_WATCH_REQUEST, w->slot,
                     cluster_between(w->cluster, 10, 2000),
                     (uint64_t)(w - w->cluster->watchers), 0);
     }
@@ -44,7 +44,7 @@ static uint8_t *take(struct ask *a, size_t size)
 {
     struct watcher *w = watcher_of(a);
 
-    return inbox_add(&w->inbox, &w->cluster->processes[w->place], size);
+    return inbox_add(&w->inbox, &w->cluster->processes[w->slot], size);
 }
 
 static bool has_space(struct ask *a)
@@ -141,7 +141,7 @@ static void on_progress(struct watcher *w,
 {
     w->cluster->stats.progress++;
     if (w->ask.requires_leader) {
-        check_staleness(&w->cluster->processes[w->place], behind_us,
+        check_staleness(&w->cluster->processes[w->slot], behind_us,
                         "the progress of a watch");
     }
     for (size_t i = 0; i < w->n_watches; i++) {
@@ -284,7 +284,7 @@ void watcher_wake(struct cluster *c, const struct event *e)
         send_request(w);
     }
     if (w->state == WATCHER_IDLE && !w->request_due && !c->watches_over) {
-        w->place = cluster_draw_place(c)->place;
+        w->slot = cluster_draw_slot(c)->slot;
         w->state = WATCHER_OPENING;
         send_request(w);
     }
@@ -461,7 +461,7 @@ void watchers_distrust(struct cluster *c, const struct process *p)
     for (size_t i = 0; i < c->n_watchers; i++) {
         struct watcher *w = &c->watchers[i];
 
-        if (w->ask.call != NULL && w->place == p->place) {
+        if (w->ask.call != NULL && w->slot == p->slot) {
             w->member_has_diverged = true;
             wake_later(w, 0, WAKE_TO_READ);
         }
@@ -474,7 +474,7 @@ bool watchers_are_complete(const struct cluster *c)
         const struct watcher *w = &c->watchers[i];
 
         if (w->state == WATCHER_OPEN &&
-            convergence_is_cut_off(c, &c->processes[w->place])) {
+            convergence_is_cut_off(c, &c->processes[w->slot])) {
             continue; /* there are no events at this member */
         }
         for (size_t k = 0; k < w->n_watches; k++) {

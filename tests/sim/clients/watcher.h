@@ -17,7 +17,7 @@
 struct watcher {
     struct cluster *cluster;
     struct ask ask;
-    unsigned place; /* of the member */
+    unsigned slot; /* of the member */
     enum { WATCHER_IDLE, WATCHER_OPENING, WATCHER_OPEN, WATCHER_LEAVING } state;
     struct watch watches[WATCHES_MAX];
     size_t n_watches; /* 0: it observes an election */

@@ -63,14 +63,14 @@ void core_schedule(struct core_cluster *cl, enum event_kind kind,
 /* ---- clients ------------------------------------------------------------- */
 
 /* Draw a member that has been started and is not retired. */
-static unsigned draw_place(struct core_cluster *cl)
+static unsigned draw_slot(struct core_cluster *cl)
 {
-    unsigned place = (unsigned)core_between(cl, 0, cl->options.n_places - 1);
+    unsigned slot = (unsigned)core_between(cl, 0, cl->options.n_slots - 1);
 
-    while (!cl->nodes[place].is_used || cl->nodes[place].is_retired) {
-        place = (place + 1) % cl->options.n_places;
+    while (!cl->nodes[slot].is_used || cl->nodes[slot].is_retired) {
+        slot = (slot + 1) % cl->options.n_slots;
     }
-    return place;
+    return slot;
 }
 
 /* A client does one thing at a time. */
@@ -84,7 +84,7 @@ static void begin_operation(struct core_cluster *cl, unsigned k)
     unsigned node =
         core_between(cl, 1, 10) <= (o->separate_readers ? 7u * is_write : 7u)
             ? c->hint
-            : draw_place(cl);
+            : draw_slot(cl);
 
     c->operation = oracle_begin(&cl->oracle, is_write);
     core_schedule(cl, EVENT_REQUEST, node, core_between(cl, 10, 2000),
@@ -144,7 +144,7 @@ void core_respond(struct core_cluster *cl, uint64_t operation,
     if (leader != 0) {
         c->hint = (unsigned)leader - 1;
     } else if (answer != ANSWER_OK) {
-        c->hint = draw_place(cl);
+        c->hint = draw_slot(cl);
     }
     end_operation(cl, c);
 }
@@ -157,7 +157,7 @@ static void give_up(struct core_cluster *cl, unsigned k, uint64_t operation)
         return;
     }
     cl->stats.given_up++;
-    c->hint = draw_place(cl);
+    c->hint = draw_slot(cl);
     end_operation(cl, c);
 }
 
@@ -360,7 +360,7 @@ bool core_run(struct core_cluster *cl)
     cl->stats.messages = cl->net.n_sent;
     cl->stats.election_timeouts =
         core_now(cl) / (cl->options.raft.election_ticks * cl->options.tick_us);
-    for (unsigned i = 0; i < cl->options.n_places; i++) {
+    for (unsigned i = 0; i < cl->options.n_slots; i++) {
         cl->stats.disk_errors += disk_errors(cl->nodes[i].disk);
     }
     if (cl->oracle.failed) {
@@ -377,9 +377,9 @@ struct core_cluster *core_new(const struct run_options *o)
     rng_init(&cl->rng, ~o->seed);
     (void)sqlite3_test_control(SQLITE_TESTCTRL_PRNG_SEED, (int)o->seed | 1,
                                NULL);
-    net_init(&cl->net, rng_next(&cl->rng), o->n_places, &o->net);
-    oracle_init(&cl->oracle, o->n_places);
-    for (unsigned i = 0; i < o->n_places; i++) {
+    net_init(&cl->net, rng_next(&cl->rng), o->n_slots, &o->net);
+    oracle_init(&cl->oracle, o->n_slots);
+    for (unsigned i = 0; i < o->n_slots; i++) {
         cl->servers[i] = (struct raft_server){i + 1, RAFT_VOTER};
         replica_init(&cl->nodes[i], i + 1, cl);
     }
@@ -390,7 +390,7 @@ struct core_cluster *core_new(const struct run_options *o)
 
 void core_free(struct core_cluster *cl)
 {
-    for (unsigned i = 0; i < cl->options.n_places; i++) {
+    for (unsigned i = 0; i < cl->options.n_slots; i++) {
         replica_release(&cl->nodes[i]);
     }
     raft_mem_free(cl->transfers);

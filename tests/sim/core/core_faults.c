@@ -12,11 +12,11 @@
  */
 static struct replica *draw_node(struct core_cluster *cl)
 {
-    unsigned n = cl->options.n_places;
-    unsigned place;
+    unsigned n = cl->options.n_slots;
+    unsigned slot;
 
     ASSERT(n > 0);
-    place = (unsigned)core_between(cl, 0, n - 1);
+    slot = (unsigned)core_between(cl, 0, n - 1);
     for (unsigned i = 0; i < n && core_between(cl, 0, 1); i++) {
         struct replica *r = &cl->nodes[i];
 
@@ -24,10 +24,10 @@ static struct replica *draw_node(struct core_cluster *cl)
             return r;
         }
     }
-    while (!cl->nodes[place].is_used) {
-        place = (place + 1) % n;
+    while (!cl->nodes[slot].is_used) {
+        slot = (slot + 1) % n;
     }
-    return &cl->nodes[place];
+    return &cl->nodes[slot];
 }
 
 static bool is_running(const struct core_cluster *cl, const struct replica *n)
@@ -42,7 +42,7 @@ static bool is_running(const struct core_cluster *cl, const struct replica *n)
  */
 static void break_connections(struct core_cluster *cl, const struct replica *n)
 {
-    for (unsigned i = 0; i < cl->options.n_places; i++) {
+    for (unsigned i = 0; i < cl->options.n_slots; i++) {
         if (i + 1 != n->id && core_between(cl, 0, 2) > 0) {
             core_schedule(cl, EVENT_CONNECTION_LOST, i,
                           core_between(cl, 0, cl->options.net.delay_max_us),
@@ -103,7 +103,7 @@ static void break_connection(struct core_cluster *cl, struct replica *n)
 {
     cl->stats.connection_losses++;
     core_schedule(cl, EVENT_CONNECTION_LOST, (unsigned)n->id - 1, 0,
-                  core_between(cl, 1, cl->options.n_places));
+                  core_between(cl, 1, cl->options.n_slots));
 }
 
 /* ---- the network --------------------------------------------------------- */
@@ -164,7 +164,7 @@ void core_repair_disks(struct core_cluster *cl)
 {
     static const struct disk_faults none;
 
-    for (unsigned i = 0; i < cl->options.n_places; i++) {
+    for (unsigned i = 0; i < cl->options.n_slots; i++) {
         if (cl->nodes[i].bad_disk_until_us <= core_now(cl)) {
             disk_set_faults(cl->nodes[i].disk, &none);
         }
@@ -175,7 +175,7 @@ void core_repair_disks(struct core_cluster *cl)
 
 static void transfer(struct core_cluster *cl, struct replica *n)
 {
-    raft_id to = core_between(cl, 1, cl->options.n_places);
+    raft_id to = core_between(cl, 1, cl->options.n_slots);
 
     if (is_running(cl, n) && to != n->id) {
         cl->stats.transfers++;

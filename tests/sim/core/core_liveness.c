@@ -28,7 +28,7 @@ static bool is_wanted(const struct core_cluster *cl, const struct replica *n)
         }
     }
     /* A paused member may use a configuration that the oracle has not seen. */
-    for (unsigned k = 0; k < cl->options.n_places; k++) {
+    for (unsigned k = 0; k < cl->options.n_slots; k++) {
         if (replica_is_up(&cl->nodes[k]) &&
             replica_knows(&cl->nodes[k], n->id)) {
             return true;
@@ -46,7 +46,7 @@ static void end_faults(struct core_cluster *cl)
     cl->faults_over = true;
     net_heal(&cl->net);
     q->loss = q->duplication = q->detour = 0;
-    for (unsigned i = 0; i < cl->options.n_places; i++) {
+    for (unsigned i = 0; i < cl->options.n_slots; i++) {
         struct replica *n = &cl->nodes[i];
 
         n->paused_until_us = 0;
@@ -87,13 +87,13 @@ static raft_term term_got(const struct oracle *o, const struct replica *n,
         return e->term;
     }
     /* Otherwise i is the end of a snapshot, which replaced a committed log. */
-    return i <= h->last ? h->places[i].term : o->committed.places[i].term;
+    return i <= h->last ? h->entries[i].term : o->committed.entries[i].term;
 }
 
 static bool has_got(const struct oracle *o, const struct replica *n,
                     const struct seen_config *s)
 {
-    return s->index <= last_got(n) && term_got(o, n, s->index) == s->place.term;
+    return s->index <= last_got(n) && term_got(o, n, s->index) == s->entry.term;
 }
 
 /* The newest configuration that the member has received. */
@@ -130,7 +130,7 @@ static bool one_can_win(const struct core_cluster *cl, uint64_t ids)
     const struct replica *best = NULL;
     const struct seen_config *own;
 
-    for (unsigned k = 0; k < cl->options.n_places; k++) {
+    for (unsigned k = 0; k < cl->options.n_slots; k++) {
         if (((ids >> (k + 1)) & 1) &&
             (best == NULL || is_further(cl, &cl->nodes[k], best))) {
             best = &cl->nodes[k];
@@ -156,7 +156,7 @@ static bool are_enough(const struct core_cluster *cl, uint64_t ids)
     for (size_t i = 0; i < o->configs.n; i++) {
         const struct seen_config *s = &o->configs.items[i];
 
-        for (unsigned k = 0; k < cl->options.n_places; k++) {
+        for (unsigned k = 0; k < cl->options.n_slots; k++) {
             if (s->index > now->index && ((ids >> (k + 1)) & 1) &&
                 has_got(o, &cl->nodes[k], s) &&
                 !seen_config_is_quorum(s, ids)) {
@@ -171,7 +171,7 @@ static bool are_enough(const struct core_cluster *cl, uint64_t ids)
  * write. The oracle has not seen it, and cannot tell what its quorums are. */
 static bool has_unseen_config(const struct core_cluster *cl)
 {
-    for (unsigned k = 0; k < cl->options.n_places; k++) {
+    for (unsigned k = 0; k < cl->options.n_slots; k++) {
         const struct replica *n = &cl->nodes[k];
 
         for (raft_index i = n->submitted.last + 1; i <= last_got(n); i++) {
@@ -187,7 +187,7 @@ static bool has_unseen_config(const struct core_cluster *cl)
 
 static void restore_a_quorum(struct core_cluster *cl)
 {
-    unsigned n = cl->options.n_places;
+    unsigned n = cl->options.n_slots;
     unsigned first = (unsigned)core_between(cl, 0, n - 1);
     unsigned step = (unsigned)core_between(cl, 1, n);
     uint64_t ids = 0;
@@ -218,7 +218,7 @@ static const struct seen_config *settled_config(const struct core_cluster *cl)
     const struct seen_config *s =
         configs_at(&o->configs, &o->committed, o->committed.last);
 
-    for (unsigned i = 0; i < cl->options.n_places; i++) {
+    for (unsigned i = 0; i < cl->options.n_slots; i++) {
         const struct replica *n = &cl->nodes[i];
 
         if (s == NULL || seen_config_is_joint(s) ||
@@ -235,7 +235,7 @@ static unsigned list_voters(const struct core_cluster *cl,
 {
     unsigned n = 0, best = 0;
 
-    for (unsigned i = 0; i < cl->options.n_places; i++) {
+    for (unsigned i = 0; i < cl->options.n_slots; i++) {
         if (seen_config_votes(s, i + 1)) {
             list[n] = i;
             best = is_further(cl, &cl->nodes[i], &cl->nodes[list[best]]) ? n
@@ -245,17 +245,17 @@ static unsigned list_voters(const struct core_cluster *cl,
     }
     for (unsigned i = 1; i < n; i++) { /* a leader may be the isolated member */
         if (i != best && raft_role(cl->nodes[list[i]].raft) == RAFT_LEADER) {
-            unsigned other = best == 1 ? 0 : 1, place = list[other];
+            unsigned other = best == 1 ? 0 : 1, slot = list[other];
 
             list[other] = list[i];
-            list[i] = place;
+            list[i] = slot;
         }
     }
     if (n > 0 && best != 0) {
-        unsigned place = list[0];
+        unsigned slot = list[0];
 
         list[0] = list[best];
-        list[best] = place;
+        list[best] = slot;
     }
     return n;
 }
@@ -304,7 +304,7 @@ static bool have_caught_up(const struct core_cluster *cl)
 {
     uint64_t members = core_committed_members(cl);
 
-    for (unsigned i = 0; i < cl->options.n_places; i++) {
+    for (unsigned i = 0; i < cl->options.n_slots; i++) {
         const struct replica *n = &cl->nodes[i];
 
         if (((members >> n->id) & 1) &&

@@ -39,10 +39,10 @@ uint64_t core_committed_members(const struct core_cluster *cl)
 
 static struct replica *find_leader(struct core_cluster *cl)
 {
-    unsigned first = (unsigned)core_between(cl, 0, cl->options.n_places - 1);
+    unsigned first = (unsigned)core_between(cl, 0, cl->options.n_slots - 1);
 
-    for (unsigned i = 0; i < cl->options.n_places; i++) {
-        struct replica *n = &cl->nodes[(first + i) % cl->options.n_places];
+    for (unsigned i = 0; i < cl->options.n_slots; i++) {
+        struct replica *n = &cl->nodes[(first + i) % cl->options.n_slots];
 
         if (replica_is_up(n) && n->paused_until_us <= core_now(cl) &&
             raft_role(n->raft) == RAFT_LEADER) {
@@ -71,7 +71,7 @@ static void draw_target(struct core_cluster *cl, const struct replica *leader,
     uint64_t much = core_between(cl, 0, 4) == 0 ? 50 : 15;
 
     target->n_servers = 0;
-    for (raft_id id = 1; id <= cl->options.n_places; id++) {
+    for (raft_id id = 1; id <= cl->options.n_slots; id++) {
         const struct raft_server *s = server_of(now, id);
         struct raft_server next = {id, s == NULL ? RAFT_LEARNER : s->role};
         bool is_in = s != NULL;

@@ -379,7 +379,8 @@ static void apply(struct core_cluster *cl, struct replica *n,
     uint64_t operation = 0;
 
     if (e->index != n->state.applied + 1 ||
-        !history_holds(&n->durable, e->index, &n->submitted.places[e->index])) {
+        !history_holds(&n->durable, e->index,
+                       &n->submitted.entries[e->index])) {
         oracle_fail(&cl->oracle,
                     "O6: %" PRIu64 " applies %" PRIu64 " after %" PRIu64
                     ", synced up to %" PRIu64,
@@ -450,7 +451,7 @@ static void check_standing(struct core_cluster *cl, struct replica *n)
     if (commit < n->commit_index) {
         oracle_fail(&cl->oracle, "O7: commit index of %" PRIu64 " fell", n->id);
     }
-    for (unsigned i = 0; i < cl->options.n_places; i++) {
+    for (unsigned i = 0; i < cl->options.n_slots; i++) {
         durable[i] = &cl->nodes[i].durable;
     }
     /* The entries that an installed snapshot covers count as synced too. */
@@ -463,7 +464,7 @@ static void check_standing(struct core_cluster *cl, struct replica *n)
     if (commit != n->commit_index) {
         if (raft_role(n->raft) == RAFT_LEADER &&
             commit > cl->oracle.committed.last && commit <= n->submitted.last &&
-            n->submitted.places[commit].term != term) {
+            n->submitted.entries[commit].term != term) {
             oracle_fail(&cl->oracle,
                         "B1: %" PRIu64 " commits entry %" PRIu64
                         " of an older term by counting",

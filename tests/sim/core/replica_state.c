@@ -189,7 +189,7 @@ static void try_broken(struct core_cluster *cl, struct replica *n,
         break;
     default:
         s.index = n->submitted.last;
-        s.term = s.index == 0 ? 0 : n->submitted.places[s.index].term;
+        s.term = s.index == 0 ? 0 : n->submitted.entries[s.index].term;
         s.term += s.index <= raft_commit_index(n->raft);
     }
     if (s.index <= raft_commit_index(n->raft) || s.term == 0 ||

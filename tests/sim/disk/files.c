@@ -561,7 +561,7 @@ static uint64_t free_space_on(const struct disk *d, const char *name)
     if (strcmp(name, "snapshot/incoming.db") != 0) {
         return (uint64_t)4 << 30;
     }
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         long size =
             disk_file_size(c->processes[i].disk, "snapshot/outgoing.db");
 

@@ -25,7 +25,7 @@ static raft_index committed_part(const struct oracle *o,
 {
     raft_index i = o->committed.last < h->last ? o->committed.last : h->last;
 
-    while (i > 0 && !history_holds(h, i, &o->committed.places[i])) {
+    while (i > 0 && !history_holds(h, i, &o->committed.entries[i])) {
         i--;
     }
     return i;
@@ -42,14 +42,15 @@ static bool history_of(struct process *p, const struct raft_store_content *c,
 
     if (c->first_prev_index > o->committed.last ||
         (c->first_prev_index > 0 &&
-         o->committed.places[c->first_prev_index].term != c->first_prev_term)) {
+         o->committed.entries[c->first_prev_index].term !=
+             c->first_prev_term)) {
         return false;
     }
     history_copy(h, &o->committed);
     h->last = c->first_prev_index;
     for (size_t i = 0; i < c->n_entries; i++) {
         history_append(h, &c->entries[i]);
-        oracle_holds(o, h->last, &h->places[h->last]); /* O3 */
+        oracle_holds(o, h->last, &h->entries[h->last]); /* O3 */
     }
     h->hard_state = c->hard_state;
     return true;
@@ -141,7 +142,7 @@ static void check_log(struct process *p)
 }
 
 const struct history *boot_counts(const struct process *p, raft_index index,
-                                  const struct place *at)
+                                  const struct history_entry *at)
 {
     return !history_holds(&p->durable, index, at) &&
                    history_holds(&p->damaged.lost, index, at)
@@ -155,7 +156,7 @@ bool boot_must_abstain(const struct process *p)
     raft_index i =
         h->hard_state.commit > p->saved ? h->hard_state.commit : p->saved;
 
-    return h->places[i < h->last ? i : h->last].term < p->damaged.abstain_term;
+    return h->entries[i < h->last ? i : h->last].term < p->damaged.abstain_term;
 }
 
 static bool takes_part_in_election(const struct raft_message *m)
@@ -174,7 +175,7 @@ void boot_check_message(struct process *p, const struct raft_message *m)
 
     p->damaged.sent_term = raft_current_term(node_raft(p->node));
     if (takes_part_in_election(m) &&
-        p->durable.places[committed_part(o, &p->durable)].term <
+        p->durable.entries[committed_part(o, &p->durable)].term <
             p->damaged.abstain_term) {
         oracle_fail(&c->oracle,
                     "O4: n%" PRIu64 " takes part in an election, but has no "
@@ -188,7 +189,7 @@ void boot_check_message(struct process *p, const struct raft_message *m)
         i--;
     }
     if (candidate != NULL && process_is_up(candidate) &&
-        !history_holds(&candidate->submitted, i, &o->committed.places[i])) {
+        !history_holds(&candidate->submitted, i, &o->committed.entries[i])) {
         oracle_fail(&c->oracle,
                     "O4: n%" PRIu64 " votes for n%" PRIu64 " in term %" PRIu64
                     ", which lacks entry %" PRIu64 " that it acknowledged",
@@ -407,13 +408,13 @@ static void maybe_stop(struct process *p)
 /* A server without data has learned its member id. */
 static void enter(struct process *p)
 {
-    bool joined = p->flags.member_id != p->cluster->machines[p->place].id;
+    bool joined = p->flags.member_id != p->cluster->machines[p->slot].id;
 
     p->id = p->flags.member_id;
     p->cluster->stats.rejoined += p->was_wiped && joined;
     p->cluster->stats.bootstrapped_again += p->was_wiped && !joined;
     p->was_wiped = false;
-    TRACE(p->cluster, "machine %u is n%" PRIu64 "%s", p->place + 1, p->id,
+    TRACE(p->cluster, "machine %u is n%" PRIu64 "%s", p->slot + 1, p->id,
           joined ? ", as others say" : "");
 }
 
@@ -500,7 +501,7 @@ void boot_step(struct process *p)
     }
     note_set_aside(p);
     if (!asked && boot_is_asking(p) && !disk_stopped(p->disk)) {
-        TRACE(p->cluster, "machine %u asks for its member id", p->place + 1);
+        TRACE(p->cluster, "machine %u asks for its member id", p->slot + 1);
     }
     if (!repaired && boot_is_repairing(p) && !disk_stopped(p->disk)) {
         disk_cancel_stop(p->disk);
@@ -516,13 +517,13 @@ static void set_flags(struct process *p)
 {
     static char token[] = "sim";
     struct cluster *c = p->cluster;
-    struct member *self = &c->machines[p->place];
+    struct member *self = &c->machines[p->slot];
 
     p->joins = p->joins || machines_would_bootstrap_again(c);
     p->flags = (struct options){
         .name = self->name,
         .data_dir = p->root,
-        .advertise_client_urls = c->client_urls[p->place],
+        .advertise_client_urls = c->client_urls[p->slot],
         .member_dir = p->root,
         .initial_advertise_peer_urls = self->peer_urls[0],
         .initial_cluster_token = token,
@@ -540,7 +541,7 @@ static void set_flags(struct process *p)
         .cluster_given = true,
         .join_existing = p->joins,
         .initial_members = c->machines,
-        .n_initial_members = p->joins ? c->n_places : c->options.n_nodes,
+        .n_initial_members = p->joins ? c->n_slots : c->options.n_nodes,
         .member_id = self->id,
     };
 }

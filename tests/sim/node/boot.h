@@ -27,7 +27,7 @@ void boot_step(struct process *p);
  * have acknowledged the entry before its log lost its end.
  */
 const struct history *boot_counts(const struct process *p, raft_index index,
-                                  const struct place *at);
+                                  const struct history_entry *at);
 /*
  * True if the member's log lost its end, and its disk does not show yet that it
  * may vote again.

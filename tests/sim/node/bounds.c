@@ -38,14 +38,14 @@
 
 void bounds_note_log(struct process *p)
 {
-    const struct place *places = p->submitted.places;
+    const struct history_entry *log = p->submitted.entries;
     raft_index last = p->submitted.last;
     uint64_t bytes, entries;
 
     if (last < p->log_prev) {
         return;
     }
-    bytes = places[last].bytes - places[p->log_prev].bytes;
+    bytes = log[last].bytes - log[p->log_prev].bytes;
     entries = last - p->log_prev;
     if (bytes > p->log_peak.bytes) {
         p->log_peak.bytes = bytes;
@@ -70,7 +70,7 @@ static uint64_t state_bytes_max(const struct process *p)
         return p->cluster->options.volume_bytes; /* deletes copy long keys */
     }
     return FILE_PAGES * STATEDB_PAGE_BYTES +
-           WASTE * (h->places[h->last].bytes + STATE_ROW_BYTES * h->last);
+           WASTE * (h->entries[h->last].bytes + STATE_ROW_BYTES * h->last);
 }
 
 /*
@@ -314,18 +314,18 @@ static bool has_calls_too_many(const struct cluster *c)
 {
     size_t n = 0, n_running = 0;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         n_running += process_is_running(&c->processes[i]);
     }
     for (size_t i = 0; i < c->calls.n_pairs; i++) {
         n += c->calls.pairs[i] != NULL;
     }
-    return n > 4 * n_running * c->n_places;
+    return n > 4 * n_running * c->n_slots;
 }
 
 bool bounds_is_idle(const struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
         if (is_named(c, p) && what_waits(p) != NULL) {
@@ -337,7 +337,7 @@ bool bounds_is_idle(const struct cluster *c)
 
 void bounds_check_idle(struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places && !c->oracle.failed; i++) {
+    for (unsigned i = 0; i < c->n_slots && !c->oracle.failed; i++) {
         struct process *p = &c->processes[i];
 
         if (!is_named(c, p)) {

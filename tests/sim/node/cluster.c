@@ -125,7 +125,7 @@ void cluster_name_request(struct cluster *c, uint64_t incarnation,
 void cluster_schedule_targeted_fault(struct cluster *c, const struct process *p)
 {
     struct event e = {
-        .kind = EVENT_TARGETED_FAULT, .target = p->place, .life = p->life};
+        .kind = EVENT_TARGETED_FAULT, .target = p->slot, .life = p->life};
 
     e.at_us = cluster_now(c) + cluster_between(c, 0,
                                                2 * c->options.net.delay_max_us +
@@ -316,7 +316,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
 
 struct process *cluster_member(struct cluster *c, raft_id id)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         if (c->processes[i].id == id) {
             return &c->processes[i];
         }
@@ -324,12 +324,12 @@ struct process *cluster_member(struct cluster *c, raft_id id)
     return NULL;
 }
 
-struct process *cluster_draw_place(struct cluster *c)
+struct process *cluster_draw_slot(struct cluster *c)
 {
     struct process *p;
 
     do { /* there is always one */
-        p = &c->processes[cluster_between(c, 0, c->n_places - 1)];
+        p = &c->processes[cluster_between(c, 0, c->n_slots - 1)];
     } while (!p->in_use);
     return p;
 }
@@ -526,7 +526,7 @@ static void end_faults(struct cluster *c)
     net_heal(&c->net);
     q->loss = q->duplication = q->detour = 0;
     c->calls.break_chance = c->calls.corrupt_chance = 0;
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         struct process *p = &c->processes[i];
 
         if (p->paused_until_us > paused_until_us) {
@@ -562,7 +562,7 @@ static bool have_caught_up(const struct cluster *c)
 /* All running members have the state that they should have. */
 static bool nobody_diverges(const struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
         if (process_is_up(p) && applier_index(p->applier) > 0 &&
@@ -582,7 +582,7 @@ static bool leases_are_gone(const struct cluster *c)
 /* A member may still work on an operation that its client has given up. */
 static bool no_op_is_open(const struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         if (process_is_up(&c->processes[i]) &&
             c->processes[i].requests != NULL) {
             return false;
@@ -631,12 +631,12 @@ static uint64_t snapshots_us(const struct cluster *c)
 {
     uint64_t longest = 0;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
         long size = disk_file_size(p->disk, "state.db");
         uint64_t n = 0;
 
-        for (unsigned k = 0; process_leads(p) && k < c->n_places; k++) {
+        for (unsigned k = 0; process_leads(p) && k < c->n_slots; k++) {
             const struct process *q = &c->processes[k];
 
             n += process_is_up(q) &&
@@ -724,10 +724,10 @@ static int count_by_priority(const struct cluster *c, int sign)
     const struct process *leader = NULL;
     int n = 0;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         leader = process_leads(&c->processes[i]) ? &c->processes[i] : leader;
     }
-    for (unsigned i = 0; leader != NULL && i < c->n_places; i++) {
+    for (unsigned i = 0; leader != NULL && i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
         n += process_is_up(p) && node_is_voter(leader->node, p->id) &&
@@ -743,7 +743,7 @@ static raft_term leader_term(const struct cluster *c)
 {
     raft_term term = 0;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
         if (process_leads(p)) {
@@ -847,7 +847,7 @@ static void sum_up_damage(struct cluster_stats *f)
 static void sum_up(struct cluster *c)
 {
     c->stats.corrupted_chunks = c->calls.n_corrupted;
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         c->stats.disk_errors += disk_errors(c->processes[i].disk);
     }
     sum_up_damage(&c->stats);
@@ -867,7 +867,7 @@ static void disturb_bootstrap(struct cluster *c)
         if (c->options.wipes > 0 && cluster_chance(c, 600000)) {
             machines_wipe(c, p);
         } else if (c->options.kills > 0 && process_is_running(p)) {
-            TRACE(c, "machine %u crashes", p->place + 1);
+            TRACE(c, "machine %u crashes", p->slot + 1);
             process_kill(p, cluster_chance(c, 500000));
         }
     }
@@ -934,7 +934,7 @@ static void expect_bootstrap(struct cluster *c)
     for (unsigned i = 0; i < c->options.n_nodes; i++) {
         c->processes[i].in_use = true;
     }
-    c->last_id = c->n_places;
+    c->last_id = c->n_slots;
     bootstrap_encode(c->machines, c->options.n_nodes,
                      (struct cluster_identity){0}, &b);
     commit_bootstrap(c, &(struct raft_entry){.index = 1,
@@ -949,19 +949,20 @@ void cluster_note_bootstrap(struct cluster *c, const struct process *p,
                             const struct raft_entry *e)
 {
     const struct history *committed = &c->oracle.committed;
-    const struct place first = place_of(&committed->places[0], e);
+    const struct history_entry first =
+        history_entry_of(&committed->entries[0], e);
     bool exists = committed->last > 1;
 
     if (e->index != 1 || history_holds(committed, 1, &first)) {
         return;
     }
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         exists |= process_has_log(&c->processes[i]);
     }
-    if (exists || p->place != 0) {
+    if (exists || p->slot != 0) {
         oracle_fail(&c->oracle,
                     "F6: split brain: machine %u bootstraps another cluster",
-                    p->place + 1);
+                    p->slot + 1);
     }
     if (c->oracle.failed) {
         return;
@@ -985,7 +986,7 @@ static bool is_taken(const struct cluster *c, raft_id id)
             return true;
         }
     }
-    return id <= c->n_places;
+    return id <= c->n_slots;
 }
 
 raft_id cluster_new_id(struct cluster *c)
@@ -998,13 +999,13 @@ raft_id cluster_new_id(struct cluster *c)
 }
 
 void cluster_histories(const struct cluster *c, raft_index index,
-                       const struct place *at,
+                       const struct history_entry *at,
                        const struct history *durable[IDS_MAX])
 {
     for (size_t i = 0; i < IDS_MAX; i++) {
         durable[i] = &c->gone[i];
     }
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
         if (p->id != 0) {
@@ -1022,13 +1023,13 @@ struct cluster *cluster_new(const struct run_options *o)
     rng_init(&c->rng, ~o->seed);
     (void)sqlite3_test_control(SQLITE_TESTCTRL_PRNG_SEED, (int)o->seed | 1,
                                NULL);
-    c->n_places = o->n_places > o->n_nodes ? o->n_places : o->n_nodes;
+    c->n_slots = o->n_slots > o->n_nodes ? o->n_slots : o->n_nodes;
     machines_init(c);
     c->identity = validate_identity_new(&c->stats.identity);
     for (size_t i = 0; i < IDS_MAX; i++) {
         history_init(&c->gone[i]);
     }
-    net_init(&c->net, rng_next(&c->rng), c->n_places, &o->net);
+    net_init(&c->net, rng_next(&c->rng), c->n_slots, &o->net);
     calls_init(&c->calls, c, rng_next(&c->rng), o->stream_break,
                o->chunk_corruption);
     arena_init(&c->arena);
@@ -1042,7 +1043,7 @@ struct cluster *cluster_new(const struct run_options *o)
     c->ops_capacity = c->attempts_capacity = 64;
     c->ops = raft_mem_alloc(64, sizeof *c->ops);
     c->attempts = raft_mem_alloc(64, sizeof *c->attempts);
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         process_init(&c->processes[i], i, c);
         process_set_clock(&c->processes[i], faults_draw_rate(c));
     }
@@ -1063,7 +1064,7 @@ struct cluster *cluster_new(const struct run_options *o)
 void cluster_free(struct cluster *c)
 {
     c->is_over = true;
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         process_release(&c->processes[i]);
     }
     member_changes_release(c);

@@ -111,7 +111,7 @@ struct cluster {
     struct member machines[NODES_MAX];
     /* Only a running member publishes this URL, so `machines` lacks it. */
     char *client_urls[NODES_MAX];
-    unsigned n_places;
+    unsigned n_slots;
     raft_id last_id;              /* the last id given to a member */
     struct history gone[IDS_MAX]; /* content of lost disks, which their members
                                      may have acknowledged */
@@ -200,7 +200,7 @@ uint64_t cluster_attempt(struct cluster *c, uint64_t op);
 /* The member has become the leader. */
 void cluster_elected(struct cluster *c, const struct process *p);
 /* Draw a machine that is in use. */
-struct process *cluster_draw_place(struct cluster *c);
+struct process *cluster_draw_slot(struct cluster *c);
 /* The process of a member, or NULL if the member has no machine. */
 struct process *cluster_member(struct cluster *c, raft_id id);
 raft_id cluster_new_id(struct cluster *c);
@@ -209,7 +209,7 @@ raft_id cluster_new_id(struct cluster *c);
  * its log.
  */
 void cluster_histories(const struct cluster *c, raft_index index,
-                       const struct place *at,
+                       const struct history_entry *at,
                        const struct history *durable[IDS_MAX]);
 /* Schedule a fault at p, within the delays of messages and disks. */
 void cluster_schedule_targeted_fault(struct cluster *c,

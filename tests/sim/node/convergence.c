@@ -35,7 +35,7 @@ static const struct process *machine_of(const struct cluster *c, raft_id id)
 }
 
 /* The place of the machine at the member's address; see machines_init(). */
-static unsigned member_place(const struct member *m)
+static unsigned member_slot(const struct member *m)
 {
     const char *port = strrchr(m->peer_urls[0], ':') + 1;
 
@@ -59,12 +59,12 @@ static bool has_url(const struct member *m, const char *url)
 static bool may_become(const struct process *p, const struct member *m)
 {
     return p->in_use && !p->over && p->id == 0 &&
-           has_url(m, p->cluster->machines[p->place].peer_urls[0]);
+           has_url(m, p->cluster->machines[p->slot].peer_urls[0]);
 }
 
 bool convergence_has_machine(const struct cluster *c, const struct member *m)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         if (may_become(&c->processes[i], m)) {
             return true;
         }
@@ -91,10 +91,10 @@ static bool is_still_there(const struct cluster *c, const struct process *p,
                            const struct member *known,
                            const struct seen_config *now)
 {
-    const struct process *q = &c->processes[member_place(known)];
+    const struct process *q = &c->processes[member_slot(known)];
 
     return q != p && process_is_up(q) && seen_config_names(now, q->id) &&
-           strcmp(known->peer_urls[0], c->machines[q->place].peer_urls[0]) == 0;
+           strcmp(known->peer_urls[0], c->machines[q->slot].peer_urls[0]) == 0;
 }
 
 bool convergence_is_cut_off(const struct cluster *c, const struct process *p)
@@ -186,7 +186,7 @@ static bool is_machine_level(const struct cluster *c, const struct process *p,
             text, size,
             "machine %u asks for its member id, and the members name one at "
             "its address",
-            p->place + 1);
+            p->slot + 1);
     }
     if (boot_is_repairing(p)) {
         return say(text, size,
@@ -195,7 +195,7 @@ static bool is_machine_level(const struct cluster *c, const struct process *p,
     if (!process_is_up(p)) {
         return say(text, size,
                    "n%" PRIu64 " (machine %u) is down: nothing stops it", p->id,
-                   p->place + 1);
+                   p->slot + 1);
     }
     if (!seen_config_names(s, p->id)) {
         return say(text, size,
@@ -217,7 +217,7 @@ bool convergence_is_reached(const struct cluster *c, char *text, size_t size)
     if (!have_machines(c, s, text, size)) {
         return false;
     }
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         if (!is_machine_level(c, &c->processes[i], s, text, size)) {
             return false;
         }

@@ -51,14 +51,14 @@ static bool is_whole(const struct cluster *c, const struct process *p)
 
     return !damage_is_unrepaired(p) && config != NULL &&
            !seen_config_is_joint(config) && seen_config_votes(config, p->id) &&
-           history_holds(&p->durable, h->last, &h->places[h->last]);
+           history_holds(&p->durable, h->last, &h->entries[h->last]);
 }
 
 static unsigned n_whole_beside(const struct cluster *c, const struct process *p)
 {
     unsigned n = 0;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *q = &c->processes[i];
 
         n += q != p && is_whole(c, q);
@@ -72,7 +72,7 @@ static unsigned n_whole_beside(const struct cluster *c, const struct process *p)
  */
 static bool others_can_help(const struct cluster *c, const struct process *p)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *q = &c->processes[i];
 
         if (q != p && damage_is_unrepaired(q)) {
@@ -100,7 +100,7 @@ static bool may_harm_log(const struct cluster *c, const struct process *p)
  */
 static bool may_harm_state(const struct cluster *c, const struct process *p)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct damaged *w = &c->processes[i].damaged;
 
         if (&c->processes[i] != p && (w->state || w->diverged)) {
@@ -397,13 +397,13 @@ static raft_index common_end(const struct cluster *c)
     raft_index end = may ? h->last : 0;
     unsigned n = 0;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
         if (!is_member(c, p)) {
             continue;
         }
-        while (end > 0 && !history_holds(&p->durable, end, &h->places[end])) {
+        while (end > 0 && !history_holds(&p->durable, end, &h->entries[end])) {
             end--;
         }
         end = damage_is_unrepaired(p) || p->damaged.metadata ? 0 : end;
@@ -508,7 +508,7 @@ static void move_wal(struct process *p)
  */
 static void find_out(struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         struct process *p = &c->processes[i];
 
         if (p->damaged.entry && process_is_up(p) &&
@@ -526,7 +526,7 @@ static void find_out(struct cluster *c)
 static void disjoin(struct cluster *c, const struct process *p)
 {
     raft_index end = common_end(c);
-    unsigned n = c->n_places, n_done = 0;
+    unsigned n = c->n_slots, n_done = 0;
     bool all = rng_below(&c->rng, 2);
 
     if (n < 2 || end <= n || !process_is_up(p)) {
@@ -611,7 +611,7 @@ static void diverge(struct process *p)
  * number of names. */
 static bool has_capacity_for_repairs(const struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         if (disk_has_many_files(c->processes[i].disk)) {
             return false;
         }

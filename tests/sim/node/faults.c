@@ -86,7 +86,7 @@ static void fail_disk(struct cluster *c, struct process *p)
 
 static void transfer(struct cluster *c, struct process *p)
 {
-    raft_id to = cluster_draw_place(c)->id;
+    raft_id to = cluster_draw_slot(c)->id;
     enum raft_status st;
 
     if (process_is_up(p) && to != 0 && to != p->id &&
@@ -103,7 +103,7 @@ void faults_isolate(struct cluster *c, struct process *p)
 {
     TRACE(c, "n%" PRIu64 " is isolated", p->id);
     net_heal(&c->net);
-    net_isolate(&c->net, p->place);
+    net_isolate(&c->net, p->slot);
     cluster_put(c, EVENT_HEAL, 0, cluster_between(c, 10000, 3000000), 0, 0);
 }
 
@@ -122,7 +122,7 @@ static void transfer_and_isolate(struct cluster *c, struct process *p)
     c->stats.isolating_transfers++;
     transfer(c, p);
     cluster_put(
-        c, EVENT_ISOLATE, p->place,
+        c, EVENT_ISOLATE, p->slot,
         cluster_between(c, o->net.delay_min_us, 2 * o->net.delay_max_us), 0, 0);
 }
 
@@ -132,9 +132,9 @@ static void transfer_and_isolate(struct cluster *c, struct process *p)
  */
 static struct process *draw_process(struct cluster *c)
 {
-    struct process *p = cluster_draw_place(c);
+    struct process *p = cluster_draw_slot(c);
 
-    for (unsigned i = 0; i < c->n_places && rng_below(&c->rng, 2); i++) {
+    for (unsigned i = 0; i < c->n_slots && rng_below(&c->rng, 2); i++) {
         if (process_leads(&c->processes[i])) {
             return &c->processes[i];
         }
@@ -181,7 +181,7 @@ static void core_repair_disks(struct cluster *c)
 {
     static const struct disk_faults none;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         if (c->processes[i].bad_disk_until_us <= cluster_now(c)) {
             disk_set_faults(c->processes[i].disk, &none);
         }

@@ -37,7 +37,7 @@ void limits_draw(struct cluster *c)
 {
     const struct run_options *o = &c->options;
 
-    for (unsigned i = 0; o->has_limits && i < c->n_places; i++) {
+    for (unsigned i = 0; o->has_limits && i < c->n_slots; i++) {
         struct limits *l = &c->processes[i].limits;
 
         l->memory_quota_bytes = draw_quota(c, o->memory_quota_bytes);
@@ -84,7 +84,7 @@ static bool has_other_source(const struct process *p)
 {
     const struct cluster *c = p->cluster;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *q = &c->processes[i];
 
         if (!q->limits.lacks_space_to_send && process_is_up(q) &&
@@ -119,7 +119,7 @@ static void check_health(struct process *p)
 {
     struct cluster *c = p->cluster;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *q = &c->processes[i];
 
         if (q != p && is_learner(q) && !node_is_voter(p->node, q->id) &&
@@ -154,7 +154,7 @@ static void check_promotion(const struct process *p)
 
 static void enlarge(struct process *p)
 {
-    TRACE(p->cluster, "machine %u gets more memory and disk", p->place + 1);
+    TRACE(p->cluster, "machine %u gets more memory and disk", p->slot + 1);
     p->limits = (struct limits){.memory_quota_bytes = HUGE_BYTES};
 }
 
@@ -217,7 +217,7 @@ static bool is_near(uint64_t bytes, uint64_t quota)
 /* May the quota of a voter refuse a put? */
 static bool is_a_voter_full(const struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
         if (process_is_up(p) && member_of(p) != NULL && !is_learner(p) &&
@@ -247,7 +247,7 @@ static bool is_settled(const struct cluster *c)
     if (!cluster_has_no_open_op(c) || !convergence_is_reached(c, NULL, 0)) {
         return false;
     }
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
         if (process_is_up(p) && member_of(p) != NULL &&
@@ -326,7 +326,7 @@ static void put(struct cluster *c, uint64_t bound_us, const char *when)
 static void remove_limits(struct cluster *c)
 {
     TRACE(c, "the operator removes all limits");
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         struct process *p = &c->processes[i];
 
         p->limits = (struct limits){0};

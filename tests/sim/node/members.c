@@ -33,19 +33,19 @@ struct change_request {
     struct change_request *next;
     struct cluster *cluster;
     enum change_kind kind;
-    int place; /* of the machine that is to join; -1: none */
+    int slot; /* of the machine that is to join; -1: none */
     bool over;
-    raft_id removes;      /* a member id, or 0 */
-    raft_id moves;        /* a member id, or 0 */
-    unsigned moved_place; /* of its machine, which may be wiped meanwhile */
-    uint64_t until_us;    /* it may take effect until then */
+    raft_id removes;     /* a member id, or 0 */
+    raft_id moves;       /* a member id, or 0 */
+    unsigned moved_slot; /* of its machine, which may be wiped meanwhile */
+    uint64_t until_us;   /* it may take effect until then */
 };
 
 /* ---- machines ------------------------------------------------------------ */
 
 void machines_init(struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         struct member *m = &c->machines[i];
 
         m->id = i + 1;
@@ -62,7 +62,7 @@ void machines_init(struct cluster *c)
 
 void machines_release(struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         struct member *m = &c->machines[i];
 
         free(m->name);
@@ -100,7 +100,7 @@ bool machines_would_bootstrap_again(const struct cluster *c)
 
 void machines_need_new_disk(struct cluster *c, struct process *p)
 {
-    TRACE(c, "machine %u is free", p->place + 1);
+    TRACE(c, "machine %u is free", p->slot + 1);
     p->over = true;
 }
 
@@ -119,7 +119,7 @@ static uint64_t holders(const struct cluster *c, const struct process *p)
 {
     uint64_t ids = 0;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *q = &c->processes[i];
 
         if (q != p && q->id != 0 && q->durable.last > 0 && !q->over &&
@@ -215,7 +215,7 @@ static uint64_t leaving(const struct cluster *c)
  * be detected at any time. */
 static bool is_one_ill(const struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         if (damage_is_unrepaired(&c->processes[i])) {
             return true;
         }
@@ -228,9 +228,9 @@ static bool is_one_ill(const struct cluster *c)
 static bool may_wipe_initial_member(const struct cluster *c,
                                     const struct process *p)
 {
-    int n = __builtin_popcountll(c->wiped_initial_members | bit(p->place));
+    int n = __builtin_popcountll(c->wiped_initial_members | bit(p->slot));
 
-    return p->place < c->options.n_nodes && 2 * n < (int)c->options.n_nodes &&
+    return p->slot < c->options.n_nodes && 2 * n < (int)c->options.n_nodes &&
            c->change_requests == NULL && !is_one_ill(c);
 }
 
@@ -326,7 +326,7 @@ void machines_wipe(struct cluster *c, struct process *p)
         !(is_bootstrapping ? may_wipe_initial_member(c, p) : may_wipe(c, p))) {
         return;
     }
-    c->wiped_initial_members |= is_bootstrapping ? bit(p->place) : 0;
+    c->wiped_initial_members |= is_bootstrapping ? bit(p->slot) : 0;
     TRACE(c, "n%" PRIu64 " loses its disk", p->id);
     c->stats.wipes++;
     c->loss_is_known_us = cluster_now(c) + knowing_us(c);
@@ -340,7 +340,7 @@ void machines_wipe(struct cluster *c, struct process *p)
 
 void machines_disowned(struct cluster *c, struct process *p)
 {
-    TRACE(c, "machine %u gets an empty disk", p->place + 1);
+    TRACE(c, "machine %u gets an empty disk", p->slot + 1);
     process_clean(p);
     p->over = false;
     process_start_within(p, 2000000);
@@ -349,24 +349,24 @@ void machines_disowned(struct cluster *c, struct process *p)
 /* The place of an unused machine, or -1. */
 static int free_machine(struct cluster *c)
 {
-    unsigned first = (unsigned)cluster_between(c, 0, c->n_places - 1);
+    unsigned first = (unsigned)cluster_between(c, 0, c->n_slots - 1);
 
-    for (unsigned i = 0; i < c->n_places; i++) {
-        unsigned place = (first + i) % c->n_places;
-        const struct process *p = &c->processes[place];
+    for (unsigned i = 0; i < c->n_slots; i++) {
+        unsigned slot = (first + i) % c->n_slots;
+        const struct process *p = &c->processes[slot];
 
         if (!p->promised && !process_is_running(p) && (!p->in_use || p->over)) {
-            return (int)place;
+            return (int)slot;
         }
     }
     return -1;
 }
 
-static void start_machine(struct cluster *c, unsigned place)
+static void start_machine(struct cluster *c, unsigned slot)
 {
-    struct process *p = &c->processes[place];
+    struct process *p = &c->processes[slot];
 
-    TRACE(c, "machine %u gets a new disk and is to join", place + 1);
+    TRACE(c, "machine %u gets a new disk and is to join", slot + 1);
     process_clean(p);
     p->was_wiped = false;
     p->in_use = p->joins = true;
@@ -388,14 +388,14 @@ void machines_move(struct cluster *c, struct process *p, raft_id id)
     const struct member *m = members_find(applier_member_set(c->reference), id);
     char url[40];
 
-    (void)snprintf(url, sizeof url, "%s", c->machines[p->place].peer_urls[0]);
+    (void)snprintf(url, sizeof url, "%s", c->machines[p->slot].peer_urls[0]);
     next_url(url);
     if (!p->in_use || (p->id != 0 && p->id != id) || m == NULL) {
         return; /* that member is gone */
     }
     if (strcmp(m->peer_urls[0], url) !=
         0) { /* the request was lost, or is late */
-        cluster_put(c, EVENT_MOVE, p->place, 2000000, id, 0);
+        cluster_put(c, EVENT_MOVE, p->slot, 2000000, id, 0);
         return;
     }
     if (process_is_up(p) && p->paused_until_us <= cluster_now(c)) {
@@ -403,9 +403,9 @@ void machines_move(struct cluster *c, struct process *p, raft_id id)
     } else if (process_is_running(p)) {
         process_kill(p, false);
     }
-    next_url(c->machines[p->place].peer_urls[0]);
-    TRACE(c, "machine %u moves to %s", p->place + 1, url);
-    for (unsigned i = 0; i < c->n_places; i++) {
+    next_url(c->machines[p->slot].peer_urls[0]);
+    TRACE(c, "machine %u moves to %s", p->slot + 1, url);
+    for (unsigned i = 0; i < c->n_slots; i++) {
         /*
          * A machine that asks for its id still has the old address in its
          * flags.
@@ -423,7 +423,7 @@ static unsigned machine_at(struct cluster *c, raft_id id)
 {
     const struct process *p = cluster_member(c, id);
 
-    return p != NULL ? p->place : 0;
+    return p != NULL ? p->slot : 0;
 }
 
 static void note(struct cluster *c, enum change_kind kind)
@@ -451,18 +451,18 @@ static void end(struct change_request *o, bool ok, bool sure, const char *text)
           ok             ? ""
           : text != NULL ? text
                          : "",
-          o->place < 0 ? "" : ", a machine waits");
+          o->slot < 0 ? "" : ", a machine waits");
     if (ok) {
         note(c, o->kind);
     }
     if (o->moves != 0 && (ok || !sure)) {
-        cluster_put(c, EVENT_MOVE, o->moved_place,
+        cluster_put(c, EVENT_MOVE, o->moved_slot,
                     cluster_between(c, 1000, 2000000), o->moves, 0);
     }
-    if (o->place >= 0) {
-        c->processes[o->place].promised = false;
+    if (o->slot >= 0) {
+        c->processes[o->slot].promised = false;
         if (!c->is_over && (ok || (!sure && cluster_chance(c, 500000)))) {
-            start_machine(c, (unsigned)o->place);
+            start_machine(c, (unsigned)o->slot);
         }
     }
 }
@@ -487,13 +487,13 @@ static void changed(struct node_proposal *p, enum status st,
 }
 
 static struct change_request *change_new(struct cluster *c,
-                                         enum change_kind kind, int place)
+                                         enum change_kind kind, int slot)
 {
     struct change_request *o = raft_mem_alloc(1, sizeof *o);
 
     o->cluster = c;
     o->kind = kind;
-    o->place = place;
+    o->slot = slot;
     o->until_us = UINT64_MAX;
     o->ask.done = asked;
     o->proposal.done = changed;
@@ -501,8 +501,8 @@ static struct change_request *change_new(struct cluster *c,
     o->next = c->change_requests;
     c->change_requests = o;
     c->stats.changes++;
-    if (place >= 0) {
-        c->processes[place].promised = true;
+    if (slot >= 0) {
+        c->processes[slot].promised = true;
     }
     return o;
 }
@@ -545,17 +545,17 @@ static raft_id draw_member(struct cluster *c)
 static void add(struct cluster *c, struct process *p, bool learner)
 {
     Etcdserverpb__MemberAddRequest rq = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
-    int place = free_machine(c);
+    int slot = free_machine(c);
 
-    if (place < 0 || count_voters(members_now(c)) >= VOTERS_MAX) {
+    if (slot < 0 || count_voters(members_now(c)) >= VOTERS_MAX) {
         return;
     }
     rq.islearner = learner;
-    rq.peerurls = c->machines[place].peer_urls;
+    rq.peerurls = c->machines[slot].peer_urls;
     rq.n_peerurls = 1;
     calls_send_request(
         p, "/etcdserverpb.Cluster/MemberAdd", &rq.base,
-        &change_new(c, learner ? ADD_LEARNER : ADD_VOTER, place)->ask);
+        &change_new(c, learner ? ADD_LEARNER : ADD_VOTER, slot)->ask);
 }
 
 static void remove_member(struct cluster *c, struct process *p, raft_id id)
@@ -591,13 +591,13 @@ static void update(struct cluster *c, struct process *p)
     Etcdserverpb__MemberUpdateRequest rq =
         ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
     raft_id id = draw_member(c);
-    unsigned place = machine_at(c, id);
-    char url[40], *urls[] = {url, c->machines[place].peer_urls[0]};
+    unsigned slot = machine_at(c, id);
+    char url[40], *urls[] = {url, c->machines[slot].peer_urls[0]};
     struct change_request *o;
 
     /* All initial members have the same flags, with the addresses of the
      * beginning. */
-    if (c->processes[place].id != id || !machines_initial_members_had_data(c)) {
+    if (c->processes[slot].id != id || !machines_initial_members_had_data(c)) {
         return;
     }
     (void)snprintf(url, sizeof url, "%s", urls[1]);
@@ -607,7 +607,7 @@ static void update(struct cluster *c, struct process *p)
     rq.n_peerurls = (size_t)cluster_between(c, 1, 2);
     o = change_new(c, UPDATE, -1);
     o->moves = id;
-    o->moved_place = place;
+    o->moved_slot = slot;
     calls_send_request(p, "/etcdserverpb.Cluster/MemberUpdate", &rq.base,
                        &o->ask);
 }
@@ -616,17 +616,17 @@ static void replace(struct cluster *c, struct process *p)
 {
     Pawl__Command__V1__MemberChange change =
         PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
-    int place = free_machine(c);
+    int slot = free_machine(c);
     struct change_request *o;
 
-    if (place < 0 || is_one_ill(c)) {
+    if (slot < 0 || is_one_ill(c)) {
         return;
     }
-    o = change_new(c, REPLACE, place);
+    o = change_new(c, REPLACE, slot);
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REPLACE;
     change.id = draw_member(c);
     change.new_id = cluster_new_id(c);
-    change.peer_urls = c->machines[place].peer_urls;
+    change.peer_urls = c->machines[slot].peer_urls;
     change.n_peer_urls = 1;
     node_change_members(p->node, &o->proposal, &change, &o->arena);
 }
@@ -661,7 +661,7 @@ static void give(struct cluster *c, struct process *p, enum change_kind kind)
 
 void member_change_request(struct cluster *c)
 {
-    struct process *p = &c->processes[cluster_between(c, 0, c->n_places - 1)];
+    struct process *p = &c->processes[cluster_between(c, 0, c->n_slots - 1)];
 
     if (process_is_up(p) && p->paused_until_us <= cluster_now(c) &&
         c->last_id + 3 < IDS_MAX) {
@@ -718,7 +718,7 @@ static bool asks_those_gone(const struct cluster *c, const struct process *p)
 
 static void correct_flags(struct cluster *c)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         struct process *p = &c->processes[i];
 
         if (asks_those_gone(c, p)) {
@@ -731,7 +731,7 @@ static void correct_flags(struct cluster *c)
 
 void member_changes_clean_up(struct cluster *c)
 {
-    struct process *p = &c->processes[cluster_between(c, 0, c->n_places - 1)];
+    struct process *p = &c->processes[cluster_between(c, 0, c->n_slots - 1)];
     raft_id id = draw_lost(c);
 
     correct_flags(c);

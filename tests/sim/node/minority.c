@@ -62,7 +62,7 @@ void minority_draw(struct run_options *o)
         .n_keys = drawn.n_keys,
         .n_locks = drawn.n_locks,
     };
-    o->n_places = o->n_nodes;
+    o->n_slots = o->n_nodes;
     /* A lock waiter queries the leader only after two election timeouts. */
     if (rng_below(&g, 2)) {
         o->raft.election_ticks = DEFAULT_ELECTION_US / TICK_US;
@@ -80,7 +80,7 @@ static bool may_affect_another(const struct cluster *c)
 {
     unsigned n = 1;
 
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *p = &c->processes[i];
 
         if (!process_is_up(p) || applier_term(p->applier) <= 1) {
@@ -88,7 +88,7 @@ static bool may_affect_another(const struct cluster *c)
         }
         n += is_affected(p);
     }
-    return 2 * n < c->n_places;
+    return 2 * n < c->n_slots;
 }
 
 void minority_inject(struct cluster *c, struct process *p)

@@ -34,7 +34,7 @@ static void note_write(struct process *p, struct history *h,
 
     if (b->restore != NULL) {
         if (b->restore->index > o->committed.last ||
-            o->committed.places[b->restore->index].term != b->restore->term) {
+            o->committed.entries[b->restore->index].term != b->restore->term) {
             oracle_fail(o,
                         "D5: n%" PRIu64
                         " replaces its log by a snapshot at %" PRIu64
@@ -331,7 +331,7 @@ static void look_at_commit(struct process *p)
     if (commit == p->commit_index || c->oracle.failed) {
         return;
     }
-    cluster_histories(c, commit, &p->submitted.places[commit], durable);
+    cluster_histories(c, commit, &p->submitted.entries[commit], durable);
     oracle_commits(&c->oracle, p->id, raft_current_term(r), commit,
                    &p->submitted, durable);
     p->commit_index = commit;
@@ -488,7 +488,7 @@ static void check_state_write(struct process *p, const struct changeset *cs)
         return; /* state.db has that entry already, perhaps from a snapshot */
     }
     if (!history_holds(&p->durable, cs->index,
-                       &p->submitted.places[cs->index])) {
+                       &p->submitted.entries[cs->index])) {
         oracle_fail(o,
                     "B8: n%" PRIu64 " writes entry %" PRIu64
                     " to state.db, but its synced log ends at %" PRIu64,

@@ -30,7 +30,7 @@ void outages_hang(struct cluster *c, const struct process *p)
     if (cluster_now(c) < o->hang_until_us) {
         return;
     }
-    o->hang_place = p->place;
+    o->hang_slot = p->slot;
     o->hanging_works = cluster_chance(c, 300000) ? whole_disk : one_work;
     o->hang_until_us = draw_end_us(c);
     TRACE(c,
@@ -70,7 +70,7 @@ uint64_t outages_hang_us(const struct process *p, const char *thread)
     const struct outages *o = &c->outages;
     unsigned works;
 
-    if (cluster_now(c) >= o->hang_until_us || p->place != o->hang_place) {
+    if (cluster_now(c) >= o->hang_until_us || p->slot != o->hang_slot) {
         return 0;
     }
     works = works_of(p, thread) & o->hanging_works;
@@ -91,7 +91,7 @@ void outages_thin_link(struct cluster *c, const struct process *p)
         return;
     }
     *l = (struct thin_link){
-        .place = p->place,
+        .slot = p->slot,
         .bytes_per_s = bytes_per_s / c->options.slowdown + 1,
         .until_us = draw_end_us(c),
     };
@@ -117,10 +117,10 @@ void outages_freeze(struct cluster *c, struct process *p)
     c->outages.freeze_until_us = until_us;
     process_pause(p, until_us, false);
     if (now_us + pings_us < until_us) {
-        cluster_put(c, EVENT_PINGS_FAIL, p->place, pings_us, 0, 0);
+        cluster_put(c, EVENT_PINGS_FAIL, p->slot, pings_us, 0, 0);
     }
     if (cluster_chance(c, 500000)) { /* before anything that has waited */
-        cluster_put(c, EVENT_POWER_OFF, p->place, until_us - now_us - 1, 0, 0);
+        cluster_put(c, EVENT_POWER_OFF, p->slot, until_us - now_us - 1, 0, 0);
     }
 }
 
@@ -130,7 +130,7 @@ void outages_handle(struct cluster *c, const struct event *e)
 
     if (e->kind == EVENT_PINGS_FAIL) {
         TRACE(c, "pings to n%" PRIu64 " fail", p->id);
-        calls_fail_pings(&c->calls, p->place);
+        calls_fail_pings(&c->calls, p->slot);
     } else if (process_is_running(p)) {
         TRACE(c, "n%" PRIu64 " was dead, and boots", p->id);
         c->stats.dead_machines++;

@@ -24,7 +24,7 @@ enum disk_work {
 
 struct outages {
     /* This work hangs at one machine. */
-    unsigned hang_place;
+    unsigned hang_slot;
     unsigned hanging_works; /* bit: enum disk_work */
     uint64_t hang_until_us;
     uint64_t freeze_until_us;

@@ -22,7 +22,7 @@
 static void put(struct process *p, enum event_kind kind, uint64_t after_us)
 {
     struct event e = {.kind = kind,
-                      .target = p->place,
+                      .target = p->slot,
                       .life = p->life,
                       .at_us = cluster_now(p->cluster) + after_us};
 
@@ -35,17 +35,17 @@ static void new_disk(struct process *p)
     char name[16];
 
     p->disk = disk_new(rng_next(&c->rng), c->options.sector_size);
-    (void)snprintf(name, sizeof name, "n%u", p->place + 1);
+    (void)snprintf(name, sizeof name, "n%u", p->slot + 1);
     files_mount(p->disk, name, p->root);
     if (c->options.lost_writes > 0) {
         disk_remember(p->disk);
     }
 }
 
-void process_init(struct process *p, unsigned place, struct cluster *c)
+void process_init(struct process *p, unsigned slot, struct cluster *c)
 {
     *p = (struct process){
-        .cluster = c, .place = place, .life = 1, .rate_ppm = 1000000};
+        .cluster = c, .slot = slot, .life = 1, .rate_ppm = 1000000};
     new_disk(p);
     history_init(&p->submitted);
     history_init(&p->durable);

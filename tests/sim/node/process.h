@@ -42,7 +42,7 @@ struct log_peak {
 
 struct process {
     struct cluster *cluster;
-    unsigned place;
+    unsigned slot;
     raft_id id; /* of its current or last member; 0: none yet */
     struct disk *disk;
     struct volume volume;
@@ -130,7 +130,7 @@ struct process {
     uint64_t reports_doubted_us;      /* see staleness_doubt_reports() */
 };
 
-void process_init(struct process *p, unsigned place, struct cluster *c);
+void process_init(struct process *p, unsigned slot, struct cluster *c);
 void process_release(struct process *p);
 
 bool process_is_up(const struct process *p);

@@ -19,7 +19,7 @@ const struct release *upgrades_draw_release(struct process *p)
     p->was_upgraded |= is_next;
     p->must_upgrade = false;
     if (is_next) {
-        TRACE(c, "machine %u runs the next release", p->place + 1);
+        TRACE(c, "machine %u runs the next release", p->slot + 1);
     }
     return is_next ? &next_release : &this_release;
 }
@@ -42,7 +42,7 @@ void upgrades_check_first_use(struct cluster *c)
         }
     }
     /* A member that crashes now may be rolled back before it has the entry. */
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         cluster_schedule_targeted_fault(c, &c->processes[i]);
     }
 }

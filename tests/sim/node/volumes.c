@@ -158,7 +158,7 @@ void volumes_boot(struct process *p)
 
 void volumes_inject(struct cluster *c, struct process *p)
 {
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         if (c->processes[i].volume.ballast_until_us <= cluster_now(c)) {
             remove_ballast(&c->processes[i]);
         }
@@ -273,7 +273,7 @@ static void insist(struct cluster *c, struct op op, uint64_t bound_us,
     while (!c->oracle.failed && (st = run_op(c, op)) != ST_OK &&
            st != ST_COMPACTED) {
         if (cluster_now(c) >= end_us) {
-            for (unsigned i = 0; i < c->n_places; i++) {
+            for (unsigned i = 0; i < c->n_slots; i++) {
                 trace_files(&c->processes[i]);
             }
             oracle_fail(&c->oracle,
@@ -312,7 +312,7 @@ static void maybe_restart(struct cluster *c)
         return;
     }
     cluster_run_until(c, cluster_now(c) + cluster_between(c, 0, 1500000), NULL);
-    for (unsigned i = 0; i < c->n_places && !c->oracle.failed; i++) {
+    for (unsigned i = 0; i < c->n_slots && !c->oracle.failed; i++) {
         struct process *p = &c->processes[i];
 
         if (!process_is_up(p)) {
@@ -335,7 +335,7 @@ void volumes_check_remedy(struct cluster *c, uint64_t bound_us)
     if (c->options.volume_bytes == 0) {
         return;
     }
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         remove_ballast(&c->processes[i]);
     }
     c->requests_over = true;
@@ -355,7 +355,7 @@ void volumes_check_remedy(struct cluster *c, uint64_t bound_us)
 
     c->requests_over = false;
     c->options.data_size_max = 100;
-    for (unsigned i = 0; i < c->n_places; i++) {
+    for (unsigned i = 0; i < c->n_slots; i++) {
         disk_set_capacity(c->processes[i].disk, ENLARGED_BYTES);
     }
     for (unsigned k = 0; k < c->options.n_clients; k++) {

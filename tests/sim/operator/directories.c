@@ -15,7 +15,7 @@
 #define NEVER UINT64_MAX
 
 /* A directory is real if a member had it before the first step. */
-struct slot {
+struct machine_state {
     bool is_real, is_aside_real;
     struct data_directory aside;
     uint64_t incarnation;         /* of the process to which the times belong */
@@ -25,14 +25,15 @@ struct slot {
 struct shuffle {
     struct site *site;
     unsigned members;
-    struct slot slots[MACHINES];
+    struct machine_state machine_states[MACHINES];
     bool has_asked;        /* for a new cluster */
     bool may_have_changed; /* the members of the real cluster */
 };
 
-static struct slot *slot_of(struct shuffle *x, const struct machine *m)
+static struct machine_state *state_of(struct shuffle *x,
+                                      const struct machine *m)
 {
-    return &x->slots[m->number - 1];
+    return &x->machine_states[m->number - 1];
 }
 
 /* ---- the oracle ---------------------------------------------------------- */
@@ -42,7 +43,7 @@ static bool runs_in_real_cluster(const struct machine *m)
     return pawld_cluster_id(m) == m->site->cluster_id;
 }
 
-static void note_times(struct slot *at, const struct machine *m)
+static void note_times(struct machine_state *at, const struct machine *m)
 {
     const struct process *p = m->process;
     uint64_t now_us = cluster_now(p->cluster);
@@ -67,7 +68,7 @@ static bool was_called_since(struct shuffle *x, uint64_t since_us)
     uint64_t now_us = cluster_now(x->site->cluster);
 
     FOR_MACHINES (m, x->site, x->members) {
-        const struct slot *at = slot_of(x, m);
+        const struct machine_state *at = state_of(x, m);
         uint64_t from_us = MAX(since_us, at->had_data_us);
 
         if (at->is_real && from_us != NEVER && now_us > from_us + CALL_US) {
@@ -80,7 +81,7 @@ static bool was_called_since(struct shuffle *x, uint64_t since_us)
 static void check_machine(struct shuffle *x, const struct machine *m)
 {
     struct site *s = x->site;
-    struct slot *at = slot_of(x, m);
+    struct machine_state *at = state_of(x, m);
 
     if (at->is_real && m->is_rejected) {
         SITE_FAIL(s, "R5: n%u has the data, and stops for another cluster",
@@ -105,7 +106,7 @@ static bool check(struct site *s)
     struct shuffle *x = s->shuffle;
 
     FOR_MACHINES (m, s, x->members) {
-        note_times(slot_of(x, m), m);
+        note_times(state_of(x, m), m);
     }
     FOR_MACHINES (m, s, x->members) {
         check_machine(x, m);
@@ -120,7 +121,7 @@ static void note_requests(struct shuffle *x)
 
     FOR_MACHINES (m, x->site, x->members) {
         empty |= m->is_new ? set_of(m) : 0;
-        real |= m->is_enabled && slot_of(x, m)->is_real ? set_of(m) : 0;
+        real |= m->is_enabled && state_of(x, m)->is_real ? set_of(m) : 0;
     }
     FOR_MACHINES (m, x->site, empty) {
         x->has_asked |= m->is_enabled && !m->joins && !x->site->waits &&
@@ -148,7 +149,7 @@ static void let_run(struct shuffle *x, uint64_t us)
 
 static void exchange(struct shuffle *x, struct machine *m)
 {
-    struct slot *at = slot_of(x, m);
+    struct machine_state *at = state_of(x, m);
     bool was_real = at->is_real;
 
     pawld_disable(m, site_one_in(x->site, 2));
@@ -162,14 +163,14 @@ static void exchange(struct shuffle *x, struct machine *m)
 static void wipe(struct shuffle *x, struct machine *m)
 {
     pawld_wipe(m);
-    slot_of(x, m)->is_real = false;
+    state_of(x, m)->is_real = false;
 }
 
 /* Two members start with each other's directories. Both must refuse that. */
 static void swap(struct shuffle *x, struct machine *a, struct machine *b)
 {
     if (a == b || !process_is_up(a->process) || !process_is_up(b->process) ||
-        !slot_of(x, a)->is_real || !slot_of(x, b)->is_real) {
+        !state_of(x, a)->is_real || !state_of(x, b)->is_real) {
         return;
     }
     x->site->stats.swaps++;
@@ -233,7 +234,7 @@ static bool return_all(struct shuffle *x)
     bool has_all = true;
 
     FOR_MACHINES (m, x->site, x->members) {
-        struct slot *at = slot_of(x, m);
+        struct machine_state *at = state_of(x, m);
 
         pawld_disable(m, false);
         x->site->stats.calls_to_empty += m->is_rejected;
@@ -253,7 +254,7 @@ bool directories_shuffle(struct site *s)
 
     TRACE(s->cluster, "the operator begins to shuffle the directories");
     FOR_MACHINES (m, s, x.members) {
-        slot_of(&x, m)->is_real = true;
+        state_of(&x, m)->is_real = true;
     }
     s->shuffle = &x;
     s->members = 0; /* they may exit */

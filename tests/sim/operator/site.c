@@ -149,7 +149,7 @@ static void draw_options(struct run_options *o, uint64_t seed)
 {
     struct rng g;
 
-    *o = (struct run_options){.seed = seed, .n_places = MACHINES};
+    *o = (struct run_options){.seed = seed, .n_slots = MACHINES};
     rng_init(&g, seed ^ 0x6f70657261746f72);
     o->n_nodes = 1; /* for cluster_new(); the operator chooses the members */
     o->wall_clock_start_s = WALL_CLOCK_START_S;

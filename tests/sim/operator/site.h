@@ -19,7 +19,7 @@
 #define SECOND_US UINT64_C(1000000)
 
 /* A set of machines is an unsigned, with a bit for each place. */
-#define MACHINE_BIT(place) (1u << (place))
+#define MACHINE_BIT(slot) (1u << (slot))
 #define ALL_MACHINES (MACHINE_BIT(MACHINES) - 1)
 
 #define SITE_FAIL(s, ...) oracle_fail(&(s)->cluster->oracle, __VA_ARGS__)

@@ -90,7 +90,7 @@ void validate_identity_show_stats(const char *target,
 static void refuse(struct process *p, const char *action, const char *rule)
 {
     oracle_fail(&p->cluster->oracle,
-                "identity.h: machine %u: %s breaks the rule %s", p->place + 1,
+                "identity.h: machine %u: %s breaks the rule %s", p->slot + 1,
                 action, rule);
 }
 
@@ -120,7 +120,7 @@ static num key_number(const uint8_t key[PEER_KEY_BYTES])
 
 static num machine_of(const struct member *m)
 {
-    return calls_place_at(m->peer_urls[0]);
+    return calls_slot_at(m->peer_urls[0]);
 }
 
 /* Returns 0 if no member has run in a cluster with this id. */
@@ -175,7 +175,7 @@ static void note_empty_start(struct identity_validator *v, struct process *p)
 {
     const struct bootstrap_marker *marker = &p->start->marker;
     const struct members *restored = &p->start->restored.initial_members;
-    num i = p->place, key = key_number(p->key.hash);
+    num i = p->slot, key = key_number(p->key.hash);
     num backup = marker->revision != 0 ? marker->backup_hash | 1 : 0;
     set flags, initial_members;
 
@@ -200,11 +200,11 @@ static void note_round(struct identity_validator *v, struct process *p,
     bool has_state_new = !p->flags.join_existing && !p->flags.waits_for_init;
 
     note_empty_start(v, p);
-    if (has_state_new || v->spec.servers[p->place].backup != 0 ||
-        v->machines[p->place].has_init) {
-        STEP(p, request(&v->spec, p->place));
+    if (has_state_new || v->spec.servers[p->slot].backup != 0 ||
+        v->machines[p->slot].has_init) {
+        STEP(p, request(&v->spec, p->slot));
     }
-    STEP(p, ask(&v->spec, p->place, kind));
+    STEP(p, ask(&v->spec, p->slot, kind));
 }
 
 /* A server that lists only itself has rounds without calls. */
@@ -217,7 +217,7 @@ void validate_identity_start_step(struct process *p)
         return;
     }
     note_empty_start(v, p);
-    if (has_id && v->spec.servers[p->place].flags == BIT(p->place)) {
+    if (has_id && v->spec.servers[p->slot].flags == BIT(p->slot)) {
         note_round(v, p, CONFIRMING);
     }
 }
@@ -239,9 +239,9 @@ static void note_response(struct identity_validator *v, struct process *p,
                           num caller)
 {
     if (p->start->identify.initial_member != NULL) {
-        STEP(p, respond_empty(&v->spec, p->place, caller));
+        STEP(p, respond_empty(&v->spec, p->slot, caller));
     } else if (p->start->identify.node != NULL) {
-        STEP(p, respond_as_member(&v->spec, p->place, caller));
+        STEP(p, respond_as_member(&v->spec, p->slot, caller));
     }
 }
 
@@ -263,7 +263,7 @@ static void note_creation(struct identity_validator *v, struct process *p)
 {
     struct real_cluster *real;
 
-    STEP(p, create(&v->spec, p->place));
+    STEP(p, create(&v->spec, p->slot));
     v->stats->creations++;
     real = name_cluster(v, p);
     for (num i = 0; i < MACHINES; i++) {
@@ -273,14 +273,14 @@ static void note_creation(struct identity_validator *v, struct process *p)
 
 static void note_force(struct identity_validator *v, struct process *p)
 {
-    const struct server *server = &v->spec.servers[p->place];
+    const struct server *server = &v->spec.servers[p->slot];
     raft_id member_id = v->clusters[server->cluster].member_ids[server->id];
 
     if (find_cluster(v, p->flags.cluster_id) != 0) {
         refuse(p, "force()", "that a new cluster has a new id");
         return;
     }
-    STEP(p, force(&v->spec, p->place));
+    STEP(p, force(&v->spec, p->slot));
     v->stats->forces++;
     name_cluster(v, p)->member_ids[server->id] = member_id;
 }
@@ -288,7 +288,7 @@ static void note_force(struct identity_validator *v, struct process *p)
 /* One of the responses from cluster k must allow p to take its member id. */
 static void note_entry(struct identity_validator *v, struct process *p, num k)
 {
-    num i = p->place, id = find_member(v, k, p->flags.member_id);
+    num i = p->slot, id = find_member(v, k, p->flags.member_id);
     const struct round *r = &v->spec.servers[i].round;
     bool joins = r->kind == LINEARIZABLE, is_allowed = false;
 
@@ -306,14 +306,14 @@ static void note_entry(struct identity_validator *v, struct process *p, num k)
  * one guard. */
 static void check_server(const struct identity_validator *v, struct process *p)
 {
-    const struct server *server = &v->spec.servers[p->place];
+    const struct server *server = &v->spec.servers[p->slot];
     const struct real_cluster *real = &v->clusters[server->cluster];
 
     if (real->id != p->flags.cluster_id ||
         real->member_ids[server->id] != p->flags.member_id ||
         server->key != key_number(p->key.hash)) {
         refuse(p, "the start", "that a data directory keeps its key and ids");
-    } else if (!keeps_its_votes(&v->spec, p->place)) {
+    } else if (!keeps_its_votes(&v->spec, p->slot)) {
         refuse(p, "the start", "keeps_its_votes()");
     }
 }
@@ -331,13 +331,13 @@ void validate_identity_run(struct process *p, bool is_forced)
     k = find_cluster(v, p->flags.cluster_id);
     if (is_forced) {
         note_force(v, p);
-    } else if (v->spec.servers[p->place].cluster == 0 && k == 0) {
+    } else if (v->spec.servers[p->slot].cluster == 0 && k == 0) {
         note_creation(v, p);
-    } else if (v->spec.servers[p->place].cluster == 0) {
+    } else if (v->spec.servers[p->slot].cluster == 0) {
         note_entry(v, p, k);
     }
     check_server(v, p);
-    seen = &v->machines[p->place];
+    seen = &v->machines[p->slot];
     seen->applied = 0;
     seen->has_init = seen->suspects = false;
 }
@@ -346,22 +346,22 @@ void validate_identity_roll_back(struct process *p)
 {
     struct identity_validator *v = p->cluster->identity;
 
-    STEP(p, roll_back(&v->spec, p->place));
+    STEP(p, roll_back(&v->spec, p->slot));
 }
 
 void validate_identity_lose_log(struct process *p)
 {
-    STEP(p, lose_log(&p->cluster->identity->spec, p->place));
+    STEP(p, lose_log(&p->cluster->identity->spec, p->slot));
 }
 
 void validate_identity_init(struct process *p)
 {
-    p->cluster->identity->machines[p->place].has_init = true;
+    p->cluster->identity->machines[p->slot].has_init = true;
 }
 
 void validate_identity_exchange(struct process *p)
 {
-    STEP(p, exchange(&p->cluster->identity->spec, p->place));
+    STEP(p, exchange(&p->cluster->identity->spec, p->slot));
 }
 
 /* ---- a running member ---------------------------------------------------- */
@@ -369,7 +369,7 @@ void validate_identity_exchange(struct process *p)
 static void record_member(struct identity_validator *v, struct process *p,
                           const struct member *m)
 {
-    num k = v->spec.servers[p->place].cluster, id = find_member(v, k, m->id);
+    num k = v->spec.servers[p->slot].cluster, id = find_member(v, k, m->id);
     const struct spec_cluster *c = &v->spec.clusters[k];
 
     if (!(c->ids & BIT(id))) {
@@ -390,19 +390,19 @@ static void record_members(struct identity_validator *v, struct process *p)
 {
     const struct members *ms = applier_member_set(p->applier);
     raft_index applied = applier_index(p->applier);
-    const struct server *server = &v->spec.servers[p->place];
+    const struct server *server = &v->spec.servers[p->slot];
 
     if (server->writes.length == 0 && kv_revision(applier_kv(p->applier)) > 1) {
         if (v->spec.clusters[server->cluster].writes.length == 0) {
             STEP(p, commit_write(&v->spec, server->cluster));
         }
-        STEP(p, replicate(&v->spec, p->place));
+        STEP(p, replicate(&v->spec, p->slot));
     }
-    if (applied == v->machines[p->place].applied ||
+    if (applied == v->machines[p->slot].applied ||
         applied < v->clusters[server->cluster].bootstrapped_at) {
         return;
     }
-    v->machines[p->place].applied = applied;
+    v->machines[p->slot].applied = applied;
     for (size_t i = 0; i < ms->n; i++) {
         record_member(v, p, &ms->list[i]);
     }
@@ -413,11 +413,11 @@ static void record_members(struct identity_validator *v, struct process *p)
 static void note_peer(struct identity_validator *v, struct process *p)
 {
     const struct splitbrain *real = &p->daemon->splitbrain;
-    struct seen *seen = &v->machines[p->place];
+    struct seen *seen = &v->machines[p->slot];
     bool suspects = real->state != SPLITBRAIN_IDLE;
 
     if (suspects && !seen->suspects) {
-        num i = p->place, k = find_cluster(v, real->peer_cluster);
+        num i = p->slot, k = find_cluster(v, real->peer_cluster);
         bool may_stop =
             k == v->spec.servers[i].cluster
                 ? stop_for_member(&v->spec, i, find_member(v, k, real->peer))
@@ -448,13 +448,13 @@ void validate_identity_stop(struct process *p)
     v->stats->stops++;
     if (raft_has_history_conflict(node_raft(p->node))) {
         /* The writes are not validated, so the property is checked instead. */
-        struct server *server = &v->spec.servers[p->place];
+        struct server *server = &v->spec.servers[p->slot];
 
         server->stopped_by = server->cluster;
         spec_refusal = "stops_only_with_proof()";
-        count_step(p, stops_only_with_proof(&v->spec, p->place), "the stop");
+        count_step(p, stops_only_with_proof(&v->spec, p->slot), "the stop");
     } else {
-        spec_refusal = v->machines[p->place].stop_refusal;
+        spec_refusal = v->machines[p->slot].stop_refusal;
         count_step(p, spec_refusal == NULL, "the stop");
     }
 }
@@ -485,7 +485,7 @@ void validate_identity_request(struct process *p, const ProtobufCMessage *m,
     struct identity_validator *v = validator_of(p);
 
     if (v != NULL && is_identify(m) && caller != NULL && is_asking(caller)) {
-        note_response(v, p, caller->place);
+        note_response(v, p, caller->slot);
     }
     if (v != NULL && p->daemon != NULL) {
         note_peer(v, p);

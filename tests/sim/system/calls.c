@@ -66,12 +66,12 @@ struct pipe {
 enum { TO_SERVER, TO_CLIENT };
 
 struct pair {
-    size_t slot;
+    size_t position;
     uint64_t generation;
     uint64_t connection; /* the number of the client's channel */
     const char *path;
-    char address[32];   /* that was called */
-    unsigned places[2]; /* of the server and of the client: the receivers */
+    char address[32];  /* that was called */
+    unsigned slots[2]; /* of the server and of the client: the receivers */
     struct pipe pipes[2];
     struct rpc_call *ends[2]; /* server, client; NULL: not yet, or no more */
     bool was_served;          /* the first message has arrived */
@@ -131,7 +131,7 @@ static void pipe_cut(struct calls *s, struct pipe *p, size_t n)
 
 static void pair_free(struct calls *s, struct pair *pair)
 {
-    s->pairs[pair->slot] = NULL;
+    s->pairs[pair->position] = NULL;
     for (int i = 0; i < 2; i++) {
         pipe_cut(s, &pair->pipes[i], 0);
         raft_mem_free(pair->pipes[i].items);
@@ -142,17 +142,17 @@ static void pair_free(struct calls *s, struct pair *pair)
 static struct pair *pair_new(struct calls *s)
 {
     struct pair *pair = raft_mem_alloc(1, sizeof *pair);
-    size_t slot = 0;
+    size_t position = 0;
 
-    while (slot < s->n_pairs && s->pairs[slot] != NULL) {
-        slot++;
+    while (position < s->n_pairs && s->pairs[position] != NULL) {
+        position++;
     }
-    if (slot == s->n_pairs) {
+    if (position == s->n_pairs) {
         s->n_pairs++;
         s->pairs = raft_mem_realloc(s->pairs, s->n_pairs, sizeof *s->pairs);
     }
-    s->pairs[slot] = pair;
-    pair->slot = slot;
+    s->pairs[position] = pair;
+    pair->position = position;
     pair->generation = ++s->generation;
     return pair;
 }
@@ -204,7 +204,7 @@ static bool is_partitioned(const struct calls *s, const struct pair *pair,
                            int direction)
 {
     return s->cluster->net
-        .blocked[pair->places[1 - direction]][pair->places[direction]];
+        .blocked[pair->slots[1 - direction]][pair->slots[direction]];
 }
 
 /* ---- items in the network ------------------------------------------------ */
@@ -215,9 +215,9 @@ static void schedule(struct calls *s, const struct pair *pair, int direction,
     uint64_t now_us = cluster_now(s->cluster);
     struct event e = {.kind = EVENT_CALL,
                       .at_us = at_us > now_us ? at_us : now_us,
-                      .target = pair->places[direction],
+                      .target = pair->slots[direction],
                       .attempt = number,
-                      .value = (pair->generation << 20 | pair->slot) << 1 |
+                      .value = (pair->generation << 20 | pair->position) << 1 |
                                (unsigned)direction};
 
     events_put(&s->cluster->events, e);
@@ -264,7 +264,7 @@ static int thin_direction(const struct calls *s, const struct pair *pair,
                           bool receives)
 {
     for (int k = 0; k < 2; k++) {
-        if (pair->places[k] == s->thin_link.place) {
+        if (pair->slots[k] == s->thin_link.slot) {
             return receives ? k : 1 - k;
         }
     }
@@ -276,7 +276,7 @@ static void transmit(struct calls *s, struct pair *pair, int direction,
                      struct item *item)
 {
     const struct thin_link *l = &s->thin_link;
-    bool receives = pair->places[direction] == l->place;
+    bool receives = pair->slots[direction] == l->slot;
     uint64_t start_us = open_us(s, pair), others_us = 0, n_sharing = 1, end_us;
 
     item->starts_us = item->leaves_us = start_us;
@@ -442,13 +442,13 @@ static void fail_pings(struct calls *s, struct pair *pair)
     lose(s, pair, TO_CLIENT, false);
 }
 
-void calls_fail_pings(struct calls *s, unsigned place)
+void calls_fail_pings(struct calls *s, unsigned slot)
 {
     for (size_t i = 0; i < s->n_pairs; i++) {
         struct pair *pair = s->pairs[i];
 
-        if (pair != NULL && (pair->places[TO_SERVER] == place ||
-                             pair->places[TO_CLIENT] == place)) {
+        if (pair != NULL && (pair->slots[TO_SERVER] == slot ||
+                             pair->slots[TO_CLIENT] == slot)) {
             fail_pings(s, pair);
         }
     }
@@ -475,7 +475,7 @@ void calls_end(struct calls *s, const struct process *p)
         struct pair *pair = s->pairs[i];
 
         for (int k = 0; pair != NULL && k < 2; k++) {
-            if (pair->places[k] != p->place) {
+            if (pair->slots[k] != p->slot) {
                 continue;
             }
             if (pair->ends[k] != NULL) {
@@ -555,13 +555,13 @@ bool rpc_channel_peer_key(const struct rpc_channel *ch, uint8_t hash[32])
  */
 static struct rpc_call *serve(struct calls *s, struct pair *pair)
 {
-    struct process *p = &s->cluster->processes[pair->places[TO_SERVER]];
+    struct process *p = &s->cluster->processes[pair->slots[TO_SERVER]];
     const struct rpc_method *method;
     void *service;
     struct rpc_call *c;
 
     if (p->server == NULL || pair->dead ||
-        strstr(s->cluster->machines[p->place].peer_urls[0], pair->address) ==
+        strstr(s->cluster->machines[p->slot].peer_urls[0], pair->address) ==
             NULL) {
         return NULL;
     }
@@ -577,7 +577,7 @@ static struct rpc_call *serve(struct calls *s, struct pair *pair)
     c->method = method;
     c->service = service;
     (void)snprintf(c->peer, sizeof c->peer, "127.0.0.1:%u",
-                   pair->places[TO_CLIENT] + 1);
+                   pair->slots[TO_CLIENT] + 1);
     arena_init(&c->arena);
     pair->ends[TO_SERVER] = c;
     pair->was_served = true;
@@ -799,8 +799,8 @@ static void time_out(struct calls *s, struct pair *pair)
 
 void calls_arrive(struct calls *s, const struct event *e)
 {
-    size_t slot = (size_t)(e->value >> 1) & ((1u << 20) - 1);
-    struct pair *pair = slot < s->n_pairs ? s->pairs[slot] : NULL;
+    size_t position = (size_t)(e->value >> 1) & ((1u << 20) - 1);
+    struct pair *pair = position < s->n_pairs ? s->pairs[position] : NULL;
 
     if (pair != NULL && pair->generation == e->value >> 21) {
         if (e->attempt == TIMEOUT) {
@@ -808,7 +808,7 @@ void calls_arrive(struct calls *s, const struct event *e)
         } else {
             arrive(s, pair, (int)(e->value & 1), e);
         }
-        if (s->pairs[slot] == pair) {
+        if (s->pairs[position] == pair) {
             sweep(s, pair);
         }
     }
@@ -1062,7 +1062,7 @@ uint64_t rpc_channel_round_trip_us(struct rpc_channel *ch)
 
 /* ---- rpc.h: calls -------------------------------------------------------- */
 
-unsigned calls_place_at(const char *address)
+unsigned calls_slot_at(const char *address)
 {
     const char *colon = strrchr(address, ':');
     unsigned long port = colon != NULL ? strtoul(colon + 1, NULL, 10) : 0;
@@ -1123,8 +1123,8 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
     pair->connection = ch->number;
     pair->path = path;
     memcpy(pair->address, ch->address, sizeof pair->address);
-    pair->places[TO_SERVER] = calls_place_at(ch->address);
-    pair->places[TO_CLIENT] = ch->process->place;
+    pair->slots[TO_SERVER] = calls_slot_at(ch->address);
+    pair->slots[TO_CLIENT] = ch->process->slot;
     pair->ends[TO_CLIENT] = c;
     note_key(pair, TO_CLIENT, ch->process);
     c->pair = pair;
@@ -1218,7 +1218,7 @@ bool rpc_call_is_alive(struct rpc_call *c)
            pair->ends[TO_CLIENT]->process->paused_until_us <=
                cluster_now(c->process->cluster) &&
            !c->process->cluster->net
-                .blocked[pair->places[TO_CLIENT]][pair->places[TO_SERVER]];
+                .blocked[pair->slots[TO_CLIENT]][pair->slots[TO_SERVER]];
 }
 
 /*
@@ -1443,7 +1443,7 @@ size_t rpc_call_queued(const struct rpc_call *c)
         return 0;
     }
     p = &pair->pipes[direction];
-    receiver = &s->cluster->processes[pair->places[direction]];
+    receiver = &s->cluster->processes[pair->slots[direction]];
     is_stuck = is_partitioned(s, pair, direction) ||
                receiver->paused_until_us > now_us;
     if (!is_stuck && now_us >= s->thin_link.until_us) {

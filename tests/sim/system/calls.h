@@ -56,7 +56,7 @@ struct ask {
  * connection. At until_us, all that still waits is transmitted at once.
  */
 struct thin_link {
-    unsigned place;
+    unsigned slot;
     uint64_t bytes_per_s, until_us;
 };
 
@@ -101,14 +101,14 @@ void calls_each_ask(struct process *p,
                     void (*visit)(struct process *p, struct ask *a));
 
 /* The place of the machine at this address or peer URL. */
-unsigned calls_place_at(const char *address);
+unsigned calls_slot_at(const char *address);
 
 /* Handle an EVENT_CALL. */
 void calls_arrive(struct calls *s, const struct event *e);
 /* End the calls of a process that is gone without closing them. */
 void calls_end(struct calls *s, const struct process *p);
 /* Break all calls from and to this place, because pings got no response. */
-void calls_fail_pings(struct calls *s, unsigned place);
+void calls_fail_pings(struct calls *s, unsigned slot);
 /* Break a random open call. Returns false if no call is open. */
 bool calls_break_one(struct calls *s);
 

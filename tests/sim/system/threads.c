@@ -66,7 +66,7 @@ static void put(struct process *p, enum event_kind kind, uint64_t after_us,
                 uint64_t value)
 {
     struct event e = {.kind = kind,
-                      .target = p->place,
+                      .target = p->slot,
                       .life = p->life,
                       .value = value,
                       .at_us = cluster_now(p->cluster) + after_us};
