@@ -45,8 +45,8 @@ static ProtobufCBinaryData text(struct arena *arena, const char *s)
                                  (uint8_t *)arena_printf(arena, "%s", s)};
 }
 
-static void acquire(struct process *p, const struct op *op, struct ask *a,
-                    struct arena *arena)
+static void acquire(struct process *p, const struct op *op,
+                    struct client_call *a, struct arena *arena)
 {
     Pawl__V1__AcquireRequest rq = PAWL__V1__ACQUIRE_REQUEST__INIT;
     V3lockpb__LockRequest lock = V3LOCKPB__LOCK_REQUEST__INIT;
@@ -80,8 +80,8 @@ static void acquire(struct process *p, const struct op *op, struct ask *a,
     }
 }
 
-static void release(struct process *p, const struct op *op, struct ask *a,
-                    struct arena *arena)
+static void release(struct process *p, const struct op *op,
+                    struct client_call *a, struct arena *arena)
 {
     V3lockpb__UnlockRequest unlock = V3LOCKPB__UNLOCK_REQUEST__INIT;
     V3electionpb__ResignRequest resign = V3ELECTIONPB__RESIGN_REQUEST__INIT;
@@ -99,8 +99,8 @@ static void release(struct process *p, const struct op *op, struct ask *a,
     }
 }
 
-static void proclaim(struct process *p, const struct op *op, struct ask *a,
-                     struct arena *arena)
+static void proclaim(struct process *p, const struct op *op,
+                     struct client_call *a, struct arena *arena)
 {
     V3electionpb__ProclaimRequest rq = V3ELECTIONPB__PROCLAIM_REQUEST__INIT;
     V3electionpb__LeaderKey leader = V3ELECTIONPB__LEADER_KEY__INIT;
@@ -114,7 +114,7 @@ static void proclaim(struct process *p, const struct op *op, struct ask *a,
 }
 
 /* A library renews several leases in one call. Here one of them has ended. */
-static void renew(struct process *p, const struct op *op, struct ask *a)
+static void renew(struct process *p, const struct op *op, struct client_call *a)
 {
     Pawl__V1__RenewRequest rq = PAWL__V1__RENEW_REQUEST__INIT;
     int64_t leases[] = {UNKNOWN_LEASE, op->lease};
@@ -124,7 +124,8 @@ static void renew(struct process *p, const struct op *op, struct ask *a)
     calls_send_request(p, "/pawl.v1.Lease/Renew", &rq.base, a);
 }
 
-static void guard(const struct op *op, struct ask *a, struct arena *arena)
+static void guard(const struct op *op, struct client_call *a,
+                  struct arena *arena)
 {
     struct rpc_metadata *m = arena_alloc(arena, 2 * sizeof *m);
     const char *key = arena_printf(arena, "%s", op->fence_key);
@@ -138,7 +139,7 @@ static void guard(const struct op *op, struct ask *a, struct arena *arena)
     a->n_metadata = 2;
 }
 
-void call_start(struct process *p, const struct op *op, struct ask *a,
+void call_start(struct process *p, const struct op *op, struct client_call *a,
                 struct arena *arena)
 {
     Etcdserverpb__CompactionRequest compact =
@@ -228,8 +229,9 @@ static const enum status refusals[] = {
  * Find the call's status in the list. etcd's Lock and Election services send
  * only a text, so texts are compared too.
  */
-static bool is_one_of(const enum status *list, size_t n, const struct ask *a,
-                      const char *text, enum status *st)
+static bool is_one_of(const enum status *list, size_t n,
+                      const struct client_call *a, const char *text,
+                      enum status *st)
 {
     for (size_t i = 0; i < n; i++) {
         if (a->status == list[i] ||
@@ -241,18 +243,20 @@ static bool is_one_of(const enum status *list, size_t n, const struct ask *a,
     return false;
 }
 
-static struct op_answer error_answer(const struct op *op, const struct ask *ask,
+static struct op_answer error_answer(const struct op *op,
+                                     const struct client_call *client_call,
                                      const char *text)
 {
     struct op_answer a = {0};
 
-    if (is_one_of(results, ARRAY_LENGTH(results), ask, text, &a.status)) {
+    if (is_one_of(results, ARRAY_LENGTH(results), client_call, text,
+                  &a.status)) {
         return a;
     }
     /* The wait for a lock may fail long after the acquire was applied. */
-    a.not_applied =
-        is_one_of(refusals, ARRAY_LENGTH(refusals), ask, text, &a.status) &&
-        op->kind != OP_ACQUIRE;
+    a.not_applied = is_one_of(refusals, ARRAY_LENGTH(refusals), client_call,
+                              text, &a.status) &&
+                    op->kind != OP_ACQUIRE;
     a.unknown = !a.not_applied;
     return a;
 }
@@ -508,9 +512,9 @@ static void check_error(struct process *p, uint64_t attempt,
 }
 
 struct op_answer call_answer(struct process *p, uint64_t attempt,
-                             const struct ask *ask, enum grpc_code code,
-                             const char *text, const uint8_t *reply,
-                             size_t size)
+                             const struct client_call *client_call,
+                             enum grpc_code code, const char *text,
+                             const uint8_t *reply, size_t size)
 {
     const struct op op = p->cluster->ops[p->cluster->attempts[attempt].op];
     struct op_answer a = {0};
@@ -520,8 +524,8 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
         return a; /* the response is not delivered */
     }
     if (code != GRPC_OK) {
-        outcomes_check(p, attempt, ask->outcome);
-        a = error_answer(&op, ask, text);
+        outcomes_check(p, attempt, client_call->outcome);
+        a = error_answer(&op, client_call, text);
         if (!a.not_applied && !a.unknown) {
             check_error(p, attempt, &op, a.status);
         }

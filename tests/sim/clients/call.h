@@ -15,11 +15,11 @@ bool call_is_for(const struct op *op);
  * Send the request. Its memory comes from the arena, which must live as long as
  * the call. The call may be complete when this function returns.
  */
-void call_start(struct process *p, const struct op *op, struct ask *a,
+void call_start(struct process *p, const struct op *op, struct client_call *a,
                 struct arena *arena);
 /* Interpret the response, and compare it with the model. */
 struct op_answer call_answer(struct process *p, uint64_t attempt,
-                             const struct ask *a, enum grpc_code code,
+                             const struct client_call *a, enum grpc_code code,
                              const char *text, const uint8_t *reply,
                              size_t size);
 

@@ -25,8 +25,8 @@ static bool is_doomed(size_t number)
  * An increment also writes or deletes other keys, and reads all of them before
  * and afterwards. A replay of its response therefore needs old revisions.
  */
-void counter_increment(struct process *p, const struct op *op, struct ask *a,
-                       struct arena *arena)
+void counter_increment(struct process *p, const struct op *op,
+                       struct client_call *a, struct arena *arena)
 {
     size_t number = (size_t)(op - p->cluster->ops);
     Etcdserverpb__TxnRequest rq = ETCDSERVERPB__TXN_REQUEST__INIT;
@@ -95,7 +95,7 @@ struct op_answer counter_check_response(struct process *p, uint64_t attempt,
                               .changed = rs->succeeded};
 }
 
-void counter_read(struct process *p, const struct op *op, struct ask *a,
+void counter_read(struct process *p, const struct op *op, struct client_call *a,
                   struct arena *arena)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;

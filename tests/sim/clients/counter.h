@@ -10,15 +10,15 @@
 #include "tests/sim/system/calls.h"
 
 /* Send an increment. The arguments are those of call_start(). */
-void counter_increment(struct process *p, const struct op *op, struct ask *a,
-                       struct arena *arena);
+void counter_increment(struct process *p, const struct op *op,
+                       struct client_call *a, struct arena *arena);
 /* Check that the response matches the one entry that executed the increment. */
 struct op_answer counter_check_response(struct process *p, uint64_t attempt,
                                         struct arena *arena,
                                         const uint8_t *reply, size_t size);
 /* A read of the counter whose minimum revision is the highest that any client
  * has seen. The response must be the state at that revision or a later one. */
-void counter_read(struct process *p, const struct op *op, struct ask *a,
+void counter_read(struct process *p, const struct op *op, struct client_call *a,
                   struct arena *arena);
 struct op_answer counter_check_read(struct process *p, const struct op *op,
                                     struct arena *arena, const uint8_t *reply,

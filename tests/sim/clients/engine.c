@@ -15,7 +15,7 @@
 
 /* It is the current stream of its engine until the client leaves it. */
 struct stream {
-    struct ask ask; /* must be first, for casts */
+    struct client_call client_call; /* must be first, for casts */
     struct inbox inbox;
     struct stream_metadata metadata;
     unsigned number, client;
@@ -138,7 +138,7 @@ void engine_start(struct cluster *c, unsigned client)
 static void leave(struct stream *s)
 {
     engine_of(s)->stream = NULL;
-    if (s->ask.call != NULL) {
+    if (s->client_call.call != NULL) {
         send_request(s, 0);
     }
 }
@@ -234,19 +234,19 @@ void engine_wake(struct cluster *c, const struct event *e)
 
 /* ---- at the member ------------------------------------------------------- */
 
-static uint8_t *take(struct ask *a, size_t size)
+static uint8_t *take(struct client_call *a, size_t size)
 {
     struct stream *s = (struct stream *)a;
 
     return inbox_add(&s->inbox, &s->inbox.cluster->processes[s->slot], size);
 }
 
-static bool has_space(struct ask *a)
+static bool has_space(struct client_call *a)
 {
     return inbox_has_space(&((struct stream *)a)->inbox);
 }
 
-static void ended(struct ask *a, enum grpc_code code, const char *text,
+static void ended(struct client_call *a, enum grpc_code code, const char *text,
                   const uint8_t *reply, size_t size)
 {
     (void)code;
@@ -262,15 +262,17 @@ void engine_request(struct process *p, uint64_t number)
     Pawl__V1__SubscribeRequest rq = PAWL__V1__SUBSCRIBE_REQUEST__INIT;
 
     if (is_current(s)) {
-        s->ask = (struct ask){.done = ended,
-                              .take = take,
-                              .has_space = has_space,
-                              .metadata = s->metadata.items,
-                              .n_metadata = ARRAY_LENGTH(s->metadata.items)};
+        s->client_call =
+            (struct client_call){.done = ended,
+                                 .take = take,
+                                 .has_space = has_space,
+                                 .metadata = s->metadata.items,
+                                 .n_metadata = ARRAY_LENGTH(s->metadata.items)};
         rq.block = block_of(s->client);
-        calls_send_request(p, "/pawl.v1.Lock/Subscribe", &rq.base, &s->ask);
+        calls_send_request(p, "/pawl.v1.Lock/Subscribe", &rq.base,
+                           &s->client_call);
     } else {
-        calls_cancel(&s->ask);
+        calls_cancel(&s->client_call);
     }
     process_wake(p);
 }

@@ -42,9 +42,10 @@ struct inbox {
     bool was_full; /* inbox_has_space() has returned false */
 };
 
-/* For take() of struct ask: p sends a message. The inbox owns its memory. */
+/* For take() of struct client_call: p sends a message. The inbox owns its
+ * memory. */
 uint8_t *inbox_add(struct inbox *in, const struct process *p, size_t size);
-/* For has_space() of struct ask. */
+/* For has_space() of struct client_call. */
 bool inbox_has_space(struct inbox *in);
 /* The stream has ended. Some of its last messages may be lost. */
 void inbox_end(struct inbox *in);

@@ -12,7 +12,7 @@
 #include "tests/sim/node/observe.h"
 
 void outcomes_add_metadata(const struct op *op, uint64_t cluster_id,
-                           struct ask *a, struct arena *arena)
+                           struct client_call *a, struct arena *arena)
 {
     struct rpc_metadata *m = arena_alloc(arena, 2 * sizeof *m);
     const char *session =

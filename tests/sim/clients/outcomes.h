@@ -12,7 +12,7 @@
 
 /* Add the session and the sequence of op to the metadata of the request. */
 void outcomes_add_metadata(const struct op *op, uint64_t cluster_id,
-                           struct ask *a, struct arena *arena);
+                           struct client_call *a, struct arena *arena);
 /*
  * Record the model's newest entry, which belongs to this attempt; result comes
  * from the real applier. Only one entry of an operation may be executed, and an

@@ -20,9 +20,9 @@ struct request {
     struct node_proposal proposal; /* must be first: done() casts it back */
     struct node_read read;
     struct node_lease_query query;
-    struct cursor *cursor; /* FETCHING */
-    struct buffer packed;  /* FETCHING */
-    struct ask ask;        /* CALLING */
+    struct cursor *cursor;          /* FETCHING */
+    struct buffer packed;           /* FETCHING */
+    struct client_call client_call; /* CALLING */
     Etcdserverpb__RangeRequest range;
     struct arena arena;
     struct process *process;
@@ -292,15 +292,16 @@ static void start_guard(struct request *rq, const struct op *op,
 
 /* ---- through the services ------------------------------------------------ */
 
-static void call_done(struct ask *ask, enum grpc_code code, const char *text,
-                      const uint8_t *reply, size_t size)
+static void call_done(struct client_call *client_call, enum grpc_code code,
+                      const char *text, const uint8_t *reply, size_t size)
 {
     struct request *rq =
-        (struct request *)((char *)ask - offsetof(struct request, ask));
+        (struct request *)((char *)client_call -
+                           offsetof(struct request, client_call));
 
     if (!rq->process->dying) {
-        struct op_answer a =
-            call_answer(rq->process, rq->attempt, ask, code, text, reply, size);
+        struct op_answer a = call_answer(rq->process, rq->attempt, client_call,
+                                         code, text, reply, size);
 
         answer(rq, &a);
     }
@@ -544,8 +545,8 @@ static void start(struct process *p, uint64_t attempt)
     rq = request_new(p, attempt);
     if (call_is_for(op)) {
         rq->state = CALLING;
-        rq->ask.done = call_done;
-        call_start(p, op, &rq->ask, &rq->arena);
+        rq->client_call.done = call_done;
+        call_start(p, op, &rq->client_call, &rq->arena);
         return;
     }
     switch (op->kind) {
@@ -601,7 +602,7 @@ void request_close(struct process *p, uint64_t attempt)
         node_lease_cancel(&rq->query);
         break;
     case CALLING:
-        calls_cancel(&rq->ask);
+        calls_cancel(&rq->client_call);
         process_wake(p);
         break;
     }

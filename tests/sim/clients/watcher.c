@@ -16,9 +16,10 @@ enum wake_reason {
     WAKE_TO_ACT,      /* the same, and then take a random action */
 };
 
-static struct watcher *watcher_of(struct ask *a)
+static struct watcher *watcher_of(struct client_call *a)
 {
-    return (struct watcher *)((char *)a - offsetof(struct watcher, ask));
+    return (struct watcher *)((char *)a -
+                              offsetof(struct watcher, client_call));
 }
 
 static void wake_later(struct watcher *w, uint64_t after_us,
@@ -40,19 +41,19 @@ static void send_request(struct watcher *w)
 
 /* ---- from the member ----------------------------------------------------- */
 
-static uint8_t *take(struct ask *a, size_t size)
+static uint8_t *take(struct client_call *a, size_t size)
 {
     struct watcher *w = watcher_of(a);
 
     return inbox_add(&w->inbox, &w->cluster->processes[w->slot], size);
 }
 
-static bool has_space(struct ask *a)
+static bool has_space(struct client_call *a)
 {
     return inbox_has_space(&watcher_of(a)->inbox);
 }
 
-static void ended(struct ask *a, enum grpc_code code, const char *text,
+static void ended(struct client_call *a, enum grpc_code code, const char *text,
                   const uint8_t *reply, size_t size)
 {
     (void)code;
@@ -140,7 +141,7 @@ static void on_progress(struct watcher *w,
                         uint64_t behind_us)
 {
     w->cluster->stats.progress++;
-    if (w->ask.requires_leader) {
+    if (w->client_call.requires_leader) {
         check_staleness(&w->cluster->processes[w->slot], behind_us,
                         "the progress of a watch");
     }
@@ -330,7 +331,7 @@ static void create(struct watcher *w, struct watch *x)
     rq.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST;
     rq.create_request = &create;
-    calls_send_on_stream(&w->ask, &rq.base);
+    calls_send_on_stream(&w->client_call, &rq.base);
 }
 
 static void cancel(struct watcher *w, struct watch *x)
@@ -344,7 +345,7 @@ static void cancel(struct watcher *w, struct watch *x)
     rq.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CANCEL_REQUEST;
     rq.cancel_request = &cancel;
-    calls_send_on_stream(&w->ask, &rq.base);
+    calls_send_on_stream(&w->client_call, &rq.base);
 }
 
 static void ask_for_progress(struct watcher *w)
@@ -356,7 +357,7 @@ static void ask_for_progress(struct watcher *w)
     rq.request_union_case =
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_PROGRESS_REQUEST;
     rq.progress_request = &progress;
-    calls_send_on_stream(&w->ask, &rq.base);
+    calls_send_on_stream(&w->client_call, &rq.base);
 }
 
 static void observe(struct watcher *w, struct process *p)
@@ -365,7 +366,8 @@ static void observe(struct watcher *w, struct process *p)
 
     rq.name = text(w->observed.name);
     w->observed.is_first = true;
-    calls_send_request(p, "/v3electionpb.Election/Observe", &rq.base, &w->ask);
+    calls_send_request(p, "/v3electionpb.Election/Observe", &rq.base,
+                       &w->client_call);
 }
 
 static void open_stream(struct watcher *w, struct process *p)
@@ -374,17 +376,18 @@ static void open_stream(struct watcher *w, struct process *p)
     w->member_has_diverged = p->damaged.diverged;
     stream_metadata_draw(w->cluster, &w->metadata);
     w->inbox.messages_max = (size_t)cluster_between(w->cluster, 1, 20);
-    w->ask = (struct ask){.done = ended,
-                          .take = take,
-                          .has_space = has_space,
-                          .metadata = w->metadata.items,
-                          .n_metadata = cluster_between(w->cluster, 0, 2)};
+    w->client_call =
+        (struct client_call){.done = ended,
+                             .take = take,
+                             .has_space = has_space,
+                             .metadata = w->metadata.items,
+                             .n_metadata = cluster_between(w->cluster, 0, 2)};
     if (w->n_watches == 0) {
         observe(w, p);
         return;
     }
     w->cluster->stats.watch_streams++;
-    calls_open_stream(p, "/etcdserverpb.Watch/Watch", &w->ask);
+    calls_open_stream(p, "/etcdserverpb.Watch/Watch", &w->client_call);
 }
 
 void watcher_request(struct process *p, uint64_t number)
@@ -395,23 +398,23 @@ void watcher_request(struct process *p, uint64_t number)
     if (w->state == WATCHER_OPENING && !p->cluster->watches_over) {
         open_stream(w, p);
     } else if (w->state != WATCHER_OPEN) { /* the client has left */
-        calls_cancel(&w->ask);
+        calls_cancel(&w->client_call);
         stream_ended(w);
     }
-    for (size_t i = 0; i < w->n_watches && w->ask.call != NULL; i++) {
+    for (size_t i = 0; i < w->n_watches && w->client_call.call != NULL; i++) {
         if (w->watches[i].state == WATCH_NEW) {
             create(w, &w->watches[i]);
         } else if (w->watches[i].state == WATCH_CANCEL) {
             cancel(w, &w->watches[i]);
         }
     }
-    if (w->ask.call != NULL && w->wants_progress) {
+    if (w->client_call.call != NULL && w->wants_progress) {
         w->wants_progress = false;
         ask_for_progress(w);
     }
-    if (w->ask.call != NULL && has_emptied_inbox(w)) {
+    if (w->client_call.call != NULL && has_emptied_inbox(w)) {
         w->inbox.was_full = false;
-        calls_has_read_all(&w->ask);
+        calls_has_read_all(&w->client_call);
     }
     process_wake(p);
 }
@@ -461,7 +464,7 @@ void watchers_distrust(struct cluster *c, const struct process *p)
     for (size_t i = 0; i < c->n_watchers; i++) {
         struct watcher *w = &c->watchers[i];
 
-        if (w->ask.call != NULL && w->slot == p->slot) {
+        if (w->client_call.call != NULL && w->slot == p->slot) {
             w->member_has_diverged = true;
             wake_later(w, 0, WAKE_TO_READ);
         }

@@ -16,7 +16,7 @@
 
 struct watcher {
     struct cluster *cluster;
-    struct ask ask;
+    struct client_call client_call;
     unsigned slot; /* of the member */
     enum { WATCHER_IDLE, WATCHER_OPENING, WATCHER_OPEN, WATCHER_LEAVING } state;
     struct watch watches[WATCHES_MAX];

@@ -27,8 +27,8 @@ static const char *const change_names[] = {
 
 /* A membership change that was requested from a member. */
 struct change_request {
-    struct ask ask;                /* must be first: done() casts it back */
-    struct node_proposal proposal; /* of REPLACE, which has no call */
+    struct client_call client_call; /* must be first: done() casts it back */
+    struct node_proposal proposal;  /* of REPLACE, which has no call */
     struct arena arena;
     struct change_request *next;
     struct cluster *cluster;
@@ -467,7 +467,7 @@ static void end(struct change_request *o, bool ok, bool sure, const char *text)
     }
 }
 
-static void asked(struct ask *a, enum grpc_code code, const char *text,
+static void asked(struct client_call *a, enum grpc_code code, const char *text,
                   const uint8_t *reply, size_t size)
 {
     (void)reply;
@@ -495,7 +495,7 @@ static struct change_request *change_new(struct cluster *c,
     o->kind = kind;
     o->slot = slot;
     o->until_us = UINT64_MAX;
-    o->ask.done = asked;
+    o->client_call.done = asked;
     o->proposal.done = changed;
     arena_init(&o->arena);
     o->next = c->change_requests;
@@ -555,7 +555,7 @@ static void add(struct cluster *c, struct process *p, bool learner)
     rq.n_peerurls = 1;
     calls_send_request(
         p, "/etcdserverpb.Cluster/MemberAdd", &rq.base,
-        &change_new(c, learner ? ADD_LEARNER : ADD_VOTER, slot)->ask);
+        &change_new(c, learner ? ADD_LEARNER : ADD_VOTER, slot)->client_call);
 }
 
 static void remove_member(struct cluster *c, struct process *p, raft_id id)
@@ -569,7 +569,7 @@ static void remove_member(struct cluster *c, struct process *p, raft_id id)
     o = change_new(c, REMOVE, -1);
     o->removes = id;
     calls_send_request(p, "/etcdserverpb.Cluster/MemberRemove", &rq.base,
-                       &o->ask);
+                       &o->client_call);
 }
 
 static void promote(struct cluster *c, struct process *p)
@@ -579,7 +579,7 @@ static void promote(struct cluster *c, struct process *p)
 
     rq.id = draw_member(c);
     calls_send_request(p, "/etcdserverpb.Cluster/MemberPromote", &rq.base,
-                       &change_new(c, PROMOTE, -1)->ask);
+                       &change_new(c, PROMOTE, -1)->client_call);
 }
 
 /*
@@ -609,7 +609,7 @@ static void update(struct cluster *c, struct process *p)
     o->moves = id;
     o->moved_slot = slot;
     calls_send_request(p, "/etcdserverpb.Cluster/MemberUpdate", &rq.base,
-                       &o->ask);
+                       &o->client_call);
 }
 
 static void replace(struct cluster *c, struct process *p)

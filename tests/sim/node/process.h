@@ -81,7 +81,7 @@ struct process {
     size_t n_workers;
     struct looptimer *timers;
     uint64_t n_timers;
-    struct rpc_call *asks; /* see calls.h */
+    struct rpc_call *client_calls; /* see calls.h */
     char exit_message[300];
     bool failed;   /* a disk error occurred during a clean stop */
     uint64_t life; /* counts starts from 1; 0 in an event matches any */

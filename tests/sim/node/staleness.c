@@ -119,7 +119,7 @@ void check_staleness(const struct process *p, uint64_t behind_us,
 
 /* A member that is behind at two ticks in a row, by the longer bound, was not
  * in sync in between, unless it was paused. */
-static void check_stream(struct process *p, struct ask *a)
+static void check_stream(struct process *p, struct client_call *a)
 {
     struct cluster *c = p->cluster;
     bool was_paused =
@@ -141,5 +141,5 @@ static void check_stream(struct process *p, struct ask *a)
 
 void staleness_tick(struct process *p)
 {
-    calls_each_ask(p, check_stream);
+    calls_each_client_call(p, check_stream);
 }

@@ -282,7 +282,7 @@ static void append_chunk(struct download *d)
     d->chunk.size = 0;
 }
 
-static uint8_t *take_chunk(struct ask *a, size_t size)
+static uint8_t *take_chunk(struct client_call *a, size_t size)
 {
     struct download *d = (struct download *)a;
 
@@ -295,7 +295,8 @@ static uint8_t *take_chunk(struct ask *a, size_t size)
 static bool save_backup(struct machine *m, void *context)
 {
     Etcdserverpb__SnapshotRequest rq = ETCDSERVERPB__SNAPSHOT_REQUEST__INIT;
-    struct download d = {.query.ask.take = take_chunk, .bytes = context};
+    struct download d = {.query.client_call.take = take_chunk,
+                         .bytes = context};
     bool ok;
 
     d.bytes->size = 0;

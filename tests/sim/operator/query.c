@@ -28,7 +28,7 @@ bool query_is_of_real_cluster(const struct query *q)
     return q->cluster_id == q->machine->site->cluster_id;
 }
 
-static void ended(struct ask *a, enum grpc_code code, const char *text,
+static void ended(struct client_call *a, enum grpc_code code, const char *text,
                   const uint8_t *reply, size_t size)
 {
     struct query *q = (struct query *)a;
@@ -62,7 +62,7 @@ static void send_request(void *context)
 {
     const struct sending *x = context;
     struct process *p = x->query->machine->process;
-    struct ask *a = &x->query->ask;
+    struct client_call *a = &x->query->client_call;
 
     if (strstr(x->path, "KeepAlive") == NULL) {
         calls_send_request(p, x->path, x->request, a);
@@ -84,7 +84,7 @@ void query_send(struct query *q, struct machine *m, const char *path,
     ASSERT(!query_is_open(q) && pawld_serves(m));
     query_release(q);
     arena_init(&q->arena);
-    q->ask.done = ended;
+    q->client_call.done = ended;
     q->machine = m;
     q->sent_us = cluster_now(m->site->cluster);
     q->cluster_id = pawld_cluster_id(m);
@@ -96,7 +96,7 @@ void query_send(struct query *q, struct machine *m, const char *path,
 
 bool query_is_open(const struct query *q)
 {
-    return q->ask.call != NULL;
+    return q->client_call.call != NULL;
 }
 
 static void cancel(void *context)
@@ -107,7 +107,7 @@ static void cancel(void *context)
 void query_cancel(struct query *q)
 {
     if (query_is_open(q)) {
-        pawld_run(q->machine, cancel, &q->ask);
+        pawld_run(q->machine, cancel, &q->client_call);
     }
 }
 

@@ -10,7 +10,8 @@
 
 /* Zero-initialised before its first use. */
 struct query {
-    struct ask ask; /* must be first; the caller may set its metadata */
+    struct client_call
+        client_call; /* must be first; the caller may set its metadata */
     /* Called when the request ends, unless it is canceled; may be NULL. It runs
      * inside the member, so it must not send a request. */
     void (*done)(struct query *q);

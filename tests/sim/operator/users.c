@@ -317,8 +317,8 @@ static void put_with_token(struct locker *l, struct machine *m)
     l->fence[1] =
         (struct rpc_metadata){"pawl-fence-token", slice_of_text(l->token_text)};
     rq.key = bytes_of_text("guarded");
-    l->query.ask.metadata = l->fence;
-    l->query.ask.n_metadata = 2;
+    l->query.client_call.metadata = l->fence;
+    l->query.client_call.n_metadata = 2;
     l->query.done = on_guarded_put;
     query_send(&l->query, m, "/etcdserverpb.KV/Put", &rq.base,
                &etcdserverpb__put_response__descriptor);
@@ -358,7 +358,7 @@ static void hold(struct locker *l, struct machine *m)
 
 static void continue_locking(struct locker *l, struct machine *m)
 {
-    l->query.ask.n_metadata = 0;
+    l->query.client_call.n_metadata = 0;
     switch (l->state) {
     case IDLE:
         grant_lease(l, m);

@@ -934,7 +934,7 @@ void rpc_server_free(struct rpc_server *server)
         }
     }
     if (server == server->process->clients) {
-        asks_end_all(server->process);
+        client_calls_end_all(server->process);
     }
     budget_close(server->memory);
     raft_mem_free(server);
@@ -1166,7 +1166,7 @@ bool rpc_call_metadata(const struct rpc_call *c, const char *name,
                        struct slice *value)
 {
     *value = (struct slice){0};
-    return ask_metadata(c, name, value);
+    return client_call_metadata(c, name, value);
 }
 
 void rpc_call_set_metadata(struct rpc_call *c, const char *name,
@@ -1211,8 +1211,8 @@ bool rpc_call_is_alive(struct rpc_call *c)
 {
     const struct pair *pair = c->pair;
 
-    if (c->ask != NULL) {
-        return !c->ask->is_gone;
+    if (c->client_call != NULL) {
+        return !c->client_call->is_gone;
     }
     return pair != NULL && pair->ends[TO_CLIENT] != NULL &&
            pair->ends[TO_CLIENT]->process->paused_until_us <=
@@ -1288,8 +1288,8 @@ void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m)
 {
     size_t size = protobuf_c_message_get_packed_size(m);
 
-    if (c->ask != NULL) {
-        protobuf_c_message_pack(m, ask_reserve(c, size));
+    if (c->client_call != NULL) {
+        protobuf_c_message_pack(m, client_call_reserve(c, size));
     } else {
         (void)send_message(c, m, size);
     }
@@ -1321,8 +1321,8 @@ void rpc_call_finish(struct rpc_call *c, enum grpc_code code,
 {
     struct calls *s = calls_of(c->process);
 
-    if (c->ask != NULL) {
-        ask_end(c, code, message);
+    if (c->client_call != NULL) {
+        client_call_end(c, code, message);
         return;
     }
     if (c->pair == NULL) {
@@ -1373,7 +1373,7 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
 {
     size_t size = protobuf_c_message_get_packed_size(head);
     size_t rest_size = rest->size - RPC_HEAD_BYTES_MAX;
-    uint8_t *out = ask_reserve(c, size + rest_size);
+    uint8_t *out = client_call_reserve(c, size + rest_size);
 
     protobuf_c_message_pack(head, out);
     memcpy(out + size, rest->data + RPC_HEAD_BYTES_MAX, rest_size);
@@ -1383,13 +1383,14 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
 
 uint8_t *rpc_call_reserve(struct rpc_call *c, size_t size)
 {
-    return c->ask != NULL ? ask_reserve(c, size) : send_message(c, NULL, size);
+    return c->client_call != NULL ? client_call_reserve(c, size)
+                                  : send_message(c, NULL, size);
 }
 
 uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
                                     struct slice tail, struct shared *shared)
 {
-    uint8_t *out = ask_reserve(c, size + tail.size);
+    uint8_t *out = client_call_reserve(c, size + tail.size);
 
     (void)shared;
     if (out != NULL && tail.size > 0) {
@@ -1401,10 +1402,11 @@ uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
 bool rpc_call_has_space(const struct rpc_call *c, size_t bytes_max, size_t size)
 {
     (void)size;
-    if (c->ask == NULL) {
+    if (c->client_call == NULL) {
         return rpc_call_queued(c) < bytes_max;
     }
-    return c->ask->has_space == NULL || c->ask->has_space(c->ask);
+    return c->client_call->has_space == NULL ||
+           c->client_call->has_space(c->client_call);
 }
 
 void rpc_call_touch(struct rpc_call *c)
@@ -1436,7 +1438,7 @@ size_t rpc_call_queued(const struct rpc_call *c)
     bool is_stuck;
     size_t bytes = 0;
 
-    if (c->ask != NULL) {
+    if (c->client_call != NULL) {
         return rpc_call_has_space(c, 0, 0) ? 0 : SIZE_MAX;
     }
     if (pair == NULL) {

@@ -29,9 +29,9 @@ struct pair;
  * is called once, unless the owner cancels the call; reply is the response of a
  * unary call, and is valid during done(). The other fields are optional.
  */
-struct ask {
+struct client_call {
     struct rpc_call *call; /* NULL: it has ended */
-    void (*done)(struct ask *a, enum grpc_code code, const char *text,
+    void (*done)(struct client_call *a, enum grpc_code code, const char *text,
                  const uint8_t *reply, size_t size);
     const struct rpc_metadata *metadata; /* of the request; borrowed */
     size_t n_metadata;
@@ -41,8 +41,8 @@ struct ask {
      * writes before the next event. has_space() returns whether the member may
      * send more.
      */
-    uint8_t *(*take)(struct ask *a, size_t size);
-    bool (*has_space)(struct ask *a);
+    uint8_t *(*take)(struct client_call *a, size_t size);
+    bool (*has_space)(struct client_call *a);
     bool requires_leader;     /* set at the start: metadata has hasleader */
     unsigned ticks_behind;    /* see staleness.h */
     enum status status;       /* during done(), as rpc_call_status() */
@@ -86,19 +86,21 @@ void calls_loop_free(struct rpc_loop *l);
  * the member ends at once is done when these functions return.
  */
 void calls_send_request(struct process *p, const char *path,
-                        const ProtobufCMessage *m, struct ask *a);
-void calls_open_stream(struct process *p, const char *path, struct ask *a);
-void calls_send_on_stream(struct ask *a, const ProtobufCMessage *m);
+                        const ProtobufCMessage *m, struct client_call *a);
+void calls_open_stream(struct process *p, const char *path,
+                       struct client_call *a);
+void calls_send_on_stream(struct client_call *a, const ProtobufCMessage *m);
 /* The client sends nothing more on the stream. */
-void calls_half_close(struct ask *a);
+void calls_half_close(struct client_call *a);
 /* All messages that the member has sent were read. */
-void calls_has_read_all(struct ask *a);
+void calls_has_read_all(struct client_call *a);
 /* Cancel the call. done() is not called. */
-void calls_cancel(struct ask *a);
+void calls_cancel(struct client_call *a);
 
 /* Visit the open calls of clients to p. visit() must not end one. */
-void calls_each_ask(struct process *p,
-                    void (*visit)(struct process *p, struct ask *a));
+void calls_each_client_call(struct process *p,
+                            void (*visit)(struct process *p,
+                                          struct client_call *a));
 
 /* The place of the machine at this address or peer URL. */
 unsigned calls_slot_at(const char *address);

@@ -1,5 +1,6 @@
 /*
- * internal.h - what calls.c (between members) and asks.c (of clients) share.
+ * internal.h - what calls.c (between members) and client_calls.c (of clients)
+ * share.
  */
 #ifndef TESTS_SIM_SYSTEM_INTERNAL_H
 #define TESTS_SIM_SYSTEM_INTERNAL_H
@@ -30,9 +31,9 @@ struct rpc_call {
     const struct rpc_method *method; /* of a server */
     void *service;
     char peer[32];
-    enum status status;    /* rpc_call_fail()'s */
-    struct ask *ask;       /* of a server: instead of a pair */
-    struct rpc_call *asks; /* the next one of this process */
+    enum status status;                /* rpc_call_fail()'s */
+    struct client_call *client_call;   /* of a server: instead of a pair */
+    struct rpc_call *next_client_call; /* the next one of this process */
     uint8_t *reply;
     size_t reply_size;
     void *context, *caller;
@@ -46,12 +47,12 @@ const struct rpc_method *calls_find_method(const struct rpc_server *server,
                                            const char *path, void **service);
 
 /* rpc.h for the calls of clients. */
-bool ask_metadata(const struct rpc_call *c, const char *name,
-                  struct slice *value);
+bool client_call_metadata(const struct rpc_call *c, const char *name,
+                          struct slice *value);
 /* Returns NULL if the client is gone. */
-uint8_t *ask_reserve(struct rpc_call *c, size_t size);
-void ask_end(struct rpc_call *c, enum grpc_code code, const char *text);
+uint8_t *client_call_reserve(struct rpc_call *c, size_t size);
+void client_call_end(struct rpc_call *c, enum grpc_code code, const char *text);
 /* The server is freed: all calls of clients end. */
-void asks_end_all(struct process *p);
+void client_calls_end_all(struct process *p);
 
 #endif

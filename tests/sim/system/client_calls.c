@@ -1,6 +1,6 @@
 /*
- * asks.c - calls of clients: the server's side of proto/rpc/rpc.h without a
- * network. Clients draw the delays themselves.
+ * client_calls.c - calls of clients: the server's side of proto/rpc/rpc.h
+ * without a network. Clients draw the delays themselves.
  */
 #include <string.h>
 
@@ -9,19 +9,20 @@
 #include "tests/sim/system/internal.h"
 
 static struct rpc_call *call_new(struct process *p, const char *path,
-                                 struct ask *a)
+                                 struct client_call *a)
 {
     struct rpc_call *c = raft_mem_alloc(1, sizeof *c);
 
     c->process = p;
     c->is_server = true;
-    c->ask = a;
+    c->client_call = a;
     c->method = calls_find_method(p->clients, path, &c->service);
     ASSERT(c->method != NULL);
-    c->asks = p->asks;
-    p->asks = c;
+    c->next_client_call = p->client_calls;
+    p->client_calls = c;
     a->call = c;
-    a->requires_leader = ask_metadata(c, "hasleader", &(struct slice){0});
+    a->requires_leader =
+        client_call_metadata(c, "hasleader", &(struct slice){0});
     a->status = ST_OK;
     a->outcome = RPC_OUTCOME_NONE;
     arena_init(&c->arena);
@@ -34,21 +35,21 @@ static struct rpc_call *call_new(struct process *p, const char *path,
 static void detach(struct rpc_call *c)
 {
     struct calls *s = &c->process->cluster->calls;
-    struct rpc_call **p = &c->process->asks;
+    struct rpc_call **p = &c->process->client_calls;
 
     while (*p != c) {
-        p = &(*p)->asks;
+        p = &(*p)->next_client_call;
     }
-    *p = c->asks;
+    *p = c->next_client_call;
     c->next = s->gone;
     s->gone = c;
-    c->ask->call = NULL;
-    c->ask = NULL;
+    c->client_call->call = NULL;
+    c->client_call = NULL;
 }
 
-void ask_end(struct rpc_call *c, enum grpc_code code, const char *text)
+void client_call_end(struct rpc_call *c, enum grpc_code code, const char *text)
 {
-    struct ask *a = c->ask;
+    struct client_call *a = c->client_call;
 
     a->status = c->status;
     detach(c);
@@ -62,18 +63,18 @@ static void close_call(struct rpc_call *c)
     }
 }
 
-void asks_end_all(struct process *p)
+void client_calls_end_all(struct process *p)
 {
-    while (p->asks != NULL) {
-        struct rpc_call *c = p->asks;
+    while (p->client_calls != NULL) {
+        struct rpc_call *c = p->client_calls;
 
         close_call(c);
-        c->ask->outcome = RPC_OUTCOME_NONE;
-        ask_end(c, GRPC_UNAVAILABLE, "the connection was lost");
+        c->client_call->outcome = RPC_OUTCOME_NONE;
+        client_call_end(c, GRPC_UNAVAILABLE, "the connection was lost");
     }
 }
 
-void calls_cancel(struct ask *a)
+void calls_cancel(struct client_call *a)
 {
     struct rpc_call *c = a->call;
 
@@ -96,7 +97,7 @@ receive(struct rpc_call *c, const ProtobufCMessage *m, struct arena *arena)
 }
 
 void calls_send_request(struct process *p, const char *path,
-                        const ProtobufCMessage *m, struct ask *a)
+                        const ProtobufCMessage *m, struct client_call *a)
 {
     struct rpc_call *c = call_new(p, path, a);
 
@@ -104,14 +105,15 @@ void calls_send_request(struct process *p, const char *path,
     c->method->on_message(c, c->request);
 }
 
-void calls_open_stream(struct process *p, const char *path, struct ask *a)
+void calls_open_stream(struct process *p, const char *path,
+                       struct client_call *a)
 {
     struct rpc_call *c = call_new(p, path, a);
 
     c->method->on_open(c);
 }
 
-void calls_send_on_stream(struct ask *a, const ProtobufCMessage *m)
+void calls_send_on_stream(struct client_call *a, const ProtobufCMessage *m)
 {
     struct rpc_call *c = a->call;
     struct arena arena;
@@ -121,32 +123,34 @@ void calls_send_on_stream(struct ask *a, const ProtobufCMessage *m)
     arena_release(&arena);
 }
 
-void calls_half_close(struct ask *a)
+void calls_half_close(struct client_call *a)
 {
     a->call->method->on_half_close(a->call);
 }
 
-void calls_has_read_all(struct ask *a)
+void calls_has_read_all(struct client_call *a)
 {
     if (a->call->method->on_sent != NULL) {
         a->call->method->on_sent(a->call);
     }
 }
 
-void calls_each_ask(struct process *p,
-                    void (*visit)(struct process *p, struct ask *a))
+void calls_each_client_call(struct process *p,
+                            void (*visit)(struct process *p,
+                                          struct client_call *a))
 {
-    for (struct rpc_call *c = p->asks; c != NULL; c = c->asks) {
-        visit(p, c->ask);
+    for (struct rpc_call *c = p->client_calls; c != NULL;
+         c = c->next_client_call) {
+        visit(p, c->client_call);
     }
 }
 
 /* ---- rpc.h --------------------------------------------------------------- */
 
-bool ask_metadata(const struct rpc_call *c, const char *name,
-                  struct slice *value)
+bool client_call_metadata(const struct rpc_call *c, const char *name,
+                          struct slice *value)
 {
-    const struct ask *a = c->ask;
+    const struct client_call *a = c->client_call;
 
     for (size_t i = 0; a != NULL && i < a->n_metadata; i++) {
         if (strcmp(a->metadata[i].name, name) == 0) {
@@ -159,15 +163,15 @@ bool ask_metadata(const struct rpc_call *c, const char *name,
 
 void rpc_call_set_outcome(struct rpc_call *c, enum rpc_outcome outcome)
 {
-    if (c->ask != NULL) {
-        c->ask->outcome = outcome;
+    if (c->client_call != NULL) {
+        c->client_call->outcome = outcome;
     }
 }
 
-uint8_t *ask_reserve(struct rpc_call *c, size_t size)
+uint8_t *client_call_reserve(struct rpc_call *c, size_t size)
 {
-    if (c->ask->take != NULL) {
-        return c->ask->take(c->ask, size);
+    if (c->client_call->take != NULL) {
+        return c->client_call->take(c->client_call, size);
     }
     ASSERT(c->reply == NULL);
     c->reply_size = size;
