@@ -6,9 +6,9 @@
  *
  * Targets: the Raft core with its log store (core_cluster.h), whole nodes with
  * clients that use leases and locks (cluster.h), or machines with an operator
- * who recovers clusters (site.h); all: in turns. It stops at the first run that
- * violates an invariant, prints the command that repeats it, and otherwise ends
- * when the time is over. With N jobs, N processes share the seeds. --trace
+ * who recovers clusters (scenario.h); all: in turns. It stops at the first run
+ * that violates an invariant, prints the command that repeats it, and otherwise
+ * ends when the time is over. With N jobs, N processes share the seeds. --trace
  * shows every step of a run.
  *
  * A run keeps no trace. If it fails it is repeated with one, and must fail
@@ -28,7 +28,7 @@
 
 #include "tests/sim/core/core_cluster.h"
 #include "tests/sim/node/cluster.h"
-#include "tests/sim/operator/site.h"
+#include "tests/sim/operator/scenario.h"
 
 #ifndef PAWL_COMMIT
 #define PAWL_COMMIT "unknown"
@@ -46,7 +46,7 @@ struct sums {
     struct raft_actions raft_actions[ALL];
     struct core_stats core;
     struct cluster_stats node;
-    struct site_stats site;
+    struct scenario_stats scenario;
 };
 
 /* The series of runs that the command line asks for. */
@@ -73,7 +73,7 @@ static struct {
     const struct run_options *options;
     const struct trace *trace; /* NULL: none */
     const struct oracle *oracle;
-    const struct site *site; /* of the target OPERATOR */
+    const struct scenario *scenario; /* of the target OPERATOR */
 } current;
 
 static void show_failure(void)
@@ -84,7 +84,7 @@ static void show_failure(void)
         trace_show(current.trace, 60, stdout);
     }
     if (current.target == OPERATOR) {
-        site_show(current.site, text, sizeof text);
+        scenario_show(current.scenario, text, sizeof text);
     } else {
         options_show(current.options, text, sizeof text);
     }
@@ -472,23 +472,23 @@ static bool run_node(uint64_t seed, const struct series *series,
 static bool run_operator(uint64_t seed, const struct series *series,
                          struct sums *sums)
 {
-    struct site *s = site_new(seed);
+    struct scenario *s = scenario_new(seed);
     struct cluster *c = s->cluster;
     bool ok;
 
     current.target = OPERATOR;
-    current.site = s;
+    current.scenario = s;
     current.options = &c->options;
     current.oracle = &c->oracle;
     current.trace = &c->trace;
     c->trace.live = series->show;
     c->trace.off = !series->show && !series->keep;
-    ok = end_run(site_run(s), series->show);
+    ok = end_run(scenario_run(s), series->show);
     add_time(sums, OPERATOR, cluster_now(c), &c->options);
     s->stats.identity = c->stats.identity;
     add_actions(sums, OPERATOR);
-    add_stats(&sums->site, &s->stats, sizeof s->stats);
-    site_free(s);
+    add_stats(&sums->scenario, &s->stats, sizeof s->stats);
+    scenario_free(s);
     return ok;
 }
 
@@ -654,8 +654,8 @@ static int run_all(const struct series *s)
         validate_identity_show_stats("node", &all.node.identity);
     }
     if (includes(s, OPERATOR)) {
-        site_show_stats(&all.site);
-        validate_identity_show_stats("operator", &all.site.identity);
+        scenario_show_stats(&all.scenario);
+        validate_identity_show_stats("operator", &all.scenario.identity);
     }
     for (enum target target = CORE; target < ALL; target++) {
         if (includes(s, target)) {

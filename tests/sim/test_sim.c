@@ -4,7 +4,7 @@
  */
 #include "tests/sim/core/core_cluster.h"
 #include "tests/sim/node/cluster.h"
-#include "tests/sim/operator/site.h"
+#include "tests/sim/operator/scenario.h"
 #include "tests/suite.h"
 
 #define SEEDS_A_TEST 10
@@ -362,31 +362,32 @@ TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
 
 /* ---- an operator --------------------------------------------------------- */
 
-static struct site *run_site(uint64_t seed)
+static struct scenario *run_scenario(uint64_t seed)
 {
-    struct site *s = site_new(seed);
+    struct scenario *s = scenario_new(seed);
 
-    ck_assert_msg(site_run(s), "seed 0x%x: %s", (unsigned)seed,
+    ck_assert_msg(scenario_run(s), "seed 0x%x: %s", (unsigned)seed,
                   s->cluster->oracle.failure);
     return s;
 }
 
 TEST(same_seed_gives_the_same_run_with_an_operator)
 {
-    struct site *a = run_site(0), *b = run_site(0), *c = run_site(1);
+    struct scenario *a = run_scenario(0), *b = run_scenario(0),
+                    *c = run_scenario(1);
 
     ck_assert_uint_gt(a->cluster->trace.n, 100);
     ck_assert_uint_eq(a->cluster->trace.hash, b->cluster->trace.hash);
     ck_assert_uint_ne(a->cluster->trace.hash, c->cluster->trace.hash);
-    site_free(a);
-    site_free(b);
-    site_free(c);
+    scenario_free(a);
+    scenario_free(b);
+    scenario_free(c);
 }
 
 /* The sample ends as soon as everything has happened. */
 TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
 {
-    struct site_stats sum = {0};
+    struct scenario_stats sum = {0};
     const struct wanted wanted[] = {
         {&sum.forces, 2},
         {&sum.restored_backups, 2},
@@ -427,10 +428,10 @@ TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
     const size_t n = sizeof wanted / sizeof wanted[0];
 
     for (uint64_t seed = 100; seed < 400 && !has_stats(wanted, n); seed++) {
-        struct site *s = run_site(seed);
+        struct scenario *s = run_scenario(seed);
 
         add_stats(&sum, &s->stats, sizeof sum);
-        site_free(s);
+        scenario_free(s);
     }
     check_stats(wanted, n);
 }

@@ -23,7 +23,7 @@ struct machine_state {
 };
 
 struct shuffle {
-    struct site *site;
+    struct scenario *scenario;
     unsigned members;
     struct machine_state machine_states[MACHINES];
     bool has_asked;        /* for a new cluster */
@@ -40,7 +40,7 @@ static struct machine_state *state_of(struct shuffle *x,
 
 static bool runs_in_real_cluster(const struct machine *m)
 {
-    return pawld_cluster_id(m) == m->site->cluster_id;
+    return pawld_cluster_id(m) == m->scenario->cluster_id;
 }
 
 static void note_times(struct machine_state *at, const struct machine *m)
@@ -65,9 +65,9 @@ static void note_times(struct machine_state *at, const struct machine *m)
 /* Has a member with the real data run for CALL_US since that time? */
 static bool was_called_since(struct shuffle *x, uint64_t since_us)
 {
-    uint64_t now_us = cluster_now(x->site->cluster);
+    uint64_t now_us = cluster_now(x->scenario->cluster);
 
-    FOR_MACHINES (m, x->site, x->members) {
+    FOR_MACHINES (m, x->scenario, x->members) {
         const struct machine_state *at = state_of(x, m);
         uint64_t from_us = MAX(since_us, at->had_data_us);
 
@@ -80,28 +80,29 @@ static bool was_called_since(struct shuffle *x, uint64_t since_us)
 
 static void check_machine(struct shuffle *x, const struct machine *m)
 {
-    struct site *s = x->site;
+    struct scenario *s = x->scenario;
     struct machine_state *at = state_of(x, m);
 
     if (at->is_real && m->is_rejected) {
-        SITE_FAIL(s, "R5: n%u has the data, and stops for another cluster",
-                  m->number);
+        SCENARIO_FAIL(s, "R5: n%u has the data, and stops for another cluster",
+                      m->number);
     }
     if (!pawld_serves(m) || runs_in_real_cluster(m)) {
         return;
     }
     if (!x->has_asked) {
-        SITE_FAIL(s, "R5: n%u serves a new cluster that nobody has asked for",
-                  m->number);
+        SCENARIO_FAIL(s,
+                      "R5: n%u serves a new cluster that nobody has asked for",
+                      m->number);
     } else if (!s->has_written_elsewhere && was_called_since(x, at->led_us)) {
-        SITE_FAIL(s,
-                  "R5: n%u serves the empty cluster %" PRIx64
-                  " after a member with the real data has called it",
-                  m->number, pawld_cluster_id(m));
+        SCENARIO_FAIL(s,
+                      "R5: n%u serves the empty cluster %" PRIx64
+                      " after a member with the real data has called it",
+                      m->number, pawld_cluster_id(m));
     }
 }
 
-static bool check(struct site *s)
+static bool check(struct scenario *s)
 {
     struct shuffle *x = s->shuffle;
 
@@ -119,12 +120,12 @@ static void note_requests(struct shuffle *x)
 {
     unsigned empty = 0, real = 0;
 
-    FOR_MACHINES (m, x->site, x->members) {
+    FOR_MACHINES (m, x->scenario, x->members) {
         empty |= m->is_new ? set_of(m) : 0;
         real |= m->is_enabled && state_of(x, m)->is_real ? set_of(m) : 0;
     }
-    FOR_MACHINES (m, x->site, empty) {
-        x->has_asked |= m->is_enabled && !m->joins && !x->site->waits &&
+    FOR_MACHINES (m, x->scenario, empty) {
+        x->has_asked |= m->is_enabled && !m->joins && !x->scenario->waits &&
                         (m->initial_cluster & ~empty) == 0;
         x->may_have_changed |=
             m->is_enabled && 2 * set_size(real) > set_size(x->members);
@@ -142,7 +143,7 @@ static void start(struct shuffle *x, struct machine *m)
 
 static void let_run(struct shuffle *x, uint64_t us)
 {
-    (void)site_wait(x->site, us, check);
+    (void)scenario_wait(x->scenario, us, check);
 }
 
 /* ---- the steps ----------------------------------------------------------- */
@@ -152,9 +153,9 @@ static void exchange(struct shuffle *x, struct machine *m)
     struct machine_state *at = state_of(x, m);
     bool was_real = at->is_real;
 
-    pawld_disable(m, site_one_in(x->site, 2));
+    pawld_disable(m, scenario_one_in(x->scenario, 2));
     note_times(at, m);
-    x->site->stats.returns += at->is_aside_real;
+    x->scenario->stats.returns += at->is_aside_real;
     pawld_exchange(m, &at->aside);
     at->is_real = at->is_aside_real;
     at->is_aside_real = was_real;
@@ -173,13 +174,14 @@ static void swap(struct shuffle *x, struct machine *a, struct machine *b)
         !state_of(x, a)->is_real || !state_of(x, b)->is_real) {
         return;
     }
-    x->site->stats.swaps++;
+    x->scenario->stats.swaps++;
     pawld_swap_disks(a, b);
     pawld_enable(a);
     pawld_enable(b);
     if (process_is_up(a->process) || process_is_up(b->process)) {
-        SITE_FAIL(x->site, "R5: n%u or n%u runs with the other's directory",
-                  a->number, b->number);
+        SCENARIO_FAIL(x->scenario,
+                      "R5: n%u or n%u runs with the other's directory",
+                      a->number, b->number);
     }
     pawld_swap_disks(a, b);
     start(x, b);
@@ -187,19 +189,19 @@ static void swap(struct shuffle *x, struct machine *a, struct machine *b)
 
 static void take_step(struct shuffle *x)
 {
-    struct site *s = x->site;
-    struct machine *m = site_draw_machine(s, x->members);
+    struct scenario *s = x->scenario;
+    struct machine *m = scenario_draw_machine(s, x->members);
 
-    switch (site_between(s, 0, 9)) {
+    switch (scenario_between(s, 0, 9)) {
     case 0:
         wipe(x, m);
         break;
     case 1:
-        swap(x, m, site_draw_machine(s, x->members));
+        swap(x, m, scenario_draw_machine(s, x->members));
         break;
     case 2:
     case 3:
-        pawld_disable(m, site_one_in(s, 2));
+        pawld_disable(m, scenario_one_in(s, 2));
         return;
     case 4:
         break;
@@ -212,14 +214,14 @@ static void take_step(struct shuffle *x)
 /* Most runs begin as after a wrong --data-dir: many members start empty. */
 static void put_many_aside(struct shuffle *x)
 {
-    struct site *s = x->site;
+    struct scenario *s = x->scenario;
     unsigned set = 0;
 
     FOR_MACHINES (m, s, x->members) {
-        if (!site_one_in(s, m->joins ? 2 : 8)) {
+        if (!scenario_one_in(s, m->joins ? 2 : 8)) {
             exchange(x, m);
             set |= set_of(m);
-        } else if (site_one_in(s, 2)) {
+        } else if (scenario_one_in(s, 2)) {
             pawld_disable(m, false);
         }
     }
@@ -233,11 +235,11 @@ static bool return_all(struct shuffle *x)
 {
     bool has_all = true;
 
-    FOR_MACHINES (m, x->site, x->members) {
+    FOR_MACHINES (m, x->scenario, x->members) {
         struct machine_state *at = state_of(x, m);
 
         pawld_disable(m, false);
-        x->site->stats.calls_to_empty += m->is_rejected;
+        x->scenario->stats.calls_to_empty += m->is_rejected;
         if (at->is_aside_real) {
             exchange(x, m);
         }
@@ -247,9 +249,9 @@ static bool return_all(struct shuffle *x)
     return has_all;
 }
 
-bool directories_shuffle(struct site *s)
+bool directories_shuffle(struct scenario *s)
 {
-    struct shuffle x = {.site = s, .members = s->members};
+    struct shuffle x = {.scenario = s, .members = s->members};
     bool is_intact;
 
     TRACE(s->cluster, "the operator begins to shuffle the directories");
@@ -260,16 +262,16 @@ bool directories_shuffle(struct site *s)
     s->members = 0; /* they may exit */
     s->allows_split_brain = true;
     s->has_written_elsewhere = false;
-    s->avoids_other_clusters = site_one_in(s, 2);
-    if (!site_one_in(s, 4)) {
+    s->avoids_other_clusters = scenario_one_in(s, 2);
+    if (!scenario_one_in(s, 4)) {
         put_many_aside(&x);
-        let_run(&x, site_between(s, 0, 2 * CALL_US));
+        let_run(&x, scenario_between(s, 0, 2 * CALL_US));
     }
-    for (uint64_t n = site_between(s, 1, STEPS_MAX);
-         n > 0 && !site_has_failed(s); n--) {
+    for (uint64_t n = scenario_between(s, 1, STEPS_MAX);
+         n > 0 && !scenario_has_failed(s); n--) {
         take_step(&x);
-        let_run(&x, site_between(s, 0,
-                                 site_one_in(s, 2) ? SECOND_US : 2 * CALL_US));
+        let_run(&x, scenario_between(
+                        s, 0, scenario_one_in(s, 2) ? SECOND_US : 2 * CALL_US));
     }
     is_intact = return_all(&x) && !x.may_have_changed;
     s->shuffle = NULL;

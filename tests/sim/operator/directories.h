@@ -11,11 +11,11 @@
 #ifndef TESTS_SIM_DIRECTORIES_H
 #define TESTS_SIM_DIRECTORIES_H
 
-#include "tests/sim/operator/site.h"
+#include "tests/sim/operator/scenario.h"
 
 /* The cluster must be healthy. Returns true if all members have their data
  * again, and are started. Otherwise all are down, and the cluster needs a
  * restore: a directory was destroyed, or its member may have been replaced. */
-bool directories_shuffle(struct site *s);
+bool directories_shuffle(struct scenario *s);
 
 #endif

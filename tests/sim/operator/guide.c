@@ -20,7 +20,7 @@
 
 /* ---- waiting ------------------------------------------------------------- */
 
-static void describe_members(struct site *s, char *text, size_t size)
+static void describe_members(struct scenario *s, char *text, size_t size)
 {
     size_t used = 0;
 
@@ -39,30 +39,31 @@ static void describe_members(struct site *s, char *text, size_t size)
     }
 }
 
-static void give_up(struct site *s, const char *claim)
+static void give_up(struct scenario *s, const char *claim)
 {
     char members[MACHINES * 48];
 
     describe_members(s, members, sizeof members);
-    SITE_FAIL(s, "R4: the guide was followed, but not: %s%s", claim, members);
+    SCENARIO_FAIL(s, "R4: the guide was followed, but not: %s%s", claim,
+                  members);
 }
 
-static void expect(struct site *s, bool (*done)(struct site *s),
+static void expect(struct scenario *s, bool (*done)(struct scenario *s),
                    const char *claim)
 {
-    if (!site_wait(s, PATIENCE_US, done)) {
+    if (!scenario_wait(s, PATIENCE_US, done)) {
         give_up(s, claim);
     }
 }
 
 /* Retry an attempt at members of the set until it succeeds. */
-static void insist(struct site *s, unsigned set,
+static void insist(struct scenario *s, unsigned set,
                    bool (*attempt)(struct machine *m, void *context),
                    void *context, const char *claim)
 {
     uint64_t end_us = cluster_now(s->cluster) + PATIENCE_US;
 
-    while (!site_has_failed(s)) {
+    while (!scenario_has_failed(s)) {
         struct machine *m = query_draw_machine(s, set);
 
         if (m != NULL && attempt(m, context)) {
@@ -71,15 +72,15 @@ static void insist(struct site *s, unsigned set,
         if (cluster_now(s->cluster) >= end_us) {
             give_up(s, claim);
         }
-        (void)site_wait(s, SECOND_US / 2, NULL);
+        (void)scenario_wait(s, SECOND_US / 2, NULL);
     }
 }
 
 /* In some runs, faults interrupt the step that has just begun. */
-static void maybe_disturb(struct site *s)
+static void maybe_disturb(struct scenario *s)
 {
-    if (site_one_in(s, 2)) {
-        site_disturb(s, site_between(s, 0, 3 * SECOND_US));
+    if (scenario_one_in(s, 2)) {
+        scenario_disturb(s, scenario_between(s, 0, 3 * SECOND_US));
         net_heal(&s->cluster->net);
     }
 }
@@ -88,7 +89,7 @@ static void maybe_disturb(struct site *s)
 
 /* Has m applied a configuration whose voters are the members, and has it no
  * newer one? */
-static bool has_all_voters(struct site *s, const struct machine *m)
+static bool has_all_voters(struct scenario *s, const struct machine *m)
 {
     const struct raft_configuration *c =
         raft_configuration_now(node_raft(m->process->node));
@@ -113,7 +114,7 @@ static bool has_all_voters(struct site *s, const struct machine *m)
     return true;
 }
 
-static bool all_are_voters(struct site *s)
+static bool all_are_voters(struct scenario *s)
 {
     FOR_MACHINES (m, s, s->members) {
         if (!pawld_serves(m) || !has_all_voters(s, m)) {
@@ -126,10 +127,10 @@ static bool all_are_voters(struct site *s)
 static bool check_writes(struct machine *m, void *context)
 {
     (void)context;
-    return users_check_writes(m->site, m);
+    return users_check_writes(m->scenario, m);
 }
 
-void guide_expect_health(struct site *s)
+void guide_expect_health(struct scenario *s)
 {
     net_heal(&s->cluster->net);
     expect(s, all_are_voters, "all members start and become voters");
@@ -151,13 +152,13 @@ static void set_flags(struct machine *m, unsigned initial_cluster, bool joins)
 }
 
 /* The first member that starts shows the id of the new cluster. */
-static void start_new_cluster(struct site *s, unsigned set)
+static void start_new_cluster(struct scenario *s, unsigned set)
 {
     s->members = set;
     s->cluster_id = 0;
     s->allows_split_brain = s->is_rolled_back = s->is_changing = false;
     net_heal(&s->cluster->net);
-    s->has_faults = site_one_in(s, 2); /* the starts may be interrupted */
+    s->has_faults = scenario_one_in(s, 2); /* the starts may be interrupted */
     FOR_MACHINES (m, s, set | s->old_members) {
         pawld_enable(m);
     }
@@ -167,16 +168,17 @@ static void start_new_cluster(struct site *s, unsigned set)
     guide_expect_health(s);
 }
 
-void guide_request_cluster(struct site *s, unsigned set)
+void guide_request_cluster(struct scenario *s, unsigned set)
 {
-    unsigned asked = site_draw_set(s, set, (unsigned)site_between(s, 1, 2));
+    unsigned asked =
+        scenario_draw_set(s, set, (unsigned)scenario_between(s, 1, 2));
 
     FOR_MACHINES (m, s, s->waits ? asked : 0) {
         pawld_init(m);
     }
 }
 
-void guide_bootstrap(struct site *s, unsigned set)
+void guide_bootstrap(struct scenario *s, unsigned set)
 {
     s->initial_members = set;
     FOR_MACHINES (m, s, set) {
@@ -186,7 +188,7 @@ void guide_bootstrap(struct site *s, unsigned set)
     start_new_cluster(s, set);
 }
 
-void guide_rejoin(struct site *s, struct machine *m, unsigned set)
+void guide_rejoin(struct scenario *s, struct machine *m, unsigned set)
 {
     pawld_wipe(m);
     s->members |= set_of(m);
@@ -207,7 +209,7 @@ static bool add_member(struct machine *at, void *context)
     struct query q = {0};
     bool is_added;
 
-    rq.peerurls = at->site->cluster->machines[m->number - 1].peer_urls;
+    rq.peerurls = at->scenario->cluster->machines[m->number - 1].peer_urls;
     rq.n_peerurls = 1;
     query_send(&q, at, "/etcdserverpb.Cluster/MemberAdd", &rq.base,
                &etcdserverpb__member_add_response__descriptor);
@@ -216,7 +218,7 @@ static bool add_member(struct machine *at, void *context)
     return is_added;
 }
 
-static void add_to_list(struct site *s, struct machine *m)
+static void add_to_list(struct scenario *s, struct machine *m)
 {
     TRACE(s->cluster, "the operator adds n%u", m->number);
     pawld_wipe(m);
@@ -227,12 +229,12 @@ static void add_to_list(struct site *s, struct machine *m)
 /* An initial member that a forced cluster has left out can be added again with
  * its old flags. It would exit if it contacted a member that has not applied
  * the addition yet. */
-static void wait_until_applied(struct site *s)
+static void wait_until_applied(struct scenario *s)
 {
-    (void)site_wait(s, 10 * SECOND_US, NULL);
+    (void)scenario_wait(s, 10 * SECOND_US, NULL);
 }
 
-void guide_begin_add(struct site *s, struct machine *m)
+void guide_begin_add(struct scenario *s, struct machine *m)
 {
     add_to_list(s, m);
     if (s->shares_flags && (s->members | set_of(m)) == s->initial_members) {
@@ -241,7 +243,7 @@ void guide_begin_add(struct site *s, struct machine *m)
     guide_rejoin(s, m, s->members | set_of(m));
 }
 
-static void add_with_old_flags(struct site *s, struct machine *m)
+static void add_with_old_flags(struct scenario *s, struct machine *m)
 {
     s->stats.added_with_old_flags++;
     add_to_list(s, m);
@@ -250,11 +252,11 @@ static void add_with_old_flags(struct site *s, struct machine *m)
     pawld_enable(m);
 }
 
-void guide_add_member(struct site *s, struct machine *m)
+void guide_add_member(struct scenario *s, struct machine *m)
 {
     if (!s->shares_flags && !m->joins &&
         m->initial_cluster == s->initial_members &&
-        (s->initial_members & s->members) != 0 && site_one_in(s, 2)) {
+        (s->initial_members & s->members) != 0 && scenario_one_in(s, 2)) {
         add_with_old_flags(s, m);
     } else {
         guide_begin_add(s, m);
@@ -309,7 +311,7 @@ static bool save_backup(struct machine *m, void *context)
     return ok;
 }
 
-void guide_save_backup(struct site *s)
+void guide_save_backup(struct scenario *s)
 {
     struct backup_file *b = &s->backups[s->n_backups];
     struct etcdfile f;
@@ -320,7 +322,7 @@ void guide_save_backup(struct site *s)
     insist(s, s->members, save_backup, &b->bytes, "a backup is saved");
     if (!etcdfile_open_bytes(&f,
                              (struct slice){b->bytes.data, b->bytes.size})) {
-        SITE_FAIL(s, "R4: the backup is invalid: %s", f.error);
+        SCENARIO_FAIL(s, "R4: the backup is invalid: %s", f.error);
     }
     b->revision = f.revision;
     etcdfile_close(&f);
@@ -338,7 +340,7 @@ static bool change_alarm(struct machine *m, void *context)
     return ok;
 }
 
-void guide_set_frozen(struct site *s, bool is_frozen)
+void guide_set_frozen(struct scenario *s, bool is_frozen)
 {
     Etcdserverpb__AlarmRequest rq = ETCDSERVERPB__ALARM_REQUEST__INIT;
 
@@ -355,15 +357,15 @@ void guide_set_frozen(struct site *s, bool is_frozen)
 
 /* ---- recoveries ---------------------------------------------------------- */
 
-static void stop_all(struct site *s)
+static void stop_all(struct scenario *s)
 {
     s->members = 0;
     FOR_MACHINES (m, s, ALL_MACHINES) {
-        pawld_disable(m, site_one_in(s, 2));
+        pawld_disable(m, scenario_one_in(s, 2));
     }
 }
 
-void guide_force(struct site *s, struct machine *m)
+void guide_force(struct scenario *s, struct machine *m)
 {
     /* With one or two voters, each has every acknowledged entry in its log. */
     bool has_all = set_size(s->members) <= 2 && !s->is_changing;
@@ -381,14 +383,14 @@ static void restore_on(struct machine *m, unsigned set, const char *path,
                        bool keeps_revisions)
 {
     pawld_wipe(m);
-    m->site->initial_members = set;
+    m->scenario->initial_members = set;
     set_flags(m, set, false);
     pawld_restore(m, path, keeps_revisions);
 }
 
 /* pawld maps a backup into memory, which a simulated disk cannot do. So the
  * file is a real one, without a name. */
-static void restore_file(struct site *s, const struct backup_file *b,
+static void restore_file(struct scenario *s, const struct backup_file *b,
                          unsigned set, bool keeps_revisions)
 {
     int fd = memfd_create("backup", MFD_CLOEXEC);
@@ -403,7 +405,7 @@ static void restore_file(struct site *s, const struct backup_file *b,
     close(fd);
 }
 
-void guide_restore_alone(struct site *s, unsigned backup, struct machine *m,
+void guide_restore_alone(struct scenario *s, unsigned backup, struct machine *m,
                          unsigned listed)
 {
     restore_file(s, &s->backups[backup], set_of(m), false);
@@ -412,11 +414,11 @@ void guide_restore_alone(struct site *s, unsigned backup, struct machine *m,
 
 /* As with the Helm chart, one member is restored, and lists other machines that
  * run without data. Returns those machines. */
-static unsigned restore_beside_empty(struct site *s, unsigned backup,
+static unsigned restore_beside_empty(struct scenario *s, unsigned backup,
                                      struct machine *m)
 {
     unsigned empty =
-        site_draw_set(s, ALL_MACHINES & ~set_of(m) & ~s->old_members, 2);
+        scenario_draw_set(s, ALL_MACHINES & ~set_of(m) & ~s->old_members, 2);
 
     s->stats.lone_restores++;
     guide_restore_alone(s, backup, m, empty | set_of(m));
@@ -428,11 +430,11 @@ static unsigned restore_beside_empty(struct site *s, unsigned backup,
     return empty;
 }
 
-void guide_restore_backup(struct site *s, unsigned backup, unsigned set)
+void guide_restore_backup(struct scenario *s, unsigned backup, unsigned set)
 {
     unsigned empty = 0;
 
-    if (site_has_failed(s)) {
+    if (scenario_has_failed(s)) {
         return;
     }
     TRACE(s->cluster, "the operator restores backup %u", backup);
@@ -441,8 +443,8 @@ void guide_restore_backup(struct site *s, unsigned backup, unsigned set)
     users_note_recovery(s);
     users_note_restored_data(s, s->backups[backup].revision);
     users_promise_backup(s, backup);
-    if (set_size(set) == 1 && site_one_in(s, 2)) {
-        empty = restore_beside_empty(s, backup, site_next(s, set, NULL));
+    if (set_size(set) == 1 && scenario_one_in(s, 2)) {
+        empty = restore_beside_empty(s, backup, scenario_next(s, set, NULL));
     } else {
         restore_file(s, &s->backups[backup], set, false);
     }
@@ -453,19 +455,20 @@ void guide_restore_backup(struct site *s, unsigned backup, unsigned set)
 }
 
 /* Returns 0 if no entry was applied to the file. */
-static int64_t revision_of_state(struct site *s, const char *path)
+static int64_t revision_of_state(struct scenario *s, const char *path)
 {
     struct statedb_dump *dump;
     struct changeset state = {0};
 
     if (statedb_dump_open(path, false, &dump, &state) != STATEDB_OK) {
-        SITE_FAIL(s, "R4: %s", statedb_dump_error(dump));
+        SCENARIO_FAIL(s, "R4: %s", statedb_dump_error(dump));
     }
     statedb_dump_close(dump);
     return state.index > 0 ? state.revision : 0;
 }
 
-void guide_restore_state(struct site *s, struct machine *source, unsigned set)
+void guide_restore_state(struct scenario *s, struct machine *source,
+                         unsigned set)
 {
     char root[FILES_ROOT_SIZE], path[FILES_ROOT_SIZE + 16];
     int64_t applied = 0, stored;
@@ -475,7 +478,7 @@ void guide_restore_state(struct site *s, struct machine *source, unsigned set)
           source->number);
     s->stats.restored_states++;
     /* After a clean stop, the file has all that the member has applied. */
-    if (process_is_up(source->process) && site_one_in(s, 2)) {
+    if (process_is_up(source->process) && scenario_one_in(s, 2)) {
         applied = kv_revision(applier_kv(source->process->applier));
         pawld_disable(source, true);
     }
@@ -501,14 +504,14 @@ void guide_restore_state(struct site *s, struct machine *source, unsigned set)
     start_new_cluster(s, set);
 }
 
-void guide_migrate(struct site *s, unsigned set)
+void guide_migrate(struct scenario *s, unsigned set)
 {
     guide_set_frozen(s, true);
     guide_save_backup(s);
-    if (site_has_failed(s)) {
+    if (scenario_has_failed(s)) {
         return;
     }
-    (void)site_wait(s, site_between(s, 0, 5 * SECOND_US), NULL);
+    (void)scenario_wait(s, scenario_between(s, 0, 5 * SECOND_US), NULL);
     TRACE(s->cluster, "the operator restores with --keep-revisions");
     s->stats.migrations++;
     stop_all(s);

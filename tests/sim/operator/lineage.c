@@ -63,7 +63,8 @@ void lineage_free(struct lineage *l)
     free(l);
 }
 
-static struct raft_validator *raft_spec_of(struct site *s, uint64_t cluster_id)
+static struct raft_validator *raft_spec_of(struct scenario *s,
+                                           uint64_t cluster_id)
 {
     struct cluster_spec *spec = s->lineage->specs;
 
@@ -82,10 +83,10 @@ static struct raft_validator *raft_spec_of(struct site *s, uint64_t cluster_id)
 
 static struct raft_validator *raft_spec(const struct machine *m)
 {
-    return raft_spec_of(m->site, m->process->flags.cluster_id);
+    return raft_spec_of(m->scenario, m->process->flags.cluster_id);
 }
 
-void lineage_note_rollback(struct site *s)
+void lineage_note_rollback(struct scenario *s)
 {
     validate_raft_end(raft_spec_of(s, s->cluster_id));
 }
@@ -100,7 +101,7 @@ static struct fact *find(const struct machine *m, struct fact_key key)
 {
     struct fact *f;
 
-    HASH_FIND(hh, m->site->lineage->facts, &key, sizeof key, f);
+    HASH_FIND(hh, m->scenario->lineage->facts, &key, sizeof key, f);
     return f;
 }
 
@@ -113,7 +114,7 @@ static bool record(const struct machine *m, struct fact_key key, uint64_t value)
         f = mem_alloc(1, sizeof *f);
         f->key = key;
         f->value = value;
-        HASH_ADD(hh, m->site->lineage->facts, key, sizeof key, f);
+        HASH_ADD(hh, m->scenario->lineage->facts, key, sizeof key, f);
     }
     return f->value == value;
 }
@@ -130,15 +131,15 @@ static void record_prefix(const struct machine *m, const struct raft_entry *e)
  */
 static void check_bootstrap(struct machine *m, const struct raft_entry *last)
 {
-    struct site *s = m->site;
+    struct scenario *s = m->scenario;
     struct fact_key key = key_of(m, BOOTSTRAP, 0, 0);
 
     s->stats.split_brains += find(m, key) == NULL && !(s->members & set_of(m));
     if (!record(m, key, last->checksum)) {
-        SITE_FAIL(s,
-                  "R2: n%u starts in a new cluster that has the id of an "
-                  "earlier one, %" PRIx64,
-                  m->number, key.cluster_id);
+        SCENARIO_FAIL(s,
+                      "R2: n%u starts in a new cluster that has the id of an "
+                      "earlier one, %" PRIx64,
+                      m->number, key.cluster_id);
     }
 }
 
@@ -178,7 +179,7 @@ static bool conflicts_with_leader(const struct machine *m)
     const struct raft *own = node_raft(m->process->node);
     raft_index i = raft_commit_index(own);
 
-    FOR_MACHINES (other, m->site, ALL_MACHINES) {
+    FOR_MACHINES (other, m->scenario, ALL_MACHINES) {
         const struct process *p = other->process;
         const struct raft *r = process_is_up(p) ? node_raft(p->node) : NULL;
 
@@ -192,7 +193,7 @@ static bool conflicts_with_leader(const struct machine *m)
     return false;
 }
 
-bool lineage_has_no_conflict(struct site *s)
+bool lineage_has_no_conflict(struct scenario *s)
 {
     FOR_MACHINES (m, s, s->members) {
         if (process_is_up(m->process) && conflicts_with_leader(m)) {
@@ -208,12 +209,14 @@ static void stepped(void *context, const struct raft_message *message,
     struct machine *m = machine_of(context);
 
     if (st != RAFT_OK) {
-        TRACE(m->site->cluster, "n%u drops %s of %" PRIx64 ": %s", m->number,
-              message_name(message->type), message->from, raft_status_text(st));
+        TRACE(m->scenario->cluster, "n%u drops %s of %" PRIx64 ": %s",
+              m->number, message_name(message->type), message->from,
+              raft_status_text(st));
     } else if (message->type == RAFT_READ_INDEX_RESPONSE && !message->reject &&
                conflicts_with_leader(m)) {
-        SITE_FAIL(m->site, "R3: n%u gets a read index for another history",
-                  m->number);
+        SCENARIO_FAIL(m->scenario,
+                      "R3: n%u gets a read index for another history",
+                      m->number);
     }
     lineage_note_role(m);
 }
@@ -222,13 +225,13 @@ static void check_entry(struct machine *m, const struct raft_entry *e)
 {
     if (e->term == m->led_term) {
         record_prefix(m, e);
-        m->site->stats.forks +=
+        m->scenario->stats.forks +=
             !record(m, key_of(m, ENTRY, e->index, e->term), e->checksum);
     } else if (find(m, key_of(m, PREFIX, e->index, e->checksum)) == NULL) {
-        SITE_FAIL(m->site,
-                  "R3: n%u appends entry %" PRIu64 " of term %" PRIu64
-                  " after entries of another history",
-                  m->number, e->index, e->term);
+        SCENARIO_FAIL(m->scenario,
+                      "R3: n%u appends entry %" PRIu64 " of term %" PRIu64
+                      " after entries of another history",
+                      m->number, e->index, e->term);
     }
 }
 
@@ -249,7 +252,7 @@ static void applied(void *context, const struct raft_entry *e,
                     const struct applied *result)
 {
     struct machine *m = machine_of(context);
-    struct site *s = m->site;
+    struct scenario *s = m->scenario;
 
     if (m->process->flags.cluster_id == s->cluster_id && !s->is_rolled_back) {
         validate_locks_applied(s->locks_validator, m->process->applier, e,
@@ -315,9 +318,9 @@ void lineage_check_state(struct machine *m)
                          node_raft(m->process->node));
     if (!record(m, key_of(m, STATE, applier_index(a), applier_checksum(a)),
                 applier_digest(a))) {
-        SITE_FAIL(m->site,
-                  "R3: n%u has another state at entry %" PRIu64
-                  " than a member with the same log",
-                  m->number, applier_index(a));
+        SCENARIO_FAIL(m->scenario,
+                      "R3: n%u has another state at entry %" PRIu64
+                      " than a member with the same log",
+                      m->number, applier_index(a));
     }
 }

@@ -14,7 +14,7 @@
 #ifndef TESTS_SIM_LINEAGE_H
 #define TESTS_SIM_LINEAGE_H
 
-#include "tests/sim/operator/site.h"
+#include "tests/sim/operator/scenario.h"
 
 struct lineage *lineage_new(void);
 void lineage_free(struct lineage *l);
@@ -22,7 +22,7 @@ void lineage_free(struct lineage *l);
 /* The data directory of m is loaded, and its daemon does not exist yet. */
 void lineage_note_start(struct machine *m);
 /* A disk of the real cluster is rolled back. */
-void lineage_note_rollback(struct site *s);
+void lineage_note_rollback(struct scenario *s);
 /* For struct daemon_config, whose context is the machine. */
 void lineage_observe(void *context, struct node_env *env);
 /* After each input of a running member. */
@@ -31,6 +31,6 @@ void lineage_note_role(struct machine *m);
 void lineage_check_state(struct machine *m);
 /* Returns false if a running member has committed an entry that its leader
  * lacks, although that leader can commit. */
-bool lineage_has_no_conflict(struct site *s);
+bool lineage_has_no_conflict(struct scenario *s);
 
 #endif

@@ -23,29 +23,31 @@
  */
 #define OBSERVATION_US (15 * SECOND_US)
 
-static void pass_time(struct site *s, uint64_t min_s, uint64_t max_s)
+static void pass_time(struct scenario *s, uint64_t min_s, uint64_t max_s)
 {
-    (void)site_wait(s, site_between(s, min_s * SECOND_US, max_s * SECOND_US),
-                    NULL);
+    (void)scenario_wait(
+        s, scenario_between(s, min_s * SECOND_US, max_s * SECOND_US), NULL);
 }
 
 /* Members crash, or lag behind others. */
-static void disturb(struct site *s)
+static void disturb(struct scenario *s)
 {
-    site_disturb(s, site_between(s, 0, 8 * SECOND_US));
+    scenario_disturb(s, scenario_between(s, 0, 8 * SECOND_US));
 }
 
-static unsigned draw_subset(struct site *s, unsigned set)
+static unsigned draw_subset(struct scenario *s, unsigned set)
 {
-    return site_draw_set(s, set, (unsigned)site_between(s, 1, set_size(set)));
+    return scenario_draw_set(s, set,
+                             (unsigned)scenario_between(s, 1, set_size(set)));
 }
 
-static unsigned draw_initial_members(struct site *s)
+static unsigned draw_initial_members(struct scenario *s)
 {
     static const unsigned sizes[] = {1, 1, 2, 2, 3, 3, 3, 5};
 
-    return site_draw_set(s, ALL_MACHINES,
-                         sizes[site_between(s, 0, ARRAY_LENGTH(sizes) - 1)]);
+    return scenario_draw_set(
+        s, ALL_MACHINES,
+        sizes[scenario_between(s, 0, ARRAY_LENGTH(sizes) - 1)]);
 }
 
 static unsigned quorum_of(unsigned set)
@@ -53,32 +55,33 @@ static unsigned quorum_of(unsigned set)
     return set_size(set) / 2 + 1;
 }
 
-static void grow_to(struct site *s, unsigned n)
+static void grow_to(struct scenario *s, unsigned n)
 {
-    while (set_size(s->members) < n && !site_has_failed(s)) {
-        guide_add_member(s, site_draw_machine(s, ALL_MACHINES & ~s->members));
+    while (set_size(s->members) < n && !scenario_has_failed(s)) {
+        guide_add_member(s,
+                         scenario_draw_machine(s, ALL_MACHINES & ~s->members));
     }
 }
 
-static void grow(struct site *s)
+static void grow(struct scenario *s)
 {
-    grow_to(s, (unsigned)site_between(s, 1, MEMBERS_MAX));
+    grow_to(s, (unsigned)scenario_between(s, 1, MEMBERS_MAX));
 }
 
 /* ---- recoveries ---------------------------------------------------------- */
 
 /* A minority of the old cluster is started again with its data. It must serve
  * no client, and must not disturb the new cluster. */
-static void maybe_start_old_members(struct site *s, unsigned set)
+static void maybe_start_old_members(struct scenario *s, unsigned set)
 {
-    if (s->is_changing || site_one_in(s, 2)) {
+    if (s->is_changing || scenario_one_in(s, 2)) {
         return;
     }
-    s->old_members = site_draw_set(s, set, quorum_of(s->members) - 1);
+    s->old_members = scenario_draw_set(s, set, quorum_of(s->members) - 1);
     s->stats.old_members += set_size(s->old_members);
 }
 
-static void stop_other_machines(struct site *s)
+static void stop_other_machines(struct scenario *s)
 {
     FOR_MACHINES (m, s, ALL_MACHINES & ~s->members) {
         pawld_disable(m, false);
@@ -89,10 +92,10 @@ static void stop_other_machines(struct site *s)
  * Force a new cluster on one of the survivors, the old members that still have
  * their data.
  */
-static void force(struct site *s, unsigned survivors)
+static void force(struct scenario *s, unsigned survivors)
 {
-    struct machine *m = site_draw_machine(s, survivors);
-    bool keeps_flag = site_one_in(s, 2);
+    struct machine *m = scenario_draw_machine(s, survivors);
+    bool keeps_flag = scenario_one_in(s, 2);
 
     maybe_start_old_members(s, survivors & ~set_of(m));
     guide_force(s, m);
@@ -106,24 +109,25 @@ static void force(struct site *s, unsigned survivors)
 }
 
 /* Restore a new cluster. survivors may be empty. */
-static void restore(struct site *s, unsigned survivors)
+static void restore(struct scenario *s, unsigned survivors)
 {
     unsigned initial_members = draw_initial_members(s);
 
     maybe_start_old_members(s, survivors & ~initial_members);
-    if (survivors != 0 && site_one_in(s, 2)) {
-        guide_restore_state(s, site_draw_machine(s, survivors),
+    if (survivors != 0 && scenario_one_in(s, 2)) {
+        guide_restore_state(s, scenario_draw_machine(s, survivors),
                             initial_members);
     } else {
-        guide_restore_backup(s, (unsigned)site_between(s, 0, s->n_backups - 1),
+        guide_restore_backup(s,
+                             (unsigned)scenario_between(s, 0, s->n_backups - 1),
                              initial_members);
     }
     grow(s);
 }
 
-static void recover(struct site *s, unsigned survivors)
+static void recover(struct scenario *s, unsigned survivors)
 {
-    if (survivors != 0 && site_one_in(s, 2)) {
+    if (survivors != 0 && scenario_one_in(s, 2)) {
         force(s, survivors);
     } else {
         restore(s, survivors);
@@ -131,7 +135,7 @@ static void recover(struct site *s, unsigned survivors)
 }
 
 /* The operator gives up the cluster, although all members have their data. */
-static void give_up_cluster(struct site *s)
+static void give_up_cluster(struct scenario *s)
 {
     disturb(s);
     recover(s, s->members);
@@ -141,29 +145,29 @@ static void give_up_cluster(struct site *s)
  * The operator gives up the cluster while a member is being added. The new
  * member may be chosen for the recovery, if it has applied a write.
  */
-static void give_up_during_change(struct site *s)
+static void give_up_during_change(struct scenario *s)
 {
     struct machine *m;
 
     if (s->members == ALL_MACHINES) {
         return;
     }
-    m = site_draw_machine(s, ALL_MACHINES & ~s->members);
+    m = scenario_draw_machine(s, ALL_MACHINES & ~s->members);
     s->stats.unfinished_changes++;
     guide_begin_add(s, m);
-    site_disturb(s, site_between(s, 0, SECOND_US));
+    scenario_disturb(s, scenario_between(s, 0, SECOND_US));
     recover(s, m->revision > 1 ? s->members : s->members & ~set_of(m));
 }
 
 /* One member is forced by mistake, while the others are a quorum. They must go
  * on, and the mistake ends when its data directory is emptied. */
-static void force_by_mistake(struct site *s)
+static void force_by_mistake(struct scenario *s)
 {
     struct machine *m;
 
     grow_to(s, 3);
     guide_expect_health(s);
-    m = site_draw_machine(s, s->members);
+    m = scenario_draw_machine(s, s->members);
     TRACE(s->cluster, "the operator forces n%u by mistake", m->number);
     s->stats.wrong_forces++;
     pawld_disable(m, true);
@@ -171,25 +175,25 @@ static void force_by_mistake(struct site *s)
     s->allows_split_brain = true;
     m->forces = m->is_new = true;
     pawld_enable(m);
-    (void)site_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, NULL);
     guide_rejoin(s, m, s->members | set_of(m));
     s->allows_split_brain = false;
 }
 
 /* A backup is restored on one member, while the others are a quorum. That
  * member must not start a cluster of its own. */
-static void restore_by_mistake(struct site *s)
+static void restore_by_mistake(struct scenario *s)
 {
     unsigned initial_members = s->initial_members, all;
     struct machine *m;
 
     grow_to(s, 3);
     guide_expect_health(s);
-    if (site_has_failed(s)) {
+    if (scenario_has_failed(s)) {
         return;
     }
     all = s->members;
-    m = site_draw_machine(s, all);
+    m = scenario_draw_machine(s, all);
     TRACE(s->cluster, "the operator restores n%u by mistake", m->number);
     s->stats.wrong_restores++;
     s->members &= ~set_of(m);
@@ -198,15 +202,16 @@ static void restore_by_mistake(struct site *s)
     pawld_enable(m);
     disturb(s);
     net_heal(&s->cluster->net);
-    (void)site_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, NULL);
     if (!m->is_new) {
-        SITE_FAIL(s, "R2: n%u has started a cluster beside its own", m->number);
+        SCENARIO_FAIL(s, "R2: n%u has started a cluster beside its own",
+                      m->number);
     }
     guide_rejoin(s, m, all);
 }
 
 /* A recent backup has grants that clients still count on. */
-static void restore_new_backup(struct site *s)
+static void restore_new_backup(struct scenario *s)
 {
     guide_save_backup(s);
     pass_time(s, 0, 2);
@@ -214,9 +219,9 @@ static void restore_new_backup(struct site *s)
     grow(s);
 }
 
-static void freeze(struct site *s)
+static void freeze(struct scenario *s)
 {
-    if (site_one_in(s, 3)) {
+    if (scenario_one_in(s, 3)) {
         guide_set_frozen(s, true);
         disturb(s);
         net_heal(&s->cluster->net);
@@ -230,7 +235,7 @@ static void freeze(struct site *s)
 /* ---- wipes --------------------------------------------------------------- */
 
 /* The members that have created the cluster, or were restored. */
-static unsigned find_initial_members(struct site *s)
+static unsigned find_initial_members(struct scenario *s)
 {
     unsigned set = 0;
 
@@ -240,13 +245,13 @@ static unsigned find_initial_members(struct site *s)
     return s->shares_flags ? set & s->initial_members : set;
 }
 
-static unsigned draw_wiped(struct site *s)
+static unsigned draw_wiped(struct scenario *s)
 {
-    switch (site_between(s, 0, 3)) {
+    switch (scenario_between(s, 0, 3)) {
     case 0:
         return draw_subset(s, s->members);
     case 1:
-        return set_of(site_draw_machine(s, s->members));
+        return set_of(scenario_draw_machine(s, s->members));
     default:
         return find_initial_members(s) != 0 ? find_initial_members(s)
                                             : s->members;
@@ -262,7 +267,7 @@ static bool rejoins_by_itself(const struct machine *m, unsigned old,
            (m->initial_cluster & survivors) != 0;
 }
 
-static void start_machines(struct site *s, unsigned set)
+static void start_machines(struct scenario *s, unsigned set)
 {
     FOR_MACHINES (m, s, set) {
         pawld_enable(m);
@@ -271,7 +276,8 @@ static void start_machines(struct site *s, unsigned set)
 
 /* The wiped machines start while the survivors are down, so they may create a
  * cluster and accept writes. The survivors must not stop that cluster then. */
-static void start_unnoticed(struct site *s, unsigned wiped, unsigned survivors)
+static void start_unnoticed(struct scenario *s, unsigned wiped,
+                            unsigned survivors)
 {
     FOR_MACHINES (m, s, survivors) {
         pawld_disable(m, false);
@@ -279,13 +285,13 @@ static void start_unnoticed(struct site *s, unsigned wiped, unsigned survivors)
     s->members = survivors;
     s->allows_split_brain = true;
     start_machines(s, wiped);
-    (void)site_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, NULL);
     start_machines(s, survivors);
-    (void)site_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, NULL);
 }
 
 /* Any set of members is installed again, and started with its old flags. */
-static void wipe(struct site *s)
+static void wipe(struct scenario *s)
 {
     unsigned old = s->members, wiped = draw_wiped(s);
     unsigned survivors = old & ~wiped;
@@ -298,13 +304,13 @@ static void wipe(struct site *s)
         pawld_wipe(m);
         s->members &= rejoins_by_itself(m, old, survivors) ? ~0u : ~set_of(m);
     }
-    (void)site_wait(s, INSTALLATION_US, NULL);
-    if (survivors == 0 || site_one_in(s, 4)) {
+    (void)scenario_wait(s, INSTALLATION_US, NULL);
+    if (survivors == 0 || scenario_one_in(s, 4)) {
         start_unnoticed(s, wiped, survivors);
     } else {
         start_machines(s, wiped);
     }
-    (void)site_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, NULL);
     if (set_size(survivors) < quorum_of(old)) {
         s->members = old;
         recover(s, survivors);
@@ -325,24 +331,24 @@ static void wipe(struct site *s)
 
 /* A member starts from an image that has its key, but no log. The follower of
  * identity.h checks that it gets a new id. */
-static void lose_log(struct site *s)
+static void lose_log(struct scenario *s)
 {
     struct machine *m;
 
     grow_to(s, 3);
     guide_expect_health(s);
-    if (site_has_failed(s)) {
+    if (scenario_has_failed(s)) {
         return;
     }
-    m = site_draw_machine(s, s->members);
+    m = scenario_draw_machine(s, s->members);
     s->stats.lost_logs++;
     pawld_lose_log(m);
     m->initial_cluster |= s->members;
-    (void)site_wait(s, INSTALLATION_US, NULL);
+    (void)scenario_wait(s, INSTALLATION_US, NULL);
     pawld_enable(m);
 }
 
-static bool all_enabled_serve(struct site *s)
+static bool all_enabled_serve(struct scenario *s)
 {
     FOR_MACHINES (m, s, ALL_MACHINES) {
         if (m->is_enabled && !pawld_serves(m)) {
@@ -352,7 +358,7 @@ static bool all_enabled_serve(struct site *s)
     return true;
 }
 
-static void start_empty(struct site *s, unsigned set, unsigned listed)
+static void start_empty(struct scenario *s, unsigned set, unsigned listed)
 {
     FOR_MACHINES (m, s, set) {
         pawld_wipe(m);
@@ -364,9 +370,9 @@ static void start_empty(struct site *s, unsigned set, unsigned listed)
 
 /* The operator wants a new, empty cluster on the same machines. The request
  * must succeed, although most of them have met the last old member. */
-static void start_afresh(struct site *s)
+static void start_afresh(struct scenario *s)
 {
-    unsigned all = s->members, last = set_of(site_draw_machine(s, all));
+    unsigned all = s->members, last = set_of(scenario_draw_machine(s, all));
 
     TRACE(s->cluster, "the operator starts afresh");
     s->stats.fresh_starts++;
@@ -376,13 +382,13 @@ static void start_afresh(struct site *s)
     pass_time(s, 1, 10);
     start_empty(s, last, all);
     guide_request_cluster(s, all);
-    if (!site_wait(s, 4 * OBSERVATION_US, all_enabled_serve)) {
-        SITE_FAIL(s, "R4: a request for a new cluster does not succeed");
+    if (!scenario_wait(s, 4 * OBSERVATION_US, all_enabled_serve)) {
+        SCENARIO_FAIL(s, "R4: a request for a new cluster does not succeed");
     }
     restore(s, 0);
 }
 
-static void shuffle_directories(struct site *s)
+static void shuffle_directories(struct scenario *s)
 {
     if (!directories_shuffle(s)) {
         restore(s, 0);
@@ -392,7 +398,7 @@ static void shuffle_directories(struct site *s)
 /* ---- rollbacks ----------------------------------------------------------- */
 
 /* From now on only these members run. */
-static void run_only(struct site *s, unsigned set)
+static void run_only(struct scenario *s, unsigned set)
 {
     FOR_MACHINES (m, s, s->members & ~set) {
         pawld_disable(m, false);
@@ -404,41 +410,42 @@ static void run_only(struct site *s, unsigned set)
  * Draw a set with m, and in most cases just enough other members for a quorum.
  * Two such sets may have only m in common.
  */
-static unsigned draw_quorum_with(struct site *s, const struct machine *m)
+static unsigned draw_quorum_with(struct scenario *s, const struct machine *m)
 {
     unsigned others = s->members & ~set_of(m);
 
     return set_of(m) |
-           (site_one_in(s, 5)
+           (scenario_one_in(s, 5)
                 ? others
-                : site_draw_set(s, others, quorum_of(s->members) - 1));
+                : scenario_draw_set(s, others, quorum_of(s->members) - 1));
 }
 
 /* All members run, so those with another history than their leader must stop.
  */
-static void expect_conflicts_to_end(struct site *s)
+static void expect_conflicts_to_end(struct scenario *s)
 {
     run_only(s, s->members);
-    (void)site_wait(s, OBSERVATION_US, NULL);
-    if (!site_wait(s, OBSERVATION_US, lineage_has_no_conflict)) {
-        SITE_FAIL(s, "R3: a member runs with another history than its leader");
+    (void)scenario_wait(s, OBSERVATION_US, NULL);
+    if (!scenario_wait(s, OBSERVATION_US, lineage_has_no_conflict)) {
+        SCENARIO_FAIL(s,
+                      "R3: a member runs with another history than its leader");
     }
 }
 
 /* A member forgets votes and acknowledged entries, so two histories may arise.
  * pawl promises only R3, and that a restore ends this. */
-static void roll_back(struct site *s)
+static void roll_back(struct scenario *s)
 {
     struct machine *m;
 
     grow_to(s, 3);
-    m = site_draw_machine(s, s->members);
+    m = scenario_draw_machine(s, s->members);
     s->stats.rollbacks++;
-    run_only(s, site_one_in(s, 4) ? s->members : 0);
+    run_only(s, scenario_one_in(s, 4) ? s->members : 0);
     pawld_take_image(m);
     run_only(s, draw_quorum_with(s, m));
     pass_time(s, 2, 5);
-    run_only(s, site_one_in(s, 4) ? s->members : 0);
+    run_only(s, scenario_one_in(s, 4) ? s->members : 0);
     s->is_rolled_back = true;
     pawld_roll_back(m);
     run_only(s, draw_quorum_with(s, m));
@@ -450,7 +457,7 @@ static void roll_back(struct site *s)
 
 /* All members return from images that were taken one after the other. A quorum
  * starts first. */
-static void roll_back_all(struct site *s)
+static void roll_back_all(struct scenario *s)
 {
     grow_to(s, 3);
     s->stats.rollbacks++;
@@ -463,14 +470,15 @@ static void roll_back_all(struct site *s)
     FOR_MACHINES (m, s, s->members) {
         pawld_roll_back(m);
     }
-    run_only(s, site_draw_set(s, s->members, quorum_of(s->members)));
+    run_only(s, scenario_draw_set(s, s->members, quorum_of(s->members)));
     pass_time(s, 1, 15);
     expect_conflicts_to_end(s);
     restore(s, 0);
 }
 
 /* R2: whatever a member of the set acknowledges now must reach a survivor. */
-static void expect_one_history(struct site *s, unsigned set, unsigned survivors)
+static void expect_one_history(struct scenario *s, unsigned set,
+                               unsigned survivors)
 {
     FOR_MACHINES (m, s, set) {
         if (pawld_serves(m)) {
@@ -480,7 +488,7 @@ static void expect_one_history(struct site *s, unsigned set, unsigned survivors)
 }
 
 /* The machines of the set reach all others, but not each other. */
-static void separate(struct site *s, unsigned set)
+static void separate(struct scenario *s, unsigned set)
 {
     FOR_MACHINES (from, s, set) {
         FOR_MACHINES (to, s, set & ~set_of(from)) {
@@ -491,7 +499,7 @@ static void separate(struct site *s, unsigned set)
 
 /* The cluster grows. Then all of its earlier members are rolled back to a time
  * at which they were a quorum without the new ones, which continue to run. */
-static void roll_back_initial_members(struct site *s)
+static void roll_back_initial_members(struct scenario *s)
 {
     unsigned initial_members = s->members;
 
@@ -500,30 +508,30 @@ static void roll_back_initial_members(struct site *s)
         pawld_take_image(m);
     }
     guide_expect_health(s);
-    grow_to(s,
-            (unsigned)site_between(s, set_size(initial_members) + 1, MACHINES));
+    grow_to(s, (unsigned)scenario_between(s, set_size(initial_members) + 1,
+                                          MACHINES));
     guide_expect_health(s);
     s->is_rolled_back = true;
     FOR_MACHINES (m, s, initial_members) {
         pawld_roll_back(m);
     }
-    (void)site_wait(s, INSTALLATION_US, NULL);
+    (void)scenario_wait(s, INSTALLATION_US, NULL);
     start_machines(s, initial_members);
-    if (site_one_in(s, 2)) { /* the calls come while they have no leader */
+    if (scenario_one_in(s, 2)) { /* the calls come while they have no leader */
         separate(s, initial_members);
-        (void)site_wait(s, OBSERVATION_US, NULL);
+        (void)scenario_wait(s, OBSERVATION_US, NULL);
         net_heal(&s->cluster->net);
     }
-    (void)site_wait(s, OBSERVATION_US, NULL);
+    (void)scenario_wait(s, OBSERVATION_US, NULL);
     expect_one_history(s, initial_members, s->members & ~initial_members);
     restore(s, 0);
 }
 
 /* ---- the run ------------------------------------------------------------- */
 
-bool site_run(struct site *s)
+bool scenario_run(struct scenario *s)
 {
-    static void (*const incidents[])(struct site * s) = {
+    static void (*const incidents[])(struct scenario * s) = {
         give_up_cluster,
         give_up_cluster,
         give_up_during_change,
@@ -545,18 +553,18 @@ bool site_run(struct site *s)
     };
     char text[200];
 
-    site_show(s, text, sizeof text);
+    scenario_show(s, text, sizeof text);
     TRACE(s->cluster, "%s", text);
     guide_bootstrap(s, draw_initial_members(s));
     grow(s);
-    for (uint64_t n = site_between(s, 1, INCIDENTS_MAX);
-         n > 0 && !site_has_failed(s); n--) {
-        if (s->n_backups == 0 || site_one_in(s, 2)) {
+    for (uint64_t n = scenario_between(s, 1, INCIDENTS_MAX);
+         n > 0 && !scenario_has_failed(s); n--) {
+        if (s->n_backups == 0 || scenario_one_in(s, 2)) {
             guide_save_backup(s);
         }
-        incidents[site_between(s, 0, ARRAY_LENGTH(incidents) - 1)](s);
+        incidents[scenario_between(s, 0, ARRAY_LENGTH(incidents) - 1)](s);
         guide_expect_health(s);
         stop_other_machines(s);
     }
-    return !site_has_failed(s);
+    return !scenario_has_failed(s);
 }

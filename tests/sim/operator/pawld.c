@@ -24,22 +24,22 @@ struct command_line {
 
 static const char *peer_url(const struct machine *m)
 {
-    return m->site->cluster->machines[m->number - 1].peer_urls[0];
+    return m->scenario->cluster->machines[m->number - 1].peer_urls[0];
 }
 
 static void add_cluster_flags(struct command_line *line, struct machine *m)
 {
     const char *list = "";
 
-    FOR_MACHINES (other, m->site, m->initial_cluster) {
+    FOR_MACHINES (other, m->scenario, m->initial_cluster) {
         list = arena_printf(&line->arena, "%s,n%u=%s", list, other->number,
                             peer_url(other));
     }
     ADD_FLAG(line, "--initial-cluster=%s", list + 1);
     ADD_FLAG(line, "--initial-cluster-state=%s",
-             m->joins         ? "existing"
-             : m->site->waits ? "wait"
-                              : "new");
+             m->joins             ? "existing"
+             : m->scenario->waits ? "wait"
+                                  : "new");
     ADD_FLAG(line, "--initial-advertise-peer-urls=%s", peer_url(m));
     ADD_FLAG(line, "--listen-peer-urls=%s", peer_url(m));
 }
@@ -48,7 +48,7 @@ static void add_cluster_flags(struct command_line *line, struct machine *m)
 static void parse_flags(struct machine *m, const char *restore_from,
                         bool keeps_revisions)
 {
-    const struct run_options *o = &m->site->cluster->options;
+    const struct run_options *o = &m->scenario->cluster->options;
     struct process *p = m->process;
     struct command_line line = {0};
 
@@ -83,12 +83,12 @@ static void parse_flags(struct machine *m, const char *restore_from,
 
 static void note_exit(struct machine *m, const char *why)
 {
-    struct site *s = m->site;
+    struct scenario *s = m->scenario;
 
     TRACE(s->cluster, "n%u exits: %s", m->number, why);
     if ((s->members & set_of(m)) && !s->is_rolled_back) {
-        SITE_FAIL(s, "R4: n%u should be a member, and exits: %s", m->number,
-                  why);
+        SCENARIO_FAIL(s, "R4: n%u should be a member, and exits: %s", m->number,
+                      why);
     }
 }
 
@@ -114,8 +114,8 @@ static void on_state_damaged(void *context, const char *why)
     struct machine *m = context;
 
     if (!m->process->dying) { /* all reads of a killed process fail */
-        SITE_FAIL(m->site, "R4: n%u reports a damaged state.db: %s", m->number,
-                  why);
+        SCENARIO_FAIL(m->scenario, "R4: n%u reports a damaged state.db: %s",
+                      m->number, why);
     }
 }
 
@@ -123,7 +123,7 @@ static void on_state_damaged(void *context, const char *why)
 
 static void note_cluster(struct machine *m)
 {
-    struct site *s = m->site;
+    struct scenario *s = m->scenario;
     uint64_t id = m->process->flags.cluster_id;
 
     TRACE(s->cluster, "n%u starts as member %" PRIx64 " of cluster %" PRIx64,
@@ -136,10 +136,10 @@ static void note_cluster(struct machine *m)
         validate_locks_start(s->locks_validator,
                              m->process->start->dir.applier);
     } else if (id != s->cluster_id) {
-        SITE_FAIL(s,
-                  "R2: n%u should be a member of cluster %" PRIx64
-                  ", and starts in cluster %" PRIx64,
-                  m->number, s->cluster_id, id);
+        SCENARIO_FAIL(s,
+                      "R2: n%u should be a member of cluster %" PRIx64
+                      ", and starts in cluster %" PRIx64,
+                      m->number, s->cluster_id, id);
     }
 }
 
@@ -152,8 +152,8 @@ static void begin(struct machine *m)
     validate_identity_run(p, m->is_new && m->forces);
     note_cluster(m);
     lineage_note_start(m);
-    if (m->is_new && m->forces && (m->site->members & set_of(m))) {
-        users_note_forced_data(m->site, &p->start->dir);
+    if (m->is_new && m->forces && (m->scenario->members & set_of(m))) {
+        users_note_forced_data(m->scenario, &p->start->dir);
     }
     m->is_new = false;
     m->led_term = 0;
@@ -181,8 +181,8 @@ static void continue_start(struct machine *m)
     }
     if (disk_stopped(p->disk)) {
         TRACE(p->cluster, "n%u crashes during its start", m->number);
-        m->site->stats.interrupted_starts++;
-        process_end(p, site_one_in(m->site, 2));
+        m->scenario->stats.interrupted_starts++;
+        process_end(p, scenario_one_in(m->scenario, 2));
     } else if (status == START_WAITING) {
         process_schedule_tick(p);
     } else if (status == START_READY) {
@@ -213,11 +213,11 @@ static void start(struct machine *m)
     config.incarnation = p->incarnation = rng_next(&p->cluster->rng) | 1;
     config.loop = p->loop = calls_loop(p);
     config.members = p->server = rpc_server_new(p->loop, &limits);
-    config.trust = p->trust = trust_new(NULL, &p->key, m->site->has_ca);
+    config.trust = p->trust = trust_new(NULL, &p->key, m->scenario->has_ca);
     p->start = start_new(&config);
-    if (m->site->has_faults &&
+    if (m->scenario->has_faults &&
         cluster_chance(p->cluster, p->cluster->options.start_crash)) {
-        disk_stop_at(p->disk, site_between(m->site, 1, 600));
+        disk_stop_at(p->disk, scenario_between(m->scenario, 1, 600));
     }
     continue_start(m);
     threads_enter(NULL);
@@ -236,9 +236,9 @@ void pawld_enable(struct machine *m)
 void pawld_kill(struct machine *m)
 {
     if (process_is_running(m->process)) {
-        bool power_failure = site_one_in(m->site, 2);
+        bool power_failure = scenario_one_in(m->scenario, 2);
 
-        TRACE(m->site->cluster, "n%u %s", m->number,
+        TRACE(m->scenario->cluster, "n%u %s", m->number,
               power_failure ? "loses power" : "is killed");
         process_kill(m->process, power_failure);
     }
@@ -248,7 +248,7 @@ void pawld_disable(struct machine *m, bool is_clean)
 {
     m->is_enabled = false;
     if (is_clean && process_is_up(m->process)) {
-        TRACE(m->site->cluster, "n%u gets SIGTERM", m->number);
+        TRACE(m->scenario->cluster, "n%u gets SIGTERM", m->number);
         process_stop(m->process);
     }
     pawld_kill(m);
@@ -257,7 +257,7 @@ void pawld_disable(struct machine *m, bool is_clean)
 void pawld_wipe(struct machine *m)
 {
     pawld_disable(m, false);
-    TRACE(m->site->cluster, "n%u gets an empty disk", m->number);
+    TRACE(m->scenario->cluster, "n%u gets an empty disk", m->number);
     process_clean(m->process);
     m->is_new = true;
     m->is_rejected = false;
@@ -285,7 +285,7 @@ void pawld_init(struct machine *m)
     struct process *p = m->process;
 
     TRACE(p->cluster, "the operator runs pawld --init on n%u", m->number);
-    m->site->stats.inits++;
+    m->scenario->stats.inits++;
     threads_enter(p);
     ASSERT(markers_write_init(p->root) == NULL);
     threads_enter(NULL);
@@ -306,8 +306,8 @@ void pawld_restore(struct machine *m, const char *path, bool keeps_revisions)
     threads_enter(p);
     parse_flags(m, path, keeps_revisions);
     if (!threads_try(p, restore, &p->flags)) {
-        SITE_FAIL(m->site, "R4: the restore on n%u fails: %s", m->number,
-                  p->exit_message);
+        SCENARIO_FAIL(m->scenario, "R4: the restore on n%u fails: %s",
+                      m->number, p->exit_message);
     }
     threads_enter(NULL);
 }
@@ -315,9 +315,10 @@ void pawld_restore(struct machine *m, const char *path, bool keeps_revisions)
 void pawld_take_image(struct machine *m)
 {
     pawld_kill(m);
-    TRACE(m->site->cluster, "the disk of n%u is copied", m->number);
+    TRACE(m->scenario->cluster, "the disk of n%u is copied", m->number);
     disk_free(m->image);
-    m->image = disk_clone(m->process->disk, rng_next(&m->site->cluster->rng));
+    m->image =
+        disk_clone(m->process->disk, rng_next(&m->scenario->cluster->rng));
 }
 
 /* Returns the disk that m had. */
@@ -341,7 +342,7 @@ void pawld_roll_back(struct machine *m)
 
     pawld_disable(m, false);
     TRACE(p->cluster, "the disk of n%u is rolled back to its copy", m->number);
-    lineage_note_rollback(m->site);
+    lineage_note_rollback(m->scenario);
     disk_free(replace_disk(m, m->image));
     m->image = NULL;
     validate_identity_roll_back(p);
@@ -354,7 +355,7 @@ static struct disk *empty_disk(struct cluster *c)
 
 void pawld_exchange(struct machine *m, struct data_directory *other)
 {
-    struct cluster *c = m->site->cluster;
+    struct cluster *c = m->scenario->cluster;
     struct data_directory next = *other;
 
     TRACE(c, "n%u puts its directory aside, and gets %s", m->number,
@@ -376,10 +377,10 @@ void pawld_swap_disks(struct machine *a, struct machine *b)
 
     pawld_disable(a, true);
     pawld_disable(b, true);
-    TRACE(a->site->cluster, "n%u and n%u swap their disks", a->number,
+    TRACE(a->scenario->cluster, "n%u and n%u swap their disks", a->number,
           b->number);
     /* An empty disk stands in, because a disk is mounted only once. */
-    of_a = replace_disk(a, empty_disk(a->site->cluster));
+    of_a = replace_disk(a, empty_disk(a->scenario->cluster));
     disk_free(replace_disk(a, replace_disk(b, of_a)));
 }
 
@@ -409,10 +410,10 @@ static void tick(struct machine *m)
     if (refusal == PEERS_SPLIT_BRAIN) {
         validate_identity_stop(p);
         m->is_rejected = true;
-        m->site->stats.history_conflicts +=
+        m->scenario->stats.history_conflicts +=
             raft_has_history_conflict(node_raft(p->node));
     }
-    m->site->stats.rejections += refusal != PEERS_REMOVED;
+    m->scenario->stats.rejections += refusal != PEERS_REMOVED;
     note_exit(m, refusal == PEERS_REMOVED ? "it was removed"
                                           : "another member rejects it");
     process_stop(p);

@@ -1,12 +1,12 @@
 /*
  * pawld.h - pawld on one machine, with the steps of server/daemon/main.c: it
  * parses a command line, restores or starts, runs, and exits. The process of a
- * machine in site.members must never exit by itself.
+ * machine in scenario.members must never exit by itself.
  */
 #ifndef TESTS_SIM_PAWLD_H
 #define TESTS_SIM_PAWLD_H
 
-#include "tests/sim/operator/site.h"
+#include "tests/sim/operator/scenario.h"
 
 /* Start pawld now, and again whenever it has ended. */
 void pawld_enable(struct machine *m);

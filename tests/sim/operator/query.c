@@ -10,7 +10,7 @@
 
 #define OPERATOR_TIMEOUT_US (10 * SECOND_US)
 
-struct machine *query_draw_machine(struct site *s, unsigned set)
+struct machine *query_draw_machine(struct scenario *s, unsigned set)
 {
     unsigned serving = 0;
 
@@ -20,19 +20,19 @@ struct machine *query_draw_machine(struct site *s, unsigned set)
 
         serving |= pawld_serves(m) && !is_avoided ? set_of(m) : 0;
     }
-    return serving != 0 ? site_draw_machine(s, serving) : NULL;
+    return serving != 0 ? scenario_draw_machine(s, serving) : NULL;
 }
 
 bool query_is_of_real_cluster(const struct query *q)
 {
-    return q->cluster_id == q->machine->site->cluster_id;
+    return q->cluster_id == q->machine->scenario->cluster_id;
 }
 
 static void ended(struct client_call *a, enum grpc_code code, const char *text,
                   const uint8_t *reply, size_t size)
 {
     struct query *q = (struct query *)a;
-    struct site *s = q->machine->site;
+    struct scenario *s = q->machine->scenario;
 
     (void)text;
     q->status = a->status;
@@ -41,10 +41,11 @@ static void ended(struct client_call *a, enum grpc_code code, const char *text,
                                                 size, reply);
         ASSERT(q->response != NULL);
         if (!query_is_of_real_cluster(q) && !s->allows_split_brain) {
-            SITE_FAIL(s,
-                      "R2: n%u serves cluster %" PRIx64
-                      ", although members of cluster %" PRIx64 " can reach it",
-                      q->machine->number, q->cluster_id, s->cluster_id);
+            SCENARIO_FAIL(s,
+                          "R2: n%u serves cluster %" PRIx64
+                          ", although members of cluster %" PRIx64
+                          " can reach it",
+                          q->machine->number, q->cluster_id, s->cluster_id);
         }
     }
     if (q->done != NULL) {
@@ -86,11 +87,11 @@ void query_send(struct query *q, struct machine *m, const char *path,
     arena_init(&q->arena);
     q->client_call.done = ended;
     q->machine = m;
-    q->sent_us = cluster_now(m->site->cluster);
+    q->sent_us = cluster_now(m->scenario->cluster);
     q->cluster_id = pawld_cluster_id(m);
     q->type = type;
     q->status = ST_OK;
-    m->site->has_written_elsewhere |= !query_is_of_real_cluster(q);
+    m->scenario->has_written_elsewhere |= !query_is_of_real_cluster(q);
     pawld_run(m, send_request, &(struct sending){q, path, request});
 }
 
@@ -122,11 +123,11 @@ void query_release(struct query *q)
 
 bool query_wait(struct query *q)
 {
-    struct site *s = q->machine->site;
+    struct scenario *s = q->machine->scenario;
 
-    while (query_is_open(q) && !site_has_failed(s) &&
+    while (query_is_open(q) && !scenario_has_failed(s) &&
            cluster_now(s->cluster) < q->sent_us + OPERATOR_TIMEOUT_US) {
-        (void)site_wait(s, 1, NULL);
+        (void)scenario_wait(s, 1, NULL);
     }
     query_cancel(q);
     return q->response != NULL;

@@ -6,7 +6,7 @@
 #define TESTS_SIM_QUERY_H
 
 #include "etcd/rpc.pb-c.h"
-#include "tests/sim/operator/site.h"
+#include "tests/sim/operator/scenario.h"
 
 /* Zero-initialised before its first use. */
 struct query {
@@ -29,7 +29,7 @@ struct query {
  * Draw a machine of the set that accepts clients. Returns NULL if there is
  * none.
  */
-struct machine *query_draw_machine(struct site *s, unsigned set);
+struct machine *query_draw_machine(struct scenario *s, unsigned set);
 
 /*
  * Send a request to m, which must accept clients. q must not be open. type is

@@ -67,12 +67,12 @@ struct users {
     unsigned granted_locks; /* bit: lock */
 };
 
-static struct site *site_of(const struct query *q)
+static struct scenario *scenario_of(const struct query *q)
 {
-    return q->machine->site;
+    return q->machine->scenario;
 }
 
-static uint64_t now_us(const struct site *s)
+static uint64_t now_us(const struct scenario *s)
 {
     return cluster_now(s->cluster);
 }
@@ -88,7 +88,7 @@ static void on_put(struct query *q)
 {
     const struct writer *w = (struct writer *)q;
     const Etcdserverpb__PutResponse *rs = q->response;
-    struct site *s = site_of(q);
+    struct scenario *s = scenario_of(q);
     struct users *u = s->users;
     int64_t revision;
 
@@ -99,14 +99,14 @@ static void on_put(struct query *q)
     TRACE(s->cluster, "n%u puts w/%zu at revision %" PRId64, q->machine->number,
           w->number, revision);
     if (revision <= w->floor && !s->is_rolled_back) {
-        SITE_FAIL(s,
-                  "R1: a put at n%u has revision %" PRId64
-                  ", and an earlier one had %" PRId64,
-                  q->machine->number, revision, w->floor);
+        SCENARIO_FAIL(s,
+                      "R1: a put at n%u has revision %" PRId64
+                      ", and an earlier one had %" PRId64,
+                      q->machine->number, revision, w->floor);
     }
     if (w->must_fail) {
-        SITE_FAIL(s, "R4: n%u accepts a put in a frozen cluster",
-                  q->machine->number);
+        SCENARIO_FAIL(s, "R4: n%u accepts a put in a frozen cluster",
+                      q->machine->number);
     }
     u->writes[w->number].revision = revision;
     u->writes[w->number].is_promised = true;
@@ -118,7 +118,7 @@ static void on_put(struct query *q)
 /* The value of a write: its number, and in runs with a small cache enough
  * spaces to make it a long value. */
 #define VALUE_BYTES 600
-static struct slice value_of(const struct site *s, size_t number,
+static struct slice value_of(const struct scenario *s, size_t number,
                              char text[VALUE_BYTES])
 {
     int width = s->cluster->options.cache_bytes > 0 ? VALUE_BYTES - 1 : 1;
@@ -138,7 +138,7 @@ static void put(struct users *u, struct writer *w, struct machine *m)
     ARRAY_PUSH(u->writes, u->n_writes, u->writes_capacity, (struct write){0});
     (void)snprintf(key, sizeof key, "w/%zu", w->number);
     rq.key = bytes_of_text(key);
-    rq.value = bytes_of(value_of(m->site, w->number, value));
+    rq.value = bytes_of(value_of(m->scenario, w->number, value));
     w->query.done = on_put;
     query_send(&w->query, m, "/etcdserverpb.KV/Put", &rq.base,
                &etcdserverpb__put_response__descriptor);
@@ -146,7 +146,7 @@ static void put(struct users *u, struct writer *w, struct machine *m)
 
 /* ---- lockers: responses -------------------------------------------------- */
 
-static bool counts_on_lock(const struct site *s, const struct locker *l)
+static bool counts_on_lock(const struct scenario *s, const struct locker *l)
 {
     return l->state == HOLDING && !l->is_refused && now_us(s) < l->expiry_us;
 }
@@ -160,13 +160,13 @@ static void on_lease(struct query *q)
         l->state = LEASED;
         l->lease = rs->id;
         l->expiry_us = q->sent_us + (uint64_t)rs->ttl * SECOND_US;
-        l->recoveries = site_of(q)->users->recoveries;
+        l->recoveries = scenario_of(q)->users->recoveries;
         l->is_refused = l->is_cut_off = false;
-        l->is_exempt = site_of(q)->is_rolled_back;
+        l->is_exempt = scenario_of(q)->is_rolled_back;
     }
 }
 
-static void check_grant(struct site *s, const struct locker *l)
+static void check_grant(struct scenario *s, const struct locker *l)
 {
     const struct users *u = s->users;
     char name[16];
@@ -176,19 +176,19 @@ static void check_grant(struct site *s, const struct locker *l)
     for (const struct locker *o = u->lockers; o < u->lockers + LOCKERS; o++) {
         if (o != l && o->lock == l->lock && counts_on_lock(s, o) &&
             !o->is_exempt) {
-            SITE_FAIL(s,
-                      "R1: client %u gets lock %u with token %" PRId64
-                      ", and client %u counts on it for %" PRIu64
-                      " ms more, with token %" PRId64,
-                      l->number, l->lock, l->token, o->number,
-                      (o->expiry_us - now_us(s)) / 1000, o->token);
+            SCENARIO_FAIL(s,
+                          "R1: client %u gets lock %u with token %" PRId64
+                          ", and client %u counts on it for %" PRIu64
+                          " ms more, with token %" PRId64,
+                          l->number, l->lock, l->token, o->number,
+                          (o->expiry_us - now_us(s)) / 1000, o->token);
         }
     }
     if (l->token <= u->tokens[l->lock]) {
-        SITE_FAIL(s,
-                  "R1: client %u gets lock %u with token %" PRId64
-                  ", and an earlier grant had %" PRId64,
-                  l->number, l->lock, l->token, u->tokens[l->lock]);
+        SCENARIO_FAIL(s,
+                      "R1: client %u gets lock %u with token %" PRId64
+                      ", and an earlier grant had %" PRId64,
+                      l->number, l->lock, l->token, u->tokens[l->lock]);
     }
 }
 
@@ -196,7 +196,7 @@ static void on_acquire(struct query *q)
 {
     struct locker *l = (struct locker *)q;
     const Pawl__V1__AcquireResponse *rs = q->response;
-    struct site *s = site_of(q);
+    struct scenario *s = scenario_of(q);
     struct users *u = s->users;
 
     if (rs == NULL || !rs->acquired || !query_is_of_real_cluster(q) ||
@@ -205,7 +205,7 @@ static void on_acquire(struct query *q)
     }
     l->state = HOLDING;
     l->token = rs->token;
-    l->leaves_us = now_us(s) + site_between(s, 0, 10 * SECOND_US);
+    l->leaves_us = now_us(s) + scenario_between(s, 0, 10 * SECOND_US);
     l->is_exempt |= s->is_rolled_back;
     (void)snprintf(l->key, sizeof l->key, "%.*s", (int)rs->key.len,
                    (const char *)rs->key.data);
@@ -225,20 +225,21 @@ static void on_acquire(struct query *q)
  * token. */
 static void check_verdict(struct locker *l, bool is_accepted, const char *what)
 {
-    struct site *s = site_of(&l->query);
+    struct scenario *s = scenario_of(&l->query);
     bool is_old = l->recoveries != s->users->recoveries;
 
     TRACE(s->cluster, "n%u %s the %s of client %u", l->query.machine->number,
           is_accepted ? "accepts" : "refuses", what, l->number);
     if (is_accepted && is_old) {
-        SITE_FAIL(s,
-                  "R1: n%u accepts the %s of client %u, whose grant is from "
-                  "before the recovery",
-                  l->query.machine->number, what, l->number);
+        SCENARIO_FAIL(
+            s,
+            "R1: n%u accepts the %s of client %u, whose grant is from "
+            "before the recovery",
+            l->query.machine->number, what, l->number);
     }
     if (!is_accepted && !is_old && counts_on_lock(s, l) && !s->is_rolled_back) {
-        SITE_FAIL(s, "R1: n%u refuses the %s of client %u, which holds %s",
-                  l->query.machine->number, what, l->number, l->key);
+        SCENARIO_FAIL(s, "R1: n%u refuses the %s of client %u, which holds %s",
+                      l->query.machine->number, what, l->number, l->key);
     }
     s->stats.old_tokens_refused += is_old;
     l->is_refused |= !is_accepted;
@@ -251,7 +252,7 @@ static void on_renewal(struct query *q)
 
     if (rs != NULL && query_is_of_real_cluster(q)) {
         check_verdict(l, rs->ttl > 0, "renewal");
-        if (rs->ttl > 0 && counts_on_lock(site_of(q), l)) {
+        if (rs->ttl > 0 && counts_on_lock(scenario_of(q), l)) {
             l->expiry_us = q->sent_us + (uint64_t)rs->ttl * SECOND_US;
         }
     }
@@ -271,10 +272,10 @@ static void grant_lease(struct locker *l, struct machine *m)
 {
     Etcdserverpb__LeaseGrantRequest rq =
         ETCDSERVERPB__LEASE_GRANT_REQUEST__INIT;
-    struct site *s = m->site;
+    struct scenario *s = m->scenario;
 
-    rq.ttl =
-        (int64_t)site_between(s, 3, (uint64_t)s->cluster->options.ttl_max_s);
+    rq.ttl = (int64_t)scenario_between(s, 3,
+                                       (uint64_t)s->cluster->options.ttl_max_s);
     l->query.done = on_lease;
     query_send(&l->query, m, "/etcdserverpb.Lease/LeaseGrant", &rq.base,
                &etcdserverpb__lease_grant_response__descriptor);
@@ -289,7 +290,7 @@ static void acquire(struct locker *l, struct machine *m)
     (void)snprintf(name, sizeof name, "lock%u", l->lock);
     rq.name = bytes_of_text(name);
     rq.lease = l->lease;
-    rq.try_only = site_one_in(m->site, 2);
+    rq.try_only = scenario_one_in(m->scenario, 2);
     l->state = LEAVING; /* unless it gets the lock */
     l->query.done = on_acquire;
     query_send(&l->query, m, "/pawl.v1.Lock/Acquire", &rq.base,
@@ -342,14 +343,15 @@ static void revoke(struct locker *l, struct machine *m)
  */
 static void hold(struct locker *l, struct machine *m)
 {
-    struct site *s = m->site;
+    struct scenario *s = m->scenario;
 
     if (l->is_cut_off && now_us(s) < l->expiry_us) {
         return;
     }
-    if (counts_on_lock(s, l) ? now_us(s) >= l->leaves_us : site_one_in(s, 4)) {
+    if (counts_on_lock(s, l) ? now_us(s) >= l->leaves_us
+                             : scenario_one_in(s, 4)) {
         l->state = LEAVING;
-    } else if (site_one_in(s, 2)) {
+    } else if (scenario_one_in(s, 2)) {
         renew(l, m);
     } else {
         put_with_token(l, m);
@@ -377,13 +379,13 @@ static void continue_locking(struct locker *l, struct machine *m)
 
 /* ---- all clients --------------------------------------------------------- */
 
-static void wake_later(struct site *s, unsigned client)
+static void wake_later(struct scenario *s, unsigned client)
 {
     cluster_put(s->cluster, EVENT_CLIENT, client,
-                site_between(s, 1, s->cluster->options.think_us), 0, 0);
+                scenario_between(s, 1, s->cluster->options.think_us), 0, 0);
 }
 
-struct users *users_new(struct site *s)
+struct users *users_new(struct scenario *s)
 {
     struct users *u = mem_alloc(1, sizeof *u);
 
@@ -412,7 +414,7 @@ void users_free(struct users *u)
     free(u);
 }
 
-void users_wake(struct site *s, unsigned client)
+void users_wake(struct scenario *s, unsigned client)
 {
     struct users *u = s->users;
     struct query *q = query_of(u, client);
@@ -433,7 +435,7 @@ void users_wake(struct site *s, unsigned client)
 
 /* ---- what the operator has done ------------------------------------------ */
 
-void users_note_backup(struct site *s, unsigned backup)
+void users_note_backup(struct scenario *s, unsigned backup)
 {
     struct users *u = s->users;
 
@@ -443,13 +445,13 @@ void users_note_backup(struct site *s, unsigned backup)
     }
 }
 
-static void set_promise(struct site *s, struct write *w, bool is_promised)
+static void set_promise(struct scenario *s, struct write *w, bool is_promised)
 {
     s->stats.lost_writes += w->is_promised && !is_promised;
     w->is_promised = is_promised;
 }
 
-void users_promise_backup(struct site *s, unsigned backup)
+void users_promise_backup(struct scenario *s, unsigned backup)
 {
     struct users *u = s->users;
 
@@ -458,7 +460,7 @@ void users_promise_backup(struct site *s, unsigned backup)
     }
 }
 
-void users_promise_revision(struct site *s, int64_t revision)
+void users_promise_revision(struct scenario *s, int64_t revision)
 {
     struct users *u = s->users;
 
@@ -471,18 +473,18 @@ void users_promise_revision(struct site *s, int64_t revision)
  * A holder that reaches the new cluster learns at once that its lock is lost.
  * Only holders that do not are a danger, so half of all holders are cut off.
  */
-void users_note_recovery(struct site *s)
+void users_note_recovery(struct scenario *s)
 {
     struct users *u = s->users;
 
     u->recoveries++;
     validate_locks_stop(s->locks_validator);
     for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
-        l->is_cut_off |= site_one_in(s, 2);
+        l->is_cut_off |= scenario_one_in(s, 2);
     }
 }
 
-static void note_grant(struct site *s, struct locker *l, bool is_in_data)
+static void note_grant(struct scenario *s, struct locker *l, bool is_in_data)
 {
     if (counts_on_lock(s, l) && !l->is_exempt) {
         TRACE(s->cluster, "the recovered data %s %s",
@@ -494,7 +496,7 @@ static void note_grant(struct site *s, struct locker *l, bool is_in_data)
 }
 
 /* A token is the revision that has created the key. */
-void users_note_restored_data(struct site *s, int64_t revision)
+void users_note_restored_data(struct scenario *s, int64_t revision)
 {
     struct users *u = s->users;
 
@@ -526,7 +528,7 @@ static bool has_acquire(const struct raft_store_content *log, int64_t lease)
     return found;
 }
 
-void users_note_forced_data(struct site *s, const struct datadir *d)
+void users_note_forced_data(struct scenario *s, const struct datadir *d)
 {
     struct users *u = s->users;
     int64_t revision = kv_revision(applier_kv(d->applier));
@@ -537,7 +539,7 @@ void users_note_forced_data(struct site *s, const struct datadir *d)
     }
 }
 
-void users_note_migration(struct site *s)
+void users_note_migration(struct scenario *s)
 {
     struct users *u = s->users;
 
@@ -546,7 +548,7 @@ void users_note_migration(struct site *s)
     }
 }
 
-void users_note_frozen(struct site *s, bool is_frozen)
+void users_note_frozen(struct scenario *s, bool is_frozen)
 {
     s->users->is_frozen = is_frozen;
     for (unsigned i = 0; i < WRITERS; i++) {
@@ -556,9 +558,9 @@ void users_note_frozen(struct site *s, bool is_frozen)
 
 /* ---- checks -------------------------------------------------------------- */
 
-bool users_rely_on(void *site, int64_t lease, int64_t token)
+bool users_rely_on(void *scenario, int64_t lease, int64_t token)
 {
-    const struct site *s = site;
+    const struct scenario *s = scenario;
     const struct users *u = s->users;
 
     for (const struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
@@ -570,13 +572,13 @@ bool users_rely_on(void *site, int64_t lease, int64_t token)
     return false;
 }
 
-void users_expect_progress(struct site *s)
+void users_expect_progress(struct scenario *s)
 {
     s->users->has_written = false;
     s->users->granted_locks = 0;
 }
 
-bool users_have_progressed(struct site *s)
+bool users_have_progressed(struct scenario *s)
 {
     return s->users->has_written &&
            s->users->granted_locks == (1u << LOCKS) - 1;
@@ -590,7 +592,7 @@ static void compare_writes(struct machine *m,
                            const Etcdserverpb__RangeResponse *rs, size_t n,
                            int64_t newest)
 {
-    struct site *s = m->site;
+    struct scenario *s = m->scenario;
     const struct write *writes = s->users->writes;
     int64_t *found = mem_alloc(s->users->n_writes + 1, sizeof *found);
 
@@ -605,7 +607,8 @@ static void compare_writes(struct machine *m,
         found[number] = rs->kvs[i]->mod_revision;
         if (!slice_equal(slice_of(rs->kvs[i]->value),
                          value_of(s, number, value))) {
-            SITE_FAIL(s, "R4: n%u has a wrong value for %s", m->number, key);
+            SCENARIO_FAIL(s, "R4: n%u has a wrong value for %s", m->number,
+                          key);
         }
     }
     for (size_t i = 0; i < n; i++) {
@@ -614,16 +617,16 @@ static void compare_writes(struct machine *m,
         }
         s->stats.checked_writes++;
         if (found[i] != writes[i].revision) {
-            SITE_FAIL(s,
-                      "R4: n%u should have w/%zu with revision %" PRId64
-                      ", and has %" PRId64 " (0: none)",
-                      m->number, i, writes[i].revision, found[i]);
+            SCENARIO_FAIL(s,
+                          "R4: n%u should have w/%zu with revision %" PRId64
+                          ", and has %" PRId64 " (0: none)",
+                          m->number, i, writes[i].revision, found[i]);
         }
     }
     free(found);
 }
 
-bool users_check_writes(struct site *s, struct machine *m)
+bool users_check_writes(struct scenario *s, struct machine *m)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     size_t n = s->users->n_writes;
@@ -646,7 +649,7 @@ bool users_check_writes(struct site *s, struct machine *m)
 void users_check_replication(struct machine *m, unsigned set)
 {
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
-    struct site *s = m->site;
+    struct scenario *s = m->scenario;
     struct query q = {0};
     struct kv_change pair;
     bool is_missing;
@@ -658,16 +661,16 @@ void users_check_replication(struct machine *m, unsigned set)
                &etcdserverpb__put_response__descriptor);
     is_missing = query_wait(&q);
     query_release(&q);
-    (void)site_wait(s, is_missing ? 5 * SECOND_US : 0, NULL);
+    (void)scenario_wait(s, is_missing ? 5 * SECOND_US : 0, NULL);
     FOR_MACHINES (other, s, set) {
         is_missing &= !process_is_up(other->process) ||
                       !kv_get(applier_kv(other->process->applier),
                               slice_of_text(key), &pair);
     }
     if (is_missing) {
-        SITE_FAIL(s,
-                  "R2: n%u was rolled back and accepts writes of its own, "
-                  "although the newer members can reach it",
-                  m->number);
+        SCENARIO_FAIL(s,
+                      "R2: n%u was rolled back and accepts writes of its own, "
+                      "although the newer members can reach it",
+                      m->number);
     }
 }

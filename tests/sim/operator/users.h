@@ -14,50 +14,50 @@
 
 #include "tests/sim/operator/query.h"
 
-struct users *users_new(struct site *s);
+struct users *users_new(struct scenario *s);
 void users_free(struct users *u); /* no process runs */
 
 /* EVENT_CLIENT. */
-void users_wake(struct site *s, unsigned client);
+void users_wake(struct scenario *s, unsigned client);
 
 /* ---- what the operator has done ------------------------------------------ */
 
 /* The backup with this number, below 32, is requested now. */
-void users_note_backup(struct site *s, unsigned backup);
+void users_note_backup(struct scenario *s, unsigned backup);
 /* From now on the cluster must have only the writes that were promised when
  * that backup was requested; or only those up to a revision. */
-void users_promise_backup(struct site *s, unsigned backup);
-void users_promise_revision(struct site *s, int64_t revision);
+void users_promise_backup(struct scenario *s, unsigned backup);
+void users_promise_revision(struct scenario *s, int64_t revision);
 
 /* The old cluster is stopped, and a recovery begins. */
-void users_note_recovery(struct site *s);
+void users_note_recovery(struct scenario *s);
 /*
  * The recovered data ends at this revision, so later grants cannot be
  * protected.
  */
-void users_note_restored_data(struct site *s, int64_t revision);
+void users_note_restored_data(struct scenario *s, int64_t revision);
 /*
  * Like users_note_restored_data(), for a data directory that was just forced
  * and is loaded.
  */
-void users_note_forced_data(struct site *s, const struct datadir *d);
+void users_note_forced_data(struct scenario *s, const struct datadir *d);
 /* The frozen cluster is stopped, and is restored with --keep-revisions. */
-void users_note_migration(struct site *s);
+void users_note_migration(struct scenario *s);
 /* While is_frozen is true, no write that is sent may succeed. */
-void users_note_frozen(struct site *s, bool is_frozen);
+void users_note_frozen(struct scenario *s, bool is_frozen);
 
 /* ---- checks -------------------------------------------------------------- */
 
 /* For struct locks_validator_config. */
-bool users_rely_on(void *site, int64_t lease, int64_t token);
+bool users_rely_on(void *scenario, int64_t lease, int64_t token);
 
 /* From now on users_have_progressed() waits for a write, and for a grant of
  * each lock. */
-void users_expect_progress(struct site *s);
-bool users_have_progressed(struct site *s);
+void users_expect_progress(struct scenario *s);
+bool users_have_progressed(struct scenario *s);
 
 /* Read all keys at m, and compare them. Returns false if the read failed. */
-bool users_check_writes(struct site *s, struct machine *m);
+bool users_check_writes(struct scenario *s, struct machine *m);
 /* R2: put a key at m. If that succeeds, a member of the set must get it. */
 void users_check_replication(struct machine *m, unsigned set);
 

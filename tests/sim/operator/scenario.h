@@ -1,16 +1,16 @@
 /*
- * site.h - the target "operator": a few machines, the clusters that run on them
- * one after the other, and an operator who recovers them. See README.md.
+ * scenario.h - the target "operator": a few machines, the clusters that run on
+ * them one after the other, and an operator who recovers them. See README.md.
  *
- *     site_new()    draws the options of the run from the seed
- *     site_run()    the operator's actions (operator.c), to the end
- *     site_free()
+ *     scenario_new()    draws the options of the run from the seed
+ *     scenario_run()    the operator's actions (operator.c), to the end
+ *     scenario_free()
  *
  * Time, network, disks and processes are those of a struct cluster. Its clients
  * and oracles are not used, because they assume a single history.
  */
-#ifndef TESTS_SIM_SITE_H
-#define TESTS_SIM_SITE_H
+#ifndef TESTS_SIM_SCENARIO_H
+#define TESTS_SIM_SCENARIO_H
 
 #include "tests/sim/node/cluster.h"
 
@@ -22,9 +22,9 @@
 #define MACHINE_BIT(slot) (1u << (slot))
 #define ALL_MACHINES (MACHINE_BIT(MACHINES) - 1)
 
-#define SITE_FAIL(s, ...) oracle_fail(&(s)->cluster->oracle, __VA_ARGS__)
+#define SCENARIO_FAIL(s, ...) oracle_fail(&(s)->cluster->oracle, __VA_ARGS__)
 
-struct site_stats { /* uint64_t only: they are added up as an array */
+struct scenario_stats { /* uint64_t only: they are added up as an array */
     uint64_t forces, restored_backups, restored_states, migrations, freezes;
     uint64_t wipes, total_losses, old_members, rollbacks,
         initial_member_rollbacks;
@@ -46,7 +46,7 @@ struct site_stats { /* uint64_t only: they are added up as an array */
 };
 
 struct machine {
-    struct site *site;
+    struct scenario *scenario;
     struct process *process;
     unsigned number; /* its place + 1 */
 
@@ -70,7 +70,7 @@ struct backup_file {
     int64_t revision;
 };
 
-struct site {
+struct scenario {
     struct cluster *cluster;
     struct machine machines[MACHINES];
     bool has_ca; /* certificates: a member accepts callers that it does not know
@@ -105,48 +105,50 @@ struct site {
     struct lineage *lineage;
     struct users *users;
     struct locks_validator *locks_validator; /* observes the real cluster */
-    struct site_stats stats;
+    struct scenario_stats stats;
 };
 
-struct site *site_new(uint64_t seed);
-void site_free(struct site *s);
+struct scenario *scenario_new(uint64_t seed);
+void scenario_free(struct scenario *s);
 /* The options of the run, as one line. */
-void site_show(const struct site *s, char *text, size_t size);
+void scenario_show(const struct scenario *s, char *text, size_t size);
 /* Print the sums of many runs. */
-void site_show_stats(const struct site_stats *f);
+void scenario_show_stats(const struct scenario_stats *f);
 
 /*
  * Run to the end. Returns false if an oracle failed; s->cluster->oracle.failure
  * has the reason.
  */
-bool site_run(struct site *s);
+bool scenario_run(struct scenario *s);
 
 /* ---- for the files of this directory ------------------------------------- */
 
-bool site_has_failed(const struct site *s);
-uint64_t site_between(struct site *s, uint64_t low, uint64_t high);
-bool site_one_in(struct site *s, unsigned n);
+bool scenario_has_failed(const struct scenario *s);
+uint64_t scenario_between(struct scenario *s, uint64_t low, uint64_t high);
+bool scenario_one_in(struct scenario *s, unsigned n);
 /* One machine of a set that is not empty. */
-struct machine *site_draw_machine(struct site *s, unsigned set);
+struct machine *scenario_draw_machine(struct scenario *s, unsigned set);
 /* A subset with n machines; the whole set if it has fewer. */
-unsigned site_draw_set(struct site *s, unsigned set, unsigned n);
+unsigned scenario_draw_set(struct scenario *s, unsigned set, unsigned n);
 unsigned set_size(unsigned set);
 unsigned set_of(const struct machine *m);
 /* The first machine of the set after m (NULL: the first of all), or NULL. */
-struct machine *site_next(struct site *s, unsigned set, struct machine *m);
+struct machine *scenario_next(struct scenario *s, unsigned set,
+                              struct machine *m);
 #define FOR_MACHINES(m, s, set)                                                \
-    for (struct machine *m = site_next(s, set, NULL); m != NULL;               \
-         m = site_next(s, set, m))
+    for (struct machine *m = scenario_next(s, set, NULL); m != NULL;           \
+         m = scenario_next(s, set, m))
 
 /*
  * Let `us` microseconds pass, or fewer if done() returns true. done may be
  * NULL. Returns whether it did.
  */
-bool site_wait(struct site *s, uint64_t us, bool (*done)(struct site *s));
+bool scenario_wait(struct scenario *s, uint64_t us,
+                   bool (*done)(struct scenario *s));
 /*
  * Let `us` microseconds pass with crashes and partitions. The last partition
  * stays until net_heal().
  */
-void site_disturb(struct site *s, uint64_t us);
+void scenario_disturb(struct scenario *s, uint64_t us);
 
 #endif

@@ -1,7 +1,8 @@
 /*
- * site.c - the options, the events and the faults of a run with an operator.
+ * scenario.c - the options, the events and the faults of a run with an
+ * operator.
  */
-#include "tests/sim/operator/site.h"
+#include "tests/sim/operator/scenario.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -14,19 +15,19 @@
 
 /* ---- chance and sets ----------------------------------------------------- */
 
-bool site_has_failed(const struct site *s)
+bool scenario_has_failed(const struct scenario *s)
 {
     return s->cluster->oracle.failed;
 }
 
-uint64_t site_between(struct site *s, uint64_t low, uint64_t high)
+uint64_t scenario_between(struct scenario *s, uint64_t low, uint64_t high)
 {
     return cluster_between(s->cluster, low, high);
 }
 
-bool site_one_in(struct site *s, unsigned n)
+bool scenario_one_in(struct scenario *s, unsigned n)
 {
-    return site_between(s, 1, n) == 1;
+    return scenario_between(s, 1, n) == 1;
 }
 
 unsigned set_size(unsigned set)
@@ -39,7 +40,8 @@ unsigned set_of(const struct machine *m)
     return MACHINE_BIT(m->number - 1);
 }
 
-struct machine *site_next(struct site *s, unsigned set, struct machine *m)
+struct machine *scenario_next(struct scenario *s, unsigned set,
+                              struct machine *m)
 {
     for (unsigned i = m != NULL ? m->number : 0; i < MACHINES; i++) {
         if (set & MACHINE_BIT(i)) {
@@ -49,36 +51,36 @@ struct machine *site_next(struct site *s, unsigned set, struct machine *m)
     return NULL;
 }
 
-struct machine *site_draw_machine(struct site *s, unsigned set)
+struct machine *scenario_draw_machine(struct scenario *s, unsigned set)
 {
     struct machine *m = NULL;
 
     ASSERT(set != 0);
-    for (uint64_t n = site_between(s, 1, set_size(set)); n > 0; n--) {
-        m = site_next(s, set, m);
+    for (uint64_t n = scenario_between(s, 1, set_size(set)); n > 0; n--) {
+        m = scenario_next(s, set, m);
     }
     return m;
 }
 
-unsigned site_draw_set(struct site *s, unsigned set, unsigned n)
+unsigned scenario_draw_set(struct scenario *s, unsigned set, unsigned n)
 {
     while (set_size(set) > n) {
-        set &= ~set_of(site_draw_machine(s, set));
+        set &= ~set_of(scenario_draw_machine(s, set));
     }
     return set;
 }
 
 /* ---- events -------------------------------------------------------------- */
 
-static void inject_fault(struct site *s)
+static void inject_fault(struct scenario *s)
 {
     struct cluster *c = s->cluster;
-    struct machine *m = site_draw_machine(s, ALL_MACHINES);
+    struct machine *m = scenario_draw_machine(s, ALL_MACHINES);
     char text[300];
 
-    switch (site_between(s, 0, 3)) {
+    switch (scenario_between(s, 0, 3)) {
     case 0:
-        net_break(&c->net, site_one_in(s, 4), text, sizeof text);
+        net_break(&c->net, scenario_one_in(s, 4), text, sizeof text);
         TRACE(c, "%s", text);
         s->stats.partitions++;
         break;
@@ -92,7 +94,7 @@ static void inject_fault(struct site *s)
     }
 }
 
-static void handle(struct site *s, const struct event *e)
+static void handle(struct scenario *s, const struct event *e)
 {
     struct cluster *c = s->cluster;
 
@@ -102,7 +104,8 @@ static void handle(struct site *s, const struct event *e)
         break;
     case EVENT_FAULT:
         cluster_put(c, EVENT_FAULT, 0,
-                    site_between(s, 1, 2 * c->options.fault_every_us), 0, 0);
+                    scenario_between(s, 1, 2 * c->options.fault_every_us), 0,
+                    0);
         if (s->has_faults) {
             inject_fault(s);
         }
@@ -112,13 +115,14 @@ static void handle(struct site *s, const struct event *e)
     }
 }
 
-bool site_wait(struct site *s, uint64_t us, bool (*done)(struct site *s))
+bool scenario_wait(struct scenario *s, uint64_t us,
+                   bool (*done)(struct scenario *s))
 {
     struct cluster *c = s->cluster;
     uint64_t end_us = cluster_now(c) + us;
     struct event e;
 
-    while (!site_has_failed(s)) {
+    while (!scenario_has_failed(s)) {
         if (done != NULL && done(s)) {
             return true;
         }
@@ -130,14 +134,15 @@ bool site_wait(struct site *s, uint64_t us, bool (*done)(struct site *s))
     return false;
 }
 
-void site_disturb(struct site *s, uint64_t us)
+void scenario_disturb(struct scenario *s, uint64_t us)
 {
     s->has_faults = true;
-    (void)site_wait(s, us, NULL);
+    (void)scenario_wait(s, us, NULL);
     s->has_faults = false;
 }
 
-/* ---- struct site --------------------------------------------------------- */
+/* ---- struct scenario
+ * --------------------------------------------------------- */
 
 static uint64_t draw(struct rng *g, uint64_t low, uint64_t high)
 {
@@ -171,18 +176,18 @@ static void draw_options(struct run_options *o, uint64_t seed)
     o->cache_bytes = seed % 3 == 0; /* one byte, or the default */
 }
 
-struct site *site_new(uint64_t seed)
+struct scenario *scenario_new(uint64_t seed)
 {
-    struct site *s = raft_mem_alloc(1, sizeof *s);
+    struct scenario *s = raft_mem_alloc(1, sizeof *s);
     struct run_options o;
 
     draw_options(&o, seed);
     s->cluster = cluster_new(&o);
-    s->has_ca = site_one_in(s, 3);
-    s->waits = site_one_in(s, 4);
+    s->has_ca = scenario_one_in(s, 3);
+    s->waits = scenario_one_in(s, 4);
     s->shares_flags = seed % 4 == 3;
     for (unsigned i = 0; i < MACHINES; i++) {
-        s->machines[i] = (struct machine){.site = s,
+        s->machines[i] = (struct machine){.scenario = s,
                                           .process = &s->cluster->processes[i],
                                           .number = i + 1,
                                           .is_new = true};
@@ -200,7 +205,7 @@ struct site *site_new(uint64_t seed)
     return s;
 }
 
-void site_free(struct site *s)
+void scenario_free(struct scenario *s)
 {
     FOR_MACHINES (m, s, ALL_MACHINES) {
         pawld_release(m);
@@ -215,7 +220,7 @@ void site_free(struct site *s)
     raft_mem_free(s);
 }
 
-void site_show(const struct site *s, char *text, size_t size)
+void scenario_show(const struct scenario *s, char *text, size_t size)
 {
     const struct run_options *o = &s->cluster->options;
 
@@ -229,7 +234,7 @@ void site_show(const struct site *s, char *text, size_t size)
         s->shares_flags ? " shared-flags" : "");
 }
 
-void site_show_stats(const struct site_stats *f)
+void scenario_show_stats(const struct scenario_stats *f)
 {
     (void)printf("operator: %" PRIu64 " forced clusters, %" PRIu64
                  " restores of a backup, %" PRIu64 " of a state.db, %" PRIu64
