@@ -5,8 +5,8 @@
 #include <inttypes.h>
 
 #include "tests/sim/operator/directories.h"
+#include "tests/sim/operator/fork_oracle.h"
 #include "tests/sim/operator/guide.h"
-#include "tests/sim/operator/lineage.h"
 #include "tests/sim/operator/pawld.h"
 #include "tests/sim/operator/users.h"
 
@@ -426,7 +426,7 @@ static void expect_conflicts_to_end(struct scenario *s)
 {
     run_only(s, s->members);
     (void)scenario_wait(s, OBSERVATION_US, NULL);
-    if (!scenario_wait(s, OBSERVATION_US, lineage_has_no_conflict)) {
+    if (!scenario_wait(s, OBSERVATION_US, fork_oracle_has_no_conflict)) {
         SCENARIO_FAIL(s,
                       "R3: a member runs with another history than its leader");
     }

@@ -6,7 +6,7 @@
 #include <inttypes.h>
 
 #include "server/peers/trust.h"
-#include "tests/sim/operator/lineage.h"
+#include "tests/sim/operator/fork_oracle.h"
 #include "tests/sim/operator/users.h"
 #include "tests/sim/system/threads.h"
 
@@ -151,7 +151,7 @@ static void begin(struct machine *m)
 
     validate_identity_run(p, m->is_new && m->forces);
     note_cluster(m);
-    lineage_note_start(m);
+    fork_oracle_note_start(m);
     if (m->is_new && m->forces && (m->scenario->members & set_of(m))) {
         users_note_forced_data(m->scenario, &p->start->dir);
     }
@@ -162,7 +162,7 @@ static void begin(struct machine *m)
     config.context = m;
     config.on_diverged = on_diverged;
     config.on_state_damaged = on_state_damaged;
-    config.observe = lineage_observe;
+    config.observe = fork_oracle_observe;
     p->applier = p->start->dir.applier;
     p->clients = rpc_server_new(p->loop, &limits);
     p->daemon = daemon_new(&config, p->start, p->clients);
@@ -342,7 +342,7 @@ void pawld_roll_back(struct machine *m)
 
     pawld_disable(m, false);
     TRACE(p->cluster, "the disk of n%u is rolled back to its copy", m->number);
-    lineage_note_rollback(m->scenario);
+    fork_oracle_note_rollback(m->scenario);
     disk_free(replace_disk(m, m->image));
     m->image = NULL;
     validate_identity_roll_back(p);
@@ -431,7 +431,7 @@ static void run_iteration(void *context)
     }
     revision = kv_revision(applier_kv(p->applier));
     m->revision = revision > m->revision ? revision : m->revision;
-    lineage_check_state(m);
+    fork_oracle_check_state(m);
 }
 
 /*
@@ -444,7 +444,7 @@ static void leave(struct machine *m, bool survived, bool needs_iteration)
     if (!survived || p->is_over) {
         exit_at_once(m, p->exit_message);
     } else if (process_is_up(p)) {
-        lineage_note_role(m);
+        fork_oracle_note_role(m);
         if (needs_iteration) {
             process_wake(p);
         }

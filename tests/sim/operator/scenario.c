@@ -7,7 +7,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "tests/sim/operator/lineage.h"
+#include "tests/sim/operator/fork_oracle.h"
 #include "tests/sim/operator/pawld.h"
 #include "tests/sim/operator/users.h"
 
@@ -192,7 +192,7 @@ struct scenario *scenario_new(uint64_t seed)
                                           .number = i + 1,
                                           .is_new = true};
     }
-    s->lineage = lineage_new();
+    s->fork_oracle = fork_oracle_new();
     s->users = users_new(s);
     s->locks_validator = validate_locks_new(&(struct locks_validator_config){
         .oracle = &s->cluster->oracle,
@@ -215,7 +215,7 @@ void scenario_free(struct scenario *s)
     }
     validate_locks_free(s->locks_validator);
     users_free(s->users);
-    lineage_free(s->lineage);
+    fork_oracle_free(s->fork_oracle);
     cluster_free(s->cluster);
     raft_mem_free(s);
 }

@@ -92,7 +92,8 @@ struct scenario {
     bool has_faults;
     /* The real cluster cannot reach the other machines, or is lost. */
     bool allows_split_brain;
-    /* A disk was rolled back. Only lineage.h is checked until the next restore.
+    /* A disk was rolled back. Only fork_oracle.h is checked until the next
+     * restore.
      */
     bool is_rolled_back;
     struct shuffle *shuffle;    /* during directories_shuffle(); else NULL */
@@ -102,7 +103,7 @@ struct scenario {
     struct backup_file backups[BACKUPS_MAX];
     unsigned n_backups;
 
-    struct lineage *lineage;
+    struct fork_oracle *fork_oracle;
     struct users *users;
     struct locks_validator *locks_validator; /* observes the real cluster */
     struct scenario_stats stats;

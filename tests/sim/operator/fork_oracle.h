@@ -1,6 +1,6 @@
 /*
- * lineage.h - the oracles about histories. They hold whatever the operator has
- * done, also after a rollback.
+ * fork_oracle.h - the oracles about histories. They hold whatever the operator
+ * has done, also after a rollback.
  *
  * R2  Two clusters never have one id.
  * R3  No log and no state is a mix of two histories. Each log is a prefix of a
@@ -11,26 +11,26 @@
  * Until one of its disks is rolled back, each cluster is also validated against
  * the specification of Raft (validate_raft.h).
  */
-#ifndef TESTS_SIM_LINEAGE_H
-#define TESTS_SIM_LINEAGE_H
+#ifndef TESTS_SIM_FORK_ORACLE_H
+#define TESTS_SIM_FORK_ORACLE_H
 
 #include "tests/sim/operator/scenario.h"
 
-struct lineage *lineage_new(void);
-void lineage_free(struct lineage *l);
+struct fork_oracle *fork_oracle_new(void);
+void fork_oracle_free(struct fork_oracle *l);
 
 /* The data directory of m is loaded, and its daemon does not exist yet. */
-void lineage_note_start(struct machine *m);
+void fork_oracle_note_start(struct machine *m);
 /* A disk of the real cluster is rolled back. */
-void lineage_note_rollback(struct scenario *s);
+void fork_oracle_note_rollback(struct scenario *s);
 /* For struct daemon_config, whose context is the machine. */
-void lineage_observe(void *context, struct node_env *env);
+void fork_oracle_observe(void *context, struct node_env *env);
 /* After each input of a running member. */
-void lineage_note_role(struct machine *m);
+void fork_oracle_note_role(struct machine *m);
 /* After each iteration of its event loop. */
-void lineage_check_state(struct machine *m);
+void fork_oracle_check_state(struct machine *m);
 /* Returns false if a running member has committed an entry that its leader
  * lacks, although that leader can commit. */
-bool lineage_has_no_conflict(struct scenario *s);
+bool fork_oracle_has_no_conflict(struct scenario *s);
 
 #endif

@@ -1,8 +1,8 @@
 /*
- * lineage.c - all clusters and log prefixes that have existed in a run. The
+ * fork_oracle.c - all clusters and log prefixes that have existed in a run. The
  * checksum of an entry covers all entries before it, so it names a prefix.
  */
-#include "tests/sim/operator/lineage.h"
+#include "tests/sim/operator/fork_oracle.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -34,17 +34,17 @@ struct cluster_spec {
     struct cluster_spec *next;
 };
 
-struct lineage {
+struct fork_oracle {
     struct fact *facts;
     struct cluster_spec *specs;
 };
 
-struct lineage *lineage_new(void)
+struct fork_oracle *fork_oracle_new(void)
 {
-    return mem_alloc(1, sizeof(struct lineage));
+    return mem_alloc(1, sizeof(struct fork_oracle));
 }
 
-void lineage_free(struct lineage *l)
+void fork_oracle_free(struct fork_oracle *l)
 {
     struct fact *f = l->facts, *next;
 
@@ -66,7 +66,7 @@ void lineage_free(struct lineage *l)
 static struct raft_validator *raft_spec_of(struct scenario *s,
                                            uint64_t cluster_id)
 {
-    struct cluster_spec *spec = s->lineage->specs;
+    struct cluster_spec *spec = s->fork_oracle->specs;
 
     while (spec != NULL && spec->cluster_id != cluster_id) {
         spec = spec->next;
@@ -75,8 +75,8 @@ static struct raft_validator *raft_spec_of(struct scenario *s,
         spec = mem_alloc(1, sizeof *spec);
         *spec = (struct cluster_spec){cluster_id,
                                       validate_raft_new(&s->cluster->oracle),
-                                      s->lineage->specs};
-        s->lineage->specs = spec;
+                                      s->fork_oracle->specs};
+        s->fork_oracle->specs = spec;
     }
     return spec->raft;
 }
@@ -86,7 +86,7 @@ static struct raft_validator *raft_spec(const struct machine *m)
     return raft_spec_of(m->scenario, m->process->flags.cluster_id);
 }
 
-void lineage_note_rollback(struct scenario *s)
+void fork_oracle_note_rollback(struct scenario *s)
 {
     validate_raft_end(raft_spec_of(s, s->cluster_id));
 }
@@ -101,7 +101,7 @@ static struct fact *find(const struct machine *m, struct fact_key key)
 {
     struct fact *f;
 
-    HASH_FIND(hh, m->scenario->lineage->facts, &key, sizeof key, f);
+    HASH_FIND(hh, m->scenario->fork_oracle->facts, &key, sizeof key, f);
     return f;
 }
 
@@ -114,7 +114,7 @@ static bool record(const struct machine *m, struct fact_key key, uint64_t value)
         f = mem_alloc(1, sizeof *f);
         f->key = key;
         f->value = value;
-        HASH_ADD(hh, m->scenario->lineage->facts, key, sizeof key, f);
+        HASH_ADD(hh, m->scenario->fork_oracle->facts, key, sizeof key, f);
     }
     return f->value == value;
 }
@@ -145,7 +145,7 @@ static void check_bootstrap(struct machine *m, const struct raft_entry *last)
 
 /* The entries of a log on disk are bootstrap entries, or were checked when they
  * were appended. */
-void lineage_note_start(struct machine *m)
+void fork_oracle_note_start(struct machine *m)
 {
     const struct raft_store_content *log = &m->process->start->dir.log;
     struct raft_start start = datadir_start(&m->process->start->dir);
@@ -159,7 +159,7 @@ void lineage_note_start(struct machine *m)
     validate_raft_start(raft_spec(m), m->process->flags.member_id, &start);
 }
 
-void lineage_note_role(struct machine *m)
+void fork_oracle_note_role(struct machine *m)
 {
     if (process_leads(m->process)) {
         m->led_term = raft_current_term(node_raft(m->process->node));
@@ -193,7 +193,7 @@ static bool conflicts_with_leader(const struct machine *m)
     return false;
 }
 
-bool lineage_has_no_conflict(struct scenario *s)
+bool fork_oracle_has_no_conflict(struct scenario *s)
 {
     FOR_MACHINES (m, s, s->members) {
         if (process_is_up(m->process) && conflicts_with_leader(m)) {
@@ -218,7 +218,7 @@ static void stepped(void *context, const struct raft_message *message,
                       "R3: n%u gets a read index for another history",
                       m->number);
     }
-    lineage_note_role(m);
+    fork_oracle_note_role(m);
 }
 
 static void check_entry(struct machine *m, const struct raft_entry *e)
@@ -239,7 +239,7 @@ static void log_append(void *context, const struct raft_ready *rd)
 {
     struct machine *m = machine_of(context);
 
-    lineage_note_role(m);
+    fork_oracle_note_role(m);
     for (size_t i = 0; i < rd->n_entries; i++) {
         check_entry(m, &rd->entries[i]);
     }
@@ -292,7 +292,7 @@ static void ignore_number(void *context, uint64_t number)
     (void)number;
 }
 
-void lineage_observe(void *context, struct node_env *env)
+void fork_oracle_observe(void *context, struct node_env *env)
 {
     static const struct node_observer observer = {
         .stepped = stepped,
@@ -310,7 +310,7 @@ void lineage_observe(void *context, struct node_env *env)
     env->send = send_messages;
 }
 
-void lineage_check_state(struct machine *m)
+void fork_oracle_check_state(struct machine *m)
 {
     const struct applier *a = m->process->applier;
 
