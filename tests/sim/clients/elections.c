@@ -21,12 +21,12 @@ static bool holds(const struct model_lock *l, int64_t token)
     return false;
 }
 
-static void end_tenures(struct cluster *c, bool is_attack)
+static void end_hold_periods(struct cluster *c, bool is_attack)
 {
     struct elections *e = &c->elections;
 
     for (size_t i = e->first_open; i < e->n; i++) {
-        struct tenure *t = &e->tenures[i];
+        struct hold_period *t = &e->hold_periods[i];
 
         if (t->last == 0 && !holds(&c->model.locks[t->lock], t->token)) {
             t->last = c->model.index;
@@ -38,25 +38,26 @@ static void end_tenures(struct cluster *c, bool is_attack)
     }
 }
 
-static void begin_tenure(struct cluster *c, size_t lock, int64_t token)
+static void begin_hold_period(struct cluster *c, size_t lock, int64_t token)
 {
     struct elections *e = &c->elections;
 
     for (size_t i = e->first_open; i < e->n; i++) {
-        if (e->tenures[i].lock == lock && e->tenures[i].token == token) {
+        if (e->hold_periods[i].lock == lock &&
+            e->hold_periods[i].token == token) {
             return;
         }
     }
     if (e->n == e->capacity) {
         e->capacity = 2 * e->capacity + 16;
-        e->tenures =
-            raft_mem_realloc(e->tenures, e->capacity, sizeof *e->tenures);
+        e->hold_periods = raft_mem_realloc(e->hold_periods, e->capacity,
+                                           sizeof *e->hold_periods);
     }
-    ASSERT(e->tenures != NULL);
-    e->tenures[e->n++] = (struct tenure){.lock = lock,
-                                         .token = token,
-                                         .first = c->model.index,
-                                         .begin_us = cluster_now(c)};
+    ASSERT(e->hold_periods != NULL);
+    e->hold_periods[e->n++] = (struct hold_period){.lock = lock,
+                                                   .token = token,
+                                                   .first = c->model.index,
+                                                   .begin_us = cluster_now(c)};
     c->stats.joint_grants += c->model.locks[lock].n_holders > 1;
 }
 
@@ -69,23 +70,23 @@ void elections_note(struct cluster *c, const struct model_outcome *m,
     c->stats.modes_refused +=
         m->status == ST_LOCK_MODE || m->status == ST_SHARED_TOKEN;
     c->stats.guarded += m->status == ST_GUARDED;
-    end_tenures(c, is_attack);
+    end_hold_periods(c, is_attack);
     for (size_t i = 0; i < c->model.n_locks; i++) {
         const struct model_lock *l = &c->model.locks[i];
 
         for (size_t k = 0; k < l->n_holders; k++) {
-            begin_tenure(c, i, l->holders[k].create_revision);
+            begin_hold_period(c, i, l->holders[k].create_revision);
         }
     }
 }
 
-static const struct tenure *find(const struct cluster *c, const char *name,
-                                 int64_t token)
+static const struct hold_period *find(const struct cluster *c, const char *name,
+                                      int64_t token)
 {
     const struct elections *e = &c->elections;
 
     for (size_t i = e->n; i > 0; i--) {
-        const struct tenure *t = &e->tenures[i - 1];
+        const struct hold_period *t = &e->hold_periods[i - 1];
 
         if (t->token == token &&
             strcmp(c->model.locks[t->lock].name, name) == 0) {
@@ -95,7 +96,7 @@ static const struct tenure *find(const struct cluster *c, const char *name,
     return NULL;
 }
 
-static bool is_open_at(const struct tenure *t, raft_index index)
+static bool is_open_at(const struct hold_period *t, raft_index index)
 {
     return t != NULL && t->first <= index && (t->last == 0 || t->last > index);
 }
@@ -109,7 +110,7 @@ static void check_holders(const struct process *p, size_t lock)
     size_t n = 0;
 
     for (size_t i = 0; i < c->elections.n; i++) {
-        const struct tenure *t = &c->elections.tenures[i];
+        const struct hold_period *t = &c->elections.hold_periods[i];
 
         n += t->lock == lock && is_open_at(t, index);
     }
@@ -166,7 +167,7 @@ void elections_check_member(struct process *p)
 bool elections_is_broken(const struct cluster *c, const char *name,
                          int64_t token)
 {
-    const struct tenure *t = find(c, name, token);
+    const struct hold_period *t = find(c, name, token);
 
     return t != NULL && t->broken;
 }
@@ -175,7 +176,7 @@ void elections_check_grant(struct cluster *c, const struct process *p,
                            const char *name, int64_t token, uint64_t fresh_ms)
 {
     const struct run_options *o = &c->options;
-    const struct tenure *t = find(c, name, token);
+    const struct hold_period *t = find(c, name, token);
     /* The member's clock may be slow, and is read only once per tick. */
     uint64_t late_us = fresh_ms * 1000 * 100 / (100 - o->drift_percent) +
                        2 * o->tick_us * 100 / (100 - o->drift_percent);

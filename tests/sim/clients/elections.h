@@ -17,7 +17,7 @@ struct op;
 struct process;
 
 /* The time in which one key held a lock. */
-struct tenure {
+struct hold_period {
     size_t lock; /* index into the model's locks */
     int64_t token;
     raft_index first, last; /* entries that began and ended it; last 0: none */
@@ -30,7 +30,7 @@ struct tenure {
 };
 
 struct elections {
-    struct tenure *tenures;
+    struct hold_period *hold_periods;
     size_t n, capacity;
     size_t first_open; /* all tenures before it have ended */
 };

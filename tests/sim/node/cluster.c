@@ -1089,6 +1089,6 @@ void cluster_free(struct cluster *c)
     raft_mem_free(c->request_keys);
     raft_mem_free(c->leases);
     raft_mem_free(c->parts);
-    raft_mem_free(c->elections.tenures);
+    raft_mem_free(c->elections.hold_periods);
     raft_mem_free(c);
 }

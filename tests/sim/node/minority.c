@@ -137,9 +137,9 @@ static uint64_t held_since_us(struct cluster *c, const struct op *op)
                    (uint64_t)op->lease);
     pair = model_at(&c->model, key, c->model.revision);
     for (size_t i = 0; pair != NULL && i < c->elections.n; i++) {
-        if (c->elections.tenures[i].token == pair->create_revision) {
+        if (c->elections.hold_periods[i].token == pair->create_revision) {
             c->stats.timed_grants++;
-            return c->elections.tenures[i].begin_us;
+            return c->elections.hold_periods[i].begin_us;
         }
     }
     return cluster_now(c);
