@@ -271,13 +271,13 @@ static void show_node_members(const struct cluster_stats *f)
 static void show_node_storage(const struct cluster_stats *f)
 {
     (void)printf("node: %" PRIu64 " bits flipped, %" PRIu64
-                 " sectors misplaced, %" PRIu64 " writes lost, %" PRIu64
+                 " sectors misdirected, %" PRIu64 " writes lost, %" PRIu64
                  " times entries damaged on several members, %" PRIu64
                  " states changed in memory; %" PRIu64 " repairs, %" PRIu64
                  " exact, %" PRIu64 " snapshots for a lost state, %" PRIu64
                  " logs without their end, %" PRIu64 " states rebuilt, %" PRIu64
                  " found by scrubbing, %" PRIu64 " by digests\n",
-                 f->rots, f->misdirected, f->lost_writes, f->disjoint,
+                 f->bit_flips, f->misdirected, f->lost_writes, f->disjoint,
                  f->diverged, f->repairs, f->exact_repairs, f->states_given,
                  f->lost_ends, f->states_anew, f->scrub_finds, f->divergences);
     (void)printf("cache: %" PRIu64 " cold values fetched, %" PRIu64

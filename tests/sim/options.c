@@ -315,7 +315,7 @@ static void draw_common(struct run_options *o, uint64_t seed)
 
 static bool has_damage(const struct run_options *o)
 {
-    return o->rots > 0 || o->misplaced > 0 || o->lost_writes > 0 ||
+    return o->bit_flips > 0 || o->misdirected > 0 || o->lost_writes > 0 ||
            o->disjoint > 0 || o->divergences > 0;
 }
 
@@ -378,13 +378,13 @@ static void draw_damage(struct run_options *o, struct rng *g)
     if (rng_below(g, 3) > 0) {
         return;
     }
-    o->rots = 3 * weight(g);
-    o->misplaced = 3 * weight(g);
+    o->bit_flips = 3 * weight(g);
+    o->misdirected = 3 * weight(g);
     o->lost_writes = 3 * weight(g);
     o->disjoint = weight(g);
     o->divergences = weight(g);
     if (rng_below(g, 4) == 0) { /* only this kind of damage, and much of it */
-        o->rots = o->misplaced = o->lost_writes = o->divergences = 0;
+        o->bit_flips = o->misdirected = o->lost_writes = o->divergences = 0;
         o->disjoint = 20;
     }
 }
@@ -624,7 +624,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
         (void)snprintf(
             text, size,
             " hang=%u thin-link=%u freeze=%u"
-            " stop=%u suspend=%u break=%u rot=%u misplace=%u "
+            " stop=%u suspend=%u break=%u bit-flip=%u misdirect=%u "
             "lose=%u disjoint=%u diverge=%u wipe=%u drift=%u%% "
             "%smemory-quota=%" PRIu64 " backend-quota=%" PRIu64 " "
             "keep=%zu slots=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
@@ -632,8 +632,8 @@ void options_show(const struct run_options *o, char *text, size_t size)
             " request=%ums isolate=%u "
             "stalls=%u volume=%" PRIu64 " upgrade=%u%%%s%s",
             o->hangs, o->thin_links, o->freezes, o->stops, o->suspends,
-            o->breaks, o->rots, o->misplaced, o->lost_writes, o->disjoint,
-            o->divergences, o->wipes, o->drift_percent,
+            o->breaks, o->bit_flips, o->misdirected, o->lost_writes,
+            o->disjoint, o->divergences, o->wipes, o->drift_percent,
             o->has_limits ? "limits " : "", o->memory_quota_bytes,
             o->backend_quota_bytes, o->log_keep_entries, o->n_slots,
             o->change_every_us / 1000, o->slowdown, o->lookup_us / 1000,

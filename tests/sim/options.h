@@ -84,7 +84,8 @@ struct run_options {
     unsigned stops, suspends, breaks, wipes;
     unsigned hangs, thin_links, freezes; /* see node/outages.h */
     unsigned disk_stall_elections;       /* as in server/node/node.h */
-    unsigned rots, misplaced, lost_writes, disjoint, divergences; /* damage */
+    unsigned bit_flips, misdirected, lost_writes, disjoint,
+        divergences;      /* damage */
     uint32_t start_crash; /* chance in a million that a start is interrupted */
     /*
      * The chance in a million that a member gets a fault soon after a response.

@@ -835,9 +835,9 @@ static void check_liveness(struct cluster *c)
 
 static void sum_up_damage(struct cluster_stats *f)
 {
-    f->damaged_runs =
-        f->rots + f->misdirected + f->lost_writes + f->disjoint + f->diverged >
-        0;
+    f->damaged_runs = f->bit_flips + f->misdirected + f->lost_writes +
+                          f->disjoint + f->diverged >
+                      0;
     f->changed_too =
         f->damaged_runs > 0 &&
         f->adds + f->removals + f->updates + f->swaps + f->rejoined > 0;

@@ -71,7 +71,7 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
         joint, retired, disowned, entered, wipes, rejoined, bootstrapped_again;
     uint64_t applied, saves, compactions, messages, forwards;
     uint64_t repairs, exact_repairs, states_given, lost_ends, states_anew,
-        scrub_finds, rots, misdirected, lost_writes, disjoint, diverged,
+        scrub_finds, bit_flips, misdirected, lost_writes, disjoint, diverged,
         divergences;
     uint64_t lost_votes;
     /* Cold values that were fetched; event loop iterations in which an entry

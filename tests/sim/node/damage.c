@@ -240,7 +240,7 @@ static size_t draw_byte(struct process *p, enum file f, size_t size)
     return at;
 }
 
-static void rot_anywhere(struct process *p)
+static void flip_anywhere(struct process *p)
 {
     struct cluster *c = p->cluster;
     unsigned n = (unsigned)cluster_between(c, 1, 3);
@@ -262,7 +262,7 @@ static void rot_anywhere(struct process *p)
                   p->id, names[f], at, size);
         }
     }
-    c->stats.rots++;
+    c->stats.bit_flips++;
 }
 
 /* ---- sectors ------------------------------------------------------------- */
@@ -282,7 +282,7 @@ static bool draw_sector(struct process *p, enum file f, size_t size,
     return false;
 }
 
-static void misplace(struct process *p)
+static void misdirect(struct process *p)
 {
     struct cluster *c = p->cluster;
     size_t size = rng_below(&c->rng, 2) ? 512 : PAGE_SIZE, a, b;
@@ -421,7 +421,7 @@ static raft_index common_end(const struct cluster *c)
  * Damage an entry in the database file. In the WAL, it would be a damaged frame
  * instead.
  */
-static bool rot_entry(struct process *p, const struct raft_entry *e)
+static bool corrupt_entry(struct process *p, const struct raft_entry *e)
 {
     const uint8_t *bytes = disk_file_bytes(p->disk, names[RAFT]), *at;
     long size = disk_file_size(p->disk, names[RAFT]);
@@ -446,7 +446,7 @@ static bool rot_entry(struct process *p, const struct raft_entry *e)
  * Flip random bits, or bits in an entry in the database file, which can be
  * repaired exactly.
  */
-static void rot(struct process *p)
+static void flip_bits(struct process *p)
 {
     struct cluster *c = p->cluster;
     raft_index first, last;
@@ -455,9 +455,9 @@ static void rot(struct process *p)
         first = raft_first_index(node_raft(p->node));
         last = raft_last_index(node_raft(p->node));
         if (last >= first &&
-            rot_entry(p, raft_entry_at(node_raft(p->node),
-                                       cluster_between(c, first, last)))) {
-            c->stats.rots++;
+            corrupt_entry(p, raft_entry_at(node_raft(p->node),
+                                           cluster_between(c, first, last)))) {
+            c->stats.bit_flips++;
             if (rng_below(&c->rng,
                           2)) { /* else a scrub detects it, or nothing does */
                 process_kill(p, rng_below(&c->rng, 2));
@@ -465,7 +465,7 @@ static void rot(struct process *p)
         }
         return;
     }
-    rot_anywhere(p);
+    flip_anywhere(p);
 }
 
 /*
@@ -484,7 +484,7 @@ static bool disjoin_one(struct cluster *c, const struct process *p,
         raft_index at = from - n * ((skip + i) % steps);
 
         if (at > q->log_prev &&
-            rot_entry(q, raft_entry_at(node_raft(p->node), at))) {
+            corrupt_entry(q, raft_entry_at(node_raft(p->node), at))) {
             return true;
         }
     }
@@ -625,11 +625,11 @@ void damage_inject(struct cluster *c, struct process *p, enum damage kind)
         return;
     }
     switch (kind) {
-    case DAMAGE_ROT:
-        rot(p);
+    case DAMAGE_BIT_FLIP:
+        flip_bits(p);
         break;
-    case DAMAGE_MISPLACE:
-        misplace(p);
+    case DAMAGE_MISDIRECT:
+        misdirect(p);
         break;
     case DAMAGE_LOSE:
         if (!forget_vote(p)) {

@@ -11,11 +11,11 @@
 #include "tests/sim/node/process.h"
 
 enum damage {
-    DAMAGE_ROT,      /* some bits of a file flip */
-    DAMAGE_MISPLACE, /* a sector is written over another, or two exchanged */
-    DAMAGE_LOSE,     /* a write was confirmed and dropped */
-    DAMAGE_DISJOINT, /* different entries rot on all members at once */
-    DAMAGE_DIVERGE,  /* one member's state changes in memory */
+    DAMAGE_BIT_FLIP,  /* some bits of a file flip */
+    DAMAGE_MISDIRECT, /* a sector is written over another, or two exchanged */
+    DAMAGE_LOSE,      /* a write was confirmed and dropped */
+    DAMAGE_DISJOINT,  /* different entries rot on all members at once */
+    DAMAGE_DIVERGE,   /* one member's state changes in memory */
 };
 
 /*

@@ -205,8 +205,8 @@ enum fault {
     THIN_LINK,
     FREEZE,
     WIPE,
-    ROT,
-    MISPLACE,
+    BIT_FLIP,
+    MISDIRECT,
     LOSE,
     DISJOINT,
     DIVERGE,
@@ -217,26 +217,16 @@ static enum fault draw_fault(struct cluster *c)
 {
     const struct run_options *o = &c->options;
     const unsigned weights[N_TROUBLES] = {
-        [KILL] = o->kills,
-        [POWER_CUT] = o->power_failures,
-        [PAUSE] = o->pauses,
-        [PARTITION] = o->partitions,
-        [ONE_WAY] = o->one_way,
-        [BAD_DISK] = o->bad_disks,
-        [TRANSFER] = o->transfers,
-        [USURP] = o->isolating_transfers,
-        [STOP] = o->stops,
-        [SUSPEND] = o->suspends,
-        [CLOCK] = o->clocks,
-        [BREAK] = o->breaks,
-        [HANG] = o->hangs,
-        [THIN_LINK] = o->thin_links,
-        [FREEZE] = o->freezes,
-        [WIPE] = o->wipes,
-        [ROT] = o->rots,
-        [MISPLACE] = o->misplaced,
-        [LOSE] = o->lost_writes,
-        [DISJOINT] = o->disjoint,
+        [KILL] = o->kills,          [POWER_CUT] = o->power_failures,
+        [PAUSE] = o->pauses,        [PARTITION] = o->partitions,
+        [ONE_WAY] = o->one_way,     [BAD_DISK] = o->bad_disks,
+        [TRANSFER] = o->transfers,  [USURP] = o->isolating_transfers,
+        [STOP] = o->stops,          [SUSPEND] = o->suspends,
+        [CLOCK] = o->clocks,        [BREAK] = o->breaks,
+        [HANG] = o->hangs,          [THIN_LINK] = o->thin_links,
+        [FREEZE] = o->freezes,      [WIPE] = o->wipes,
+        [BIT_FLIP] = o->bit_flips,  [MISDIRECT] = o->misdirected,
+        [LOSE] = o->lost_writes,    [DISJOINT] = o->disjoint,
         [DIVERGE] = o->divergences,
     };
     unsigned sum = 0, draw, which = 0;
@@ -309,12 +299,12 @@ void faults_inject(struct cluster *c)
     case WIPE:
         machines_wipe(c, p);
         break;
-    case ROT:
-    case MISPLACE:
+    case BIT_FLIP:
+    case MISDIRECT:
     case LOSE:
     case DISJOINT:
     case DIVERGE:
-        damage_inject(c, p, (enum damage)(which - ROT));
+        damage_inject(c, p, (enum damage)(which - BIT_FLIP));
         break;
     case N_TROUBLES:
         break;

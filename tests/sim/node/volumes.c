@@ -30,7 +30,7 @@ static bool is_plain(const struct run_options *o)
 {
     return o->slowdown == 1 && !o->has_limits && o->change_every_us == 0 &&
            o->wipes == 0 &&
-           o->rots + o->misplaced + o->lost_writes + o->disjoint +
+           o->bit_flips + o->misdirected + o->lost_writes + o->disjoint +
                    o->divergences ==
                0;
 }
