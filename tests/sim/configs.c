@@ -206,8 +206,8 @@ static void insert(struct configs *c, const struct seen_config *s)
     c->n++;
 }
 
-const char *configs_note(struct configs *c, const struct history *h,
-                         const struct raft_entry *e)
+const char *configs_record(struct configs *c, const struct history *h,
+                           const struct raft_entry *e)
 {
     struct seen_config s = {.index = e->index, .entry = h->entries[e->index]};
     const struct seen_config *before = configs_at(c, h, e->index - 1);

@@ -31,11 +31,11 @@ void configs_release(struct configs *c);
  * follow the previous configuration of h, and otherwise a text that says why
  * not.
  */
-const char *configs_note(struct configs *c, const struct history *h,
-                         const struct raft_entry *e);
+const char *configs_record(struct configs *c, const struct history *h,
+                           const struct raft_entry *e);
 /*
  * The newest configuration of h up to this index, or NULL. The result is valid
- * until the next configs_note().
+ * until the next configs_record().
  */
 const struct seen_config *configs_at(const struct configs *c,
                                      const struct history *h, raft_index upto);

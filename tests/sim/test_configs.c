@@ -88,13 +88,14 @@ static void append(struct history *h, const struct raft_entry *e)
     history_append(h, e);
 }
 
-static const char *note(struct configs *c, struct history *h, const int *roles)
+static const char *record(struct configs *c, struct history *h,
+                          const int *roles)
 {
     struct raft_entry e = entry(h->last + 1, roles);
     const char *wrong;
 
     append(h, &e);
-    wrong = configs_note(c, h, &e);
+    wrong = configs_record(c, h, &e);
     raft_mem_free((void *)e.data);
     return wrong;
 }
@@ -108,8 +109,8 @@ TEST(configuration_steps_are_judged_correctly,
     const char *wrong;
 
     history_init(&h);
-    ck_assert_ptr_null(note(&c, &h, s->from));
-    wrong = note(&c, &h, s->to);
+    ck_assert_ptr_null(record(&c, &h, s->from));
+    wrong = record(&c, &h, s->to);
     ck_assert_msg((wrong == NULL) == s->is_good, "%s: %s", s->why,
                   wrong == NULL ? "taken" : wrong);
     history_release(&h);
@@ -156,7 +157,7 @@ TEST(quorums_are_judged_correctly, .runs = sizeof quorums / sizeof quorums[0])
     struct history h;
 
     history_init(&h);
-    (void)note(&c, &h, q->roles);
+    (void)record(&c, &h, q->roles);
     ck_assert_msg(seen_config_is_quorum(configs_at(&c, &h, 1), q->ids) ==
                       q->is_quorum,
                   "%s", q->why);
@@ -176,10 +177,10 @@ TEST(configuration_is_the_newest_of_the_log)
     history_init(&a);
     history_init(&b);
     ck_assert_ptr_null(configs_at(&c, &a, 9));
-    (void)note(&c, &a, three);
+    (void)record(&c, &a, three);
     history_copy(&b, &a);
-    (void)note(&c, &a, four);
-    (void)note(&c, &b, two);
+    (void)record(&c, &a, four);
+    (void)record(&c, &b, two);
     ck_assert_uint_eq(configs_at(&c, &a, 9)->n, 4);
     ck_assert_uint_eq(configs_at(&c, &b, 9)->n, 2);
     ck_assert_uint_eq(configs_at(&c, &a, 1)->n, 3);

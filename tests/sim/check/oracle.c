@@ -74,7 +74,7 @@ void oracle_bootstrap(struct oracle *o, const struct raft_entry *e)
 {
     if (o->committed.last == 0) {
         history_append(&o->committed, e);
-        (void)configs_note(&o->configs, &o->committed, e);
+        (void)configs_record(&o->configs, &o->committed, e);
     }
 }
 
@@ -165,7 +165,7 @@ void oracle_configures(struct oracle *o, const struct history *log,
 {
     const struct seen_config *before;
     size_t n = o->configs.n;
-    const char *wrong = configs_note(&o->configs, log, e);
+    const char *wrong = configs_record(&o->configs, log, e);
 
     if (wrong != NULL) {
         oracle_fail(o, "%s, entry %" PRIu64, wrong, e->index);
@@ -416,8 +416,8 @@ void oracle_sends(struct oracle *o, const struct raft_message *m,
     }
 }
 
-static void note_write(struct oracle *o, const struct state *state,
-                       uint64_t operation)
+static void record_write(struct oracle *o, const struct state *state,
+                         uint64_t operation)
 {
     struct operation *op = &o->operations[operation];
 
@@ -450,7 +450,7 @@ void oracle_applies(struct oracle *o, raft_id id, const struct state *state,
     if (known->applied == 0) {
         *known = *state;
         if (operation != 0) {
-            note_write(o, state, operation);
+            record_write(o, state, operation);
         }
         return;
     }

@@ -323,7 +323,7 @@ static void read_txn(struct process *p, uint64_t attempt, const struct op *op,
     if (model_txn_answer(rs) != expected) {
         mismatch(p, op, "result", revision);
     }
-    txn_note_parts(c, attempt, rq, rs);
+    txn_record_parts(c, attempt, rq, rs);
     c->stats.txns++;
     c->stats.txns_else += !rs->succeeded;
 }

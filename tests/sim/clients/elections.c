@@ -61,8 +61,8 @@ static void begin_hold_period(struct cluster *c, size_t lock, int64_t token)
     c->stats.joint_grants += c->model.locks[lock].n_holders > 1;
 }
 
-void elections_note(struct cluster *c, const struct model_outcome *m,
-                    bool is_attack)
+void elections_record(struct cluster *c, const struct model_outcome *m,
+                      bool is_attack)
 {
     c->stats.attacks += is_attack;
     c->stats.attacks_refused +=

@@ -37,8 +37,8 @@ struct elections {
 
 /* An entry was committed. is_attack: it is a plain write to a lock queue, or a
  * break. */
-void elections_note(struct cluster *c, const struct model_outcome *m,
-                    bool is_attack);
+void elections_record(struct cluster *c, const struct model_outcome *m,
+                      bool is_attack);
 /*
  * After an event loop iteration of a member. O10: its locks have the holders of
  * the model, so never more than their modes allow. O12: none of its calls waits

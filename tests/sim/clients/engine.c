@@ -53,14 +53,14 @@ static int64_t block_of(unsigned client)
     return 1 + (int64_t)client;
 }
 
-void engines_note_commit(struct cluster *c)
+void engines_record_commit(struct cluster *c)
 {
     for (unsigned k = 0; k < c->options.n_clients; k++) {
         struct reports *r = &c->sessions[k].engine.reports;
 
         if (c->sessions[k].is_library) {
             r->block = block_of(k);
-            reports_note_commit(r, &c->model);
+            reports_record_commit(r, &c->model);
         }
     }
 }

@@ -29,7 +29,7 @@ enum key_state { KEY_IS_AS_BEFORE, KEY_IS_GRANTED, KEY_HAS_ENDED };
 
 void engines_release(struct cluster *c);
 /* The model has applied an entry. */
-void engines_note_commit(struct cluster *c);
+void engines_record_commit(struct cluster *c);
 
 /* The id of a new lease in the block of this client. */
 int64_t engine_new_lease(const struct cluster *c, unsigned client);

@@ -27,8 +27,8 @@ void outcomes_add_metadata(const struct op *op, uint64_t cluster_id,
     a->n_metadata = 2;
 }
 
-void outcomes_note(struct cluster *c, uint64_t attempt,
-                   const struct applied *result)
+void outcomes_record(struct cluster *c, uint64_t attempt,
+                     const struct applied *result)
 {
     const struct attempt *a = &c->attempts[attempt];
     struct op *op = &c->ops[a->op];

@@ -45,7 +45,7 @@ static bool is_new_key(const struct reports *r, const struct model_pair *p)
            strtoll(slash + 1, NULL, 16) == p->lease;
 }
 
-static void note_change(struct reports *r, const struct model_pair *p)
+static void record_change(struct reports *r, const struct model_pair *p)
 {
     if (is_new_key(r, p)) {
         struct block_key k = {.lease = p->lease, .token = p->create_revision};
@@ -69,8 +69,8 @@ static void note_change(struct reports *r, const struct model_pair *p)
     }
 }
 
-static void note_holders(struct reports *r, const struct model_lock *l,
-                         int64_t revision)
+static void record_holders(struct reports *r, const struct model_lock *l,
+                           int64_t revision)
 {
     for (size_t i = 0; i < l->n_holders; i++) {
         const struct model_pair *p = &l->holders[i];
@@ -84,13 +84,13 @@ static void note_holders(struct reports *r, const struct model_lock *l,
     }
 }
 
-void reports_note_commit(struct reports *r, const struct model *m)
+void reports_record_commit(struct reports *r, const struct model *m)
 {
     while (r->n_past < m->n_past) {
-        note_change(r, &m->past[r->n_past++]);
+        record_change(r, &m->past[r->n_past++]);
     }
     for (size_t i = 0; i < m->n_locks; i++) {
-        note_holders(r, &m->locks[i], m->revision);
+        record_holders(r, &m->locks[i], m->revision);
     }
 }
 

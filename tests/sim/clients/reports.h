@@ -45,7 +45,7 @@ struct reports {
 
 void reports_release(struct reports *r);
 /* The model has applied an entry. */
-void reports_note_commit(struct reports *r, const struct model *m);
+void reports_record_commit(struct reports *r, const struct model *m);
 
 /* A new stream begins, and the reports of the old one are forgotten. */
 void reports_begin(struct cluster *c, struct reports *r);

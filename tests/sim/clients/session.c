@@ -698,7 +698,8 @@ static void check_expiry(struct cluster *c, const struct lease_record *r)
     }
 }
 
-static void note_renewal(struct cluster *c, const struct op *op, int64_t ttl_s)
+static void record_renewal(struct cluster *c, const struct op *op,
+                           int64_t ttl_s)
 {
     struct lease_record *r = record_of(c, op->lease);
 
@@ -787,7 +788,7 @@ static void take_lease(struct cluster *c, const struct op *op, int64_t ttl_s)
 {
     struct session *s = session_of(c, op);
 
-    note_renewal(c, op, ttl_s);
+    record_renewal(c, op, ttl_s);
     if (s->lease != 0 && s->lease != op->lease) {
         return;
     }

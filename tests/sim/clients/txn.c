@@ -264,7 +264,7 @@ static struct txn_part *part_of(struct cluster *c, uint64_t attempt,
     return part_new(c, attempt, key);
 }
 
-static void note_seen(struct txn_part *part, uint64_t value)
+static void record_seen(struct txn_part *part, uint64_t value)
 {
     if (!part->effect.writes) { /* else it sees its own write */
         part->effect.sees = true;
@@ -272,15 +272,15 @@ static void note_seen(struct txn_part *part, uint64_t value)
     }
 }
 
-static void note_written(struct txn_part *part, uint64_t value)
+static void record_written(struct txn_part *part, uint64_t value)
 {
     part->effect.writes = true;
     part->effect.value = value;
 }
 
-static void note_outcome(struct cluster *c, uint64_t attempt,
-                         const txn_request *rq,
-                         const Etcdserverpb__TxnResponse *rs)
+static void record_outcome(struct cluster *c, uint64_t attempt,
+                           const txn_request *rq,
+                           const Etcdserverpb__TxnResponse *rs)
 {
     request_op *const *ops = rs->succeeded ? rq->success : rq->failure;
 
@@ -293,68 +293,69 @@ static void note_outcome(struct cluster *c, uint64_t attempt,
         case OP(RANGE):
             if (op->request_range->range_end.len == 0 &&
                 op->request_range->revision == 0) {
-                note_seen(part_of(c, attempt, op->request_range->key),
-                          r->response_range->n_kvs > 0
-                              ? value_of(r->response_range->kvs[0])
-                              : 0);
+                record_seen(part_of(c, attempt, op->request_range->key),
+                            r->response_range->n_kvs > 0
+                                ? value_of(r->response_range->kvs[0])
+                                : 0);
             }
             break;
         case OP(PUT):
             part = part_of(c, attempt, op->request_put->key);
             if (op->request_put->prev_kv) {
-                note_seen(part, value_of(r->response_put->prev_kv));
+                record_seen(part, value_of(r->response_put->prev_kv));
             }
-            note_written(part, model_value(op->request_put->value.data,
-                                           op->request_put->value.len));
+            record_written(part, model_value(op->request_put->value.data,
+                                             op->request_put->value.len));
             break;
         case OP(DELETE_RANGE):
             part = part_of(c, attempt, op->request_delete_range->key);
-            note_seen(part,
-                      r->response_delete_range->n_prev_kvs > 0
-                          ? value_of(r->response_delete_range->prev_kvs[0])
-                          : 0);
-            note_written(part, 0);
+            record_seen(part,
+                        r->response_delete_range->n_prev_kvs > 0
+                            ? value_of(r->response_delete_range->prev_kvs[0])
+                            : 0);
+            record_written(part, 0);
             break;
         default:
-            note_outcome(c, attempt, op->request_txn, r->response_txn);
+            record_outcome(c, attempt, op->request_txn, r->response_txn);
         }
     }
 }
 
-static void note_possible(struct cluster *c, uint64_t attempt,
-                          const txn_request *rq);
+static void record_possible(struct cluster *c, uint64_t attempt,
+                            const txn_request *rq);
 
-static void note_possible_list(struct cluster *c, uint64_t attempt,
-                               request_op *const *ops, size_t n)
+static void record_possible_list(struct cluster *c, uint64_t attempt,
+                                 request_op *const *ops, size_t n)
 {
     for (size_t i = 0; i < n; i++) {
         if (ops[i]->request_case == OP(PUT)) {
             const Etcdserverpb__PutRequest *put = ops[i]->request_put;
 
-            note_written(part_new(c, attempt, put->key),
-                         model_value(put->value.data, put->value.len));
+            record_written(part_new(c, attempt, put->key),
+                           model_value(put->value.data, put->value.len));
         } else if (ops[i]->request_case == OP(DELETE_RANGE)) {
-            note_written(
+            record_written(
                 part_new(c, attempt, ops[i]->request_delete_range->key), 0);
         } else if (ops[i]->request_case == OP(TXN)) {
-            note_possible(c, attempt, ops[i]->request_txn);
+            record_possible(c, attempt, ops[i]->request_txn);
         }
     }
 }
 
-static void note_possible(struct cluster *c, uint64_t attempt,
-                          const txn_request *rq)
+static void record_possible(struct cluster *c, uint64_t attempt,
+                            const txn_request *rq)
 {
-    note_possible_list(c, attempt, rq->success, rq->n_success);
-    note_possible_list(c, attempt, rq->failure, rq->n_failure);
+    record_possible_list(c, attempt, rq->success, rq->n_success);
+    record_possible_list(c, attempt, rq->failure, rq->n_failure);
 }
 
-void txn_note_parts(struct cluster *c, uint64_t attempt, const txn_request *rq,
-                    const Etcdserverpb__TxnResponse *rs)
+void txn_record_parts(struct cluster *c, uint64_t attempt,
+                      const txn_request *rq,
+                      const Etcdserverpb__TxnResponse *rs)
 {
     if (rs != NULL) {
-        note_outcome(c, attempt, rq, rs);
+        record_outcome(c, attempt, rq, rs);
     } else {
-        note_possible(c, attempt, rq);
+        record_possible(c, attempt, rq);
     }
 }

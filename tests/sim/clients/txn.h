@@ -27,8 +27,8 @@ Etcdserverpb__TxnRequest *txn_build(const struct cluster *c,
  * Note the parts of an attempt for the checker. If rs is NULL, the outcome is
  * unknown, so either list may have been executed.
  */
-void txn_note_parts(struct cluster *c, uint64_t attempt,
-                    const Etcdserverpb__TxnRequest *rq,
-                    const Etcdserverpb__TxnResponse *rs);
+void txn_record_parts(struct cluster *c, uint64_t attempt,
+                      const Etcdserverpb__TxnRequest *rq,
+                      const Etcdserverpb__TxnResponse *rs);
 
 #endif

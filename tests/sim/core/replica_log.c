@@ -43,8 +43,8 @@ static void write_history(struct core_cluster *cl, struct replica *n,
     history_write(h, b);
 }
 
-static void note_entry(struct core_cluster *cl, struct replica *n,
-                       const struct raft_entry *e)
+static void record_entry(struct core_cluster *cl, struct replica *n,
+                         const struct raft_entry *e)
 {
     oracle_appends(&cl->oracle, n->id, &n->submitted, e->index);
     if (e->type == RAFT_ENTRY_CONFIG) {
@@ -69,7 +69,7 @@ void replica_submit(struct core_cluster *cl, struct replica *n,
     validate_raft_submit(cl->oracle.raft_spec, n->id, rd);
     write_history(cl, n, &n->submitted, &job->write);
     for (size_t i = 0; i < rd->n_entries && !cl->oracle.failed; i++) {
-        note_entry(cl, n, &rd->entries[i]);
+        record_entry(cl, n, &rd->entries[i]);
     }
     TRACE(cl,
           "n%" PRIu64 " batch %" PRIu64 ": restored at %" PRIu64

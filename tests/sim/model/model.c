@@ -450,7 +450,7 @@ static int compare_tokens(const void *a, const void *b)
            (x->create_revision < y->create_revision);
 }
 
-static void note_holders(struct model *m, struct model_lock *l)
+static void record_holders(struct model *m, struct model_lock *l)
 {
     size_t n = 0;
 
@@ -470,7 +470,7 @@ static void note_holders(struct model *m, struct model_lock *l)
 static void look_at_locks(struct model *m)
 {
     for (size_t i = 0; i < m->n_locks; i++) {
-        note_holders(m, &m->locks[i]);
+        record_holders(m, &m->locks[i]);
     }
 }
 

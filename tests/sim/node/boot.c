@@ -136,7 +136,7 @@ static void check_log(struct process *p)
     p->damaged.entry &= p->damaged.log;
     p->has_maybe = false;
     history_copy(&p->submitted, &p->durable);
-    bounds_note_log(p);
+    bounds_record_log(p);
     oracle_votes(o, p->id, p->durable.hard_state.term,
                  p->durable.hard_state.voted_for);
 }
@@ -278,7 +278,7 @@ static unsigned n_set_aside(const struct process *p)
  * Record that the damaged file was renamed. Later damage affects the new file,
  * unless a power failure undoes the rename.
  */
-static void note_set_aside(struct process *p)
+static void record_set_aside(struct process *p)
 {
     unsigned n = n_set_aside(p);
 
@@ -453,7 +453,7 @@ static void judge(struct process *p, enum start_status status)
         finish(p);
         break;
     case START_TOO_OLD:
-        upgrades_note_too_old(p);
+        upgrades_record_too_old(p);
         fail(p, true);
         break;
     case START_REMOVED:
@@ -470,7 +470,7 @@ static void judge(struct process *p, enum start_status status)
 }
 
 /* Record what the log must hold now that the repair is complete. */
-static void note_repair(struct process *p)
+static void record_repair(struct process *p)
 {
     bool is_exact = p->start->dir.salvage.has_end;
 
@@ -489,7 +489,7 @@ void boot_step(struct process *p)
     enum start_status status;
 
     if (boot_is_repairing(p) && repair_result(s->repair) == REPAIR_DONE) {
-        note_repair(p);
+        record_repair(p);
     }
     status = start_step(s);
     validate_identity_start_step(p);
@@ -499,7 +499,7 @@ void boot_step(struct process *p)
         }
         status = start_step(s);
     }
-    note_set_aside(p);
+    record_set_aside(p);
     if (!asked && boot_is_asking(p) && !disk_stopped(p->disk)) {
         TRACE(p->cluster, "machine %u asks for its member id", p->slot + 1);
     }

@@ -36,7 +36,7 @@
 
 /* ---- files --------------------------------------------------------------- */
 
-void bounds_note_log(struct process *p)
+void bounds_record_log(struct process *p)
 {
     const struct history_entry *log = p->submitted.entries;
     raft_index last = p->submitted.last;

@@ -9,7 +9,7 @@
 #include "tests/sim/node/process.h"
 
 /* Record that the member's log has changed. */
-void bounds_note_log(struct process *p);
+void bounds_record_log(struct process *p);
 /* Check the sizes of the member's files. Call it now and then. */
 void bounds_check(struct process *p);
 /* Call it at each tick of the member. */

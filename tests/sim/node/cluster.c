@@ -166,9 +166,9 @@ void cluster_answer(struct cluster *c, struct process *p, uint64_t attempt,
 /* ---- what is committed --------------------------------------------------- */
 
 /* Returns the operation that the entry belongs to, or NULL. */
-static const struct op *note_effect(struct cluster *c,
-                                    const struct model_outcome *m,
-                                    const struct applied *result)
+static const struct op *record_effect(struct cluster *c,
+                                      const struct model_outcome *m,
+                                      const struct applied *result)
 {
     const struct request_key *key =
         c->request_keys_capacity == 0 ? NULL
@@ -197,7 +197,7 @@ static const struct op *note_effect(struct cluster *c,
                     op_name(c->ops[a->op].kind), a->op, c->model.index);
     }
     a->committed = c->model.index;
-    outcomes_note(c, key->attempt, result);
+    outcomes_record(c, key->attempt, result);
     return &c->ops[a->op];
 }
 
@@ -246,7 +246,7 @@ static void compare(struct cluster *c, const struct raft_entry *e,
     }
 }
 
-static void note_configuration(struct cluster *c, const struct raft_entry *e)
+static void record_configuration(struct cluster *c, const struct raft_entry *e)
 {
     const struct oracle *o = &c->oracle;
     const struct seen_config *s =
@@ -290,7 +290,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
         upgrades_check_first_use(c);
     }
     if (e->type == RAFT_ENTRY_COMMAND) {
-        op = note_effect(c, m, &result);
+        op = record_effect(c, m, &result);
         TRACE(c,
               "entry %" PRIu64 " of term %" PRIu64 ": status %d revision "
               "%" PRId64 "%s",
@@ -298,8 +298,8 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
               m->expired != 0 ? ", a lease ends" : "");
     }
     compare(c, e, m, &result);
-    elections_note(c, m, op != NULL && op->attacks_queue);
-    engines_note_commit(c);
+    elections_record(c, m, op != NULL && op->attacks_queue);
+    engines_record_commit(c);
     if (m->granted != 0) {
         session_granted(c, m->granted);
     }
@@ -307,7 +307,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
         session_expired(c, m->expired);
     }
     if (e->type == RAFT_ENTRY_CONFIG) {
-        note_configuration(c, e);
+        record_configuration(c, e);
     }
 }
 
@@ -945,8 +945,8 @@ static void expect_bootstrap(struct cluster *c)
     buffer_release(&b);
 }
 
-void cluster_note_bootstrap(struct cluster *c, const struct process *p,
-                            const struct raft_entry *e)
+void cluster_record_bootstrap(struct cluster *c, const struct process *p,
+                              const struct raft_entry *e)
 {
     const struct history *committed = &c->oracle.committed;
     const struct history_entry first =

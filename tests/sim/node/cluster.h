@@ -174,8 +174,8 @@ bool cluster_run(struct cluster *c);
 
 /* The first start of p writes this entry. It may differ from an earlier first
  * entry only if that one is on no disk any more (F6). */
-void cluster_note_bootstrap(struct cluster *c, const struct process *p,
-                            const struct raft_entry *e);
+void cluster_record_bootstrap(struct cluster *c, const struct process *p,
+                              const struct raft_entry *e);
 
 /* Run until end_us, or until done() returns true. done may be NULL. */
 void cluster_run_until(struct cluster *c, uint64_t end_us,

@@ -217,7 +217,7 @@ static bool draw_file(struct process *p, unsigned n, enum file *out)
     return false;
 }
 
-static void note(struct process *p, enum file f)
+static void record(struct process *p, enum file f)
 {
     p->damaged.metadata |= f == METADATA;
     p->damaged.log |= f == RAFT || f == RAFT_WAL;
@@ -257,7 +257,7 @@ static void flip_anywhere(struct process *p)
         if (!is_spared(f, at, 1)) {
             disk_flip_bit(p->disk, names[f], at,
                           (unsigned)cluster_between(c, 0, 7));
-            note(p, f);
+            record(p, f);
             TRACE(c, "n%" PRIu64 " has a bit flipped in %s, byte %zu of %zu",
                   p->id, names[f], at, size);
         }
@@ -303,7 +303,7 @@ static void misdirect(struct process *p)
     if (exchange) {
         disk_put_bytes(p->disk, names[f], a, second, size);
     }
-    note(p, f);
+    record(p, f);
     c->stats.misdirected++;
     TRACE(c, "n%" PRIu64 " has %zu bytes of %s at %zu %s %zu", p->id, size,
           names[f], a, exchange ? "exchanged with those at" : "also at", b);
@@ -325,7 +325,7 @@ static void lose(struct process *p)
         disk_overwritten(p->disk, names[f], k, &at, &size);
         if (at + size <= size_to_harm(p, f) && !is_spared(f, at, size) &&
             disk_take_back(p->disk, names[f], k)) {
-            note(p, f);
+            record(p, f);
             c->stats.lost_writes++;
             TRACE(c, "n%" PRIu64 " has lost a write of %zu bytes to %s at %zu",
                   p->id, size, names[f], at);

@@ -94,7 +94,7 @@ static bool has_parts(const struct cluster *c, uint64_t attempt)
 }
 
 /* Record what transactions with an unknown outcome may have done. */
-static void note_open_txns(struct cluster *c)
+static void record_open_txns(struct cluster *c)
 {
     struct arena arena;
 
@@ -104,7 +104,7 @@ static void note_open_txns(struct cluster *c)
 
         if (op->kind == OP_TXN && op->end != OP_DONE && op->end != OP_REFUSED &&
             !has_parts(c, op->attempt)) {
-            txn_note_parts(c, op->attempt, txn_build(c, op, &arena), NULL);
+            txn_record_parts(c, op->attempt, txn_build(c, op, &arena), NULL);
             arena_reset(&arena);
         }
     }
@@ -148,7 +148,7 @@ void histories_check(struct cluster *c)
 {
     char key[MODEL_KEY_SIZE];
 
-    note_open_txns(c);
+    record_open_txns(c);
     for (unsigned i = 1; i <= c->options.n_keys; i++) {
         (void)snprintf(key, sizeof key, "k/%u", i);
         check_key(c, key);

@@ -191,7 +191,7 @@ bool limits_tick(struct process *p)
 
 /* The operator leaves a read replica down, or starts it again as it is. A
  * member that is to become a voter gets a larger machine, sooner or later. */
-void limits_note_too_small(struct process *p)
+void limits_record_too_small(struct process *p)
 {
     struct cluster *c = p->cluster;
 

@@ -36,7 +36,7 @@ bool limits_have_space(const struct process *p, const char *name);
  */
 bool limits_tick(struct process *p);
 /* The member has reported that it is too small, and is about to stop. */
-void limits_note_too_small(struct process *p);
+void limits_record_too_small(struct process *p);
 
 /*
  * The oracle, after the faults. Something must be applied within each bound_us.

@@ -426,7 +426,7 @@ static unsigned machine_at(struct cluster *c, raft_id id)
     return p != NULL ? p->slot : 0;
 }
 
-static void note(struct cluster *c, enum change_kind kind)
+static void record(struct cluster *c, enum change_kind kind)
 {
     uint64_t *const counters[CHANGE_KINDS] = {
         [ADD_LEARNER] = &c->stats.adds, [ADD_VOTER] = &c->stats.adds,
@@ -453,7 +453,7 @@ static void end(struct change_request *o, bool ok, bool sure, const char *text)
                          : "",
           o->slot < 0 ? "" : ", a machine waits");
     if (ok) {
-        note(c, o->kind);
+        record(c, o->kind);
     }
     if (o->moves != 0 && (ok || !sure)) {
         cluster_put(c, EVENT_MOVE, o->moved_slot,

@@ -27,8 +27,8 @@ static struct process *process_of(void *context)
  * Record a write in the history. The part that a snapshot replaces counts as
  * the committed log.
  */
-static void note_write(struct process *p, struct history *h,
-                       const struct raft_store_batch *b)
+static void record_write(struct process *p, struct history *h,
+                         const struct raft_store_batch *b)
 {
     struct oracle *o = &p->cluster->oracle;
 
@@ -57,9 +57,9 @@ static void writing(struct process *p, const struct raft_store_batch *batches,
     p->has_maybe = true;
     for (size_t i = 0; i < n; i++) {
         if (p->daemon == NULL && batches[i].n_entries > 0) {
-            cluster_note_bootstrap(p->cluster, p, &batches[i].entries[0]);
+            cluster_record_bootstrap(p->cluster, p, &batches[i].entries[0]);
         }
-        note_write(p, &p->maybe, &batches[i]);
+        record_write(p, &p->maybe, &batches[i]);
     }
 }
 
@@ -119,7 +119,7 @@ __wrap_raft_store_fill(struct raft_store *s, const struct raft_store_content *c)
 }
 
 /* Record a batch that the node hands to its log thread. */
-static void note_batch(struct process *p, const struct raft_ready *rd)
+static void record_batch(struct process *p, const struct raft_ready *rd)
 {
     struct oracle *o = &p->cluster->oracle;
     raft_index commit = raft_commit_index(node_raft(p->node));
@@ -131,7 +131,7 @@ static void note_batch(struct process *p, const struct raft_ready *rd)
     bool may_change_voters = rd->truncate_from != 0 || rd->restore != NULL;
 
     validate_raft_submit(o->raft_spec, p->id, rd);
-    note_write(p, &p->submitted, &b);
+    record_write(p, &p->submitted, &b);
     for (size_t i = 0; i < rd->n_entries; i++) {
         const struct raft_entry *e = &rd->entries[i];
 
@@ -145,7 +145,7 @@ static void note_batch(struct process *p, const struct raft_ready *rd)
     if (may_change_voters) {
         staleness_doubt_reports(p, cluster_now(p->cluster));
     }
-    bounds_note_log(p);
+    bounds_record_log(p);
     if (rd->restore != NULL) {
         p->log_prev = rd->restore->index;
         p->cluster->stats.restores++;
@@ -408,7 +408,7 @@ static void env_log_append(void *context, const struct raft_ready *rd)
 {
     struct process *p = process_of(context);
 
-    note_batch(p, rd);
+    record_batch(p, rd);
     p->effects.log_append(context, rd);
 }
 

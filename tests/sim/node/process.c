@@ -459,11 +459,11 @@ static bool goes_on(struct process *p, enum peers_refusal verdict)
         machines_disowned(c, p);
         return false;
     case PEERS_TOO_OLD:
-        upgrades_note_too_old(p);
+        upgrades_record_too_old(p);
         stop(p, false);
         return false;
     case PEERS_TOO_SMALL:
-        limits_note_too_small(p);
+        limits_record_too_small(p);
         stop(p, false);
         return false;
     case PEERS_SPLIT_BRAIN:

@@ -49,7 +49,7 @@ void staleness_doubt_reports(struct process *p, uint64_t at_us)
     p->reports_doubted_us = MAX(p->reports_doubted_us, at_us);
 }
 
-void staleness_note_arrival(struct process *p, uint64_t sent_us)
+void staleness_record_arrival(struct process *p, uint64_t sent_us)
 {
     if (sent_us + TRANSIT_US < cluster_now(p->cluster)) {
         staleness_doubt_reports(p, cluster_now(p->cluster));

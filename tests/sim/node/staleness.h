@@ -37,7 +37,7 @@ void index_times_release(struct index_times *t);
  * as of this time. */
 void staleness_doubt_reports(struct process *p, uint64_t at_us);
 /* A message of another member arrives, which was sent at that time. */
-void staleness_note_arrival(struct process *p, uint64_t sent_us);
+void staleness_record_arrival(struct process *p, uint64_t sent_us);
 
 /* If p is behind, returns the age of the first entry that it has not applied.
  * Otherwise returns 0. */

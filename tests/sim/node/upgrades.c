@@ -66,7 +66,7 @@ void upgrades_check_member(struct process *p)
     }
 }
 
-void upgrades_note_too_old(struct process *p)
+void upgrades_record_too_old(struct process *p)
 {
     struct cluster *c = p->cluster;
 

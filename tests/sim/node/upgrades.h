@@ -17,6 +17,6 @@ void upgrades_check_first_use(struct cluster *c);
 void upgrades_check_member(struct process *p);
 /* p ends, or does not start, because it is too old. Its next start is of the
  * next release. */
-void upgrades_note_too_old(struct process *p);
+void upgrades_record_too_old(struct process *p);
 
 #endif

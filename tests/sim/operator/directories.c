@@ -43,7 +43,7 @@ static bool runs_in_real_cluster(const struct machine *m)
     return pawld_cluster_id(m) == m->scenario->cluster_id;
 }
 
-static void note_times(struct machine_state *at, const struct machine *m)
+static void record_times(struct machine_state *at, const struct machine *m)
 {
     const struct process *p = m->process;
     uint64_t now_us = cluster_now(p->cluster);
@@ -107,7 +107,7 @@ static bool check(struct scenario *s)
     struct shuffle *x = s->shuffle;
 
     FOR_MACHINES (m, s, x->members) {
-        note_times(state_of(x, m), m);
+        record_times(state_of(x, m), m);
     }
     FOR_MACHINES (m, s, x->members) {
         check_machine(x, m);
@@ -116,7 +116,7 @@ static bool check(struct scenario *s)
 }
 
 /* Record what the directories and flags now allow. */
-static void note_requests(struct shuffle *x)
+static void record_requests(struct shuffle *x)
 {
     unsigned empty = 0, real = 0;
 
@@ -137,7 +137,7 @@ static void note_requests(struct shuffle *x)
 static void start(struct shuffle *x, struct machine *m)
 {
     m->is_enabled = true;
-    note_requests(x);
+    record_requests(x);
     pawld_enable(m);
 }
 
@@ -154,7 +154,7 @@ static void exchange(struct shuffle *x, struct machine *m)
     bool was_real = at->is_real;
 
     pawld_disable(m, scenario_one_in(x->scenario, 2));
-    note_times(at, m);
+    record_times(at, m);
     x->scenario->stats.returns += at->is_aside_real;
     pawld_exchange(m, &at->aside);
     at->is_real = at->is_aside_real;

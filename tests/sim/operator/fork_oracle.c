@@ -86,7 +86,7 @@ static struct raft_validator *raft_spec(const struct machine *m)
     return raft_spec_of(m->scenario, m->process->flags.cluster_id);
 }
 
-void fork_oracle_note_rollback(struct scenario *s)
+void fork_oracle_record_rollback(struct scenario *s)
 {
     validate_raft_end(raft_spec_of(s, s->cluster_id));
 }
@@ -145,7 +145,7 @@ static void check_bootstrap(struct machine *m, const struct raft_entry *last)
 
 /* The entries of a log on disk are bootstrap entries, or were checked when they
  * were appended. */
-void fork_oracle_note_start(struct machine *m)
+void fork_oracle_record_start(struct machine *m)
 {
     const struct raft_store_content *log = &m->process->start->dir.log;
     struct raft_start start = datadir_start(&m->process->start->dir);
@@ -159,7 +159,7 @@ void fork_oracle_note_start(struct machine *m)
     validate_raft_start(raft_spec(m), m->process->flags.member_id, &start);
 }
 
-void fork_oracle_note_role(struct machine *m)
+void fork_oracle_record_role(struct machine *m)
 {
     if (process_leads(m->process)) {
         m->led_term = raft_current_term(node_raft(m->process->node));
@@ -218,7 +218,7 @@ static void stepped(void *context, const struct raft_message *message,
                       "R3: n%u gets a read index for another history",
                       m->number);
     }
-    fork_oracle_note_role(m);
+    fork_oracle_record_role(m);
 }
 
 static void check_entry(struct machine *m, const struct raft_entry *e)
@@ -239,7 +239,7 @@ static void log_append(void *context, const struct raft_ready *rd)
 {
     struct machine *m = machine_of(context);
 
-    fork_oracle_note_role(m);
+    fork_oracle_record_role(m);
     for (size_t i = 0; i < rd->n_entries; i++) {
         check_entry(m, &rd->entries[i]);
     }

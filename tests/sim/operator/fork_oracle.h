@@ -20,13 +20,13 @@ struct fork_oracle *fork_oracle_new(void);
 void fork_oracle_free(struct fork_oracle *l);
 
 /* The data directory of m is loaded, and its daemon does not exist yet. */
-void fork_oracle_note_start(struct machine *m);
+void fork_oracle_record_start(struct machine *m);
 /* A disk of the real cluster is rolled back. */
-void fork_oracle_note_rollback(struct scenario *s);
+void fork_oracle_record_rollback(struct scenario *s);
 /* For struct daemon_config, whose context is the machine. */
 void fork_oracle_observe(void *context, struct node_env *env);
 /* After each input of a running member. */
-void fork_oracle_note_role(struct machine *m);
+void fork_oracle_record_role(struct machine *m);
 /* After each iteration of its event loop. */
 void fork_oracle_check_state(struct machine *m);
 /* Returns false if a running member has committed an entry that its leader

@@ -318,7 +318,7 @@ void guide_save_backup(struct scenario *s)
 
     ASSERT(s->n_backups < BACKUPS_MAX);
     TRACE(s->cluster, "the operator saves backup %u", s->n_backups);
-    users_note_backup(s, s->n_backups++);
+    users_record_backup(s, s->n_backups++);
     insist(s, s->members, save_backup, &b->bytes, "a backup is saved");
     if (!etcdfile_open_bytes(&f,
                              (struct slice){b->bytes.data, b->bytes.size})) {
@@ -350,9 +350,9 @@ void guide_set_frozen(struct scenario *s, bool is_frozen)
     rq.action = is_frozen
                     ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
                     : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
-    users_note_frozen(s, false);
+    users_record_frozen(s, false);
     insist(s, s->members, change_alarm, &rq.base, "the alarm is changed");
-    users_note_frozen(s, is_frozen);
+    users_record_frozen(s, is_frozen);
 }
 
 /* ---- recoveries ---------------------------------------------------------- */
@@ -373,7 +373,7 @@ void guide_force(struct scenario *s, struct machine *m)
     TRACE(s->cluster, "the operator forces a new cluster on n%u", m->number);
     s->stats.forces++;
     stop_all(s);
-    users_note_recovery(s);
+    users_record_recovery(s);
     users_promise_revision(s, has_all ? INT64_MAX : m->revision);
     m->forces = m->is_new = true;
     start_new_cluster(s, set_of(m));
@@ -440,8 +440,8 @@ void guide_restore_backup(struct scenario *s, unsigned backup, unsigned set)
     TRACE(s->cluster, "the operator restores backup %u", backup);
     s->stats.restored_backups++;
     stop_all(s);
-    users_note_recovery(s);
-    users_note_restored_data(s, s->backups[backup].revision);
+    users_record_recovery(s);
+    users_record_restored_data(s, s->backups[backup].revision);
     users_promise_backup(s, backup);
     if (set_size(set) == 1 && scenario_one_in(s, 2)) {
         empty = restore_beside_empty(s, backup, scenario_next(s, set, NULL));
@@ -493,8 +493,8 @@ void guide_restore_state(struct scenario *s, struct machine *source,
         guide_restore_backup(s, s->n_backups - 1, set);
         return;
     }
-    users_note_recovery(s);
-    users_note_restored_data(s, stored);
+    users_record_recovery(s);
+    users_record_restored_data(s, stored);
     users_promise_revision(s, applied > stored ? applied : stored);
     FOR_MACHINES (m, s, set) {
         restore_on(m, set, path, false);
@@ -515,8 +515,8 @@ void guide_migrate(struct scenario *s, unsigned set)
     TRACE(s->cluster, "the operator restores with --keep-revisions");
     s->stats.migrations++;
     stop_all(s);
-    users_note_migration(s);
-    users_note_frozen(s, false);
+    users_record_migration(s);
+    users_record_frozen(s, false);
     restore_file(s, &s->backups[s->n_backups - 1], set, true);
     start_new_cluster(s, set);
 }

@@ -81,7 +81,7 @@ static void parse_flags(struct machine *m, const char *restore_from,
 
 /* ---- the exit ------------------------------------------------------------ */
 
-static void note_exit(struct machine *m, const char *why)
+static void record_exit(struct machine *m, const char *why)
 {
     struct scenario *s = m->scenario;
 
@@ -94,7 +94,7 @@ static void note_exit(struct machine *m, const char *why)
 
 static void exit_at_once(struct machine *m, const char *why)
 {
-    note_exit(m, why);
+    record_exit(m, why);
     process_end(m->process, false);
 }
 
@@ -121,7 +121,7 @@ static void on_state_damaged(void *context, const char *why)
 
 /* ---- the start ----------------------------------------------------------- */
 
-static void note_cluster(struct machine *m)
+static void record_cluster(struct machine *m)
 {
     struct scenario *s = m->scenario;
     uint64_t id = m->process->flags.cluster_id;
@@ -150,10 +150,10 @@ static void begin(struct machine *m)
     struct daemon_config config;
 
     validate_identity_run(p, m->is_new && m->forces);
-    note_cluster(m);
-    fork_oracle_note_start(m);
+    record_cluster(m);
+    fork_oracle_record_start(m);
     if (m->is_new && m->forces && (m->scenario->members & set_of(m))) {
-        users_note_forced_data(m->scenario, &p->start->dir);
+        users_record_forced_data(m->scenario, &p->start->dir);
     }
     m->is_new = false;
     m->led_term = 0;
@@ -342,7 +342,7 @@ void pawld_roll_back(struct machine *m)
 
     pawld_disable(m, false);
     TRACE(p->cluster, "the disk of n%u is rolled back to its copy", m->number);
-    fork_oracle_note_rollback(m->scenario);
+    fork_oracle_record_rollback(m->scenario);
     disk_free(replace_disk(m, m->image));
     m->image = NULL;
     validate_identity_roll_back(p);
@@ -414,8 +414,8 @@ static void tick(struct machine *m)
             raft_has_history_conflict(node_raft(p->node));
     }
     m->scenario->stats.rejections += refusal != PEERS_REMOVED;
-    note_exit(m, refusal == PEERS_REMOVED ? "it was removed"
-                                          : "another member rejects it");
+    record_exit(m, refusal == PEERS_REMOVED ? "it was removed"
+                                            : "another member rejects it");
     process_stop(p);
 }
 
@@ -444,7 +444,7 @@ static void leave(struct machine *m, bool survived, bool needs_iteration)
     if (!survived || p->is_over) {
         exit_at_once(m, p->exit_message);
     } else if (process_is_up(p)) {
-        fork_oracle_note_role(m);
+        fork_oracle_record_role(m);
         if (needs_iteration) {
             process_wake(p);
         }

@@ -435,7 +435,7 @@ void users_wake(struct scenario *s, unsigned client)
 
 /* ---- what the operator has done ------------------------------------------ */
 
-void users_note_backup(struct scenario *s, unsigned backup)
+void users_record_backup(struct scenario *s, unsigned backup)
 {
     struct users *u = s->users;
 
@@ -473,7 +473,7 @@ void users_promise_revision(struct scenario *s, int64_t revision)
  * A holder that reaches the new cluster learns at once that its lock is lost.
  * Only holders that do not are a danger, so half of all holders are cut off.
  */
-void users_note_recovery(struct scenario *s)
+void users_record_recovery(struct scenario *s)
 {
     struct users *u = s->users;
 
@@ -484,7 +484,7 @@ void users_note_recovery(struct scenario *s)
     }
 }
 
-static void note_grant(struct scenario *s, struct locker *l, bool is_in_data)
+static void record_grant(struct scenario *s, struct locker *l, bool is_in_data)
 {
     if (counts_on_lock(s, l) && !l->is_exempt) {
         TRACE(s->cluster, "the recovered data %s %s",
@@ -496,12 +496,12 @@ static void note_grant(struct scenario *s, struct locker *l, bool is_in_data)
 }
 
 /* A token is the revision that has created the key. */
-void users_note_restored_data(struct scenario *s, int64_t revision)
+void users_record_restored_data(struct scenario *s, int64_t revision)
 {
     struct users *u = s->users;
 
     for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
-        note_grant(s, l, l->token <= revision);
+        record_grant(s, l, l->token <= revision);
     }
 }
 
@@ -528,18 +528,18 @@ static bool has_acquire(const struct raft_store_content *log, int64_t lease)
     return found;
 }
 
-void users_note_forced_data(struct scenario *s, const struct datadir *d)
+void users_record_forced_data(struct scenario *s, const struct datadir *d)
 {
     struct users *u = s->users;
     int64_t revision = kv_revision(applier_kv(d->applier));
 
     for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
-        note_grant(s, l,
-                   l->token <= revision || has_acquire(&d->log, l->lease));
+        record_grant(s, l,
+                     l->token <= revision || has_acquire(&d->log, l->lease));
     }
 }
 
-void users_note_migration(struct scenario *s)
+void users_record_migration(struct scenario *s)
 {
     struct users *u = s->users;
 
@@ -548,7 +548,7 @@ void users_note_migration(struct scenario *s)
     }
 }
 
-void users_note_frozen(struct scenario *s, bool is_frozen)
+void users_record_frozen(struct scenario *s, bool is_frozen)
 {
     s->users->is_frozen = is_frozen;
     for (unsigned i = 0; i < WRITERS; i++) {

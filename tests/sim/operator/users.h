@@ -23,28 +23,28 @@ void users_wake(struct scenario *s, unsigned client);
 /* ---- what the operator has done ------------------------------------------ */
 
 /* The backup with this number, below 32, is requested now. */
-void users_note_backup(struct scenario *s, unsigned backup);
+void users_record_backup(struct scenario *s, unsigned backup);
 /* From now on the cluster must have only the writes that were promised when
  * that backup was requested; or only those up to a revision. */
 void users_promise_backup(struct scenario *s, unsigned backup);
 void users_promise_revision(struct scenario *s, int64_t revision);
 
 /* The old cluster is stopped, and a recovery begins. */
-void users_note_recovery(struct scenario *s);
+void users_record_recovery(struct scenario *s);
 /*
  * The recovered data ends at this revision, so later grants cannot be
  * protected.
  */
-void users_note_restored_data(struct scenario *s, int64_t revision);
+void users_record_restored_data(struct scenario *s, int64_t revision);
 /*
- * Like users_note_restored_data(), for a data directory that was just forced
+ * Like users_record_restored_data(), for a data directory that was just forced
  * and is loaded.
  */
-void users_note_forced_data(struct scenario *s, const struct datadir *d);
+void users_record_forced_data(struct scenario *s, const struct datadir *d);
 /* The frozen cluster is stopped, and is restored with --keep-revisions. */
-void users_note_migration(struct scenario *s);
+void users_record_migration(struct scenario *s);
 /* While is_frozen is true, no write that is sent may succeed. */
-void users_note_frozen(struct scenario *s, bool is_frozen);
+void users_record_frozen(struct scenario *s, bool is_frozen);
 
 /* ---- checks -------------------------------------------------------------- */
 

@@ -159,8 +159,8 @@ static bool is_asking(const struct process *p)
 }
 
 /* Returns the machines of these initial members, and records their ids. */
-static set note_initial_members(struct identity_validator *v,
-                                const struct member *list, size_t n)
+static set record_initial_members(struct identity_validator *v,
+                                  const struct member *list, size_t n)
 {
     set machines = 0;
 
@@ -171,7 +171,7 @@ static set note_initial_members(struct identity_validator *v,
     return machines;
 }
 
-static void note_empty_start(struct identity_validator *v, struct process *p)
+static void record_empty_start(struct identity_validator *v, struct process *p)
 {
     const struct bootstrap_marker *marker = &p->start->marker;
     const struct members *restored = &p->start->restored.initial_members;
@@ -183,23 +183,23 @@ static void note_empty_start(struct identity_validator *v, struct process *p)
         return;
     }
     v->machines[i].incarnation = p->incarnation;
-    flags = note_initial_members(v, p->flags.initial_members,
-                                 p->flags.n_initial_members);
-    initial_members = backup != 0
-                          ? note_initial_members(v, restored->list, restored->n)
-                          : flags;
+    flags = record_initial_members(v, p->flags.initial_members,
+                                   p->flags.n_initial_members);
+    initial_members =
+        backup != 0 ? record_initial_members(v, restored->list, restored->n)
+                    : flags;
     if (key != v->spec.servers[i].key) {
         STEP(p, wipe(&v->spec, i, key, backup));
     }
     STEP(p, start_empty(&v->spec, i, flags | initial_members, initial_members));
 }
 
-static void note_round(struct identity_validator *v, struct process *p,
-                       enum round_kind kind)
+static void record_round(struct identity_validator *v, struct process *p,
+                         enum round_kind kind)
 {
     bool has_state_new = !p->flags.join_existing && !p->flags.waits_for_init;
 
-    note_empty_start(v, p);
+    record_empty_start(v, p);
     if (has_state_new || v->spec.servers[p->slot].backup != 0 ||
         v->machines[p->slot].has_init) {
         STEP(p, request(&v->spec, p->slot));
@@ -216,27 +216,27 @@ void validate_identity_start_step(struct process *p)
     if (v == NULL || (!has_id && !is_asking(p))) {
         return;
     }
-    note_empty_start(v, p);
+    record_empty_start(v, p);
     if (has_id && v->spec.servers[p->slot].flags == BIT(p->slot)) {
-        note_round(v, p, CONFIRMING);
+        record_round(v, p, CONFIRMING);
     }
 }
 
-static void note_request(struct identity_validator *v, struct process *p,
-                         const Pawl__Peer__V1__IdentifyRequest *rq,
-                         const struct identify_call *call)
+static void record_request(struct identity_validator *v, struct process *p,
+                           const Pawl__Peer__V1__IdentifyRequest *rq,
+                           const struct identify_call *call)
 {
     enum round_kind kind = rq->linearizable ? LINEARIZABLE
                            : rq->creates    ? CONFIRMING
                                             : PLAIN;
 
     if (call == &call->round->calls[0]) {
-        note_round(v, p, kind);
+        record_round(v, p, kind);
     }
 }
 
-static void note_response(struct identity_validator *v, struct process *p,
-                          num caller)
+static void record_response(struct identity_validator *v, struct process *p,
+                            num caller)
 {
     if (p->start->identify.initial_member != NULL) {
         STEP(p, respond_empty(&v->spec, p->slot, caller));
@@ -259,7 +259,7 @@ static struct real_cluster *name_cluster(struct identity_validator *v,
     return real;
 }
 
-static void note_creation(struct identity_validator *v, struct process *p)
+static void record_creation(struct identity_validator *v, struct process *p)
 {
     struct real_cluster *real;
 
@@ -271,7 +271,7 @@ static void note_creation(struct identity_validator *v, struct process *p)
     }
 }
 
-static void note_force(struct identity_validator *v, struct process *p)
+static void record_force(struct identity_validator *v, struct process *p)
 {
     const struct server *server = &v->spec.servers[p->slot];
     raft_id member_id = v->clusters[server->cluster].member_ids[server->id];
@@ -286,7 +286,7 @@ static void note_force(struct identity_validator *v, struct process *p)
 }
 
 /* One of the responses from cluster k must allow p to take its member id. */
-static void note_entry(struct identity_validator *v, struct process *p, num k)
+static void record_entry(struct identity_validator *v, struct process *p, num k)
 {
     num i = p->slot, id = find_member(v, k, p->flags.member_id);
     const struct round *r = &v->spec.servers[i].round;
@@ -330,11 +330,11 @@ void validate_identity_run(struct process *p, bool is_forced)
     ASSERT(v->spec.n_clusters < CLUSTERS);
     k = find_cluster(v, p->flags.cluster_id);
     if (is_forced) {
-        note_force(v, p);
+        record_force(v, p);
     } else if (v->spec.servers[p->slot].cluster == 0 && k == 0) {
-        note_creation(v, p);
+        record_creation(v, p);
     } else if (v->spec.servers[p->slot].cluster == 0) {
-        note_entry(v, p, k);
+        record_entry(v, p, k);
     }
     check_server(v, p);
     seen = &v->machines[p->slot];
@@ -410,7 +410,7 @@ static void record_members(struct identity_validator *v, struct process *p)
 
 /* A member stops some time after a call. Its read index shows at least the
  * state at the time of that call, so the guards are evaluated then. */
-static void note_peer(struct identity_validator *v, struct process *p)
+static void record_peer(struct identity_validator *v, struct process *p)
 {
     const struct splitbrain *real = &p->daemon->splitbrain;
     struct seen *seen = &v->machines[p->slot];
@@ -434,7 +434,7 @@ void validate_identity_look(struct process *p)
 
     if (v != NULL && p->daemon != NULL) {
         record_members(v, p);
-        note_peer(v, p);
+        record_peer(v, p);
     }
 }
 
@@ -475,7 +475,8 @@ void validate_identity_send(struct process *p, const ProtobufCMessage *m,
     if (v != NULL && p->daemon != NULL) {
         record_members(v, p);
     } else if (v != NULL && is_asking(p) && is_identify(m)) {
-        note_request(v, p, (const Pawl__Peer__V1__IdentifyRequest *)m, context);
+        record_request(v, p, (const Pawl__Peer__V1__IdentifyRequest *)m,
+                       context);
     }
 }
 
@@ -485,9 +486,9 @@ void validate_identity_request(struct process *p, const ProtobufCMessage *m,
     struct identity_validator *v = validator_of(p);
 
     if (v != NULL && is_identify(m) && caller != NULL && is_asking(caller)) {
-        note_response(v, p, caller->slot);
+        record_response(v, p, caller->slot);
     }
     if (v != NULL && p->daemon != NULL) {
-        note_peer(v, p);
+        record_peer(v, p);
     }
 }

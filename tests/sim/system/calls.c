@@ -518,7 +518,7 @@ const struct rpc_method *calls_find_method(const struct rpc_server *server,
 
 /* TLS is not simulated. What counts is which key each side has proved to have
  * when the connection was opened. */
-static void note_key(struct pair *pair, int side, const struct process *p)
+static void record_key(struct pair *pair, int side, const struct process *p)
 {
     pair->has_keys[side] = true;
     memcpy(pair->keys[side], p->key.hash, sizeof p->key.hash);
@@ -565,7 +565,7 @@ static struct rpc_call *serve(struct calls *s, struct pair *pair)
             NULL) {
         return NULL;
     }
-    note_key(pair, TO_SERVER, p);
+    record_key(pair, TO_SERVER, p);
     method = calls_find_method(p->server, pair->path, &service);
     if (method == NULL) {
         return NULL;
@@ -647,7 +647,7 @@ static void hand_over(struct calls *s, struct rpc_call *c,
     }
     switch (item->kind) {
     case ITEM_MESSAGE:
-        staleness_note_arrival(c->process, item->sent_us);
+        staleness_record_arrival(c->process, item->sent_us);
         hand_message(c, item);
         break;
     case ITEM_HALF_CLOSE:
@@ -1126,7 +1126,7 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
     pair->slots[TO_SERVER] = calls_slot_at(ch->address);
     pair->slots[TO_CLIENT] = ch->process->slot;
     pair->ends[TO_CLIENT] = c;
-    note_key(pair, TO_CLIENT, ch->process);
+    record_key(pair, TO_CLIENT, ch->process);
     c->pair = pair;
     c->process = ch->process;
     c->channel = ch;
