@@ -3,9 +3,9 @@
  *
  * identity_checks.txt sets the bounds. The first INITIAL_MEMBERS machines have
  * the same --initial-cluster. The other machines name all machines, so they can
- * only join. With LONER=1, the last machine names only itself. With GROWS=1,
- * an initial member may get the list of all machines at any start, as from a
- * new manifest.
+ * only join. With STANDALONE=1, the last machine names only itself. With
+ * GROWS=1, an initial member may get the list of all machines at any start, as
+ * from a new manifest.
  *
  * By default the first machine of a list has --initial-cluster-state new. With
  * WAITS=1 all machines wait for `pawld --init` or a restore, and a restore may
@@ -13,8 +13,8 @@
  */
 #include <stdint.h>
 
-#ifndef LONER
-#define LONER 0
+#ifndef STANDALONE
+#define STANDALONE 0
 #endif
 #ifndef GROWS
 #define GROWS 0
@@ -44,7 +44,7 @@
 #define INITS 0
 #endif
 #define FIRST_ADDED                                                            \
-    (GROWS ? MACHINES : INITIAL_MEMBERS + LONER) /* a member id */
+    (GROWS ? MACHINES : INITIAL_MEMBERS + STANDALONE) /* a member id */
 /* WIPES counts for all machines together, and ADDS for all clusters. */
 #define MEMBERS (FIRST_ADDED + ADDS)
 
@@ -62,7 +62,7 @@ struct small {
 
 static set first_flags(num i)
 {
-    if (LONER && i == MACHINES - 1) {
+    if (STANDALONE && i == MACHINES - 1) {
         return BIT(i);
     }
     return BIT(i < INITIAL_MEMBERS ? INITIAL_MEMBERS : MACHINES) - 1;

@@ -87,7 +87,7 @@ struct locks_spec {
     bool is_recovering; /* between go_back() and recover() */
 
     /* The rest is outside the cluster, so a recovery does not roll it back. */
-    struct key_list relied; /* the grants that clients rely on */
+    struct key_list assumed_held; /* the grants that clients rely on */
     num highest_revision, highest_grant;
     num recovered_at; /* the revision at which the last recovery ended */
     struct lock_history {
@@ -226,7 +226,7 @@ static inline bool end_lease(struct data *d, num id)
  */
 static inline bool expire_lease(struct locks_spec *s, num id)
 {
-    REQUIRE(!has_key_of(&s->relied, id)); /* T1 */
+    REQUIRE(!has_key_of(&s->assumed_held, id)); /* T1 */
     return end_lease(&s->data, id);
 }
 
@@ -235,7 +235,7 @@ static inline bool expire_lease(struct locks_spec *s, num id)
 static inline bool revoke_lease(struct locks_spec *s, num id)
 {
     REQUIRE(end_lease(&s->data, id));
-    remove_keys_of(&s->relied, id);
+    remove_keys_of(&s->assumed_held, id);
     return true;
 }
 
@@ -274,8 +274,8 @@ static inline bool grant_lock(struct locks_spec *s, num lock, num lease)
     REQUIRE(!s->is_recovering);
     REQUIRE(k != NULL && holds(&s->data.queue, k));
     REQUIRE(is_usable(&s->data, lease)); /* I7 */
-    if (find_key(&s->relied, lock, lease) == NULL) {
-        s->relied.at[s->relied.n++] = *k;
+    if (find_key(&s->assumed_held, lock, lease) == NULL) {
+        s->assumed_held.at[s->assumed_held.n++] = *k;
     }
     return true;
 }
@@ -284,10 +284,10 @@ static inline bool grant_lock(struct locks_spec *s, num lock, num lease)
  * since its last renewal. It may still send writes with the token. */
 static inline bool give_up(struct locks_spec *s, num lock, num lease, num token)
 {
-    const struct queued_key *k = find_key(&s->relied, lock, lease);
+    const struct queued_key *k = find_key(&s->assumed_held, lock, lease);
 
     if (k != NULL && k->token == token) {
-        remove_key(&s->relied, k);
+        remove_key(&s->assumed_held, k);
     }
     return true;
 }
@@ -327,7 +327,7 @@ static inline bool accept_token(struct locks_spec *s, num lock, num lease,
 
     check(s, token >= s->recovered_at, TOKEN_SURVIVES_RECOVERY);
     if (is_write) {
-        check(s, !has_reader(&s->relied, lock), WRITE_BESIDE_READER);
+        check(s, !has_reader(&s->assumed_held, lock), WRITE_BESIDE_READER);
         check(s, token >= highest->exclusive_write, WRITE_AFTER_NEWER_TOKEN);
         raise_to(&highest->write, token);
     }
@@ -394,13 +394,13 @@ static inline bool go_back(struct locks_spec *s, const struct data *older)
 {
     s->data = *older;
     s->is_recovering = true;
-    for (num i = s->relied.n; i > 0; i--) {
-        const struct queued_key *held = &s->relied.at[i - 1];
+    for (num i = s->assumed_held.n; i > 0; i--) {
+        const struct queued_key *held = &s->assumed_held.at[i - 1];
         const struct queued_key *kept =
             find_key(&older->queue, held->lock, held->lease);
 
         if (kept == NULL || kept->token != held->token) {
-            remove_key(&s->relied, held);
+            remove_key(&s->assumed_held, held);
         }
     }
     return true;
@@ -427,15 +427,15 @@ static inline bool recover(struct locks_spec *s, num revision)
 
 /* ---- the properties ------------------------------------------------------ */
 
-static inline bool is_one_too_many(const struct key_list *relied,
+static inline bool is_one_too_many(const struct key_list *assumed_held,
                                    const struct queued_key *k)
 {
     num n = 0;
 
-    for (int i = 0; i < relied->n; i++) {
-        if (relied->at[i].lock == k->lock) {
+    for (int i = 0; i < assumed_held->n; i++) {
+        if (assumed_held->at[i].lock == k->lock) {
             n++;
-            if (relied->at[i].mode != k->mode) {
+            if (assumed_held->at[i].mode != k->mode) {
                 return true;
             }
         }
@@ -447,8 +447,8 @@ static inline enum property violated_property(const struct locks_spec *s)
 {
     const struct key_list *queue = &s->data.queue;
 
-    for (int i = 0; i < s->relied.n; i++) {
-        if (is_one_too_many(&s->relied, &s->relied.at[i])) {
+    for (int i = 0; i < s->assumed_held.n; i++) {
+        if (is_one_too_many(&s->assumed_held, &s->assumed_held.at[i])) {
             return TOO_MANY_HOLDERS;
         }
     }

@@ -183,14 +183,15 @@ static void reduce_data(struct data *d)
 
 static void reduce(STATE *s)
 {
-    struct key_list *relied = &s->spec.relied;
+    struct key_list *assumed_held = &s->spec.assumed_held;
 
     if (s->n_recoveries == RECOVERIES) {
         s->backup = (struct data){0};
     }
     reduce_data(&s->spec.data);
     reduce_data(&s->backup);
-    qsort(relied->at, relied->n, sizeof(struct queued_key), compare_keys);
+    qsort(assumed_held->at, assumed_held->n, sizeof(struct queued_key),
+          compare_keys);
 }
 
 #endif

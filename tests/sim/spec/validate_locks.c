@@ -303,8 +303,8 @@ static void validate_grant(struct locks_validator *v, int64_t id)
 
 static void validate_expiry(struct locks_validator *v, int64_t id)
 {
-    for (num i = v->spec.relied.n; i > 0; i--) {
-        struct queued_key k = v->spec.relied.at[i - 1];
+    for (num i = v->spec.assumed_held.n; i > 0; i--) {
+        struct queued_key k = v->spec.assumed_held.at[i - 1];
 
         if (k.lease == id &&
             !v->config.is_relied_on(v->config.context, id, k.token)) {
@@ -446,7 +446,7 @@ static void grant_locks(struct locks_validator *v, struct applier *a)
 
         if (v->real[i].holds &&
             !lease_is_orphaned(applier_leases(a), k->lease) &&
-            find_key(&v->spec.relied, k->lock, k->lease) == NULL) {
+            find_key(&v->spec.assumed_held, k->lock, k->lease) == NULL) {
             STEP(v, grant_lock(&v->spec, k->lock, k->lease));
             ARRAY_PUSH(v->grants, v->n_grants, v->grants_capacity, *k);
             v->config.stats->grants++;
