@@ -50,9 +50,9 @@
 #endif
 #endif
 #ifdef IS_SANITIZED
-#define STANDSTILL_MS_MAX 200000
+#define SPIN_MS_MAX 200000
 #else
-#define STANDSTILL_MS_MAX 10000
+#define SPIN_MS_MAX 10000
 #endif
 
 /* All processes of the test program share this memory. */
@@ -64,7 +64,7 @@ static struct {
 } * shared;
 
 /* The limit for the waits of this process, in CPU time. */
-static int64_t standstill_ms_max = STANDSTILL_MS_MAX;
+static int64_t spin_ms_max = SPIN_MS_MAX;
 
 static int64_t ms_of(struct timespec t)
 {
@@ -151,7 +151,7 @@ void test_clock_advance(int64_t ms)
 }
 
 /* While the clock stands still, the waits are woken after each CHECK_WORK_MS,
- * so that they call check_standstill(). */
+ * so that they call check_spin_limit(). */
 static void count_work(int64_t more_ms)
 {
     int64_t before_ms = shared->work_ms - shared->advanced_work_ms;
@@ -222,26 +222,25 @@ __attribute__((constructor)) static void start_clock(void)
 
 /* ---- a clock that stands still ------------------------------------------- */
 
-void test_clock_limit_standstill(int64_t work_ms)
+void test_clock_set_spin_limit(int64_t work_ms)
 {
-    standstill_ms_max = work_ms;
+    spin_ms_max = work_ms;
 }
 
 /* The caller has waited for the clock since the CPU time began_work_ms.
  */
-static void check_standstill(int64_t began_work_ms)
+static void check_spin_limit(int64_t began_work_ms)
 {
     int64_t work_ms = shared->work_ms;
 
-    if (work_ms - MAX(began_work_ms, shared->advanced_work_ms) <=
-        standstill_ms_max) {
+    if (work_ms - MAX(began_work_ms, shared->advanced_work_ms) <= spin_ms_max) {
         return;
     }
     fprintf(stderr,
             "the test clock stands still: thread %d waits for it, but the test "
             "has used %" PRId64 " ms of CPU time without a pause; a loop "
             "that waits must sleep, as wait_until() does\n",
-            gettid(), standstill_ms_max);
+            gettid(), spin_ms_max);
     /* The thread that spins may be in another process. Check gives each test a
      * process group, unless CK_FORK is "no". */
     kill(getpgrp() == getpgid(shared->program) ? getpid() : 0, SIGXCPU);
@@ -325,7 +324,7 @@ static int wait_for(struct pollfd *fds, nfds_t n_fds, int64_t ms)
             has_deadline |= expire_if_due(fds[i].fd);
         }
         if (has_deadline) {
-            check_standstill(began_work_ms);
+            check_spin_limit(began_work_ms);
         }
         n = ppoll(fds, n_fds, is_due(end_ms) ? &at_once : NULL, &mask);
     } while (n < 0 && errno == EINTR);

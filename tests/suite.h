@@ -122,7 +122,7 @@ void test_clock_advance(int64_t ms);
  * while the clock stands still and a thread waits for it. This function sets
  * another limit. Call it before the test starts threads or processes.
  */
-void test_clock_limit_standstill(int64_t work_ms);
+void test_clock_set_spin_limit(int64_t work_ms);
 
 /* The clock_gettime() of clock.c, for a test that defines its own. */
 int test_clock_gettime(clockid_t id, struct timespec *out);
