@@ -137,7 +137,7 @@ static void assert_calm(size_t at)
         struct answer a = client_put(client, "k", "", 0, NULL);
 
         if (a.code != GRPC_OK || a.put->header->raft_term != before.term) {
-            cluster_excuse(cluster, waited_ms);
+            cluster_skip_if_overloaded(cluster, waited_ms);
         }
         ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
         ck_assert_uint_eq(a.put->header->raft_term, before.term);

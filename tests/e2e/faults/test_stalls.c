@@ -65,7 +65,7 @@ static void assert_calm(size_t at, const struct member_status *before,
     client_free(client);
     now = step_status(cluster, at);
     if (now.term != before->term) {
-        cluster_excuse(cluster, waited_ms);
+        cluster_skip_if_overloaded(cluster, waited_ms);
     }
     ck_assert_uint_eq(now.leader, before->leader);
     ck_assert_uint_eq(now.term, before->term);

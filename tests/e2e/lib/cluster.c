@@ -19,7 +19,7 @@
 
 #include "tests/e2e/lib/program.h"
 
-#define EXCUSE_MS 100 /* a third of the shortest election timeout */
+#define OVERLOAD_MS 100 /* a third of the shortest election timeout */
 
 struct member {
     char *name, *data_dir, *member_dir, *log;
@@ -357,11 +357,11 @@ void cluster_assert_within(struct cluster *c, uint64_t ms, uint64_t bound_ms,
     ck_assert_uint_le(ms, bound_ms + cluster_waited_ms(c) - waited_before_ms);
 }
 
-void cluster_excuse(struct cluster *c, uint64_t waited_before_ms)
+void cluster_skip_if_overloaded(struct cluster *c, uint64_t waited_before_ms)
 {
     uint64_t ms = cluster_waited_ms(c) - waited_before_ms;
 
-    if (ms >= EXCUSE_MS) {
+    if (ms >= OVERLOAD_MS) {
         printf("skipped: %s: there was an election, but members waited for a "
                "CPU for %" PRIu64 " ms\n",
                tcase_name(), ms); /* for scripts/count-tests */
@@ -386,7 +386,7 @@ void cluster_assert_same_term(struct cluster *c, uint64_t term,
     uint64_t now = cluster_term(c);
 
     if (now != term) {
-        cluster_excuse(c, waited_before_ms);
+        cluster_skip_if_overloaded(c, waited_before_ms);
     }
     ck_assert_uint_eq(now, term);
 }

@@ -112,10 +112,11 @@ void cluster_assert_within(struct cluster *c, uint64_t ms, uint64_t bound_ms,
  * Call it after an unexpected election. If members have waited long for a
  * CPU, the election proves nothing: the test ends here, and counts as skipped.
  */
-void cluster_excuse(struct cluster *c, uint64_t waited_before_ms);
+void cluster_skip_if_overloaded(struct cluster *c, uint64_t waited_before_ms);
 /* The term of the leader, once all members have applied all entries. */
 uint64_t cluster_term(struct cluster *c);
-/* There was no election since that term, or cluster_excuse() ends the test. */
+/* There was no election since that term, or cluster_skip_if_overloaded() ends
+ * the test. */
 void cluster_assert_same_term(struct cluster *c, uint64_t term,
                               uint64_t waited_before_ms);
 

@@ -40,7 +40,7 @@ static void begin_work(void)
 static void assert_ok(enum grpc_code code, const char *text)
 {
     if (code == GRPC_UNAVAILABLE && cluster_size(cluster) > 1) {
-        cluster_excuse(cluster, waited_ms);
+        cluster_skip_if_overloaded(cluster, waited_ms);
     }
     ck_assert_msg(code == GRPC_OK, "%s", text);
 }

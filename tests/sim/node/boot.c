@@ -464,7 +464,7 @@ static void judge(struct process *p, enum start_status status)
             give_up(p, start_error(p->start));
         } else {
             fail(p, disk_errors(p->disk) > p->boot_errors ||
-                        volumes_excuse_start(p));
+                        volumes_allow_failed_start(p));
         }
     }
 }

@@ -303,7 +303,7 @@ static void die_of_disk(struct process *p, const char *error, bool corrupt,
 
     TRACE(p->cluster, "n%" PRIu64 " dies: %s", p->id, error);
     if ((disk_errors(p->disk) == n_errors || corrupt) && !w->log && !w->state &&
-        !w->diverged && !volumes_excuse_end(p)) {
+        !w->diverged && !volumes_allow_exit(p)) {
         oracle_fail(&p->cluster->oracle,
                     "n%" PRIu64 ": the disk is fine, and %s", p->id, error);
     }

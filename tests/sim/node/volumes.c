@@ -174,12 +174,12 @@ void volumes_inject(struct cluster *c, struct process *p)
     }
 }
 
-bool volumes_excuse_end(const struct process *p)
+bool volumes_allow_exit(const struct process *p)
 {
     return p->volume.ballast_until_us != 0 && held_bytes(p) == 0;
 }
 
-bool volumes_excuse_start(const struct process *p)
+bool volumes_allow_failed_start(const struct process *p)
 {
     return p->volume.ballast_until_us != 0 && !p->volume.must_start;
 }

@@ -44,8 +44,8 @@ void volumes_boot(struct process *p);
 /* Each tick of the faults: the other program comes and goes. */
 void volumes_inject(struct cluster *c, struct process *p);
 /* May p have ended, or failed to start, for lack of space? */
-bool volumes_excuse_end(const struct process *p);
-bool volumes_excuse_start(const struct process *p);
+bool volumes_allow_exit(const struct process *p);
+bool volumes_allow_failed_start(const struct process *p);
 /* The state thread of p waits for space; give it some. */
 void volumes_wait(struct process *p);
 /* After each event loop iteration: the WAL of state.db fits into the
