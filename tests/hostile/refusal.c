@@ -73,7 +73,7 @@ struct view {
 struct trial {
     const struct refusal_run *run;
     const struct rpc_method *method;
-    uint64_t dice;
+    uint64_t rng;
     int64_t session, sequence;
     size_t n_refused, n_refused_at_apply;
 };
@@ -182,9 +182,9 @@ static void send_request(struct trial *t, const struct cause *cause)
 
     f.first_address = 1;
     f.token = cause->lacks_login ? "invalid" : f.token;
-    f.first_number = (size_t)draw(&t->dice, 1000);
+    f.first_number = (size_t)draw(&t->rng, 1000);
     f.pattern = (struct pattern){
-        .seed = draw(&t->dice, UINT64_MAX),
+        .seed = draw(&t->rng, UINT64_MAX),
         .type = t->method->request,
         .shape = t->run->shape,
         .revision = kv_revision(applier_kv(s->applier)),
@@ -258,13 +258,13 @@ static bool is_covered(const struct trial *t)
 
 size_t refusals_check(const struct refusal_run *run)
 {
-    uint64_t dice = run->seed;
+    uint64_t rng = run->seed;
     size_t n_refused = 0;
 
     for (size_t i = 0; i < run->n_methods; i++) {
         struct trial t = {.run = run,
                           .method = run->methods[i],
-                          .dice = draw(&dice, UINT64_MAX)};
+                          .rng = draw(&rng, UINT64_MAX)};
 
         open_session(&t, i);
         for (int n = 0; n < TRIES_MIN || !is_covered(&t); n++) {

@@ -75,7 +75,7 @@ void shape_key(const struct shape *s, size_t i, struct buffer *key)
 
 struct walk {
     const struct pattern *pattern;
-    uint64_t dice;
+    uint64_t rng;
     size_t number; /* rises with each element of a repeated field */
     size_t bytes;  /* of all values so far */
     int depth;
@@ -98,7 +98,7 @@ static void draw_bytes(struct walk *w, const ProtobufCFieldDescriptor *f,
 {
     const struct shape *s = w->pattern->shape;
     size_t i = w->number % s->n_keys;
-    uint64_t kind = draw(&w->dice, 8);
+    uint64_t kind = draw(&w->rng, 8);
 
     if (is_named(f, "range_end")) {
         if (kind < 3) {
@@ -106,11 +106,11 @@ static void draw_bytes(struct walk *w, const ProtobufCFieldDescriptor *f,
         } else if (kind < 6) {
             print(value, "l");
         } else {
-            shape_key(s, i + (size_t)PICK(&w->dice, 1, 30, 900), value);
+            shape_key(s, i + (size_t)PICK(&w->rng, 1, 30, 900), value);
         }
     } else if (!is_key(f)) {
         print(value, "%zu", kind < 4 ? w->number : 0);
-        pad(value, 'x', (size_t)PICK(&w->dice, 0, 0, 50, 4000));
+        pad(value, 'x', (size_t)PICK(&w->rng, 0, 0, 50, 4000));
     } else if (kind < 4) {
         (is_named(f, "name") ? shape_name : shape_key)(s, i, value);
     } else if (kind < 5) {
@@ -133,15 +133,15 @@ static int64_t draw_number(struct walk *w, const ProtobufCFieldDescriptor *f)
     if (f->type == PROTOBUF_C_TYPE_ENUM) {
         const ProtobufCEnumDescriptor *e = f->descriptor;
 
-        return e->values[draw(&w->dice, e->n_values)].value;
+        return e->values[draw(&w->rng, e->n_values)].value;
     }
     if (is_named(f, "lease") || is_named(f, "id")) {
-        return PICK(&w->dice, own, own, 1, fresh);
+        return PICK(&w->rng, own, own, 1, fresh);
     }
     if (is_named(f, "rev") || is_named(f, "token")) {
-        return PICK(&w->dice, 1, 2, now / 2, now - 1, now, now + 1, -1);
+        return PICK(&w->rng, 1, 2, now / 2, now - 1, now, now + 1, -1);
     }
-    return PICK(&w->dice, 1, 2, 60, 100000, INT64_MAX, -1);
+    return PICK(&w->rng, 1, 2, 60, 100000, INT64_MAX, -1);
 }
 
 /* ---- messages ------------------------------------------------------------ */
@@ -202,12 +202,12 @@ static void pack_field(struct walk *w, const ProtobufCFieldDescriptor *f,
 static void pack_repeated(struct walk *w, const ProtobufCFieldDescriptor *f,
                           struct buffer *out)
 {
-    int64_t n = 0, n_max = PICK(&w->dice, 1, 2, 10, 40, 128);
+    int64_t n = 0, n_max = PICK(&w->rng, 1, 2, 10, 40, 128);
     struct buffer *text = w->text;
-    uint64_t dice = w->dice;
+    uint64_t rng = w->rng;
 
     for (; n < n_max && w->bytes < REQUEST_BYTES; n++) {
-        w->dice = dice;
+        w->rng = rng;
         pack_field(w, f, out);
         w->number++;
         w->text = NULL;
@@ -229,16 +229,16 @@ static bool is_present(struct walk *w, const ProtobufCMessageDescriptor *type,
                        const ProtobufCFieldDescriptor *f)
 {
     if (f->type == PROTOBUF_C_TYPE_MESSAGE) {
-        return draw(&w->dice, 3) < (is_named(f, "success") ? 3u : 1u) ||
+        return draw(&w->rng, 3) < (is_named(f, "success") ? 3u : 1u) ||
                f->label != PROTOBUF_C_LABEL_REPEATED;
     }
     if (is_required(type, f)) {
-        return draw(&w->dice, 20) > 0;
+        return draw(&w->rng, 20) > 0;
     }
     if (is_named(f, "range_end") || strcmp(f->name, "ID") == 0) {
-        return draw(&w->dice, 3) > 0;
+        return draw(&w->rng, 3) > 0;
     }
-    return draw(&w->dice, 3) == 0;
+    return draw(&w->rng, 3) == 0;
 }
 
 static bool removes_data(const ProtobufCMessageDescriptor *type)
@@ -264,7 +264,7 @@ static void pack_message(struct walk *w, const ProtobufCMessageDescriptor *type,
         const ProtobufCFieldDescriptor *f = &type->fields[i];
 
         if ((f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0) {
-            one = draw(&w->dice, ++n_cases) == 0 ? f : one;
+            one = draw(&w->rng, ++n_cases) == 0 ? f : one;
         } else if (is_present(w, type, f)) {
             (f->label == PROTOBUF_C_LABEL_REPEATED ? pack_repeated
                                                    : pack_field)(w, f, out);

@@ -67,7 +67,7 @@ struct calls {
 };
 
 static struct {
-    uint64_t dice;
+    uint64_t rng;
     const struct shape *shape;
     struct pawld members[2], *target;
     size_t n_members;
@@ -574,12 +574,12 @@ static struct flood draw_request(bool may_remove, bool must_stay_open)
                                        : weight_of(run.methods[i]);
 
         sum += weight;
-        if (weight > 0 && draw(&run.dice, sum) < weight) {
+        if (weight > 0 && draw(&run.rng, sum) < weight) {
             f.method = run.methods[i];
         }
     }
     f.pattern = (struct pattern){
-        .seed = draw(&run.dice, UINT64_MAX),
+        .seed = draw(&run.rng, UINT64_MAX),
         .type = f.method->request,
         .shape = run.shape,
         .revision = kv_revision(applier_kv(state())),
@@ -661,10 +661,10 @@ static struct flood find_costly_request(int64_t n, bool may_remove)
 /* Two floods, so that watches and waiters meet writes. */
 static void attack(bool may_remove)
 {
-    bool is_staged = draw(&run.dice, 2) == 0;
+    bool is_staged = draw(&run.rng, 2) == 0;
     struct flood floods[] = {
         draw_request(may_remove, is_staged),
-        find_costly_request(PICK(&run.dice, 0, 10, 100), may_remove),
+        find_costly_request(PICK(&run.rng, 0, 10, 100), may_remove),
     };
 
     run.n_floods = ARRAY_LENGTH(floods);
@@ -673,16 +673,16 @@ static void attack(bool may_remove)
         struct flood *f = &run.floods[i];
 
         *f = floods[i];
-        f->n_requests = (size_t)PICK(&run.dice, 1, 12, 300, 100000);
-        f->n_streams = (size_t)PICK(&run.dice, 1, 1, 1000);
+        f->n_requests = (size_t)PICK(&run.rng, 1, 12, 300, 100000);
+        f->n_streams = (size_t)PICK(&run.rng, 1, 1, 1000);
         f->n_connections =
-            (size_t)PICK(&run.dice, 1, 4, 40, FLOOD_CONNECTIONS_MAX);
-        f->is_varied = draw(&run.dice, 2) == 0;
-        f->n_addresses = (size_t)PICK(&run.dice, 1, 1, 4);
-        f->read_bytes = (size_t)PICK(&run.dice, 0, 1000, 1 << 20);
+            (size_t)PICK(&run.rng, 1, 4, 40, FLOOD_CONNECTIONS_MAX);
+        f->is_varied = draw(&run.rng, 2) == 0;
+        f->n_addresses = (size_t)PICK(&run.rng, 1, 1, 4);
+        f->read_bytes = (size_t)PICK(&run.rng, 0, 1000, 1 << 20);
     }
-    run_wave(100, draw(&run.dice, 8) == 0 ? LONG_WAVE_MS : WAVE_MS,
-             run.n_members == 1 || draw(&run.dice, 2) == 0);
+    run_wave(100, draw(&run.rng, 8) == 0 ? LONG_WAVE_MS : WAVE_MS,
+             run.n_members == 1 || draw(&run.rng, 2) == 0);
 }
 
 /* ---- a run --------------------------------------------------------------- */
@@ -735,11 +735,11 @@ void search_run(uint64_t seed, const char *directory)
     uint64_t start_work, work = 0;
     size_t n_waves = 0;
 
-    run.dice = seed;
+    run.rng = seed;
     run.shape = &shapes[seed % ARRAY_LENGTH(shapes)];
-    run.n_members = 1 + draw(&run.dice, 2);
-    run.target = &run.members[draw(&run.dice, run.n_members)];
-    start_cluster(directory, draw(&run.dice, 3) == 0, 0);
+    run.n_members = 1 + draw(&run.rng, 2);
+    run.target = &run.members[draw(&run.rng, run.n_members)];
+    start_cluster(directory, draw(&run.rng, 3) == 0, 0);
     fill_store();
     if (seed % 3 == 0) {
         make_values_cold();
