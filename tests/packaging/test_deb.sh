@@ -100,7 +100,7 @@ on() {
         '"$2" </dev/null >>"$dir/$1.log" 2>&1
 }
 
-deliver() { cp -r "$dir/desk/root/outbox/10.0.0.${1#n}/." "$dir/$1/root/root"; }
+deliver() { cp -r "$dir/laptop/root/outbox/10.0.0.${1#n}/." "$dir/$1/root/root"; }
 
 # shows NAME PROPERTY PATTERN: of pawld.service
 shows() { on "$1" "[[ \$(systemctl show --value -p $2 pawld) == $3 ]]"; }
@@ -108,7 +108,7 @@ shows() { on "$1" "[[ \$(systemctl show --value -p $2 pawld) == $3 ]]"; }
 # ---- the packages ---------------------------------------------------------------
 check "lintian finds no error" lintian --allow-root --fail-on error build/deb/*.changes
 
-boot desk 100
+boot laptop 100
 for n in 1 2 3 4; do
     boot "n$n" "$n"
 done
@@ -116,10 +116,10 @@ done
 # ---- a cluster ------------------------------------------------------------------
 step3='3. Start the members'
 configure() { on "$1" "NAME=$1 ADDRESS=10.0.0.${1#n}; $(guide install.md "$step3" 2)"; }
-passes_health_check() { on desk "$(guide install.md Upgrade 3)"; }
-result_is() { on desk "[ \$(pawlctl get app/result --print-value-only) = $1 ]"; }
+passes_health_check() { on laptop "$(guide install.md Upgrade 3)"; }
+result_is() { on laptop "[ \$(pawlctl get app/result --print-value-only) = $1 ]"; }
 
-check "certificates" on desk "cd /src; $(guide install.md '2. Create the certificates')"
+check "certificates" on laptop "cd /src; $(guide install.md '2. Create the certificates')"
 for name in n1 n2 n3; do
     deliver "$name"
     check "$name: installation" configure "$name"
@@ -129,11 +129,11 @@ for name in n1 n2 n3; do
     [ "$name" = n3 ] || check "$name: the status names a missing member" \
         shows "$name" StatusText '*waiting*initial-cluster*refused'
 done
-check "users" on desk "$(guide install.md '4. Enable authentication and RBAC')"
-check "a fenced write" on desk "cd pawl; $(guide install.md '5. Use it')"
-check "an old token is refused" on desk "($(guide install.md '5. Use it' 2)) || [ \$? = 7 ]"
+check "users" on laptop "$(guide install.md '4. Enable authentication and RBAC')"
+check "a fenced write" on laptop "cd pawl; $(guide install.md '5. Use it')"
+check "an old token is refused" on laptop "($(guide install.md '5. Use it' 2)) || [ \$? = 7 ]"
 check "only the first write was applied" result_is 42
-check "app has no other keys" on desk 'cd pawl
+check "app has no other keys" on laptop 'cd pawl
     grep "permission denied" <(pawlctl --cert app.crt --key app.key get a 2>&1)'
 check "the status names the leader" until_true shows n1 StatusText '*leader*'
 check "the hardening is in effect" on n1 '
@@ -156,7 +156,7 @@ check "the server's package has pawl-salvage" on n2 'pawl-salvage --version'
 
 # ---- upgrade, watchdog, exit statuses -------------------------------------------
 # The same version: dpkg runs the same scripts for it as for a newer one.
-check "the new packages" on desk "cd /src; $(guide install.md Upgrade)"
+check "the new packages" on laptop "cd /src; $(guide install.md Upgrade)"
 upgrade="cd /src/build/deb; $(guide install.md Upgrade 2 | sed 's/ -y/& --reinstall/')"
 check "an upgrade restarts the member" on n1 "
     before=\$(systemctl show -p InvocationID pawld)
@@ -186,7 +186,7 @@ check "a restart follows that error" until_true shows n2 SubState running
 on n2 'rm -r /etc/systemd/system/pawld.service.d; systemctl daemon-reload'
 
 # ---- replace a machine ----------------------------------------------------------
-check "n3 is to be replaced" on desk "$(guide install.md 'At a new address')"
+check "n3 is to be replaced" on laptop "$(guide install.md 'At a new address')"
 deliver n4
 check "n4: installation" configure n4
 check "n4: start" on n4 "$(guide install.md 'At a new address' 2)"
@@ -200,7 +200,7 @@ check "an upgrade starts no member that is stopped" on n3 "
 
 # ---- restore --------------------------------------------------------------------
 restore='Restore a backup'
-on desk 'pawlctl put app/result 43'
+on laptop 'pawlctl put app/result 43'
 for name in n1 n2 n4; do
     cp "$dir"/n1/root/var/backups/pawl/pawl-*.db "$dir/$name/root/root/backup.db"
     check "$name: stop" on "$name" "$(guide install.md "$restore")"

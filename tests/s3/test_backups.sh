@@ -18,8 +18,8 @@ fi
 
 . tests/e2e/lib/machines.bash
 unset "${!AWS_@}" "${!RCLONE_@}"
-boot desk n1 n2 n3
-for name in desk n1; do
+boot laptop n1 n2 n3
+for name in laptop n1; do
     on "$name" 'echo export RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=1 >>.profile'
 done
 
@@ -33,13 +33,13 @@ block() {
 }
 good_objects() { find "$folder" -name '*.age' | sort; }
 upload() { on n1 'systemctl start pawl-backup'; }
-fetch() { on desk "$(block 3); $(block 4 | sed "s/NAME/$1/")"; }
-restore() { on desk "$(block 3); rm -rf restored.pawl; $(block 5 | sed "s/NAME/$1/")"; }
+fetch() { on laptop "$(block 3); $(block 4 | sed "s/NAME/$1/")"; }
+restore() { on laptop "$(block 3); rm -rf restored.pawl; $(block 5 | sed "s/NAME/$1/")"; }
 is_restored() { test -e "$dir/10.0.0.100/pawl/restored.pawl/member/state.db"; }
 
 start_server() {
     member_restart "$dir" store
-    until_true on desk "curl -s http://$address"
+    until_true on laptop "curl -s http://$address"
 }
 
 # ---- a member, and an S3 server -------------------------------------------------
@@ -53,22 +53,22 @@ on n1 "sed -i 's/,n2=.*//' /etc/pawl/pawld.env"
 start n1
 turn_on_users
 # The backup is larger than the 5 MiB of one part of an upload.
-check "the member has data" on desk 'for i in 1 2 3 4 5 6; do
+check "the member has data" on laptop 'for i in 1 2 3 4 5 6; do
     head -c 1000000 /dev/urandom | pawlctl put "large/$i"; done; pawlctl put colour blue'
 
 # ---- there and back -------------------------------------------------------------
 touch -d '31 days ago' "$folder"/{pawl-old.db.gz.age,pawl-old.db.gz.age.part,other}
 touch -d '29 days ago' "$folder/pawl-recent.db.gz.age"
-check "the key and the settings" on desk "$(block 1)"
+check "the key and the settings" on laptop "$(block 1)"
 check "the first upload" on n1 "$(block 2)"
 check "it deletes only old backups" test "$(cd "$folder" && echo [!p]* pawl-[!2]*)" = \
     'other pawl-recent.db.gz.age'
 rm "$folder/pawl-recent.db.gz.age"
-check "the list has one backup" on desk "$(block 3) | grep -c . | grep -x 1"
+check "the list has one backup" on laptop "$(block 3) | grep -c . | grep -x 1"
 name=$(basename "$(good_objects)")
 check "it is encrypted" grep -q '^age-encryption.org/' <(head -n 1 "$folder/$name")
 check "it is fetched" fetch "$name"
-check "it has all keys" prints_on '"totalKey": ?7\b' desk 'pawlctl snapshot status pawl/backup.db -w json'
+check "it has all keys" prints_on '"totalKey": ?7\b' laptop 'pawlctl snapshot status pawl/backup.db -w json'
 check "pawld restores it from a pipe" restore "$name"
 check "the data directory has the value" test "$(sqlite3 "$dir/10.0.0.100/pawl/restored.pawl/member/state.db" \
     .dump | grep -ci "$(printf blue | od -An -tx1 | tr -d ' ')")" -gt 0
@@ -84,7 +84,7 @@ upload_fails_cleanly() {
         [ "$(cksum "$folder"/*.age)" = "$before" ]
 }
 
-lists_no_part() { on desk "$(block 3)" && prints_no_line '\.part' cat "$dir/output"; }
+lists_no_part() { on laptop "$(block 3)" && prints_no_line '\.part' cat "$dir/output"; }
 
 # Each of these programs in turn is killed after a part of its output.
 mkdir "$dir/broken"

@@ -27,13 +27,13 @@ block() { printf '%s\n[ $? -eq 0 ] || exit\n' "$(text "$@")"; }
 # step NAME COMMAND...: a check that all later ones depend on
 step() { check "$reader: $1" "${@:2}" || { cat "$dir/output"; exit 1; }; }
 
-as_root() { on desk "cd pawl; . ./env; $1"; }
+as_root() { on laptop "cd pawl; . ./env; $1"; }
 root_reads() { as_root "[ \$(pawlctl get $1 --print-value-only) = $2 ]"; }
 
 # ---- install.md -----------------------------------------------------------------
 install_members() {
     local n
-    step "certificates" on desk "$(block install '2. Create the certificates')"
+    step "certificates" on laptop "$(block install '2. Create the certificates')"
     for n in "${members[@]}"; do
         step "n$n is installed" on "n$n" "NAME=n$n ADDRESS=10.0.0.$n
             $(block install '3. Start the members 2')"
@@ -46,14 +46,14 @@ begin_with_nothing() {
     for n in "${members[@]}"; do
         step "n$n starts" on "n$n" "$(block install '3. Start the members 3')"
     done
-    step "users" on desk "$(block install '4. Enable authentication and RBAC')"
+    step "users" on laptop "$(block install '4. Enable authentication and RBAC')"
 }
 
 # ---- migrating.md ---------------------------------------------------------------
 # etcd has certificates of another tool, whose CA is not meant to sign revocation lists.
 start_etcd() {
     local n
-    on desk '
+    on laptop '
         new() { command openssl req -config /dev/null -x509 -days 999 -nodes -subj /CN=$1 -newkey ec \
             -pkeyopt ec_paramgen_curve:P-256 -out $1.crt -keyout $1.key "${@:2}"; }
         new etcd-ca -addext basicConstraints=critical,CA:TRUE -addext keyUsage=keyCertSign
@@ -83,13 +83,13 @@ END
 }
 
 as_etcd_user() { # USER ARGUMENTS
-    on desk "pawlctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 \
+    on laptop "pawlctl --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379 \
         --cacert etcd-ca.crt --cert $1.crt --key $1.key $2"
 }
 
 migrate() { # NAME...: blocks of migrating.md, in one shell
     local name
-    on desk "[ ! -e pawl/env ] || . pawl/env
+    on laptop "[ ! -e pawl/env ] || . pawl/env
         $(for name in Prepare "$@"; do block migrating "$name"; done)"
 }
 
@@ -114,7 +114,7 @@ begin_with_etcd() {
 
 # ---- the guides that follow -----------------------------------------------------
 prometheus_has() { # PATH JQ_CONDITION
-    on desk "curl -sf 'http://10.0.0.9:9090/api/v1/$1' | jq -e '.data | $2'"
+    on laptop "curl -sf 'http://10.0.0.9:9090/api/v1/$1' | jq -e '.data | $2'"
 }
 
 scrapes_all() { prometheus_has targets '[.activeTargets[] | select(.health == "up")] | length == 3'; }
@@ -130,11 +130,11 @@ use_and_monitor() {
     step "a backup" on n1 "$(block install '6. Check the backup')"
     step "the timer is started" on n3 'test -e /etc/pawl-backup.timer.started'
 
-    step "a file for the browser" on desk "$(block monitoring 'A certificate for the browser')"
+    step "a file for the browser" on laptop "$(block monitoring 'A certificate for the browser')"
     step "it opens the web UI" browser /
     step "its user reads keys" browser /v3/kv/range -d "'{\"key\": \"$(printf app/result | base64)\"}'"
 
-    step "a certificate for Prometheus" on desk "$(block monitoring Prometheus)"
+    step "a certificate for Prometheus" on laptop "$(block monitoring Prometheus)"
     step "Prometheus is installed" on prometheus "$(block monitoring 'Prometheus 2')"
     text monitoring 'Prometheus 3' | sed 's/interval: 15s/interval: 2s/' \
         >"$dir/10.0.0.9.disk/etc/prometheus/prometheus.yml"
@@ -194,7 +194,7 @@ renew_and_restore() {
 }
 
 reader=install.md
-boot desk n1 n2 n3 prometheus
+boot laptop n1 n2 n3 prometheus
 begin_with_nothing
 use_and_monitor
 add_and_change_the_secret
@@ -202,7 +202,7 @@ clean_up
 rm -r "$dir"/10.0.0.*
 
 reader=migrating.md
-boot desk n1 n2 n3 prometheus
+boot laptop n1 n2 n3 prometheus
 begin_with_etcd
 use_and_monitor
 renew_and_restore

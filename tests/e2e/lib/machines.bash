@@ -5,7 +5,7 @@
 # A machine is a network namespace with its own /etc, /var/lib and /var/backups. So the
 # addresses, ports, paths and users are those of the guides. ../machine/tools stands in for
 # ssh, apt-get and systemd. The name of a machine gives its address: n1 is 10.0.0.1, s1 is
-# 10.0.1.1, and the workstation is `desk`. Its home directory is $dir/ADDRESS.
+# 10.0.1.1, and the workstation is `laptop`. Its home directory is $dir/ADDRESS.
 #
 #     boot MACHINE...            creates them
 #     on MACHINE COMMANDS        runs them there as root, until one fails. Their output is
@@ -41,7 +41,7 @@ address_of() {
     n?) echo "10.0.0.${1#n}" ;;
     s?) echo "10.0.1.${1#s}" ;;
     prometheus) echo 10.0.0.9 ;;
-    desk) echo 10.0.0.100 ;;
+    laptop) echo 10.0.0.100 ;;
     esac
 }
 
@@ -72,7 +72,7 @@ boot() {
     for name; do
         boot_one "$name" || exit
     done
-    on desk 'mkdir -p build/deb; touch build/deb/pawl-{server,client}_1.deb'
+    on laptop 'mkdir -p build/deb; touch build/deb/pawl-{server,client}_1.deb'
 }
 
 clean_up() {
@@ -103,7 +103,7 @@ crash() { on "$1" 'systemctl kill -s KILL pawld'; }
 
 # ---- install.md -----------------------------------------------------------------
 create_certificates() {
-    on desk "$(guide install.md '2. Create the certificates')" && on desk 'echo . pawl/env >>.profile'
+    on laptop "$(guide install.md '2. Create the certificates')" && on laptop 'echo . pawl/env >>.profile'
 }
 
 configure() {
@@ -112,4 +112,4 @@ configure() {
 
 start() { on "$1" "$(guide install.md '3. Start the members' 3)"; }
 
-turn_on_users() { on desk "$(guide install.md '4. Enable authentication and RBAC')"; }
+turn_on_users() { on laptop "$(guide install.md '4. Enable authentication and RBAC')"; }

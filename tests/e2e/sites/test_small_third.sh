@@ -6,12 +6,12 @@ cd "$(dirname "$0")/../../.." || exit
 . tests/e2e/lib/machines.bash
 
 skip_with_sanitizer
-boot desk n1 n2 n3
+boot laptop n1 n2 n3
 
 set_up() { guide two-sites.md 'Set it up' "$1"; }
 
 reports() { # MACHINE NAME VALUE
-    on desk "curl -s -m 60 --cacert pawl/ca.crt --cert pawl/root.crt --key pawl/root.key \
+    on laptop "curl -s -m 60 --cacert pawl/ca.crt --cert pawl/root.crt --key pawl/root.key \
         https://$(address_of "$1"):2379/metrics | awk '\$1 == \"$2\" && \$2 == $3' | grep ."
 }
 leads() { reports "$1" etcd_server_is_leader 1; }
@@ -20,8 +20,8 @@ quota_is() { reports "$1" pawl_data_memory_quota_bytes $(($2 << 20)); } # MACHIN
 
 # The clients use only the two large machines.
 client='pawlctl --endpoints https://10.0.0.1:2379,https://10.0.0.2:2379'
-writes() { until_true on desk "$client put key $1"; }
-reads() { until_true prints_on "^$1\$" desk "$client get key"; }
+writes() { until_true on laptop "$client put key $1"; }
+reads() { until_true prints_on "^$1\$" laptop "$client get key"; }
 
 check "certificates" create_certificates
 for name in n1 n2 n3; do
@@ -31,7 +31,7 @@ check "n3 starts" on n3 "$(set_up 1)"
 start n1
 start n2
 check "users" turn_on_users
-check "the table has three members" on desk "$(set_up 3) | grep -c https | grep -x 3"
+check "the table has three members" on laptop "$(set_up 3) | grep -c https | grep -x 3"
 check "a large machine leads" until_true large_one_leads
 check "the memory of n3 limits the data at n1" until_true quota_is n1 68
 
