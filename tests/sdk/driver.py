@@ -91,7 +91,7 @@ class Driver:
 
     def wait_until_started(self):
         """The client exists then, but has made no call."""
-        self("census")
+        self("bulk-stats")
 
     def wait_for_view(self, pairs):
         while self.event("view").partition(" ")[2] != pairs:

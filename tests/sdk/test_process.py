@@ -29,8 +29,8 @@ def count_descriptors(driver):
 
 
 def test_many_locks_cost_little_and_survive_the_leader(start, cluster):
-    def census():
-        held, views, threads = map(int, client("census").split())
+    def bulk_stats():
+        held, views, threads = map(int, client("bulk-stats").split())
         assert threads <= THREADS_MAX
         assert count_descriptors(client) <= DESCRIPTORS_MAX
         return held, views
@@ -39,14 +39,14 @@ def test_many_locks_cost_little_and_survive_the_leader(start, cluster):
     assert client("lock gate ttl=600").isdigit()
     assert client(f"bulk {LOCKS} {WAITERS} {VIEWS} ttl={BULK_TTL_S}") == "ok"
     until(lambda: len(cluster.queue("gate")) == 1 + WAITERS)
-    assert census() == (LOCKS, 0)
+    assert bulk_stats() == (LOCKS, 0)
     revision = cluster.revision()
     cluster.leader().kill()
     time.sleep(BULK_TTL_S + 1)  # each lease needs a renewal by the next leader
-    assert census() == (LOCKS, 0)
+    assert bulk_stats() == (LOCKS, 0)
     assert cluster.revision() == revision, "a key of a holder or waiter has changed"
     assert client("put config/k v") == client("unlock") == "ok"
-    until(lambda: census() == (LOCKS + WAITERS, VIEWS))
+    until(lambda: bulk_stats() == (LOCKS + WAITERS, VIEWS))
     assert client.exit() == 0
     assert len(cluster.queue("bulk")) == len(cluster.queue("gate")) == 0
 

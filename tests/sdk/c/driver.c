@@ -528,7 +528,7 @@ static void do_bulk(const struct command *c)
     respond(st);
 }
 
-static void do_census(const struct command *c)
+static void do_bulk_stats(const struct command *c)
 {
     int held = 0, views = 0, threads = -n_own_threads;
     DIR *tasks = opendir("/proc/self/task");
@@ -862,7 +862,7 @@ static const struct {
     {"listen", do_listen},
     {"gets", do_gets},
     {"bulk", do_bulk},
-    {"census", do_census},
+    {"bulk-stats", do_bulk_stats},
     {"take", do_take},
     {"drop", do_drop},
     {"cancel", do_cancel},

@@ -156,7 +156,7 @@ public final class Driver {
               + client.queue(words[1]).stream()
                   .map(key -> " " + key.token() + ":" + key.holds())
                   .collect(joining());
-      case "census" -> census();
+      case "bulk-stats" -> bulkStats();
       case "held" -> lock != null && lock.isHeld();
       default -> throw new IllegalArgumentException("unknown command " + words[0]);
     };
@@ -296,7 +296,7 @@ public final class Driver {
   }
 
   /** The JDK starts its delay scheduler for the driver's call of orTimeout. */
-  private String census() {
+  private String bulkStats() {
     Set<String> own = Set.of(OWN_THREAD, "CompletableFutureDelayScheduler");
     long held = bulkLocks.stream().filter(Lock::isHeld).count();
     long views = bulkViews.stream().filter(view -> !view.snapshot().entries().isEmpty()).count();

@@ -128,8 +128,8 @@ class Driver:
             case ["bulk", locks, waiters, views, *options]:
                 await self.bulk(int(locks), int(waiters), int(views), protocol.options(options))
                 say("ok")
-            case ["census"]:
-                protocol.say_census(self.locks, self.views)
+            case ["bulk-stats"]:
+                protocol.say_bulk_stats(self.locks, self.views)
             case ["changes", prefix, after]:
                 say("ok")
                 self.in_background(self.changes(prefix, int(after)))

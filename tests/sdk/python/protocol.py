@@ -82,7 +82,7 @@ def say_queue(holder: pawl.LockKey | None, queue: list[pawl.LockKey]) -> None:
     say("ok", holder.token if holder else "-", *keys)
 
 
-def say_census(
+def say_bulk_stats(
     locks: list[pawl.Lock] | list[pawl.aio.Lock], views: list[pawl.View] | list[pawl.aio.View]
 ) -> None:
     threads = set(map(int, os.listdir("/proc/self/task"))) - own_threads

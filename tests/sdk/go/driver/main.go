@@ -196,8 +196,8 @@ func (d *driver) execute(ctx context.Context, command string, args []string) (an
 		return "", together(number(args[1]), func(int) error { _, err := d.client.Get(ctx, args[0]); return err })
 	case "bulk":
 		return "", d.bulk(ctx, number(args[0]), number(args[1]), number(args[2]), args[3:])
-	case "census":
-		return d.census(), nil
+	case "bulk-stats":
+		return d.bulkStats(), nil
 	case "take":
 		d.take(ctx, number(args[0]), args[1:])
 	case "drop":
@@ -392,7 +392,7 @@ func (d *driver) bulk(ctx context.Context, locks, waiters, views int, words []st
 	return nil
 }
 
-func (d *driver) census() string {
+func (d *driver) bulkStats() string {
 	held, views := 0, 0
 	for lock := range d.bulkLocks.Range {
 		if lock.(*pawl.Lock).IsHeld() {
