@@ -194,7 +194,7 @@ static bool has_work(const struct worker *w)
  * Report the finished batch, and run the next one. Its work does not count for
  * the main thread.
  */
-static void take_turn(struct worker *w)
+static void run_next_batch(struct worker *w)
 {
     struct job *j;
     uint64_t before_ns, cost_ns, main_limit_ns = limit_ns;
@@ -230,7 +230,7 @@ bool machine_run_workers(const struct event_base *base)
         if (w->base == base && has_work(w)) {
             is_busy = true;
             if (clock_us() >= w->busy_until_us) {
-                take_turn(w);
+                run_next_batch(w);
             }
         }
     }
@@ -243,7 +243,7 @@ void worker_free(struct worker *w)
         return;
     }
     while (has_work(w)) {
-        take_turn(w);
+        run_next_batch(w);
     }
     LIST_REMOVE(w, link);
     free(w);

@@ -144,7 +144,7 @@ static uint64_t leaving(const struct seen_config *c)
     return ids;
 }
 
-static const char *judge_step(const struct seen_config *from,
+static const char *check_step(const struct seen_config *from,
                               const struct seen_config *to)
 {
     uint64_t old = voters(from, OLD), new = voters(from, NEW);
@@ -220,7 +220,7 @@ const char *configs_record(struct configs *c, const struct history *h,
         return "a configuration that can not be read";
     }
     if (before != NULL) {
-        wrong = judge_step(before, &s);
+        wrong = check_step(before, &s);
     }
     insert(c, &s);
     return wrong;

@@ -255,17 +255,17 @@ static void show_node_locks(const struct cluster_stats *f)
 
 static void show_node_members(const struct cluster_stats *f)
 {
-    (void)printf("node: %" PRIu64 " membership changes requested: %" PRIu64
-                 " added, %" PRIu64 " removed, %" PRIu64 " promoted, %" PRIu64
-                 " moved, %" PRIu64 " replaced; %" PRIu64
-                 " configurations, %" PRIu64 " joint; %" PRIu64
-                 " machines that were to join, %" PRIu64
-                 " removed members that stopped; %" PRIu64
-                 " disks lost, %" PRIu64 " rejoined, %" PRIu64
-                 " bootstrapped again, %" PRIu64 " of these detected\n",
-                 f->changes, f->adds, f->removals, f->promotions, f->updates,
-                 f->swaps, f->changed, f->joint, f->entered, f->retired,
-                 f->wipes, f->rejoined, f->bootstrapped_again, f->disowned);
+    (void)printf(
+        "node: %" PRIu64 " membership changes requested: %" PRIu64
+        " added, %" PRIu64 " removed, %" PRIu64 " promoted, %" PRIu64
+        " moved, %" PRIu64 " replaced; %" PRIu64 " configurations, %" PRIu64
+        " joint; %" PRIu64 " machines that were to join, %" PRIu64
+        " removed members that stopped; %" PRIu64 " disks lost, %" PRIu64
+        " rejoined, %" PRIu64 " bootstrapped again, %" PRIu64
+        " of these detected\n",
+        f->changes, f->adds, f->removals, f->promotions, f->updates, f->swaps,
+        f->changed, f->joint, f->entered, f->retired, f->wipes, f->rejoined,
+        f->bootstrapped_again, f->lost_data_detected);
 }
 
 static void show_node_storage(const struct cluster_stats *f)

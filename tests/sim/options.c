@@ -171,7 +171,7 @@ static void draw_members(struct run_options *o, struct rng *g)
     }
 }
 
-static void draw_troubles(struct run_options *o, struct rng *g)
+static void draw_fault_weights(struct run_options *o, struct rng *g)
 {
     o->fault_every_us =
         rng_below(g, 10) ? scaled(o, log_between(g, 20000, 2000000)) : 0;
@@ -206,7 +206,7 @@ static void draw_clients(struct run_options *o, struct rng *g)
  * Some runs are about old leaders: they are isolated again and again just when
  * another member takes over, and clients read from them.
  */
-static void draw_usurpers(struct run_options *o, struct rng *g)
+static void draw_deposed_leaders(struct run_options *o, struct rng *g)
 {
     if (rng_below(g, 6) == 0) {
         static const unsigned bounds[] = {0, 100, 300, 500};
@@ -287,9 +287,9 @@ void options_draw(struct run_options *o, uint64_t seed)
     draw_clocks(o, &g);
     draw_snapshots(o, &g);
     draw_members(o, &g);
-    draw_troubles(o, &g);
+    draw_fault_weights(o, &g);
     draw_clients(o, &g);
-    draw_usurpers(o, &g);
+    draw_deposed_leaders(o, &g);
     o->lazy_clocks = rng_below(&g, 2);
     o->batches_input = rng_below(&g, 4) > 0;
     draw_length(o, &g);
@@ -309,7 +309,7 @@ static void draw_common(struct run_options *o, uint64_t seed)
     draw_disk(o, &g);
     o->drift_percent = (unsigned)between(&g, 0, 10);
     o->compact_every = rng_below(&g, 3) ? between(&g, 5, 100) : 0;
-    draw_troubles(o, &g);
+    draw_fault_weights(o, &g);
     draw_clients(o, &g);
 }
 
@@ -325,7 +325,7 @@ static bool has_damage(const struct run_options *o)
  * depend on fixed times. Members that are far apart always need longer
  * timeouts.
  */
-static void be_patient(struct run_options *o, struct rng *g)
+static void draw_slowdown(struct run_options *o, struct rng *g)
 {
     bool has_own_pace = o->change_every_us > 0 || o->wipes > 0 || has_damage(o);
     uint64_t factor =
@@ -540,7 +540,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     if (o->change_every_us > 0 || o->wipes > 0) {
         o->disjoint = 0; /* its repair needs all members */
     }
-    be_patient(o, &g);
+    draw_slowdown(o, &g);
     o->compacts_history = rng_below(&g, 2);
     o->compact_keep_ms =
         rng_below(&g, 2) ? 0 : (unsigned)between(&g, 1, 100) * 100;

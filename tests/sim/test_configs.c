@@ -272,13 +272,13 @@ TEST(commit_uses_the_newest_configuration_of_the_log)
     append(&g.logs[0], &e);
     append(&g.logs[1], &e);
     oracle_configures(&g.o, &g.logs[0], &e, 1);
-    oracle_stands(&g.o, 1, &g.logs[0],
-                  &(struct raft_configuration){
-                      .servers = (struct raft_server[]){{1, RAFT_VOTER},
-                                                        {2, RAFT_VOTER},
-                                                        {3, RAFT_VOTER},
-                                                        {4, RAFT_VOTER}},
-                      .n_servers = 4});
+    oracle_uses_config(&g.o, 1, &g.logs[0],
+                       &(struct raft_configuration){
+                           .servers = (struct raft_server[]){{1, RAFT_VOTER},
+                                                             {2, RAFT_VOTER},
+                                                             {3, RAFT_VOTER},
+                                                             {4, RAFT_VOTER}},
+                           .n_servers = 4});
     ck_assert_msg(!g.o.failed, "%s", g.o.failure);
     commit(&g, 2);
     ck_assert(g.o.failed);
@@ -347,7 +347,7 @@ TEST(configuration_that_differs_from_the_log_is_detected)
     struct group g;
 
     group_init(&g);
-    oracle_stands(&g.o, 1, &g.logs[0], &c);
+    oracle_uses_config(&g.o, 1, &g.logs[0], &c);
     ck_assert(g.o.failed);
     group_release(&g);
 }

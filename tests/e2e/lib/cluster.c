@@ -447,7 +447,7 @@ bool cluster_log_has(const struct cluster *c, size_t i, const char *text)
  * Execute argv in a child. It dies with its parent, writes all output to fd,
  * and has no other file open.
  */
-static void become(const char *const *argv, int fd, pid_t parent)
+static void exec_child(const char *const *argv, int fd, pid_t parent)
 {
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     if (getppid() != parent) {
@@ -466,7 +466,7 @@ static pid_t spawn(const char *const *argv, int fd)
 
     ck_assert_int_ge(pid, 0);
     if (pid == 0) {
-        become(argv, fd, parent);
+        exec_child(argv, fd, parent);
     }
     return pid;
 }
@@ -500,7 +500,7 @@ static pid_t spawn_member(struct cluster *c, size_t i, const char *const *argv,
         if (m->clock != NULL) {
             setenv(WALLCLOCK_ENV, m->clock_path, 1);
         }
-        become(argv, fd, parent);
+        exec_child(argv, fd, parent);
     }
     return pid;
 }

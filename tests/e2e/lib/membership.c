@@ -295,7 +295,7 @@ static bool put_with_short_lease(struct client *client, const char *key)
     return is_ok;
 }
 
-void member_assert_goes_on(struct cluster *c, size_t i)
+void member_assert_keeps_running(struct cluster *c, size_t i)
 {
     struct client *client = client_new(cluster_address(c, i));
 

@@ -67,6 +67,6 @@ uint64_t member_id(struct cluster *c, size_t i);
 void member_wait_for_revision(struct cluster *c, size_t i, int64_t revision);
 /* Wait until a lease has expired at member i, which must keep running. A member
  * that has decided to stop does so at its next tick, which is much earlier. */
-void member_assert_goes_on(struct cluster *c, size_t i);
+void member_assert_keeps_running(struct cluster *c, size_t i);
 
 #endif

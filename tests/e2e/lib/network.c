@@ -86,7 +86,7 @@ run_in(int space, const char *format, ...)
 /*
  * Set the neighbour table's entry for host, in the namespace of the socket fd.
  */
-static void know(int fd, unsigned host, unsigned address)
+static void set_neighbour(int fd, unsigned host, unsigned address)
 {
     struct arpreq rq = {.arp_flags = ATF_PERM | ATF_COM, .arp_dev = "eth0"};
     struct sockaddr_in *in = (struct sockaddr_in *)&rq.arp_pa;
@@ -119,7 +119,7 @@ static void plug_in(struct network *net, size_t i)
     run_in(space, "/bin/ip link set lo up");
     net->sockets[i] = socket(AF_INET, SOCK_DGRAM | SOCK_CLOEXEC, 0);
     ck_assert_int_ge(net->sockets[i], 0);
-    know(net->sockets[i], HUB, HUB);
+    set_neighbour(net->sockets[i], HUB, HUB);
 }
 
 struct network *network_new(size_t n)
@@ -178,8 +178,8 @@ void network_cut(struct network *net, size_t from, size_t to, bool cut)
 {
     ck_assert_uint_ne(from, to);
     net->cut[from][to] = cut;
-    know(net->sockets[from], (unsigned)to + 1,
-         cut ? NO_HOST : (unsigned)to + 1);
+    set_neighbour(net->sockets[from], (unsigned)to + 1,
+                  cut ? NO_HOST : (unsigned)to + 1);
 }
 
 void network_cut_both(struct network *net, size_t a, size_t b, bool cut)

@@ -367,7 +367,7 @@ TEST(F06_outsider_stops_only_an_initial_member_without_data)
     cluster_settle(c);
     ck_assert_int_eq(call_as_member(c, ids.cluster, ids.to), ST_UNKNOWN_KEY);
     ck_assert_int_eq(call_as_member(c, ~ids.cluster, ids.to), ST_OTHER_CLUSTER);
-    member_assert_goes_on(c, 0);
+    member_assert_keeps_running(c, 0);
     cluster_stop(c, 0);
 
     member_wipe(c, 0);

@@ -120,7 +120,7 @@ TEST(F06_cluster_with_data_continues_when_a_former_member_calls)
     put(0);
     start_from(1);
     step_wait_for_log(c, 0, status_text(ST_OTHER_CLUSTER));
-    member_assert_goes_on(c, 0);
+    member_assert_keeps_running(c, 0);
     cluster_free(c);
 }
 
@@ -164,7 +164,7 @@ TEST(F06_directories_that_return_are_not_stopped_by_the_new_cluster, .runs = 2)
         } else if (i == 0) {
             step_wait_for_log(c, 1, status_text(ST_OTHER_CLUSTER));
             put(1);
-            member_assert_goes_on(c, 1);
+            member_assert_keeps_running(c, 1);
         }
     }
     for (size_t i = 0; i < 3; i++) {
@@ -285,7 +285,7 @@ TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
     wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
                    cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
                short_sleep());
-    member_assert_goes_on(c, 0);
+    member_assert_keeps_running(c, 0);
     cluster_stop(c, 0);
     bootstrap(1);
     put(0);
@@ -309,7 +309,7 @@ TEST(J08_forced_member_does_not_stop_its_old_cluster)
     wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
                    cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
                short_sleep());
-    member_assert_goes_on(c, 1);
+    member_assert_keeps_running(c, 1);
     cluster_stop(c, 0);
     for (size_t i = 1; i < 3; i++) {
         cluster_stop(c, i);

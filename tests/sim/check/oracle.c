@@ -180,8 +180,8 @@ void oracle_configures(struct oracle *o, const struct history *log,
     }
 }
 
-void oracle_stands(struct oracle *o, raft_id id, const struct history *log,
-                   const struct raft_configuration *c)
+void oracle_uses_config(struct oracle *o, raft_id id, const struct history *log,
+                        const struct raft_configuration *c)
 {
     static const struct seen_config nothing = {0};
     const struct seen_config *s = configs_at(&o->configs, log, log->last);
@@ -192,7 +192,7 @@ void oracle_stands(struct oracle *o, raft_id id, const struct history *log,
                     "its log holds at %" PRIu64,
                     id, s == NULL ? 0 : s->index);
     }
-    o->stood_by[id - 1] = s == NULL ? nothing : *s;
+    o->used_config[id - 1] = s == NULL ? nothing : *s;
 }
 
 void oracle_configuration_at(struct oracle *o, raft_id id, raft_index index,
@@ -302,14 +302,14 @@ static bool quorum_holds(const struct oracle *o, raft_id id, raft_index index,
 {
     uint64_t ids = who_holds(o, index, &log->entries[index], durable);
     const struct seen_config *s = configs_at(&o->configs, log, log->last);
-    const struct seen_config *stood_by = &o->stood_by[id - 1];
+    const struct seen_config *used_config = &o->used_config[id - 1];
 
-    if (s != NULL && stood_by->index > s->index &&
-        seen_config_is_quorum(stood_by, ids)) {
+    if (s != NULL && used_config->index > s->index &&
+        seen_config_is_quorum(used_config, ids)) {
         return true;
     }
     while (s != NULL && !seen_config_is_quorum(s, ids)) {
-        s = stood_by->index == 0 || s->index <= stood_by->index
+        s = used_config->index == 0 || s->index <= used_config->index
                 ? NULL
                 : configs_at(&o->configs, log, s->index - 1);
     }

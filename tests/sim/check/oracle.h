@@ -60,7 +60,7 @@ struct oracle {
     struct raft_actions raft_actions;
 
     struct configs configs;
-    struct seen_config stood_by[IDS_MAX]; /* see oracle_stands() */
+    struct seen_config used_config[IDS_MAX]; /* see oracle_uses_config() */
 
     struct known *known; /* (index, term) -> log up to there; a hash table */
     size_t n_known, known_capacity;
@@ -113,8 +113,8 @@ void oracle_configures(struct oracle *o, const struct history *log,
  * Record the configuration c that a member uses. log is its whole log,
  * including all entries that its core has handed out.
  */
-void oracle_stands(struct oracle *o, raft_id id, const struct history *log,
-                   const struct raft_configuration *c);
+void oracle_uses_config(struct oracle *o, raft_id id, const struct history *log,
+                        const struct raft_configuration *c);
 /* C4: c must be the configuration as of this committed index. */
 void oracle_configuration_at(struct oracle *o, raft_id id, raft_index index,
                              const struct raft_configuration *c);

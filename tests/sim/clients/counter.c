@@ -16,7 +16,7 @@ static ProtobufCBinaryData bytes(const char *text)
 }
 
 /* Every fifth increment has a comparison that fails, so it only reads. */
-static bool is_doomed(size_t number)
+static bool has_failing_comparison(size_t number)
 {
     return number % 5 == 0;
 }
@@ -61,7 +61,7 @@ void counter_increment(struct process *p, const struct op *op,
     }
     rq.success = ops;
     rq.n_success = ARRAY_LENGTH(ops);
-    if (is_doomed(number)) {
+    if (has_failing_comparison(number)) {
         never.key = count.key;
         never.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VERSION;
         never.version = -1;
@@ -139,7 +139,7 @@ void counter_check(struct cluster *c)
     for (size_t i = 1; i < c->n_ops; i++) {
         const struct op *op = &c->ops[i];
 
-        if (op->kind != OP_INCREMENT || is_doomed(i)) {
+        if (op->kind != OP_INCREMENT || has_failing_comparison(i)) {
             continue;
         }
         if (op->end == OP_DONE && (op->answer.status == ST_OK ||

@@ -71,13 +71,13 @@ static void end_faults(struct core_cluster *cl)
  * The last entry that a member has received, including entries that it has not
  * begun to write. The member uses them as soon as it continues.
  */
-static raft_index last_got(const struct replica *n)
+static raft_index last_received(const struct replica *n)
 {
     return replica_is_up(n) ? raft_last_index(n->raft) : n->submitted.last;
 }
 
-static raft_term term_got(const struct oracle *o, const struct replica *n,
-                          raft_index i)
+static raft_term term_received(const struct oracle *o, const struct replica *n,
+                               raft_index i)
 {
     const struct raft_entry *e =
         replica_is_up(n) ? raft_entry_at(n->raft, i) : NULL;
@@ -90,32 +90,33 @@ static raft_term term_got(const struct oracle *o, const struct replica *n,
     return i <= h->last ? h->entries[i].term : o->committed.entries[i].term;
 }
 
-static bool has_got(const struct oracle *o, const struct replica *n,
-                    const struct seen_config *s)
+static bool has_received(const struct oracle *o, const struct replica *n,
+                         const struct seen_config *s)
 {
-    return s->index <= last_got(n) && term_got(o, n, s->index) == s->entry.term;
+    return s->index <= last_received(n) &&
+           term_received(o, n, s->index) == s->entry.term;
 }
 
 /* The newest configuration that the member has received. */
-static const struct seen_config *config_got(const struct oracle *o,
-                                            const struct replica *n)
+static const struct seen_config *config_received(const struct oracle *o,
+                                                 const struct replica *n)
 {
     const struct seen_config *newest = NULL;
 
     for (size_t i = 0; i < o->configs.n; i++) { /* by index, rising */
         const struct seen_config *s = &o->configs.items[i];
 
-        newest = has_got(o, n, s) ? s : newest;
+        newest = has_received(o, n, s) ? s : newest;
     }
     return newest;
 }
 
-static bool is_further(const struct core_cluster *cl, const struct replica *a,
-                       const struct replica *b)
+static bool has_newer_log(const struct core_cluster *cl,
+                          const struct replica *a, const struct replica *b)
 {
-    raft_index last = last_got(a), other = last_got(b);
-    raft_term ours = term_got(&cl->oracle, a, last);
-    raft_term theirs = term_got(&cl->oracle, b, other);
+    raft_index last = last_received(a), other = last_received(b);
+    raft_term ours = term_received(&cl->oracle, a, last);
+    raft_term theirs = term_received(&cl->oracle, b, other);
 
     return ours != theirs ? ours > theirs : last > other;
 }
@@ -132,11 +133,11 @@ static bool one_can_win(const struct core_cluster *cl, uint64_t ids)
 
     for (unsigned k = 0; k < cl->options.n_slots; k++) {
         if (((ids >> (k + 1)) & 1) &&
-            (best == NULL || is_further(cl, &cl->nodes[k], best))) {
+            (best == NULL || has_newer_log(cl, &cl->nodes[k], best))) {
             best = &cl->nodes[k];
         }
     }
-    own = best != NULL ? config_got(&cl->oracle, best) : NULL;
+    own = best != NULL ? config_received(&cl->oracle, best) : NULL;
     return own != NULL && seen_config_votes(own, best->id);
 }
 
@@ -158,7 +159,7 @@ static bool are_enough(const struct core_cluster *cl, uint64_t ids)
 
         for (unsigned k = 0; k < cl->options.n_slots; k++) {
             if (s->index > now->index && ((ids >> (k + 1)) & 1) &&
-                has_got(o, &cl->nodes[k], s) &&
+                has_received(o, &cl->nodes[k], s) &&
                 !seen_config_is_quorum(s, ids)) {
                 return false;
             }
@@ -174,7 +175,7 @@ static bool has_unseen_config(const struct core_cluster *cl)
     for (unsigned k = 0; k < cl->options.n_slots; k++) {
         const struct replica *n = &cl->nodes[k];
 
-        for (raft_index i = n->submitted.last + 1; i <= last_got(n); i++) {
+        for (raft_index i = n->submitted.last + 1; i <= last_received(n); i++) {
             const struct raft_entry *e = raft_entry_at(n->raft, i);
 
             if (e != NULL && e->type == RAFT_ENTRY_CONFIG) {
@@ -222,7 +223,7 @@ static const struct seen_config *settled_config(const struct core_cluster *cl)
         const struct replica *n = &cl->nodes[i];
 
         if (s == NULL || seen_config_is_joint(s) ||
-            (replica_is_up(n) && config_got(o, n) != s)) {
+            (replica_is_up(n) && config_received(o, n) != s)) {
             return NULL;
         }
     }
@@ -238,8 +239,9 @@ static unsigned list_voters(const struct core_cluster *cl,
     for (unsigned i = 0; i < cl->options.n_slots; i++) {
         if (seen_config_votes(s, i + 1)) {
             list[n] = i;
-            best = is_further(cl, &cl->nodes[i], &cl->nodes[list[best]]) ? n
-                                                                         : best;
+            best = has_newer_log(cl, &cl->nodes[i], &cl->nodes[list[best]])
+                       ? n
+                       : best;
             n++;
         }
     }

@@ -259,7 +259,7 @@ static void begin_raft(struct core_cluster *cl, struct replica *n,
     n->commit_index = 0; /* so that the initial commit index is checked too */
     n->led_term = 0;
     n->clock.ticks = clock_us(&n->clock, core_now(cl)) / cl->options.tick_us;
-    cl->oracle.stood_by[n->id - 1] = (struct seen_config){0};
+    cl->oracle.used_config[n->id - 1] = (struct seen_config){0};
 }
 
 static bool is_initial_member(const struct core_cluster *cl,
@@ -441,7 +441,7 @@ static void serve_reads(struct core_cluster *cl, struct replica *n)
 /*
  * Check O1, O4, O6 and O7 for a member whose core has handed out its whole log.
  */
-static void check_standing(struct core_cluster *cl, struct replica *n)
+static void check_leader_and_commit(struct core_cluster *cl, struct replica *n)
 {
     const struct history *durable[NODES_MAX];
     raft_term term = raft_current_term(n->raft);
@@ -482,8 +482,8 @@ static void check_standing(struct core_cluster *cl, struct replica *n)
         oracle_leader_log(&cl->oracle, n->id, term, &n->submitted);
         core_on_elected(cl, n);
     }
-    oracle_stands(&cl->oracle, n->id, &n->submitted,
-                  raft_configuration_now(n->raft));
+    oracle_uses_config(&cl->oracle, n->id, &n->submitted,
+                       raft_configuration_now(n->raft));
 }
 
 static void drive(struct core_cluster *cl, struct replica *n)
@@ -497,7 +497,7 @@ static void drive(struct core_cluster *cl, struct replica *n)
         if (cl->oracle.failed) {
             return;
         }
-        check_standing(cl, n);
+        check_leader_and_commit(cl, n);
         send_messages(cl, n, &rd);
         for (size_t i = 0; i < rd.n_committed && !cl->oracle.failed; i++) {
             apply(cl, n, &rd.committed[i]);
@@ -518,7 +518,7 @@ void replica_resume(struct core_cluster *cl, struct replica *n)
     if (cl->oracle.failed) {
         return;
     }
-    check_standing(cl, n);
+    check_leader_and_commit(cl, n);
     serve_reads(cl, n);
     replica_save(cl, n);
     replica_start_disk(cl, n);

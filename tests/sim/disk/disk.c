@@ -258,7 +258,7 @@ static size_t length_of_directory(const char *name)
     return slash != NULL ? (size_t)(slash - name) : 0;
 }
 
-static bool is_beside(const struct name *n, const char *name)
+static bool is_in_same_directory(const struct name *n, const char *name)
 {
     size_t length = length_of_directory(name);
 
@@ -274,7 +274,8 @@ static void sync_directory(struct disk *d, const char *name)
     for (size_t i = 0; i < d->n_renamings; i++) {
         struct renaming r = d->renamings[i];
 
-        if (is_beside(r.names[0], name) || is_beside(r.names[1], name)) {
+        if (is_in_same_directory(r.names[0], name) ||
+            is_in_same_directory(r.names[1], name)) {
             settle_names(&r);
         } else {
             d->renamings[n++] = r;

@@ -248,7 +248,7 @@ uint64_t process_content(const struct process *p)
 }
 
 /* Without damage a start finds the state where it was saved. */
-static bool is_elsewhere(const struct process *p, raft_index applied)
+static bool is_unexpected_index(const struct process *p, raft_index applied)
 {
     if (applied == p->saved ||
         (applied > p->saved &&
@@ -263,7 +263,7 @@ static bool is_elsewhere(const struct process *p, raft_index applied)
     return true;
 }
 
-static unsigned n_set_aside(const struct process *p)
+static unsigned n_quarantined(const struct process *p)
 {
     char name[32];
     unsigned n = 0;
@@ -278,15 +278,15 @@ static unsigned n_set_aside(const struct process *p)
  * Record that the damaged file was renamed. Later damage affects the new file,
  * unless a power failure undoes the rename.
  */
-static void record_set_aside(struct process *p)
+static void record_quarantine(struct process *p)
 {
-    unsigned n = n_set_aside(p);
+    unsigned n = n_quarantined(p);
 
-    p->damaged.rebuilt |= n > p->n_aside;
-    if (n != p->n_aside) {
-        p->damaged.state = n < p->n_aside;
+    p->damaged.rebuilt |= n > p->n_quarantined;
+    if (n != p->n_quarantined) {
+        p->damaged.state = n < p->n_quarantined;
     }
-    p->n_aside = n;
+    p->n_quarantined = n;
 }
 
 /* Does the member's state equal the committed state at its applied index? */
@@ -313,7 +313,7 @@ static void check_state(struct process *p)
     bool is_damaged = p->damaged.state || p->damaged.rebuilt ||
                       p->damaged.diverged || p->damaged.stateless;
 
-    if (is_elsewhere(p, applied) && !is_damaged) {
+    if (is_unexpected_index(p, applied) && !is_damaged) {
         oracle_fail(o,
                     "O6: state.db of n%" PRIu64 " stands at %" PRIu64
                     ", not at %" PRIu64 " or what was under way",
@@ -336,7 +336,7 @@ static void check_state(struct process *p)
                     "O5: state.db of n%" PRIu64 " is not the state at %" PRIu64,
                     p->id, applied);
     }
-    if (is_elsewhere(p, applied)) {
+    if (is_unexpected_index(p, applied)) {
         p->cluster->stats.states_anew++;
     }
     p->damaged.rebuilt = false;
@@ -406,7 +406,7 @@ static void maybe_stop(struct process *p)
 }
 
 /* A server without data has learned its member id. */
-static void enter(struct process *p)
+static void record_member_id(struct process *p)
 {
     bool joined = p->flags.member_id != p->cluster->machines[p->slot].id;
 
@@ -437,7 +437,7 @@ static void end_as_removed(struct process *p)
 }
 
 /* Check the result of the start. */
-static void judge(struct process *p, enum start_status status)
+static void check_start_status(struct process *p, enum start_status status)
 {
     if (disk_stopped(p->disk)) {
         fail(p, true);
@@ -495,11 +495,11 @@ void boot_step(struct process *p)
     validate_identity_start_step(p);
     if (status == START_IDENTIFIED && !disk_stopped(p->disk)) {
         if (!s->dir.has_log && !s->dir.has_state) {
-            enter(p);
+            record_member_id(p);
         }
         status = start_step(s);
     }
-    record_set_aside(p);
+    record_quarantine(p);
     if (!asked && boot_is_asking(p) && !disk_stopped(p->disk)) {
         TRACE(p->cluster, "machine %u asks for its member id", p->slot + 1);
     }
@@ -508,7 +508,7 @@ void boot_step(struct process *p)
         p->is_replaced = false;
         check_damage(p);
     }
-    judge(p, status);
+    check_start_status(p, status);
 }
 
 /* ---- a process begins ---------------------------------------------------- */

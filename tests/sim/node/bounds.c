@@ -127,7 +127,7 @@ static bool is_unfinished(const char *name)
  * to be resumed, until the next one replaces it. The file "scrub" stays from a
  * stop until the interrupted pass has ended.
  */
-static bool is_of_use(const struct process *p, const char *name)
+static bool is_allowed_file(const struct process *p, const char *name)
 {
     static const char *const names[] = {"raft.db",
                                         "raft.db-wal",
@@ -164,7 +164,7 @@ static void look_at_names(struct process *p)
     const char *name;
 
     for (size_t i = 0; (name = disk_file_name(p->disk, i)) != NULL; i++) {
-        if (strstr(name, ".damaged-") == NULL && !is_of_use(p, name)) {
+        if (strstr(name, ".damaged-") == NULL && !is_allowed_file(p, name)) {
             oracle_fail(&p->cluster->oracle,
                         "O12: n%" PRIu64 " is left with %s", p->id, name);
         }
@@ -310,7 +310,7 @@ static const char *what_waits(const struct process *p)
 
 /* A member has four streams to each of the others (server/peers/peers.h), and a
  * machine may ask all of them for its member id. */
-static bool has_calls_too_many(const struct cluster *c)
+static bool has_too_many_calls(const struct cluster *c)
 {
     size_t n = 0, n_running = 0;
 
@@ -332,7 +332,7 @@ bool bounds_is_idle(const struct cluster *c)
             return false;
         }
     }
-    return !has_calls_too_many(c);
+    return !has_too_many_calls(c);
 }
 
 void bounds_check_idle(struct cluster *c)
@@ -351,7 +351,7 @@ void bounds_check_idle(struct cluster *c)
         }
         look_at_names(p);
     }
-    if (has_calls_too_many(c)) {
+    if (has_too_many_calls(c)) {
         oracle_fail(&c->oracle, "O12: too many calls between members are open");
     }
 }

@@ -68,7 +68,8 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
         snapshots_refused, snapshots_resumed, corrupted_chunks, installed,
         restores, torn_installs;
     uint64_t changes, changed, adds, removals, promotions, updates, swaps,
-        joint, retired, disowned, entered, wipes, rejoined, bootstrapped_again;
+        joint, retired, lost_data_detected, entered, wipes, rejoined,
+        bootstrapped_again;
     uint64_t applied, saves, compactions, messages, forwards;
     uint64_t repairs, exact_repairs, states_given, lost_ends, states_anew,
         scrub_finds, bit_flips, misdirected, lost_writes, disjoint, diverged,

@@ -120,8 +120,8 @@ bool convergence_is_cut_off(const struct cluster *c, const struct process *p)
  * without a machine has its address. It gives up or waits, like a server that
  * was started before it was added.
  */
-static bool asks_in_vain(const struct cluster *c, const struct process *p,
-                         const struct seen_config *now)
+static bool cannot_get_id(const struct cluster *c, const struct process *p,
+                          const struct seen_config *now)
 {
     const struct members *ms = members(c);
 
@@ -171,13 +171,15 @@ static bool have_machines(const struct cluster *c, const struct seen_config *s,
     return true;
 }
 
-static bool is_machine_level(const struct cluster *c, const struct process *p,
-                             const struct seen_config *s, char *text,
-                             size_t size)
+static bool is_machine_caught_up(const struct cluster *c,
+                                 const struct process *p,
+                                 const struct seen_config *s, char *text,
+                                 size_t size)
 {
     raft_index last = c->oracle.committed.last;
 
-    if (!p->in_use || p->over || limits_keep_down(p) || asks_in_vain(c, p, s) ||
+    if (!p->in_use || p->over || limits_keep_down(p) ||
+        cannot_get_id(c, p, s) ||
         (!boot_is_asking(p) && convergence_is_cut_off(c, p))) {
         return true;
     }
@@ -218,7 +220,7 @@ bool convergence_is_reached(const struct cluster *c, char *text, size_t size)
         return false;
     }
     for (unsigned i = 0; i < c->n_slots; i++) {
-        if (!is_machine_level(c, &c->processes[i], s, text, size)) {
+        if (!is_machine_caught_up(c, &c->processes[i], s, text, size)) {
             return false;
         }
     }
@@ -227,7 +229,7 @@ bool convergence_is_reached(const struct cluster *c, char *text, size_t size)
 
 /* ---- descriptions for failure messages ----------------------------------- */
 
-static const char *doing(const struct process *p)
+static const char *describe_activity(const struct process *p)
 {
     if (p == NULL) {
         return " has no machine";
@@ -258,9 +260,10 @@ void convergence_show(const struct cluster *c, char *text, size_t size)
     for (unsigned i = 0; i < s->n && used < size; i++) {
         const struct process *p = machine_of(c, s->servers[i].id);
 
-        used += (size_t)snprintf(
-            text + used, size - used, "%s n%" PRIu64 "%c%s", i > 0 ? "," : "",
-            s->servers[i].id, "lvJLD"[s->servers[i].role], doing(p));
+        used +=
+            (size_t)snprintf(text + used, size - used, "%s n%" PRIu64 "%c%s",
+                             i > 0 ? "," : "", s->servers[i].id,
+                             "lvJLD"[s->servers[i].role], describe_activity(p));
         if (p != NULL && used < size) {
             used += (size_t)snprintf(text + used, size - used,
                                      " log %" PRIu64 " applied %" PRIu64,

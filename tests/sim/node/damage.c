@@ -43,7 +43,7 @@ bool damage_is_unrepaired(const struct process *p)
 }
 
 /* True if p is an undamaged voter that has all committed entries. */
-static bool is_whole(const struct cluster *c, const struct process *p)
+static bool is_intact(const struct cluster *c, const struct process *p)
 {
     const struct history *h = &c->oracle.committed;
     const struct seen_config *config =
@@ -54,14 +54,15 @@ static bool is_whole(const struct cluster *c, const struct process *p)
            history_holds(&p->durable, h->last, &h->entries[h->last]);
 }
 
-static unsigned n_whole_beside(const struct cluster *c, const struct process *p)
+static unsigned n_intact_others(const struct cluster *c,
+                                const struct process *p)
 {
     unsigned n = 0;
 
     for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *q = &c->processes[i];
 
-        n += q != p && is_whole(c, q);
+        n += q != p && is_intact(c, q);
     }
     return n;
 }
@@ -79,7 +80,7 @@ static bool others_can_help(const struct cluster *c, const struct process *p)
             return false;
         }
     }
-    return n_whole_beside(c, p) > 0 && p->durable.last > 0 &&
+    return n_intact_others(c, p) > 0 && p->durable.last > 0 &&
            machines_initial_members_had_data(c) &&
            machines_can_do_without(c, p);
 }
@@ -87,7 +88,7 @@ static bool others_can_help(const struct cluster *c, const struct process *p)
 /* If the log loses its end, the member needs its metadata, which an interrupted
  * first start has not written; and the others must elect a leader without it.
  */
-static bool may_harm_log(const struct cluster *c, const struct process *p)
+static bool may_damage_log(const struct cluster *c, const struct process *p)
 {
     return p->damaged.sent_term > 0 && others_can_help(c, p) &&
            machines_have_quorum_without(c, p);
@@ -98,7 +99,7 @@ static bool may_harm_log(const struct cluster *c, const struct process *p)
  * must have all of it. A complete log may be compacted before the damage is
  * detected, so a single member needs a log that is never compacted.
  */
-static bool may_harm_state(const struct cluster *c, const struct process *p)
+static bool may_damage_state(const struct cluster *c, const struct process *p)
 {
     for (unsigned i = 0; i < c->n_slots; i++) {
         const struct damaged *w = &c->processes[i].damaged;
@@ -108,7 +109,7 @@ static bool may_harm_state(const struct cluster *c, const struct process *p)
         }
     }
     return others_can_help(c, p) ||
-           (!needs_others(p) && (n_whole_beside(c, p) > 0 ||
+           (!needs_others(p) && (n_intact_others(c, p) > 0 ||
                                  c->options.log_keep_entries >= LOG_IS_KEPT));
 }
 
@@ -170,7 +171,7 @@ static size_t end_of_promised(const uint8_t *wal, size_t size,
 }
 
 /* The number of bytes at the start of the file that may be damaged. */
-static size_t size_to_harm(const struct process *p, enum file f)
+static size_t damageable_size(const struct process *p, enum file f)
 {
     long size = disk_file_size(p->disk, names[f]);
 
@@ -194,11 +195,11 @@ static bool is_spared(enum file f, size_t at, size_t size)
     return (f == RAFT || f == STATE) && at < 72 && at + size > 60;
 }
 
-static bool may_harm(const struct process *p, enum file f)
+static bool may_damage(const struct process *p, enum file f)
 {
-    return size_to_harm(p, f) > 0 &&
-           (is_log(f) ? may_harm_log(p->cluster, p)
-                      : may_harm_state(p->cluster, p));
+    return damageable_size(p, f) > 0 &&
+           (is_log(f) ? may_damage_log(p->cluster, p)
+                      : may_damage_state(p->cluster, p));
 }
 
 /*
@@ -210,7 +211,7 @@ static bool draw_file(struct process *p, unsigned n, enum file *out)
 
     for (unsigned i = 0; i < n; i++) {
         *out = (enum file)((first + i) % n);
-        if (may_harm(p, *out)) {
+        if (may_damage(p, *out)) {
             return true;
         }
     }
@@ -250,7 +251,7 @@ static void flip_anywhere(struct process *p)
     if (!draw_file(p, N_FILES, &f)) {
         return;
     }
-    size = size_to_harm(p, f);
+    size = damageable_size(p, f);
     for (unsigned i = 0; i < n; i++) {
         size_t at = draw_byte(p, f, size);
 
@@ -271,7 +272,7 @@ static void flip_anywhere(struct process *p)
 static bool draw_sector(struct process *p, enum file f, size_t size,
                         size_t *out)
 {
-    size_t sectors = size_to_harm(p, f) / size;
+    size_t sectors = damageable_size(p, f) / size;
 
     for (int i = 0; i < TRIES && sectors > 0; i++) {
         *out = (size_t)cluster_between(p->cluster, 0, sectors - 1) * size;
@@ -323,7 +324,7 @@ static void lose(struct process *p)
         size_t k = (size_t)cluster_between(c, 0, n - 1);
 
         disk_overwritten(p->disk, names[f], k, &at, &size);
-        if (at + size <= size_to_harm(p, f) && !is_spared(f, at, size) &&
+        if (at + size <= damageable_size(p, f) && !is_spared(f, at, size) &&
             disk_take_back(p->disk, names[f], k)) {
             record(p, f);
             c->stats.lost_writes++;
@@ -348,7 +349,7 @@ static bool forget_vote(struct process *p)
 
     if (!process_is_up(p) || !p->told_vote ||
         disk_unsynced(p->disk, name) > 0 || p->damaged.entry ||
-        p->damaged.metadata || !may_harm_log(c, p)) {
+        p->damaged.metadata || !may_damage_log(c, p)) {
         return false;
     }
     process_kill(p, false);
@@ -451,7 +452,7 @@ static void flip_bits(struct process *p)
     struct cluster *c = p->cluster;
     raft_index first, last;
 
-    if (process_is_up(p) && rng_below(&c->rng, 2) && may_harm(p, RAFT)) {
+    if (process_is_up(p) && rng_below(&c->rng, 2) && may_damage(p, RAFT)) {
         first = raft_first_index(node_raft(p->node));
         last = raft_last_index(node_raft(p->node));
         if (last >= first &&
@@ -473,8 +474,8 @@ static void flip_bits(struct process *p)
  * downward, as read from the log of p. Starting at a random candidate, the
  * first one that is in q's database file is damaged.
  */
-static bool disjoin_one(struct cluster *c, const struct process *p,
-                        struct process *q, raft_index from, unsigned n)
+static bool damage_one_entry(struct cluster *c, const struct process *p,
+                             struct process *q, raft_index from, unsigned n)
 {
     raft_index first = raft_first_index(node_raft(p->node));
     raft_index steps = from >= first ? (from - first) / n + 1 : 0;
@@ -506,7 +507,7 @@ static void move_wal(struct process *p)
 
 /* Members with damaged entries that keep running: a start checks all entries.
  */
-static void find_out(struct cluster *c)
+static void restart_some_damaged(struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_slots; i++) {
         struct process *p = &c->processes[i];
@@ -523,20 +524,20 @@ static void find_out(struct cluster *c)
  * stop and have to repair each other; else some do, and a scrub detects the
  * rest, or nothing does.
  */
-static void disjoin(struct cluster *c, const struct process *p)
+static void damage_disjoint_entries(struct cluster *c, const struct process *p)
 {
     raft_index end = common_end(c);
     unsigned n = c->n_slots, n_done = 0;
     bool all = rng_below(&c->rng, 2);
 
     if (n < 2 || end <= n || !process_is_up(p)) {
-        find_out(c);
+        restart_some_damaged(c);
         return;
     }
     for (unsigned i = 0; i < n; i++) {
         move_wal(&c->processes[i]);
         n_done += is_member(c, &c->processes[i]) &&
-                  disjoin_one(c, p, &c->processes[i], end - i, n);
+                  damage_one_entry(c, p, &c->processes[i], end - i, n);
     }
     c->stats.disjoint += n_done > 1;
     c->stats.disjoint_runs |= n_done > 1;
@@ -567,7 +568,7 @@ static bool is_one_of_three(const struct cluster *c, const struct process *p)
 }
 
 /* A member that sends a snapshot would pass its diverged state on. */
-static bool snapshots_are_at_rest(const struct process *p)
+static bool snapshots_are_idle(const struct process *p)
 {
     return p->daemon->snapshots->copy == NULL &&
            p->daemon->snapshots->incoming == NULL &&
@@ -588,8 +589,9 @@ static void diverge(struct process *p)
 
     if (!is_one_of_three(c, p) || !process_is_up(p) || p->damaged.state ||
         p->damaged.diverged || !applier_is_settled(p->applier) ||
-        kv_is_waiting(applier_kv(p->applier)) || !snapshots_are_at_rest(p) ||
-        !may_harm_state(c, p) || raft_role(node_raft(p->node)) == RAFT_LEADER) {
+        kv_is_waiting(applier_kv(p->applier)) || !snapshots_are_idle(p) ||
+        !may_damage_state(c, p) ||
+        raft_role(node_raft(p->node)) == RAFT_LEADER) {
         return;
     }
     put.key = (ProtobufCBinaryData){sizeof key - 1, key};
@@ -637,7 +639,7 @@ void damage_inject(struct cluster *c, struct process *p, enum damage kind)
         }
         break;
     case DAMAGE_DISJOINT:
-        disjoin(c, p);
+        damage_disjoint_entries(c, p);
         break;
     case DAMAGE_DIVERGE:
         diverge(p);

@@ -44,7 +44,7 @@ void limits_draw(struct cluster *c)
         l->backend_quota_bytes = draw_quota(c, o->backend_quota_bytes);
         l->lacks_space_to_send = cluster_chance(c, 600000);
         l->lacks_space_to_receive = cluster_chance(c, 200000);
-        l->is_mortal = cluster_chance(c, 300000);
+        l->is_short_lived = cluster_chance(c, 300000);
         if (i >= o->n_nodes && cluster_chance(c, 400000)) {
             l->memory_quota_bytes = TINY_BYTES;
         }
@@ -178,7 +178,7 @@ bool limits_tick(struct process *p)
     }
     /* A machine has no member id yet when its flags are set. */
     p->daemon->service->config.is_read_replica = true;
-    if (c->faults_over || !p->limits.is_mortal ||
+    if (c->faults_over || !p->limits.is_short_lived ||
         cluster_between(c, 1, REPLICA_LIFE_US) > c->options.tick_us) {
         return true;
     }

@@ -19,7 +19,7 @@ struct limits {
     uint64_t memory_quota_bytes, backend_quota_bytes;
     bool lacks_space_to_send;    /* for a copy of its own state.db */
     bool lacks_space_to_receive; /* for a snapshot, while it is a learner */
-    bool is_mortal;              /* as a read replica, it dies after a while */
+    bool is_short_lived;         /* as a read replica, it dies after a while */
     bool stays_down;             /* as long as its member is a read replica */
 };
 

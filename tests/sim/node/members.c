@@ -213,7 +213,7 @@ static uint64_t leaving(const struct cluster *c)
 
 /* A damaged member may need a quorum of the others: see README.md. Damage may
  * be detected at any time. */
-static bool is_one_ill(const struct cluster *c)
+static bool is_any_damaged(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_slots; i++) {
         if (damage_is_unrepaired(&c->processes[i])) {
@@ -231,7 +231,7 @@ static bool may_wipe_initial_member(const struct cluster *c,
     int n = __builtin_popcountll(c->wiped_initial_members | bit(p->slot));
 
     return p->slot < c->options.n_nodes && 2 * n < (int)c->options.n_nodes &&
-           c->change_requests == NULL && !is_one_ill(c);
+           c->change_requests == NULL && !is_any_damaged(c);
 }
 
 /* Never more than a minority, also when pending changes are done. A learner
@@ -240,7 +240,7 @@ static bool may_wipe(const struct cluster *c, const struct process *p)
 {
     return p->id != 0 && p->durable.last > 0 && !p->over &&
            c->last_id + 3 < IDS_MAX && model_has_key(&c->model, p->id) &&
-           !is_one_ill(c) && can_do_with(c, holders(c, p), leaving(c));
+           !is_any_damaged(c) && can_do_with(c, holders(c, p), leaving(c));
 }
 
 /* No voter is gone, about to go, or about to be replaced. */
@@ -300,7 +300,7 @@ bool machines_can_do_without(const struct cluster *c, const struct process *p)
  */
 static bool may_remove(const struct cluster *c, raft_id id)
 {
-    return !is_one_ill(c) &&
+    return !is_any_damaged(c) &&
            (cluster_now(c) >= c->loss_is_known_us ||
             can_do_with(c, holders(c, NULL), leaving(c) | bit(id)));
 }
@@ -310,7 +310,7 @@ static bool may_remove(const struct cluster *c, raft_id id)
  * leader may have received a message from it an election timeout ago, by a slow
  * clock, and have been paused since.
  */
-static uint64_t knowing_us(const struct cluster *c)
+static uint64_t loss_detection_us(const struct cluster *c)
 {
     const struct run_options *o = &c->options;
 
@@ -329,7 +329,7 @@ void machines_wipe(struct cluster *c, struct process *p)
     c->wiped_initial_members |= is_bootstrapping ? bit(p->slot) : 0;
     TRACE(c, "n%" PRIu64 " loses its disk", p->id);
     c->stats.wipes++;
-    c->loss_is_known_us = cluster_now(c) + knowing_us(c);
+    c->loss_is_known_us = cluster_now(c) + loss_detection_us(c);
     if (process_is_running(p)) {
         process_kill(p, true);
     }
@@ -338,7 +338,7 @@ void machines_wipe(struct cluster *c, struct process *p)
     process_start_within(p, 2000000);
 }
 
-void machines_disowned(struct cluster *c, struct process *p)
+void machines_restart_empty(struct cluster *c, struct process *p)
 {
     TRACE(c, "machine %u gets an empty disk", p->slot + 1);
     process_clean(p);
@@ -443,7 +443,7 @@ static void end(struct change_request *o, bool ok, bool sure, const char *text)
     struct cluster *c = o->cluster;
 
     o->over = true;
-    o->until_us = ok || sure ? 0 : cluster_now(c) + knowing_us(c);
+    o->until_us = ok || sure ? 0 : cluster_now(c) + loss_detection_us(c);
     TRACE(c, "the change %s: %s%s%s", change_names[o->kind],
           ok     ? "done"
           : sure ? "refused: "
@@ -467,8 +467,8 @@ static void end(struct change_request *o, bool ok, bool sure, const char *text)
     }
 }
 
-static void asked(struct client_call *a, enum grpc_code code, const char *text,
-                  const uint8_t *reply, size_t size)
+static void on_call_done(struct client_call *a, enum grpc_code code,
+                         const char *text, const uint8_t *reply, size_t size)
 {
     (void)reply;
     (void)size;
@@ -495,7 +495,7 @@ static struct change_request *change_new(struct cluster *c,
     o->kind = kind;
     o->slot = slot;
     o->until_us = UINT64_MAX;
-    o->client_call.done = asked;
+    o->client_call.done = on_call_done;
     o->proposal.done = changed;
     arena_init(&o->arena);
     o->next = c->change_requests;
@@ -619,7 +619,7 @@ static void replace(struct cluster *c, struct process *p)
     int slot = free_machine(c);
     struct change_request *o;
 
-    if (slot < 0 || is_one_ill(c)) {
+    if (slot < 0 || is_any_damaged(c)) {
         return;
     }
     o = change_new(c, REPLACE, slot);
@@ -631,7 +631,8 @@ static void replace(struct cluster *c, struct process *p)
     node_change_members(p->node, &o->proposal, &change, &o->arena);
 }
 
-static void give(struct cluster *c, struct process *p, enum change_kind kind)
+static void submit_change(struct cluster *c, struct process *p,
+                          enum change_kind kind)
 {
     raft_id id;
 
@@ -666,7 +667,8 @@ void member_change_request(struct cluster *c)
     if (process_is_up(p) && p->paused_until_us <= cluster_now(c) &&
         c->last_id + 3 < IDS_MAX) {
         threads_enter(p);
-        give(c, p, (enum change_kind)cluster_between(c, 0, CHANGE_KINDS - 1));
+        submit_change(
+            c, p, (enum change_kind)cluster_between(c, 0, CHANGE_KINDS - 1));
         process_wake(p);
         threads_enter(NULL);
     }
@@ -700,7 +702,8 @@ static raft_id draw_lost(const struct cluster *c)
  * id or no entry yet, and all initial members in these flags are gone. It then
  * needs other flags.
  */
-static bool asks_those_gone(const struct cluster *c, const struct process *p)
+static bool lists_only_removed_members(const struct cluster *c,
+                                       const struct process *p)
 {
     const struct seen_config *now = members_now(c);
     bool has_no_entry = process_is_up(p) && p->durable.last == 0;
@@ -721,7 +724,7 @@ static void correct_flags(struct cluster *c)
     for (unsigned i = 0; i < c->n_slots; i++) {
         struct process *p = &c->processes[i];
 
-        if (asks_those_gone(c, p)) {
+        if (lists_only_removed_members(c, p)) {
             TRACE(c, "machine %u gets flags that name all others", i + 1);
             p->joins = true;
             process_kill(p, false);

@@ -51,7 +51,7 @@ void machines_move(struct cluster *c, struct process *p, raft_id id);
  * The member's data is not the data that the other members know it by. Do what
  * its error message asks for.
  */
-void machines_disowned(struct cluster *c, struct process *p);
+void machines_restart_empty(struct cluster *c, struct process *p);
 /*
  * The machine loses its disk, if the other members can do without its data, and
  * restarts with the same flags (F6).

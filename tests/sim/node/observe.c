@@ -385,8 +385,8 @@ void observe_node(struct process *p)
     if (!p->dying && p->node != NULL && !p->cluster->oracle.failed) {
         look_at_commit(p);
         look_at_role(p);
-        oracle_stands(&p->cluster->oracle, p->id, &p->submitted,
-                      raft_configuration_now(node_raft(p->node)));
+        oracle_uses_config(&p->cluster->oracle, p->id, &p->submitted,
+                           raft_configuration_now(node_raft(p->node)));
     }
 }
 

@@ -146,7 +146,7 @@ void process_clean(struct process *p)
     p->log_peak = (struct log_peak){0};
     p->id = p->saved = p->log_prev = 0;
     p->n_saving = 0;
-    p->n_aside = 0;
+    p->n_quarantined = 0;
     p->life++;
 }
 
@@ -441,7 +441,7 @@ void process_stop(struct process *p)
 }
 
 /* Act on a refusal by the peers. Returns false if the process has ended. */
-static bool goes_on(struct process *p, enum peers_refusal verdict)
+static bool survives_refusal(struct process *p, enum peers_refusal verdict)
 {
     struct cluster *c = p->cluster;
 
@@ -453,10 +453,10 @@ static bool goes_on(struct process *p, enum peers_refusal verdict)
         stop(p, true);
         return false;
     case PEERS_LOST_DATA:
-        c->stats.disowned++;
+        c->stats.lost_data_detected++;
         process_end_permanently(
             p, "it is known to have had another data directory");
-        machines_disowned(c, p);
+        machines_restart_empty(c, p);
         return false;
     case PEERS_TOO_OLD:
         upgrades_record_too_old(p);
@@ -507,7 +507,7 @@ void process_tick(struct process *p)
     }
     bounds_tick(p);
     staleness_tick(p);
-    if (goes_on(p, verdict) && limits_tick(p)) {
+    if (survives_refusal(p, verdict) && limits_tick(p)) {
         process_schedule_tick(p);
         process_wake(p);
     }

@@ -73,8 +73,8 @@ struct process {
     bool is_replaced;   /* a repair replaced its log in this start */
     bool owes_snapshot; /* its state diverged; another member must send one */
     struct damaged damaged;
-    unsigned n_aside;     /* files of state.db that were quarantined */
-    uint64_t boot_errors; /* disk errors before this start */
+    unsigned n_quarantined; /* files of state.db that were quarantined */
+    uint64_t boot_errors;   /* disk errors before this start */
     uint64_t n_iterations;
     uint64_t cache_misses; /* already added to the cluster's stats */
     struct worker *workers[PROCESS_WORKERS_MAX]; /* see threads.h */

@@ -264,8 +264,8 @@ static enum status run_op(struct cluster *c, struct op op)
                : ST_NO_LEADER;
 }
 
-static void insist(struct cluster *c, struct op op, uint64_t bound_us,
-                   const char *claim)
+static void retry_until_ok(struct cluster *c, struct op op, uint64_t bound_us,
+                           const char *claim)
 {
     uint64_t end_us = cluster_now(c) + bound_us;
     enum status st;
@@ -343,15 +343,15 @@ void volumes_check_remedy(struct cluster *c, uint64_t bound_us)
     fill(c, bound_us);
     maybe_restart(c);
     if (cluster_chance(c, 500000)) {
-        insist(c, compaction(c), bound_us, "a compaction works");
+        retry_until_ok(c, compaction(c), bound_us, "a compaction works");
     }
-    insist(c, delete_prefix('k'), bound_us, "a delete works");
-    insist(c, delete_prefix('z'), bound_us, "a delete works");
+    retry_until_ok(c, delete_prefix('k'), bound_us, "a delete works");
+    retry_until_ok(c, delete_prefix('z'), bound_us, "a delete works");
     maybe_restart(c);
-    insist(c, compaction(c), bound_us, "a compaction works");
+    retry_until_ok(c, compaction(c), bound_us, "a compaction works");
     maybe_restart(c);
-    insist(c, put, bound_us + COPY_US,
-           "puts work again after deletes and a compaction");
+    retry_until_ok(c, put, bound_us + COPY_US,
+                   "puts work again after deletes and a compaction");
 
     c->requests_over = false;
     c->options.data_size_max = 100;

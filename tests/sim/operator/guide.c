@@ -57,9 +57,9 @@ static void expect(struct scenario *s, bool (*done)(struct scenario *s),
 }
 
 /* Retry an attempt at members of the set until it succeeds. */
-static void insist(struct scenario *s, unsigned set,
-                   bool (*attempt)(struct machine *m, void *context),
-                   void *context, const char *claim)
+static void retry_until_ok(struct scenario *s, unsigned set,
+                           bool (*attempt)(struct machine *m, void *context),
+                           void *context, const char *claim)
 {
     uint64_t end_us = cluster_now(s->cluster) + PATIENCE_US;
 
@@ -137,7 +137,8 @@ void guide_expect_health(struct scenario *s)
     users_expect_progress(s);
     expect(s, users_have_progressed, "a put succeeds, and locks are granted");
     FOR_MACHINES (m, s, s->members) {
-        insist(s, set_of(m), check_writes, NULL, "each member serves a read");
+        retry_until_ok(s, set_of(m), check_writes, NULL,
+                       "each member serves a read");
     }
     TRACE(s->cluster, "the cluster is healthy");
 }
@@ -222,7 +223,7 @@ static void add_to_list(struct scenario *s, struct machine *m)
 {
     TRACE(s->cluster, "the operator adds n%u", m->number);
     pawld_wipe(m);
-    insist(s, s->members, add_member, m, "a member is added");
+    retry_until_ok(s, s->members, add_member, m, "a member is added");
     s->is_changing = true;
 }
 
@@ -319,7 +320,7 @@ void guide_save_backup(struct scenario *s)
     ASSERT(s->n_backups < BACKUPS_MAX);
     TRACE(s->cluster, "the operator saves backup %u", s->n_backups);
     users_record_backup(s, s->n_backups++);
-    insist(s, s->members, save_backup, &b->bytes, "a backup is saved");
+    retry_until_ok(s, s->members, save_backup, &b->bytes, "a backup is saved");
     if (!etcdfile_open_bytes(&f,
                              (struct slice){b->bytes.data, b->bytes.size})) {
         SCENARIO_FAIL(s, "R4: the backup is invalid: %s", f.error);
@@ -351,7 +352,8 @@ void guide_set_frozen(struct scenario *s, bool is_frozen)
                     ? ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__ACTIVATE
                     : ETCDSERVERPB__ALARM_REQUEST__ALARM_ACTION__DEACTIVATE;
     users_record_frozen(s, false);
-    insist(s, s->members, change_alarm, &rq.base, "the alarm is changed");
+    retry_until_ok(s, s->members, change_alarm, &rq.base,
+                   "the alarm is changed");
     users_record_frozen(s, is_frozen);
 }
 
@@ -414,8 +416,8 @@ void guide_restore_alone(struct scenario *s, unsigned backup, struct machine *m,
 
 /* As with the Helm chart, one member is restored, and lists other machines that
  * run without data. Returns those machines. */
-static unsigned restore_beside_empty(struct scenario *s, unsigned backup,
-                                     struct machine *m)
+static unsigned restore_among_empty(struct scenario *s, unsigned backup,
+                                    struct machine *m)
 {
     unsigned empty =
         scenario_draw_set(s, ALL_MACHINES & ~set_of(m) & ~s->old_members, 2);
@@ -444,7 +446,7 @@ void guide_restore_backup(struct scenario *s, unsigned backup, unsigned set)
     users_record_restored_data(s, s->backups[backup].revision);
     users_promise_backup(s, backup);
     if (set_size(set) == 1 && scenario_one_in(s, 2)) {
-        empty = restore_beside_empty(s, backup, scenario_next(s, set, NULL));
+        empty = restore_among_empty(s, backup, scenario_next(s, set, NULL));
     } else {
         restore_file(s, &s->backups[backup], set, false);
     }

@@ -146,7 +146,7 @@ static void put(struct users *u, struct writer *w, struct machine *m)
 
 /* ---- lockers: responses -------------------------------------------------- */
 
-static bool counts_on_lock(const struct scenario *s, const struct locker *l)
+static bool relies_on_lock(const struct scenario *s, const struct locker *l)
 {
     return l->state == HOLDING && !l->is_refused && now_us(s) < l->expiry_us;
 }
@@ -174,7 +174,7 @@ static void check_grant(struct scenario *s, const struct locker *l)
     (void)snprintf(name, sizeof name, "lock%u", l->lock);
     validate_locks_granted(s->locks_validator, name, l->token);
     for (const struct locker *o = u->lockers; o < u->lockers + LOCKERS; o++) {
-        if (o != l && o->lock == l->lock && counts_on_lock(s, o) &&
+        if (o != l && o->lock == l->lock && relies_on_lock(s, o) &&
             !o->is_exempt) {
             SCENARIO_FAIL(s,
                           "R1: client %u gets lock %u with token %" PRId64
@@ -237,7 +237,7 @@ static void check_verdict(struct locker *l, bool is_accepted, const char *what)
             "before the recovery",
             l->query.machine->number, what, l->number);
     }
-    if (!is_accepted && !is_old && counts_on_lock(s, l) && !s->is_rolled_back) {
+    if (!is_accepted && !is_old && relies_on_lock(s, l) && !s->is_rolled_back) {
         SCENARIO_FAIL(s, "R1: n%u refuses the %s of client %u, which holds %s",
                       l->query.machine->number, what, l->number, l->key);
     }
@@ -252,7 +252,7 @@ static void on_renewal(struct query *q)
 
     if (rs != NULL && query_is_of_real_cluster(q)) {
         check_verdict(l, rs->ttl > 0, "renewal");
-        if (rs->ttl > 0 && counts_on_lock(scenario_of(q), l)) {
+        if (rs->ttl > 0 && relies_on_lock(scenario_of(q), l)) {
             l->expiry_us = q->sent_us + (uint64_t)rs->ttl * SECOND_US;
         }
     }
@@ -348,7 +348,7 @@ static void hold(struct locker *l, struct machine *m)
     if (l->is_cut_off && now_us(s) < l->expiry_us) {
         return;
     }
-    if (counts_on_lock(s, l) ? now_us(s) >= l->leaves_us
+    if (relies_on_lock(s, l) ? now_us(s) >= l->leaves_us
                              : scenario_one_in(s, 4)) {
         l->state = LEAVING;
     } else if (scenario_one_in(s, 2)) {
@@ -486,7 +486,7 @@ void users_record_recovery(struct scenario *s)
 
 static void record_grant(struct scenario *s, struct locker *l, bool is_in_data)
 {
-    if (counts_on_lock(s, l) && !l->is_exempt) {
+    if (relies_on_lock(s, l) && !l->is_exempt) {
         TRACE(s->cluster, "the recovered data %s %s",
               is_in_data ? "has" : "lacks", l->key);
         l->is_exempt = !is_in_data;
@@ -544,7 +544,7 @@ void users_record_migration(struct scenario *s)
     struct users *u = s->users;
 
     for (struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
-        s->stats.migrated_grants += counts_on_lock(s, l);
+        s->stats.migrated_grants += relies_on_lock(s, l);
     }
 }
 
@@ -564,7 +564,7 @@ bool users_rely_on(void *scenario, int64_t lease, int64_t token)
     const struct users *u = s->users;
 
     for (const struct locker *l = u->lockers; l < u->lockers + LOCKERS; l++) {
-        if (counts_on_lock(s, l) && l->lease == lease && l->token == token &&
+        if (relies_on_lock(s, l) && l->lease == lease && l->token == token &&
             now_us(s) + COARSE_US < l->expiry_us) {
             return true;
         }

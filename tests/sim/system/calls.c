@@ -1225,7 +1225,7 @@ bool rpc_call_is_alive(struct rpc_call *c)
  * Flip a bit, as if TCP's checksum had missed it. Snapshot chunks have their
  * own checksum.
  */
-static void spoil(struct calls *s, struct item *item)
+static void corrupt(struct calls *s, struct item *item)
 {
     if (happens(s, s->corrupt_chance)) {
         size_t bit = (size_t)rng_below(&s->rng, 8 * item->size);
@@ -1267,7 +1267,7 @@ static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
     if (!c->is_server && pair->sent_first &&
         strcmp(pair->path, SNAPSHOT_PATH) == 0) {
         ASSERT(m != NULL);
-        spoil(s, &item);
+        corrupt(s, &item);
     }
     if (!c->is_server && pair->sent_first &&
         strcmp(pair->path, RAFT_PATH) == 0) {

@@ -45,7 +45,7 @@ struct looptimer {
 
 static struct process *current;
 /* Where log_die() jumps to; NULL: not set. */
-static jmp_buf *way_out;
+static jmp_buf *die_target;
 
 void threads_enter(struct process *p)
 {
@@ -78,29 +78,29 @@ static void put(struct process *p, enum event_kind kind, uint64_t after_us,
 
 bool threads_try(struct process *p, void (*fn)(void *), void *arg)
 {
-    jmp_buf here, *volatile outer = way_out;
+    jmp_buf here, *volatile outer = die_target;
     volatile bool ok = true;
 
     (void)p;
     if (setjmp(here) == 0) {
-        way_out = &here;
+        die_target = &here;
         fn(arg);
     } else {
         ok = false;
     }
-    way_out = outer;
+    die_target = outer;
     return ok;
 }
 
 static void die(const char *text)
 {
-    if (current == NULL || way_out == NULL) {
+    if (current == NULL || die_target == NULL) {
         (void)fprintf(stderr, "%s\n", text);
         abort();
     }
     (void)snprintf(current->exit_message, sizeof current->exit_message, "%s",
                    text);
-    longjmp(*way_out, 1);
+    longjmp(*die_target, 1);
 }
 
 static void write_line(enum log_level level, const char *text)
@@ -328,7 +328,7 @@ void threads_finish_log(struct process *p)
 
         while (w != NULL && strcmp(w->config.name, "log") == 0 && w->busy) {
             if (!threads_work_done(p, i)) {
-                longjmp(*way_out, 1); /* the process has ended */
+                longjmp(*die_target, 1); /* the process has ended */
             }
         }
     }
