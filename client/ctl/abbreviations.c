@@ -1,7 +1,8 @@
 /*
- * abbreviations.c - etcdctl accepts any prefix that only one of its commands
- * has. The prefixes are compared with etcdctl's commands, and not with those of
- * pawlctl, so that a new subcommand cannot break a script.
+ * abbreviations.c - expands abbreviated subcommands. etcdctl accepts any
+ * unambiguous prefix of a command name. Prefixes are matched against etcdctl's
+ * commands rather than pawlctl's, so that adding a subcommand cannot break a
+ * script.
  */
 #include "client/ctl/abbreviations.h"
 

@@ -11,8 +11,9 @@ struct ctl_words {
     const char *subname; /* NULL: there is only one word */
 };
 
-/* Returns the words in full if they abbreviate a command of etcdctl, or else
- * as they are. The results are static, or are the arguments themselves. */
+/* Returns the expanded words if they abbreviate an etcdctl command, and the
+ * unchanged words otherwise. The results are static, or are the arguments
+ * themselves. */
 struct ctl_words ctl_expand_abbreviations(const char *name,
                                           const char *subname);
 

@@ -1,6 +1,6 @@
 /*
- * completion.c - the candidates for a word of a command line, and the
- * subcommands about pawlctl itself: its scripts for shells, and its version.
+ * completion.c - generates the candidates for shell completion. It also
+ * implements the subcommands `completion` and `version`.
  */
 #include "client/ctl/completion.h"
 
@@ -13,7 +13,7 @@
 
 enum { OFFER_WORDS = 0, OFFER_FILES = 1 };
 
-/* These limits bound how long a person waits after Tab. */
+/* These limits bound how long the user waits after pressing Tab. */
 #define REQUEST_TIMEOUT_MS 1000
 #define NAMES_PER_REQUEST 500
 #define REQUESTS_MAX 20
@@ -25,7 +25,7 @@ struct line {
     const char *name; /* the subcommand's first word; NULL: not given yet */
     const struct ctl_subcommand *subcommand; /* NULL while it is incomplete */
     const struct ctl_flag *flag;             /* the last flag that was given */
-    bool needs_value;   /* that flag still lacks its value */
+    bool needs_value;   /* that flag's value has not been typed yet */
     size_t n_arguments; /* the complete arguments of the subcommand */
 };
 
@@ -37,8 +37,8 @@ static bool names_file(const char *arguments)
 
 /* ---- subcommands --------------------------------------------------------- */
 
-/* Takes the next word of the subcommand. Returns false if no subcommand begins
- * with these words. */
+/* Consumes the next word of the subcommand's name. Returns false if no
+ * subcommand begins with these words. */
 static bool read_subcommand(struct line *l, const char *word)
 {
     for (const struct ctl_subcommand *const *v = l->subcommands; *v != NULL;
@@ -135,8 +135,8 @@ static void offer_flags(FILE *out, const struct line *l, const char *word)
     }
 }
 
-/* value points to the end of word. Each candidate repeats the part of word
- * before it. */
+/* Offers the values of a flag. value is a suffix of word. Each candidate
+ * repeats the part of word before it. */
 static int offer_values(FILE *out, const struct ctl_flag *f, const char *word,
                         const char *value)
 {
@@ -152,8 +152,9 @@ static int offer_values(FILE *out, const struct ctl_flag *f, const char *word,
 /* ---- keys, locks and members ----------------------------------------------
  */
 
-/* Any client can choose a name. So a name with control characters is left out:
- * it would break the lines of the output, or act on the terminal. */
+/* Offers a name, unless it contains control characters. Any client can choose a
+ * name, and such characters could break the line-based output or inject
+ * terminal escape sequences. */
 static void offer_text(FILE *out, struct pawl_bytes name, const char *word)
 {
     const char *text = name.data;
@@ -170,7 +171,7 @@ static void offer_text(FILE *out, struct pawl_bytes name, const char *word)
 
 /* Offers keys up to their next slash, as shells do with directories. Each
  * request begins after the last candidate, so it skips the rest of a large
- * directory. Returns false if it has offered only a part of the keys. */
+ * directory. Returns false if the list of keys is incomplete. */
 static bool offer_keys(struct ctl *ctl, const char *word)
 {
     /* UTF-8 has no byte 0xff, so the range up to this end has all text keys. */
@@ -206,7 +207,7 @@ static bool offer_keys(struct ctl *ctl, const char *word)
     return false;
 }
 
-/* Returns false if it has offered only a part of the locks. */
+/* Returns false if the list of locks is incomplete. */
 static bool offer_locks(struct ctl *ctl, const char *word)
 {
     struct pawl_lock_list_result *r;
@@ -237,8 +238,9 @@ static bool offer_members(struct ctl *ctl, const char *word)
     return true;
 }
 
-/* Connects as the command would, by the flags in argv and by the environment.
- * Returns false if that fails, or if it would ask for a password. */
+/* Connects as the command being completed would, using the flags in argv and
+ * the environment. Returns false if that fails, or if it would have to prompt
+ * for a password. */
 static bool connect_as_command(struct ctl *ctl, int argc, char **argv)
 {
     const struct ctl_options *o = &ctl->options;
@@ -250,8 +252,9 @@ static bool connect_as_command(struct ctl *ctl, int argc, char **argv)
            ctl_open(ctl) == CTL_OK;
 }
 
-/* The usage of the subcommand, such as "KEY [END]", shows what argument number
- * n is. argv[argc] is the incomplete word. */
+/* Offers candidates for argument n. The subcommand's usage string, such as "KEY
+ * [END]", determines the kind of argument. argv[argc] is the incomplete
+ * word. */
 static int offer_argument(struct ctl *ctl, size_t n, int argc, char **argv)
 {
     const char *name = ctl->subcommand->name, *word = argv[argc];
@@ -274,7 +277,8 @@ static int offer_argument(struct ctl *ctl, size_t n, int argc, char **argv)
         offer_names = offer_members;
     }
     /* If the list is incomplete, the word itself is added to it. Otherwise the
-     * shell would extend the word by what only the listed names share. */
+     * shell would extend the word to the common prefix of the listed names,
+     * which the unlisted ones may not share. */
     if (offer_names != NULL && connect_as_command(ctl, argc, argv) &&
         !offer_names(ctl, word)) {
         offer_text(ctl->out, pawl_text(word), word);

@@ -1,10 +1,10 @@
 /*
- * completion.h - what a shell offers when Tab is pressed.
+ * completion.h - shell completion.
  *
- * The scripts in shells/ contain no subcommands or flags. They run
- * `pawlctl __complete WORD...`, which reads the tables of the program. So they
- * need no change when a table changes. Keys, locks and members come from the
- * servers that the command would use.
+ * The scripts in shells/ contain no subcommands or flags. They run `pawlctl
+ * __complete WORD...`, which reads pawlctl's own tables, so they need no change
+ * when a table changes. Keys, locks and members come from the servers that the
+ * command would use.
  */
 #ifndef PAWL_CTL_COMPLETION_H
 #define PAWL_CTL_COMPLETION_H
@@ -15,8 +15,8 @@
  * argv is the command line up to the cursor; argv[0] is skipped. The last word
  * is incomplete, and may be empty. subcommands and argv end with NULL.
  *
- * Prints a line for each candidate: the word, and maybe a tab and a
- * description. Returns 0; or 1 if the shell should offer file names instead.
+ * Prints a line for each candidate: the word, optionally followed by a tab and
+ * a description. Returns 0; or 1 if the shell should offer file names instead.
  */
 int ctl_complete(struct ctl *ctl,
                  const struct ctl_subcommand *const *subcommands, char **argv);

@@ -1,5 +1,5 @@
 /*
- * main.c - finds the subcommand of a command line and runs it; help.
+ * main.c - dispatches a command line to its subcommand, and prints help.
  */
 #include "client/ctl/main.h"
 
@@ -262,9 +262,10 @@ static int complete(struct ctl *ctl, char **argv)
     return ctl_complete(ctl, subcommands, argv);
 }
 
-/* libpawl compares the endpoints only before a call that may go to any of them,
- * but many subcommands choose the endpoint. With --cluster, the request for the
- * member list has compared them. */
+/* Returns true if pawlctl must check that all endpoints belong to the same
+ * cluster. libpawl checks this only before a call that may go to any endpoint,
+ * but many subcommands choose the endpoint themselves. With --cluster, the
+ * member list request has already made the check. */
 static bool needs_comparison(const struct ctl *ctl)
 {
     return !ctl->subcommand->is_local && !ctl->subcommand->compares_endpoints &&

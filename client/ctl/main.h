@@ -1,13 +1,13 @@
 /*
- * main.h - pawlctl, the command line client. README.md lists its files.
+ * main.h - pawlctl, the command-line client. See README.md for an overview.
  */
 #ifndef PAWL_CTL_MAIN_H
 #define PAWL_CTL_MAIN_H
 
 #include "client/ctl/base/ctl.h"
 
-/* Runs a command line; argv ends with NULL. ctl needs only out and err. Returns
- * the exit code. */
+/* Runs a command line; argv ends with NULL. The caller only has to set ctl->out
+ * and ctl->err. Returns the exit code. */
 int ctl_main(struct ctl *ctl, int argc, char **argv);
 /* Finds a subcommand by its words, for example "lease" and "grant". subname may
  * be NULL. Returns NULL if there is no such subcommand. */

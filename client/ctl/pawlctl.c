@@ -1,5 +1,6 @@
 /*
- * pawlctl.c - main(). All else is in ctl_main(), so that tests can call it.
+ * pawlctl.c - main(). Everything else is in ctl_main(), so that tests can call
+ * it.
  */
 #include <errno.h>
 #include <stdio.h>

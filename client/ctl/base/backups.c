@@ -1,5 +1,5 @@
 /*
- * backups.c - names the backups of a directory, and removes the old ones.
+ * backups.c - backup file names, and the retention of old backups.
  */
 #include "client/ctl/base/backups.h"
 
@@ -55,9 +55,9 @@ static bool remove_backup(struct ctl *ctl, const char *path)
 
 /*
  * Returns false, and prints an error, if a backup has a lower revision than an
- * older backup. All backups are compared, not only the last two. So every run
- * fails until an operator has acted, even if the cluster has passed the old
- * revision by then. A file whose revision cannot be read is left out.
+ * older backup. All backups are compared, not only the last two. Every run
+ * therefore fails until an operator intervenes, even if the cluster has passed
+ * the old revision by then. A file whose revision cannot be read is skipped.
  */
 static bool revisions_rise(struct ctl *ctl, char *const *paths, size_t n)
 {

@@ -1,6 +1,6 @@
 /*
- * backups.h - a directory of backups. The name of each backup has the time of
- * its start, in UTC, so sorting by name sorts by time:
+ * backups.h - a directory of backups. Each file name contains the backup's
+ * start time in UTC, so sorting by name sorts by time:
  *
  *     pawl-20260131T140509Z.db
  */
@@ -11,16 +11,17 @@
 
 #define CTL_BACKUP_NAME_BYTES 32
 
-/* The name of a backup that starts now. */
+/* Generates the file name for a backup that starts now. */
 void ctl_backups_new_name(char name[CTL_BACKUP_NAME_BYTES]);
 
 /*
- * Keeps the backup called newest, and the keep - 1 before it. Removes the older
- * ones, and prints their paths. Only regular files with such names count.
+ * Keeps the backup named by newest, and the (keep - 1) backups before it.
+ * Removes the older ones, and prints their paths. Only regular files with names
+ * of this form are considered.
  *
- * Backups with later names are never removed. So two runs at the same time
- * cannot remove each other's files, and the newest backups survive if the clock
- * goes back.
+ * Backups with later names are never removed, so two concurrent runs cannot
+ * remove each other's files, and the newest backups survive if the clock goes
+ * back.
  *
  * If one of these backups has a lower revision than an older one, the cluster
  * may have lost its data. Then nothing is removed, and the result is an error.

@@ -1,14 +1,15 @@
 /*
- * child.c - runs a command, and handles signals meanwhile. Under a lock:
+ * child.c - runs a command, and handles signals while it runs. A command that
+ * runs under a lock has these states:
  *
  *     running --- renewals fail until grace_ms are left ---> terminating
  *        |                                                   (got SIGTERM)
  *        |                                                        |
  *        v                                                        v
- *     all processes end <--- killed by the supervisor --- the lease ends
+ *     all processes exit <-- killed by the supervisor --- the lease expires
  *
- * The command gets SIGTERM while the lock is still held, so that it can end
- * before another client can hold the lock. The command might not end in time,
+ * The command gets SIGTERM while the lock is still held, so that it can exit
+ * before another client acquires the lock. The command might not exit in time,
  * so its writes should be guarded with the fencing token. If the lock's key is
  * deleted, there is no such warning: the keepalive reports the loss after it
  * has happened.
@@ -28,13 +29,14 @@
 #include "proto/base/base.h"
 
 #define GRACE_MAX_MS 2000
-#define GRACE_PART 5 /* the grace time is a fifth of the TTL */
-/* The grace time for a TTL of 1 s. It is less than a fifth, because a renewal
+#define GRACE_PART 5 /* the grace period is a fifth of the TTL */
+/* The grace period for a TTL of 1 s. It is less than a fifth, because a renewal
  * may need 0.8 s in a failover. */
 #define GRACE_MIN_MS 100
-/* The time from the end of the command to print_notice(). */
+/* The delay between the command's exit and print_notice(). */
 #define NOTICE_MS 1000
-/* How often the lock is checked if no descriptor is left for it. */
+/* The polling interval for the lock if no file descriptor is available to wait
+ * on. */
 #define NO_DESCRIPTOR_MS 1000
 
 struct child {
@@ -45,15 +47,15 @@ struct child {
     uint64_t grace_ms;
     bool interrupted; /* by Ctrl-C */
     bool terminating;
-    bool ended; /* the command has ended, with the exit code in code */
+    bool ended; /* the command has exited; code is its exit code */
     int code;
     uint64_t notice_ms; /* the time for print_notice(); 0: never */
-    int ending_signal;  /* the last ending signal that was forwarded, or 0 */
+    int ending_signal;  /* the last one that was forwarded, or 0 */
 };
 
 /*
- * A signal that is ignored at the start, as under nohup, must stay ignored. So
- * it is left out of the set: a signalfd would receive it otherwise.
+ * A signal that is ignored at startup, as under nohup, must stay ignored. It is
+ * left out of the set, because a signalfd would otherwise receive it.
  */
 static void add_unless_ignored(sigset_t *set, int signal)
 {
@@ -124,8 +126,7 @@ static void ask_to_end(struct child *c, int signal, bool from_terminal)
     c->ending_signal = signal;
     ctl_supervisor_signal(&c->supervisor, signal, from_terminal);
     /*
-     * Continue the processes too, because a stopped process would not handle
-     * the signal.
+     * Send SIGCONT too, because a stopped process would not handle the signal.
      */
     ctl_supervisor_signal(&c->supervisor, SIGCONT, false);
 }
@@ -140,7 +141,7 @@ static void take_signal(struct child *c, int signal, bool from_kernel)
         break;
     case SIGINT:
     case SIGQUIT:
-        /* The kernel sends these two only for keys of the terminal. */
+        /* The kernel sends these two only for keys pressed at the terminal. */
         if (from_kernel && signal == SIGINT) {
             c->interrupted = true;
         }
@@ -232,8 +233,8 @@ static void report_leftovers(const struct child *c)
 }
 
 /*
- * Handles signals and the supervisor's messages until all processes have ended.
- * Returns false if the supervisor has ended without sending
+ * Handles signals and the supervisor's messages until all processes have
+ * exited. Returns false if the supervisor exited without sending
  * CTL_SUPERVISOR_DONE.
  */
 static bool run_until_end(struct child *c)
@@ -276,8 +277,8 @@ static uint64_t grace_of(const struct pawl_lock_result *lock)
     return lock->ttl_s > 1 ? MIN(part, GRACE_MAX_MS) : GRACE_MIN_MS;
 }
 
-/* Prints why the command has not ended by itself: the supervisor has killed it,
- * or was killed itself. */
+/* Prints why the command did not exit on its own: the supervisor killed it, or
+ * was killed itself. */
 static void explain_end(struct child *c)
 {
     if (c->keepalive != NULL &&
@@ -288,7 +289,7 @@ static void explain_end(struct child *c)
         }
         return;
     }
-    if (!c->ended) { /* this fails if the command leads no group */
+    if (!c->ended) { /* fails unless the command is a group leader */
         kill(-c->supervisor.command, SIGKILL);
     }
     ctl_error(c->ctl, "the process that supervises the command was killed; the "

@@ -1,56 +1,59 @@
 /*
- * child.h - signals, and the commands that pawlctl runs.
+ * child.h - signal handling, and running the user's command.
  */
 #ifndef PAWL_CTL_CHILD_H
 #define PAWL_CTL_CHILD_H
 
 #include "client/ctl/base/ctl.h"
 
-/* Must be called for every subcommand, before the first thread is started. From
- * then on SIGUSR1 and SIGUSR2 do not end pawlctl, and other signals have their
- * usual effect even if pawlctl has pid 1. */
+/* Sets up signal handling. Must be called for every subcommand, before the
+ * first thread is started. From then on SIGUSR1 and SIGUSR2 do not terminate
+ * pawlctl, and other signals have their usual effect even if pawlctl has pid
+ * 1. */
 void ctl_child_init(void);
 
 /*
- * Blocks the signals that end pawlctl (SIGINT, SIGTERM, SIGHUP and SIGQUIT), so
- * that the functions below receive them. Signals that are ignored, as SIGHUP
- * under nohup, stay ignored.
+ * Blocks the termination signals (SIGINT, SIGTERM, SIGHUP and SIGQUIT), so that
+ * the functions below receive them. Signals that are ignored, as SIGHUP under
+ * nohup, stay ignored.
  *
  * Returns a descriptor that becomes readable when such a signal arrives. The
  * caller closes it.
  */
 int ctl_child_block(void);
-/* Undoes ctl_child_block(). If a signal is pending, it ends pawlctl here. */
+/* Undoes ctl_child_block(). If a signal is pending, it terminates pawlctl
+ * here. */
 void ctl_child_unblock(void);
 
 /*
  * Runs a command under a lock, with PAWL_LOCK_KEY, PAWL_FENCING_TOKEN and
  * PAWL_HOLDER_TOKEN in its environment, and forwards signals to it. It returns
- * when the command and all its descendants have ended; with --leave-daemons,
- * the descendants may go on if it has succeeded, and are killed otherwise. If
- * the lease is not renewed, they get SIGTERM shortly before it expires, and
- * SIGKILL when it does. They also get SIGKILL if pawlctl is killed.
+ * when the command and all its descendants have exited. With --leave-daemons,
+ * the descendants keep running if the command succeeded, and are killed
+ * otherwise. If the lease is not renewed, they get SIGTERM shortly before it
+ * expires, and SIGKILL when it does. They also get SIGKILL if pawlctl is
+ * killed.
  *
- * Returns the command's exit code, 128 + n if signal n ended it, 126 or 127 if
- * it could not be run, and CTL_LOST if it was ended because of the lease. If
- * the command was asked to end, *ending_signal gets that signal. It may be
- * NULL.
+ * Returns the command's exit code, 128 + n if signal n killed it, 126 or 127 if
+ * it could not be run, and CTL_LOST if it was terminated because the lease was
+ * lost. If a termination signal was forwarded to the command, it is stored in
+ * *termination_signal, which may be NULL.
  *
  * Call it after ctl_child_block(). After Ctrl-C, SIGINT is left pending for
- * ctl_child_unblock(): bash ends a script only if its child dies of SIGINT.
+ * ctl_child_unblock(): bash aborts a script only if its child dies of SIGINT.
  */
 int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
                          char **words, int *ending_signal);
 /*
  * Runs a command without a lock, with this environment and standard input. It
  * does not wait for the processes that the command leaves behind. But if a
- * signal arrives that ends pawlctl, it waits for all of them, and then the
- * signal takes effect.
+ * termination signal arrives, it waits for all of them, and then the signal
+ * takes effect.
  */
 int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input);
 
-/* Waits for a signal that would end pawlctl, and returns it. Returns 0 if the
- * lease is lost first. */
+/* Waits for a termination signal, and returns it. Returns 0 if the lease is
+ * lost first. */
 int ctl_child_hold(struct pawl_keepalive *keepalive);
 
 #endif

@@ -1,6 +1,6 @@
 /*
- * connect.c - opens the handle, asks all endpoints at the same time, and
- * reports results and failures.
+ * connect.c - opens the handle, queries all endpoints in parallel, and reports
+ * results and failures.
  */
 #include "client/ctl/base/connect.h"
 
@@ -47,7 +47,7 @@ struct pawl_options ctl_pawl_options(const struct ctl *ctl,
     };
 }
 
-/* Splits --user into name and password, and asks for a missing password.
+/* Splits --user into name and password, and prompts for a missing password.
  * Returns false if no password could be read. */
 static bool complete_user(struct ctl *ctl)
 {
@@ -117,8 +117,9 @@ int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r)
     return code;
 }
 
-/* Opens the handle by --discovery-srv. The endpoints that were found replace
- * --endpoints, so that other handles and the command of a lock use them too. */
+/* Opens the handle using DNS discovery (--discovery-srv). The endpoints that
+ * were found replace --endpoints, so that other handles and a command run under
+ * a lock use them too. */
 static int discover_endpoints(struct ctl *ctl)
 {
     struct pawl_options o = ctl_pawl_options(ctl, NULL);
@@ -252,7 +253,7 @@ static void *run_asker(void *context)
     o.call_timeout_ms = (uint32_t)asker->timeout_ms;
     p = pawl_open(&o, error);
     if (p == NULL) {
-        /* The files for TLS may have become unreadable since ctl_open(). */
+        /* The TLS files may have become unreadable since ctl_open(). */
         a->error = mem_strdup(error);
         a->code = PAWL_UNAVAILABLE;
     } else {
@@ -289,7 +290,7 @@ struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
         if (askers[i].has_thread) {
             pthread_join(askers[i].thread, NULL);
         } else {
-            (void)run_asker(&askers[i]); /* the process has no thread left */
+            (void)run_asker(&askers[i]); /* no thread could be created */
         }
     }
     free(askers);
@@ -402,7 +403,7 @@ enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
     a->error = mem_strdup(ctl_without_endpoint(pawl_error(p), a->endpoint));
     pawl_set_call_timeout(p, ctl_scaled_ms(ctl, EXPLAIN_TIMEOUT_MS));
     (void)ctl_ask_status(ctl, p, a); /* a->status is NULL if it fails */
-    /* If the endpoint has a leader, the error of the read stays. */
+    /* If the endpoint has a leader, the read's error is kept. */
     (void)ctl_note_leaderless(a);
     return st;
 }

@@ -1,6 +1,6 @@
 /*
- * connect.h - the handle of a subcommand, requests to all of its endpoints, and
- * the report of a result or a failure.
+ * connect.h - opens a subcommand's libpawl handle, queries all endpoints in
+ * parallel, and reports results and failures.
  */
 #ifndef PAWL_CTL_CONNECT_H
 #define PAWL_CTL_CONNECT_H
@@ -11,8 +11,8 @@
 /* Opens ctl->pawl; with --cluster, its endpoints are all members. Reads the
  * password of --user if it is missing. */
 int ctl_open(struct ctl *ctl);
-/* Replaces ctl->pawl by a handle with one client URL of each member that has
- * such a URL. */
+/* Replaces ctl->pawl with a handle whose endpoints are one client URL per
+ * member. Members without a client URL are skipped. */
 int ctl_open_members(struct ctl *ctl,
                      const Etcdserverpb__MemberListResponse *r);
 /* Sets ctl->number to the id of the member that the first argument names, by
@@ -41,25 +41,25 @@ bool ctl_note_leaderless(struct ctl_answer *a);
 struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
                                ctl_ask *ask);
 void ctl_answers_release(struct ctl_answers *all);
-/* Scales a short time limit that has no flag of its own. ms is the limit for
- * the default of --dial-timeout, and grows in proportion with a longer dial
- * timeout. */
+/* Scales a short timeout that has no dedicated flag. ms is its value with the
+ * default --dial-timeout; it grows in proportion to a longer dial timeout. */
 uint32_t ctl_scaled_ms(const struct ctl *ctl, uint32_t ms);
-/* One of the errors in a StatusResponse, which etcd's API has only as texts. */
+/* One of the errors in a StatusResponse, which the etcd API provides only as
+ * strings. */
 struct ctl_status_error {
     enum { CTL_OTHER_ERROR, CTL_NO_LEADER, CTL_NO_SPACE, CTL_OTHER_ALARM } kind;
     uint64_t member; /* the member that has the alarm */
     char alarm[16];
 };
 struct ctl_status_error ctl_parse_status_error(const char *text);
-/* The URL without "http://" or the like. */
+/* Returns the URL without its scheme, such as "http://". */
 const char *ctl_without_scheme(const char *url);
 /* Returns error without "ENDPOINT: " at its start, for printing. */
 const char *ctl_without_endpoint(const char *error, const char *endpoint);
 
-/* After a call of p that no server could serve, prints which flag is missing,
- * or which endpoints have no leader. Prints nothing if the error of the call
- * already shows that there is no leader. */
+/* Explains why no server could serve the last call on p: prints which flag is
+ * missing, or which endpoints have no leader. Prints nothing if the error of
+ * the call already shows that there is no leader. */
 void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p);
 /* Prints why the last call failed. */
 int ctl_fail(struct ctl *ctl, enum pawl_status status);
@@ -72,20 +72,20 @@ int ctl_finish(struct ctl *ctl, enum pawl_status status);
 int ctl_report(struct ctl *ctl, enum pawl_status status, ctl_describe *describe,
                void *result);
 /*
- * As ctl_report(), but after a success it first prints format, if the output is
- * for people.
+ * As ctl_report(), but after a success it first prints format, if the output
+ * format is human-readable.
  */
 int ctl_report_with(struct ctl *ctl, enum pawl_status status,
                     ctl_describe *describe, void *result, const char *format,
                     ...) __attribute__((format(printf, 5, 6)));
 
-/* Sends a request with the subcommand's method, and prints the response. In
- * text, {X} stands for that field of the response, or a string of the
- * request. */
+/* Sends a request to the subcommand's RPC, and prints the response. text is a
+ * template, in which {X} stands for field X of the response, or for string
+ * field X of the request. */
 int ctl_send(struct ctl *ctl, const void *request, const char *text);
-/* Runs a subcommand that has no run() of its own. The arguments of the
- * subcommand become the first fields of its request, which is passed to
- * ctl_send() with the subcommand's text. */
+/* Runs a subcommand that has no run() function. The arguments of the subcommand
+ * become the first fields of its request, which is passed to ctl_send() with
+ * the subcommand's text. */
 int ctl_run_method(struct ctl *ctl);
 
 #endif

@@ -1,6 +1,6 @@
 /*
- * ctl.c - what all subcommands share before they connect: their command line,
- * errors in it, and passwords.
+ * ctl.c - the steps that all subcommands share before they connect: argument
+ * parsing, usage errors and password prompts.
  */
 #include "client/ctl/base/ctl.h"
 
@@ -140,8 +140,8 @@ int ctl_wrong_arguments(struct ctl *ctl)
                                            : "no argument");
 }
 
-/* An unknown flag is often a negative number, or a flag of the command that
- * the subcommand runs. Returns a line that explains this, or an empty text. */
+/* An unknown flag is often a negative number, or a flag of the command that the
+ * subcommand runs. Returns a line that explains this, or an empty string. */
 static const char *hint_of(const struct ctl_subcommand *sub, const char *error)
 {
     if (sub == NULL || sub->max == 0 ||

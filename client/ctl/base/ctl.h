@@ -1,5 +1,5 @@
 /*
- * ctl.h - a subcommand, and the state of the command line that runs it.
+ * ctl.h - the definition of a subcommand, and the state of one invocation.
  * Functions that take a struct ctl print their errors to ctl->err. If they
  * return an int, it is an exit code. Only the main thread uses them, except
  * where a file says otherwise.
@@ -53,16 +53,17 @@ struct ctl {
     struct ctl_deferred *deferred; /* see ctl_defer() */
 };
 
-/* Calls release(object) when the subcommand has ended, in reverse order, and
- * returns object. Only the main thread may use this. */
+/* Calls release(object) when the subcommand finishes, and returns object.
+ * Objects are released in reverse order. Only the main thread may use this. */
 void *ctl_defer(struct ctl *ctl, void (*release)(void *), void *object);
-/* Returns memory, which is from malloc or NULL, and frees it when the
- * subcommand has ended. */
+/* Frees memory, which is from malloc or NULL, when the subcommand finishes.
+ * Returns memory. */
 void *ctl_keep(struct ctl *ctl, void *memory);
-/* Releases all that was deferred or kept. ctl_main() calls it. */
+/* Releases everything that was passed to ctl_defer() or ctl_keep(). ctl_main()
+ * calls it. */
 void ctl_release(struct ctl *ctl);
 /* Splits a copy of text at any of the separators, and leaves out empty words.
- * The list is kept as by ctl_keep(). */
+ * The list is freed when the subcommand finishes. */
 char **ctl_split(struct ctl *ctl, const char *text, const char *separators,
                  size_t *n);
 
@@ -73,8 +74,8 @@ char **ctl_split(struct ctl *ctl, const char *text, const char *separators,
  * A subcommand is a row of a table, which is also the source of its help and of
  * its usage errors. ctl_main() parses its flags, counts its arguments, calls
  * prepare(), opens ctl->pawl, finds the member, and calls run(). It stops at
- * the first step that fails. So a wrong command line is refused before a
- * password is read or a server is asked.
+ * the first step that fails. An invalid command line is therefore rejected
+ * before pawlctl prompts for a password or contacts a server.
  */
 struct ctl_subcommand {
     const char *name;      /* "lease"; NULL ends the table */
@@ -89,8 +90,9 @@ struct ctl_subcommand {
     const char *expected;
     bool takes_command; /* the words after "--" are not arguments */
     bool is_local;      /* needs no connection */
-    /* run() reports endpoints of different clusters itself, after their states.
-     * No other subcommand runs with such endpoints. */
+    /* run() itself checks that the endpoints belong to one cluster, after it
+     * has printed their status. Other subcommands do not run if the endpoints
+     * belong to different clusters. */
     bool compares_endpoints;
     bool names_member; /* the first argument is a member: ctl->number */
     size_t flags[CTL_FLAGS_MAX + 1]; /* its own flags: CTL_FLAG() */
@@ -107,7 +109,7 @@ struct ctl_subcommand {
 const char *ctl_subcommand_name(const struct ctl_subcommand *sub,
                                 char name[CTL_NAME_BYTES]);
 void ctl_print_usage(FILE *out, const struct ctl_subcommand *sub);
-/* Prints "Error: " and this line. Returns CTL_FAILED. */
+/* Prints "Error: " and the formatted message. Returns CTL_FAILED. */
 int ctl_error(const struct ctl *ctl, const char *format, ...)
     __attribute__((format(printf, 2, 3)));
 /* Prints an error in the command line, with the usage of sub unless that is

@@ -16,7 +16,7 @@
 #define BINARY_BYTES_MAX 64 /* the longest binary value that is printed */
 
 struct line {
-    struct slice bytes; /* with the line end, which the last line may lack */
+    struct slice bytes; /* includes the newline, if the line has one */
     bool is_common;
 };
 

@@ -8,13 +8,13 @@
 #include "client/ctl/base/ctl.h"
 #include "client/ctl/base/sync.h"
 
-/* Returns true if both values are text, and at least one has a line end. */
+/* Returns true if both values are text, and at least one contains a newline. */
 bool ctl_has_lines(struct pawl_bytes before, struct pawl_bytes after);
 /* Prints the lines that differ between two texts, with three lines of context.
  * Each printed line begins with indent. */
 void ctl_print_lines(FILE *out, const char *indent, struct pawl_bytes before,
                      struct pawl_bytes after);
-/* Prints a value, escaped, on one line. Of a long binary value, it prints only
+/* Prints a value, escaped, on one line. For a long binary value, it prints only
  * the size. */
 void ctl_print_short(FILE *out, struct pawl_bytes value);
 

@@ -1,7 +1,9 @@
 /*
- * download.c - a backup: writes the server's snapshot stream to a file.
+ * download.c - saves a backup by writing the server's snapshot stream to a
+ * file.
  *
- * The file gets its name after the SHA-256 was checked (outfile.h).
+ * The file gets its final name only after the SHA-256 has been verified
+ * (outfile.h).
  */
 #include "client/ctl/base/download.h"
 
@@ -50,8 +52,8 @@ fail(struct save *s, enum pawl_status status, const char *format, ...)
     return false;
 }
 
-/* Checks that the disk has space for this number of further bytes. Returns true
- * if it has, or if the free space is unknown. */
+/* Checks that the disk has space for the given number of additional bytes.
+ * Returns true if it has, or if the free space is unknown. */
 static bool check_space(struct save *s, uint64_t bytes)
 {
     struct statvfs fs;
@@ -77,7 +79,7 @@ static bool check_space(struct save *s, uint64_t bytes)
 
 /* ---- the stream ---------------------------------------------------------- */
 
-/* The last message is the SHA-256 of all that came before it. */
+/* The last message is the SHA-256 of all preceding data. */
 static bool check_hash(struct save *s, const ProtobufCBinaryData *blob)
 {
     uint8_t digest[EVP_MAX_MD_SIZE];
@@ -176,7 +178,7 @@ static bool can_begin(const struct save *s)
     return s->failed == PAWL_OK && (s->bytes == 0 || s->file.path != NULL);
 }
 
-/* Try the endpoints in turn: a member may be partitioned from the others, or
+/* Tries each endpoint in order: a member may be partitioned from the others, or
  * have no disk space for the copy. */
 static enum pawl_status receive_from_any(struct save *s)
 {
@@ -212,8 +214,8 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
     }
     s.hash = EVP_MD_CTX_new();
     ASSERT(s.hash != NULL);
-    /* The space is checked before the request too, because a member counts each
-     * backup that it has sent as done. */
+    /* The space is checked before the request too, because a member records
+     * every backup that it has sent as successful. */
     status = check_space(&s, 0) ? receive_from_any(&s) : s.failed;
     if (status == PAWL_OK && !outfile_commit(&s.file)) {
         (void)fail(&s, PAWL_LIMIT, "cannot put the snapshot in its place: %s",

@@ -11,16 +11,18 @@ struct ctl_download_options {
     void (*progress)(void *context, uint64_t received_bytes,
                      uint64_t remaining_bytes);
     void *context;
-    /* The download ends with PAWL_TIMEOUT once this is readable; NULL: none. */
+    /* The download is cancelled with PAWL_TIMEOUT when this descriptor becomes
+     * readable. May be NULL. */
     const int *cancel_fd;
     bool stale; /* save one member's state; needs no quorum */
 };
 
 /*
- * The file is created or replaced only after the data is complete, checked by
- * its SHA-256, and synced. A new file has mode 0600, a replaced one keeps its
- * permissions, and a symbolic link is followed. "-" is standard output.
- * Standard output, a pipe or a device is written as the data arrives.
+ * Downloads a backup to path. The file is created or replaced only after the
+ * data is complete, verified against its SHA-256, and synced. A new file has
+ * mode 0600, a replaced one keeps its permissions, and a symbolic link is
+ * followed. "-" is standard output. Standard output, a pipe or a device is
+ * written as the data arrives.
  *
  * There is no timeout; a lost connection is detected. options may be NULL.
  * Returns PAWL_LIMIT if the file cannot be written, or would leave less than 64

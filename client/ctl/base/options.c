@@ -1,6 +1,6 @@
 /*
- * options.c - the flags, their values, and the error if one is wrong.
- * getopt_long() does the splitting.
+ * options.c - defines the flags, parses their values, and builds the error
+ * messages for invalid ones. getopt_long() splits the command line.
  */
 #include "client/ctl/base/options.h"
 
@@ -128,7 +128,7 @@ bool ctl_parse_moment(const char *text, struct ctl_moment *moment)
     return moment->time_s > 0;
 }
 
-/* What the value of a flag can be, and so the type of its field. */
+/* The type of a flag's value, which determines the type of its field. */
 struct ctl_kind {
     enum { SWITCH, TEXT, NUMBER, ID, MS, SECONDS, MOMENT, WORD } type;
     const char *expected; /* for the error: "'x' is not ..." */
@@ -471,8 +471,8 @@ static const char *variable(const char *name)
     return value;
 }
 
-/* Reads a variable that turns a protection off. Any text except "true" and "1"
- * keeps the protection on. */
+/* Reads a variable that disables a security check. Any text except "true" and
+ * "1" keeps the check enabled. */
 static bool variable_is_true(const char *name, bool if_unset)
 {
     const char *text = variable(name);

@@ -1,6 +1,6 @@
 /*
- * options.h - the flags of pawlctl, and the values that flags and arguments
- * can have. Nothing here prints an error.
+ * options.h - pawlctl's flags, and the parsers for flag and argument values.
+ * Nothing here prints an error.
  */
 #ifndef PAWL_CTL_OPTIONS_H
 #define PAWL_CTL_OPTIONS_H
@@ -13,7 +13,7 @@
 
 enum ctl_format { CTL_SIMPLE, CTL_JSON, CTL_TABLE, CTL_FIELD_LINES };
 
-/* The program whose format the input of an import has. */
+/* The input format of an import, named after the program that writes it. */
 enum ctl_source {
     CTL_FROM_UNKNOWN,
     CTL_FROM_PAWLCTL,
@@ -28,7 +28,8 @@ struct ctl_moment {
     int64_t time_s; /* seconds since 1970 */
 };
 
-/* The values of all flags. Texts are borrowed from argv or the environment. */
+/* The values of all flags. Strings are borrowed from argv or the
+ * environment. */
 struct ctl_options {
     /* all subcommands */
     const char *endpoints;
@@ -86,7 +87,7 @@ struct ctl_options {
     const char *deployed;
     bool cluster; /* all members instead of the endpoints */
     /* user */
-    bool ask; /* ask for a password on the terminal */
+    bool ask; /* prompt for a password on the terminal */
     bool no_password, if_not_exists, detail;
     const char *new_password; /* NULL: not given */
     /* snapshot save */
@@ -100,8 +101,9 @@ struct ctl_options {
 };
 
 /*
- * A flag is named by the offset of its field. A list of flags ends with 0,
- * which is the offset of --endpoints, which is global and so is in no list.
+ * A flag is identified by the offset of its field. A list of flags is
+ * terminated by 0. That is the offset of --endpoints, which is a global flag
+ * and therefore never appears in a list.
  */
 #define CTL_FLAG(field) offsetof(struct ctl_options, field)
 
@@ -114,10 +116,12 @@ void ctl_options_init(struct ctl_options *o);
 /* Checks the flags after all are parsed. Returns NULL, or the reason why they
  * cannot be used together. */
 const char *ctl_options_conflict(const struct ctl_options *o);
-/* True if the output is for people: a subcommand may add lines of its own. */
+/* Returns true if the output format is meant for humans, in which case a
+ * subcommand may print additional lines. */
 bool ctl_is_for_people(const struct ctl_options *o);
-/* Sets the variables for endpoints and TLS, so that a pawlctl in a command uses
- * the same servers. Call it before a thread is started. */
+/* Exports the endpoint and TLS settings to the environment, so that a pawlctl
+ * started by the user's command uses the same servers. Call it before a thread
+ * is started. */
 void ctl_export_options(const struct ctl_options *o);
 
 /*
@@ -125,7 +129,7 @@ void ctl_export_options(const struct ctl_options *o);
  * up to "--". argv[0] is skipped. Flags are moved before the arguments, and
  * *rest gets the index of the first argument. If the list is NULL, the first
  * argument is the subcommand, and ends the flags. Returns NULL, or an error
- * from malloc.
+ * message that the caller frees.
  */
 char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
                       int argc, char **argv, int *rest);
@@ -157,10 +161,12 @@ const char *ctl_nearest(const char *word, const char *const *words, size_t n);
 bool ctl_parse_int(const char *text, int64_t min, int64_t max, int64_t *out);
 /* Parses the id of a lease or a member, which is in hex and is not 0. */
 bool ctl_parse_id(const char *text, int64_t *out);
-/* "5s", "1.5s", "100ms", "1m30s", "2h"; a bare number is seconds. */
+/* Parses a duration such as "5s", "1.5s", "100ms", "1m30s", "2h"; a bare number
+ * is seconds. */
 bool ctl_parse_duration(const char *text, uint64_t *ms);
-/* A revision; a time ago with its unit: "10m"; or a date, maybe with a time of
- * day and a zone: "2026-01-31", "2026-01-31 14:05", "2026-01-31T14:05:09Z". */
+/* Parses a point in the history: a revision; a relative time with a unit, such
+ * as "10m" (ago); or a date with an optional time of day and time zone:
+ * "2026-01-31", "2026-01-31 14:05", "2026-01-31T14:05:09Z". */
 bool ctl_parse_moment(const char *text, struct ctl_moment *moment);
 #define CTL_A_MOMENT                                                           \
     "a revision, a time ago such as 10m or 3d, or '2026-01-31 14:05'"

@@ -1,12 +1,13 @@
 /*
- * period.c - the key NAME/succeeded has the start time of the last successful
- * run. It is read and written under the lock NAME, and needs the same
- * permission as that lock.
+ * period.c - the key NAME/succeeded stores the start time of the last
+ * successful run. It is read and written under the lock NAME, and needs the
+ * same permission as that lock.
  *
- * The time is that of this machine, because the same clock makes cron start the
- * job. So machines whose clocks differ still agree on the period of a run. By
- * the cluster's clock, a machine that is a second early would find the previous
- * period. For the same reason, periods follow the local calendar, as cron does.
+ * The time comes from this machine's clock, because cron uses the same clock to
+ * start the job. Machines with clock skew therefore still agree on the period
+ * of a run. If the cluster's clock were used, a job that starts a second early
+ * would fall into the previous period. For the same reason, periods follow the
+ * local calendar, as cron does.
  */
 #include "client/ctl/base/period.h"
 
@@ -29,15 +30,16 @@ static const char *start_text(struct ctl *ctl, const struct tm *start)
     return ctl_keep(ctl, mem_printf("%s", text));
 }
 
-/* Periods of up to an hour are counted in UTC: when summer time ends, a local
- * hour repeats, and cron starts such jobs in both. */
+/* Periods of up to an hour are counted in UTC: when daylight saving time ends,
+ * a local hour repeats, and cron starts such jobs in both. */
 static bool is_local(int64_t period_s)
 {
     return period_s > 3600;
 }
 
-/* Returns the number of the period that contains a start. Each start counts in
- * its own time zone, so one crontab line gives the same number everywhere. */
+/* Returns the number of the period that contains a start time. Each start time
+ * is evaluated in its own time zone, so one crontab line gives the same number
+ * everywhere. */
 static int64_t period_of(struct tm start, int64_t period_s)
 {
     int64_t offset_s = is_local(period_s) ? 0 : start.tm_gmtoff;
@@ -135,8 +137,8 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
     tzset();
     localtime_r(&(time_t){start_s}, &start);
     period = period_of(start, period_s);
-    /* 0: the last success was in this period. 1: it was in the next one, by a
-     * clock that is slightly ahead. */
+    /* periods_ahead is 0 if the last success was in this period, and 1 if it
+     * was in the next one, according to a clock that is slightly ahead. */
     periods_ahead = text != NULL ? period_of(last, period_s) - period : -1;
     /* One wrong clock must not stop the job silently for years. */
     if (periods_ahead > 1) {

@@ -1,6 +1,6 @@
 /*
- * period.h - `lock --once-per`: a command runs unless it has succeeded in the
- * same period. Main thread.
+ * period.h - `lock --once-per`: runs a command unless it has already succeeded
+ * in the same period. Main thread only.
  */
 #ifndef PAWL_CTL_PERIOD_H
 #define PAWL_CTL_PERIOD_H
@@ -12,10 +12,11 @@
 #define CTL_PERIOD_MAX_S (INT64_C(28) * 24 * 3600)
 
 /*
- * Like ctl_child_run_locked(), but returns CTL_OK without a run if the command
- * has succeeded in the period of start_s, or in the next one. name is the name
- * of the lock. start_s is the wall clock before the wait for the lock, in
- * seconds since 1970. The command gets the start of that period in PAWL_PERIOD.
+ * Like ctl_child_run_locked(), but returns CTL_OK without running the command
+ * if the command has succeeded in the period of start_s, or in the next one.
+ * name is the name of the lock. start_s is the wall-clock time before the wait
+ * for the lock, in seconds since 1970. The command gets the start of that
+ * period in PAWL_PERIOD.
  */
 int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
                         const char *name, int64_t start_s, char **words);

@@ -136,7 +136,7 @@ static void print_bytes(struct ctl_printer *p, const struct ctl_field *f)
     }
 }
 
-/* Item i of a list, as a field of its own. */
+/* Returns item i of a list as a separate field. */
 static struct ctl_field item_of(const struct ctl_field *list, size_t i)
 {
     const char *const *texts = list->items;
@@ -240,8 +240,9 @@ static void print_value(struct ctl_printer *p, const struct ctl_field *f)
 
 /* ---- JSON ---------------------------------------------------------------- */
 
-/* JSON and lines of fields have sizes as plain numbers. Their ids are decimal;
- * with --hex they are in hex, as the arguments of pawlctl are. */
+/* Prints a value for the machine-readable formats, "json" and "fields". Sizes
+ * are plain numbers. Ids are decimal; with --hex they are in hex, as the
+ * arguments of pawlctl are. */
 static void print_for_programs(struct ctl_printer *p, const struct ctl_field *f)
 {
     bool is_id = f->type == CTL_TYPE_LEASE || f->type == CTL_TYPE_MEMBER;
@@ -602,7 +603,7 @@ void ctl_print(FILE *out, const struct ctl_options *options,
 
 /* ---- protobuf messages --------------------------------------------------- */
 
-/* Does the field with this name have the id of a member or a cluster? */
+/* Returns true if the field with this name holds a member or cluster id. */
 static bool is_id(const char *name)
 {
     return strcmp(name, "ID") == 0 || strcmp(name, "cluster_id") == 0 ||
@@ -613,7 +614,8 @@ static bool is_id(const char *name)
 #define AT(type, offset)                                                       \
     (*(type const *)(const void *)((const char *)message + (offset)))
 
-/* Only the types that the printed messages have are supported. */
+/* Converts a protobuf field. Only the types that occur in the printed messages
+ * are supported. */
 static struct ctl_field field_of(const void *message,
                                  const ProtobufCFieldDescriptor *d)
 {

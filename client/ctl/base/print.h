@@ -1,6 +1,6 @@
 /*
- * print.h - prints a result as text, as a table, as JSON, or as a line for each
- * field.
+ * print.h - prints a result as text, as a table, as JSON, or as one line per
+ * field (-w fields).
  *
  * A result is described once, by a function that passes its fields and its text
  * to ctl_record(). For example:
@@ -15,10 +15,9 @@
  *
  * JSON has the fields that have a name, in etcdctl's format: one line, bytes in
  * base64. But ids are strings, since jq and JavaScript round numbers of 64
- * bits. The format with a line for each field has the same fields, with the
- * names that etcdctl uses there. A table has the fields that have a column; the
- * records of a list are its rows. A record without columns is printed as text
- * instead.
+ * bits. The "fields" format has the same fields, with the names that etcdctl
+ * uses there. A table has the fields that have a column; the records of a list
+ * are its rows. A record without columns is printed as text instead.
  *
  * A protobuf message needs no such list: ctl_message() takes its fields from
  * its descriptor.
@@ -108,9 +107,9 @@ struct ctl_field {
 void ctl_print(FILE *out, const struct ctl_options *options,
                ctl_describe *describe, const void *result);
 
-/* Prints one record. In text, {X} stands for the field with the name or the
- * column X. If text is NULL, the record is a line of all columns with commas
- * between them. */
+/* Prints one record. text is a template, in which {X} stands for the field with
+ * the name or the column X. If text is NULL, the record is a line of all
+ * columns with commas between them. */
 void ctl_record(struct ctl_printer *p, const struct ctl_field *fields,
                 const char *text);
 
@@ -139,9 +138,9 @@ ctl_describe ctl_list;
 void ctl_print_escaped(FILE *out, struct pawl_bytes b);
 /* Prints b in double quotes, with the escapes of Go's %q, as etcdctl does. */
 void ctl_print_quoted(FILE *out, struct pawl_bytes b);
-/* Prints a line that says how far back the history reaches. time_s may be 0. */
+/* Prints a line that says how far back the history goes. time_s may be 0. */
 void ctl_print_history_start(FILE *out, int64_t revision, int64_t time_s);
-/* Returns true if b has only printable UTF-8, line ends and tabs. */
+/* Returns true if b has only printable UTF-8, newlines and tabs. */
 bool ctl_is_text(struct pawl_bytes b);
 /* These two print b as a JSON string. */
 void ctl_json_text(FILE *out, struct pawl_bytes b);

@@ -7,7 +7,7 @@
 
 #include "client/c/call/call.h"
 
-/* A request to one endpoint should show its present state, so it is not retried
+/* A request to one endpoint should show its current state, so it is not retried
  * until the timeout. The second attempt is for a connection that has broken
  * since the last call. */
 #define ENDPOINT_ATTEMPTS 2
@@ -23,7 +23,7 @@ static const ProtobufCServiceDescriptor *const services[] = {
  * certainly was not applied: a second MemberAdd would add another member. */
 static const struct {
     const char *method;
-    bool may_block; /* the server may need all of the timeout */
+    bool may_block; /* the server may need the whole timeout */
 } idempotent[] = {
     {"Auth/AuthStatus", false},       {"Auth/RoleGet", false},
     {"Auth/RoleList", false},         {"Auth/UserGet", false},

@@ -430,7 +430,7 @@ void ctl_lock_list_result(struct ctl_printer *p, const void *result)
 
 struct member {
     const Etcdserverpb__Member *message;
-    const struct ctl_answers *answers; /* NULL: the member was not asked */
+    const struct ctl_answers *answers; /* NULL: the member was not queried */
 };
 
 static bool responds(const struct member *m)

@@ -1,7 +1,7 @@
 /*
  * results.h - the descriptions of results, for ctl_print(). Text and JSON have
  * the same form as in etcdctl. The results of users, roles and certificates are
- * described beside their subcommands.
+ * described next to their subcommands.
  */
 #ifndef PAWL_CTL_RESULTS_H
 #define PAWL_CTL_RESULTS_H
@@ -9,7 +9,7 @@
 #include "client/ctl/base/print.h"
 #include "client/ctl/base/request.h"
 
-/* The response of one endpoint to requests that all endpoints got. */
+/* One endpoint's responses to a query that was sent to all endpoints. */
 struct ctl_answer {
     const char *endpoint;
     enum pawl_status code;
@@ -33,12 +33,12 @@ struct ctl_answers {
 /* The members, and the answers to a request for their status. */
 struct ctl_members {
     const void *response;              /* any message with a field "members" */
-    const struct ctl_answers *answers; /* NULL: the members were not asked */
+    const struct ctl_answers *answers; /* NULL: the members were not queried */
 };
 
 #define SHA256_BYTES 32
 
-/* What a backup file holds. */
+/* A summary of a backup file. */
 struct ctl_backup {
     int64_t revision, keys, bytes;
     bool is_stale;
@@ -74,8 +74,8 @@ ctl_describe ctl_backup_result; /* struct ctl_backup */
 void ctl_print_answers(FILE *out, const struct ctl_options *options,
                        ctl_describe *describe, const struct ctl_answers *all);
 bool ctl_is_holder(const struct pawl_queue_result *r, int64_t token);
-/* Returns pawl's version, or etcd's if the server is an etcd. The answer must
- * have a status. */
+/* Returns pawl's version, or etcd's if the server is etcd. The answer must have
+ * a status. */
 const char *ctl_version_of(const struct ctl_answer *a);
 
 /* The first field of most results. */

@@ -3,15 +3,15 @@
  *
  *     [init] ── pawlctl ──socket── supervisor ── command ── its children ...
  *
- * The supervisor is a subreaper (prctl(2)): a descendant whose parent has ended
- * becomes its child, also if that descendant has a session of its own. So the
- * command's whole process tree has ended exactly when the supervisor has no
- * child. Only then does pawlctl release the lock, unless it has
- * --leave-daemons and the command has succeeded.
+ * The supervisor is a subreaper (prctl(2)): a descendant whose parent has
+ * exited becomes its child, even if that descendant is in a different session.
+ * The supervisor therefore has no children left if and only if the command's
+ * whole process tree has exited. Only then does pawlctl release the lock,
+ * unless --leave-daemons is given and the command succeeded.
  *
  * No process may outlive the lock, and pawlctl cannot make sure of that alone:
  * it can be killed, or stopped. The supervisor kills the tree when
- *     - the socket closes: pawlctl is gone, however it ended; or
+ *     - the socket closes: pawlctl is gone, for whatever reason; or
  *     - the lock is lost: it polls the kernel timer of the keepalive.
  *
  * Whatever kills pawlctl must not also kill the supervisor. So the supervisor
@@ -45,7 +45,7 @@
 #define FROM_TERMINAL 0x100
 #define NO_GROUP (-1) /* for signal_all() */
 /* The name of the supervisor in ps. Neither "pawl" nor "lock" matches it, and
- * it fits into the place of "pawlctl". */
+ * it is short enough to overwrite "pawlctl" in argv. */
 #define PROCESS_NAME "reaper"
 
 /* The supervisor is forked from a process with threads. So the code that it
@@ -84,7 +84,7 @@ static void add_children_of_thread(struct ctl_tree *t, int threads,
     snprintf(text, sizeof(text), "%s/children", thread);
     fd = openat(threads, text, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return; /* the thread has ended */
+        return; /* the thread has exited */
     }
     while ((size = read(fd, text, sizeof(text))) > 0) {
         for (ssize_t i = 0; i < size; i++) {
@@ -114,7 +114,7 @@ static void add_children(struct ctl_tree *t, pid_t parent,
     snprintf(path, sizeof(path), "/proc/%d/task", (int)parent);
     fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (fd < 0) {
-        return; /* the process has ended */
+        return; /* the process has exited */
     }
     while ((size = syscall(SYS_getdents64, fd, entries, sizeof(entries))) > 0) {
         for (long at = 0; at < size;) {
@@ -139,9 +139,9 @@ static bool has_own_proc(void)
            strtol(self, NULL, 10) == getpid();
 }
 
-/* Finds the descendants of root, without its children in except, which may be
- * NULL. A process that is forked meanwhile, or whose parent ends, may be
- * missing. */
+/* Finds the descendants of root, skipping the children listed in except, which
+ * may be NULL. A process that is forked during the search, or whose parent
+ * exits, may be missing. */
 static void find_tree(struct ctl_tree *t, pid_t root,
                       const struct ctl_tree *except)
 {
@@ -156,9 +156,9 @@ static void find_tree(struct ctl_tree *t, pid_t root,
 }
 
 /* Adds the descendants of this process that find_tree() has missed because
- * their parent was ending, as it often is after Ctrl-C. Such a process moves to
- * another thread of its parent, and then to the subreaper. Each of these moves
- * can hide it from one search. */
+ * their parent was exiting, as it often is after Ctrl-C. Such a process is
+ * reparented to another thread of its parent, and then to the subreaper. Each
+ * of these moves can hide it from one search. */
 static void add_moved(struct ctl_tree *t)
 {
     for (int move = 0; move < 2 && has_own_proc(); move++) {
@@ -169,8 +169,8 @@ static void add_moved(struct ctl_tree *t)
     }
 }
 
-/* Kills the descendants of this process, and waits for them. When a child has
- * ended, this process inherits its children, so the next round finds any
+/* Kills the descendants of this process, and waits for them. When a child
+ * exits, this process inherits its children, so the next iteration finds any
  * process that was missed. */
 static void kill_tree(const struct ctl_tree *except)
 {
@@ -194,14 +194,14 @@ struct supervision {
     pid_t command;
     pid_t job;         /* the process group of pawlctl */
     bool is_running;   /* the command runs; later its pid may be reused */
-    bool has_failed;   /* the command has ended, and not with exit code 0 */
+    bool has_failed;   /* the command has exited with a nonzero status */
     bool has_children; /* as of the last reap() */
     /* Whether to wait for the processes that the command leaves behind. It is
-     * always true after a signal that ends pawlctl. */
+     * always true after a termination signal. */
     bool waits_for_all;
 };
 
-/* The command starts when pawlctl closes the other end of the pipe gate. */
+/* The command starts when pawlctl closes the other end of the pipe `gate`. */
 static void exec_command(const struct ctl_command *c, pid_t parent, int gate)
 {
     sigset_t none;
@@ -240,16 +240,16 @@ static void close_all_but(int a, int b)
     close_range(high + 1, ~0U, 0);
 }
 
-/* Sends the signal once to each process that is not in the group except, which
- * may be NO_GROUP. If the command leads a group, that group gets it in one
- * call, which also reaches a process that is being forked. */
+/* Sends the signal once to each process that is not in the process group
+ * `except`, which may be NO_GROUP. If the command leads a group, that group
+ * gets it in one call, which also reaches a process that is being forked. */
 static void signal_all(const struct supervision *s, int signal, pid_t except)
 {
     bool has_group = false;
     struct ctl_tree t;
 
     find_tree(&t, getpid(), NULL);
-    if (signal != SIGKILL) { /* that is urgent, and kill_tree() follows */
+    if (signal != SIGKILL) { /* urgent, and kill_tree() follows it */
         add_moved(&t);
     }
     if (t.n == 0 && s->is_running) { /* /proc is missing */
@@ -302,7 +302,7 @@ static void send_number(int socket, int number)
     (void)send(socket, &number, sizeof(number), MSG_NOSIGNAL);
 }
 
-/* Reaps the children that have ended. Returns false if no process is left to
+/* Reaps the children that have exited. Returns false if no process is left to
  * wait for. */
 static bool reap(struct supervision *s)
 {
@@ -372,7 +372,7 @@ static bool has_terminal(void)
 {
     int fd = open("/dev/tty", O_RDONLY | O_NONBLOCK | O_CLOEXEC);
 
-    if (fd < 0) { /* a chroot may lack that file */
+    if (fd < 0) { /* that file may be missing in a chroot */
         return tcgetpgrp(STDIN_FILENO) >= 0;
     }
     close(fd);
@@ -492,7 +492,7 @@ bool ctl_supervisor_read(int socket, int *value)
 {
     ssize_t size;
 
-    /* If the other side has ended without reading all its messages, recv()
+    /* If the other side has exited without reading all its messages, recv()
      * fails once with ECONNRESET. The messages that it has sent can still be
      * read afterwards. */
     do {
@@ -541,7 +541,7 @@ static void reap_as_init(pid_t child)
 
     while ((pid = waitpid(-1, &status, WNOHANG | WUNTRACED)) > 0) {
         if (pid == child && WIFSTOPPED(status)) {
-            /* Continue the child, because no shell would do that. */
+            /* Resume the child, because no shell would do that. */
             kill(child, SIGCONT);
         } else if (pid == child) {
             _exit(ctl_exit_code_of(status));

@@ -12,7 +12,7 @@
 struct ctl_command {
     char **words;     /* ends with NULL */
     char **variables; /* its environment; ends with NULL */
-    int input;        /* its standard input; -1: that of pawlctl */
+    int input;        /* its standard input; -1: inherited */
     int lock_end;     /* readable once its lock is lost; -1: it has no lock */
     /* Also wait for the processes that the command leaves behind. */
     bool waits_for_all;
@@ -21,16 +21,16 @@ struct ctl_command {
 struct ctl_supervisor {
     pid_t pid;
     pid_t command;
-    /* For ctl_supervisor_read(); it closes when the supervisor ends. */
+    /* For ctl_supervisor_read(); it closes when the supervisor exits. */
     int socket;
-    struct ctl_tree *earlier; /* the children that pawlctl had before */
+    struct ctl_tree *earlier; /* pawlctl's pre-existing children */
 };
 
 /*
  * Starts a command: in the process group of pawlctl if that has a controlling
- * terminal, or else in a group of its own. The command and all its descendants
- * are killed when pawlctl ends, or when the lock is lost. argv is that of
- * main(); the supervisor overwrites its copy. Returns false and sets errno on
+ * terminal, or else in a new process group. The command and all its descendants
+ * are killed when pawlctl exits, or when the lock is lost. argv is main()'s
+ * argv; the supervisor overwrites its copy. Returns false and sets errno on
  * failure.
  */
 bool ctl_supervisor_start(struct ctl_supervisor *s,
@@ -50,9 +50,9 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
 bool ctl_supervisor_read(int socket, int *value);
 /*
  * SIGUSR1, SIGUSR2 and SIGWINCH go to the command alone, since they would kill
- * its helpers; after the command has ended, they go to the orphans that it has
- * left. Any other signal goes to the command and all its descendants; with
- * from_terminal, only to those outside the process group of pawlctl.
+ * its helpers; after the command has exited, they go to the orphans that it
+ * left behind. Any other signal goes to the command and all its descendants;
+ * with from_terminal, only to those outside the process group of pawlctl.
  */
 void ctl_supervisor_signal(const struct ctl_supervisor *s, int signal,
                            bool from_terminal);
@@ -66,13 +66,13 @@ void ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done);
 /*
  * The kernel drops signals for pid 1 that have no handler, and gives it all
  * orphans. So if this process has pid 1, it forks, and only the child returns.
- * The parent forwards signals, reaps orphans, and ends with the child's exit
+ * The parent forwards signals, reaps orphans, and exits with the child's exit
  * code. Call it before the first thread is started.
  */
 void ctl_supervisor_be_init(void);
 
 /* Returns the exit code for a wait status: as in a shell, 128 + n if signal n
- * has ended the process. */
+ * killed the process. */
 int ctl_exit_code_of(int wait_status);
 
 #endif

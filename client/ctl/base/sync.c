@@ -166,8 +166,8 @@ static bool has_lease(const struct pawl_kv *kv)
     return kv != NULL && kv->lease != 0;
 }
 
-/* Is kv the key of a lock's holder or waiter, that is NAME/<its lease in hex>?
- * kv may be NULL. */
+/* Returns true if kv is a lock key (holder or waiter), that is, NAME/<its lease
+ * in hex>. kv may be NULL. */
 static bool is_in_lock_queue(const struct pawl_kv *kv)
 {
     char suffix[20];
@@ -320,9 +320,9 @@ static enum pawl_status commit(struct pawl *p, struct plan *plan, size_t n,
 }
 
 /*
- * A server counts all bytes of a transaction, but only the key and the value of
- * a put. So the largest values need a put of their own. The comparison is made
- * just before that put, and is not atomic with it.
+ * The server's size limit applies to all bytes of a transaction, but only to
+ * the key and the value of a put, so the largest values need a separate put.
+ * The comparison is made just before that put, and is not atomic with it.
  */
 static enum pawl_status put_alone(struct pawl *p, struct plan *plan)
 {
@@ -358,7 +358,8 @@ static size_t count_steps(const struct plan *plan, size_t keys_max,
     return n;
 }
 
-/* Adds to the error of a transaction of n steps how far the plan has come. */
+/* After a transaction of n steps has failed, adds the plan's progress to the
+ * error message. */
 static enum pawl_status explain_failure(struct pawl *p, struct plan *plan,
                                         size_t n, enum pawl_status st)
 {

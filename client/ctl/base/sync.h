@@ -1,7 +1,8 @@
 /*
- * sync.h - compares the keys of two revisions, and makes keys equal to an
- * earlier revision or to a list. The functions report errors as those of pawl.h
- * do. The caller frees a result with pawl_free(); it is NULL after a failure.
+ * sync.h - compares the keys of two revisions, restores keys to an earlier
+ * revision (revert), and updates keys to match a given list (sync, for `pawlctl
+ * import`). The functions report errors as those of pawl.h do. The caller frees
+ * a result with pawl_free(); it is NULL after a failure.
  */
 #ifndef PAWL_CTL_SYNC_H
 #define PAWL_CTL_SYNC_H
@@ -9,7 +10,7 @@
 #include "client/c/pawl.h"
 
 /* The pairs are borrowed for the call. A pair is NULL if the key does not exist
- * at that revision. If the function returns false, ctl_diff() ends with
+ * at that revision. If the function returns false, ctl_diff() stops and returns
  * PAWL_OK. */
 typedef bool ctl_on_difference(void *context, const struct pawl_kv *before,
                                const struct pawl_kv *after);
@@ -34,25 +35,26 @@ struct ctl_sync_result {
     struct pawl_header header;
     int64_t from;         /* the revision at which the keys were read */
     int64_t put, deleted; /* numbers of keys */
-    int64_t leased;       /* keys that differ, but were skipped for a lease */
+    int64_t leased;       /* differing keys skipped because of a lease */
     int64_t transactions; /* how many were needed; 0: nothing was written */
 };
 
 /*
- * Give keys the values that they had at revision to, and delete those that did
- * not exist then. The function never changes the keys of locks and elections.
- * With prefix, it also skips each key that has a lease or had one then, because
- * that key belongs to the client that renews the lease. Without prefix, an
- * existing key keeps its lease, and a deleted key gets its old lease back.
+ * Restore keys to the values that they had at revision `to`, and delete those
+ * that did not exist then. The function never changes the keys of locks and
+ * elections. With prefix, it also skips each key that has a lease or had one
+ * then, because that key belongs to the client that renews the lease. Without
+ * prefix, an existing key keeps its lease, and a deleted key gets its old lease
+ * back.
  *
  * The keys that differ are collected in memory, and written in one transaction.
- * If the server refuses that as too large (by default, above 127 keys or
- * 1.5 MiB), they are written in several. Unlike other calls, this one may then
- * fail after it has changed some keys; pawl_error() has their number. It is
- * safe to retry the call. call_timeout_ms applies to each request.
+ * If the server refuses that as too large (by default, above 127 keys or 1.5
+ * MiB), they are written in several. Unlike other calls, this one may then fail
+ * after it has changed some keys; pawl_error() reports how many. It is safe to
+ * retry the call. call_timeout_ms applies to each request.
  *
  * PAWL_REFUSED    a key was changed between the read and the write
- * PAWL_NOT_FOUND  the old lease of a deleted key has ended
+ * PAWL_NOT_FOUND  the old lease of a deleted key no longer exists
  */
 enum pawl_status ctl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
                             const struct ctl_revert_options *options,
@@ -75,7 +77,7 @@ struct ctl_sync_options {
  * if it has a lease in the store or in kvs. The function reads all keys from
  * the lowest to the highest given key, or the whole prefix with delete_others.
  *
- * PAWL_INVALID  a key is empty, occurs twice, or lacks the prefix
+ * PAWL_INVALID  a key is empty, occurs twice, or does not have the prefix
  * PAWL_REFUSED  a key was changed between the read and the write
  */
 enum pawl_status ctl_sync(struct pawl *p, const struct pawl_kv *kvs, size_t n,

@@ -3,8 +3,8 @@
 
 _pawlctl() {
     local line=${COMP_LINE:0:COMP_POINT} words candidates word kept
-    # COMP_WORDS would split --endpoints=host:2379 at = and at :. The x keeps an empty
-    # last word.
+    # COMP_WORDS would split --endpoints=host:2379 at = and at :. The appended x preserves an
+    # empty last word.
     # shellcheck disable=SC2162 # a backslash quotes the next character, as in the shell
     read -a words <<<"${line}x"
     words[-1]=${words[-1]%x}

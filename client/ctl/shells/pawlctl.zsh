@@ -7,7 +7,7 @@ _pawlctl() {
     given=("${(@Q)words[2,CURRENT-1]}" "${(Q)PREFIX}")
     if output=$(${~words[1]} __complete "${(@)given/#\~\//$HOME/}" 2>/dev/null); then
         lines=(${(f)output})
-        # The completion of a directory of keys gets no space after it.
+        # Add no space after a key prefix that ends with a slash.
         compadd -S '' -- ${(M)lines:#*/}
         # For _describe, a colon begins the description, and a backslash quotes.
         candidates=(${${${${lines:#*/}//\\/\\\\}//:/\\:}/$'\t'/:})

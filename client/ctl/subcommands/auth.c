@@ -12,8 +12,8 @@
 
 /* ---- auth ---------------------------------------------------------------- */
 
-/* Like etcdctl, this gives the role root to the user root if the user lacks
- * it. */
+/* Like etcdctl, this grants the root role to the root user if the user does not
+ * have it yet. */
 static int run_enable(struct ctl *ctl)
 {
     char root[] = "root";
@@ -108,7 +108,7 @@ static int run_passwd(struct ctl *ctl)
 
 /* ---- role ---------------------------------------------------------------- */
 
-/* The API writes the end of a range without a limit as one zero byte. */
+/* The API encodes the end of an unbounded range as a single zero byte. */
 static bool is_open_end(ProtobufCBinaryData end)
 {
     return end.len == 1 && end.data[0] == 0;
@@ -302,7 +302,7 @@ static int run_revoke_permission(struct ctl *ctl)
 
 /* ---- user provision ------------------------------------------------------ */
 
-/* An argument USER[:ACCESS:PREFIX]. The parts that it lacks are NULL. */
+/* An argument USER[:ACCESS:PREFIX]. Omitted parts are NULL. */
 struct provision {
     char *user, *access, *prefix;
 };

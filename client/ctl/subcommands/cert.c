@@ -33,7 +33,7 @@
 #define DATE_BYTES 32
 #define FILE_BYTES_MAX (16 << 20)
 
-/* Every certificate for servers also has these hosts, so that a client on the
+/* Every server certificate also includes these hosts, so that a client on the
  * server's own machine can connect. */
 static const char *const local_hosts[] = {"localhost", "127.0.0.1", "::1"};
 
@@ -51,7 +51,7 @@ static int fail_file(struct ctl *ctl, const char *path)
     return ctl_error(ctl, "%s: %s", path, strerror(errno));
 }
 
-/* Prints an error of proto/tls/cert.h about a file, and frees the error. */
+/* Prints an error from proto/tls/cert.h about a file, and frees the error. */
 static int fail_with(struct ctl *ctl, const char *path, char *error)
 {
     return ctl_error(ctl, "%s: %s", path, (char *)ctl_keep(ctl, error));
@@ -97,7 +97,7 @@ static void release_info(void *info)
 }
 
 /* Parses the first certificate in text. On failure it returns NULL, and prints
- * an error about the file name, unless name is NULL. */
+ * an error about the file `name`, unless name is NULL. */
 static const struct cert_info *info_of(struct ctl *ctl, const char *name,
                                        const char *text)
 {
@@ -152,7 +152,7 @@ static bool create_file(const char *path, const char *text, mode_t mode)
     return ok;
 }
 
-/* Replaces a file atomically. Everybody may read the file, so it must not be a
+/* Replaces a file atomically. The file is world-readable, so it must not be a
  * key. */
 static int replace_file(struct ctl *ctl, const char *path, const char *text)
 {
@@ -272,7 +272,7 @@ static int create(struct ctl *ctl, const char *name, struct cert_request r)
                            (char *)ctl_keep(ctl, error));
 }
 
-/* Adds n serial numbers to the list of the CA in ca.crl. */
+/* Adds n serial numbers to the CA's revocation list in ca.crl. */
 static int update_list(struct ctl *ctl, char *const *serials, size_t n)
 {
     const char *old = read_optional(ctl, "ca.crl"), *new;
@@ -312,9 +312,9 @@ static int create_ca(struct ctl *ctl)
 }
 
 /*
- * Members also use this certificate as clients, when they connect to each
- * other. It has no common name, because the common name of a client certificate
- * names a user.
+ * Creates a server certificate. Members also use this certificate as clients,
+ * when they connect to each other. It has no common name, because the common
+ * name of a client certificate names a user.
  */
 static int create_server(struct ctl *ctl, const char *name)
 {
@@ -504,7 +504,8 @@ static int run_add_host(struct ctl *ctl)
 
 /* ---- revoke -------------------------------------------------------------- */
 
-/* Revokes a certificate, and all that note_renewal() has noted for its key. */
+/* Revokes a certificate, and all serial numbers that note_renewal() has
+ * recorded for its key. */
 static int revoke_key(struct ctl *ctl, const struct cert_info *info)
 {
     const char *renewals = read_optional(ctl, "ca.renewed");
@@ -557,8 +558,8 @@ static int run_revoke(struct ctl *ctl)
 
 /* ---- replace the CA ------------------------------------------------------ */
 
-/* Moves the old key aside, and writes the new CA. ca.key may be missing, since
- * its loss is a reason to replace the CA. */
+/* Renames the old key to old-ca.key, and writes the new CA. ca.key may be
+ * missing, since its loss is a reason to replace the CA. */
 static int save_new_ca(struct ctl *ctl, const struct cert *new, const char *old)
 {
     const char *both = ctl_keep(ctl, mem_printf("%s%s", new->certificate, old));

@@ -1,9 +1,10 @@
 /*
- * compare.c - compare: do two stores have the same keys, leases and users?
+ * compare.c - the subcommand compare, which checks that two stores have the
+ * same keys, leases and users.
  *
  * The subcommand only reads, and uses only etcd's API. Keys are read in pages,
  * at one revision. Leases, users and roles have no revision. So a summary of
- * each store is read before and after, and the comparison has a result only if
+ * each store is read before and after, and the comparison is conclusive only if
  * neither summary has changed.
  */
 #include <inttypes.h>
@@ -16,10 +17,11 @@
 #include "proto/base/base.h"
 #include "proto/base/text.h"
 
-/* The number of differences that are shown of each kind. */
+/* The number of differences that are shown for each kind. */
 #define SHOWN_MAX 10
-#define DESCRIBED_MAX 200 /* characters that are shown of a description */
-/* The keys in the first page. Later pages depend on the size of the values. */
+#define DESCRIBED_MAX 200 /* the maximum printed length of a description */
+/* The number of keys in the first page. Later pages depend on the size of the
+ * values. */
 #define PAGE_KEYS_FIRST 16
 #define PAGE_KEYS_MAX 4096
 #define PAGE_BYTES ((size_t)4 << 20)
@@ -29,7 +31,7 @@ enum kind { LEASES, USERS, ROLES, KINDS };
 
 struct summary {
     struct pawl_get_result *keys; /* the number of keys, and the revision */
-    /* NULL for etcd 3.4, which lacks this method. */
+    /* NULL for etcd 3.4, which does not have this RPC. */
     Etcdserverpb__AuthStatusResponse *auth;
     struct names {
         char **sorted; /* ends with NULL */
@@ -55,8 +57,8 @@ struct comparison {
 
 /* ---- reports ------------------------------------------------------------- */
 
-/* Notes the status of a request to a store, and prints the first error. Returns
- * false if the request has failed. */
+/* Records the status of a request to a store, and prints the first error.
+ * Returns false if the request has failed. */
 static bool succeeded(struct comparison *c, const struct store *s,
                       enum pawl_status st)
 {
@@ -190,7 +192,7 @@ static bool has_same_names(const struct summary *a, const struct summary *b,
     return is_same;
 }
 
-/* Names what differs between two summaries of one store. Returns NULL if
+/* Describes what differs between two summaries of one store. Returns NULL if
  * nothing differs. */
 static const char *what_changed(const struct summary *a,
                                 const struct summary *b)
@@ -378,8 +380,8 @@ static bool is_pawl(struct pawl *p)
 /*
  * etcd visits all keys of a range to count them, whatever the limit. With
  * ranges that have no end, the total time would grow with the square of the
- * number of keys. So the page of pawl is read first, and etcd gets a range that
- * ends where this page ends.
+ * number of keys. So pawl's page is read first, and etcd gets a range that ends
+ * where this page ends.
  */
 static void compare_keys(struct comparison *c)
 {

@@ -1,9 +1,9 @@
 /*
  * doctor.c - checks a cluster, and prints what is wrong and what to do.
  *
- * The checks of the cluster are those of pawld (server/monitor/problems.c), so
- * they are the same as in the web UI. This file adds what only a client can
- * find out: which endpoints it cannot use, and why.
+ * The cluster checks are made by pawld (server/monitor/problems.c), so they are
+ * the same as in the web UI. This file adds what only a client can find out:
+ * which endpoints it cannot use, and why.
  */
 #include <inttypes.h>
 #include <stdlib.h>
@@ -20,7 +20,7 @@
 
 struct doctor {
     struct ctl *ctl;
-    struct arena arena;          /* for texts */
+    struct arena arena;          /* for strings */
     struct ctl_answer **answers; /* the answers of --endpoints come first */
     size_t n_answers, n_given;
     bool is_served; /* a linearizable read has succeeded */
@@ -34,7 +34,7 @@ struct doctor {
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* Asks one endpoint. If its status cannot be read, that failure is returned;
+/* Queries one endpoint. If its status cannot be read, that failure is returned;
  * otherwise the outcome of a linearizable read. A learner serves neither that
  * read nor the member list. */
 static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
@@ -50,7 +50,7 @@ static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
     } else if (!a->status->islearner && (st = ctl_check_health(p)) != PAWL_OK) {
         ctl_note_error(a, p);
     }
-    /* Each result stays NULL if its request fails. An etcd does not report
+    /* Each result stays NULL if its request fails. etcd does not report
      * problems. */
     (void)ctl_call_endpoint(p, 0, "Maintenance/ClusterStats", NULL,
                             &a->problems);
@@ -93,7 +93,7 @@ static Etcdserverpb__MemberListResponse member_list(const struct doctor *d)
     return (Etcdserverpb__MemberListResponse){0};
 }
 
-/* Asks the members that are not among --endpoints: the given endpoint may be
+/* Queries the members that are not among --endpoints: the given endpoint may be
  * the member that is partitioned from the rest. */
 static struct ctl_answers ask_other_members(struct doctor *d)
 {
@@ -140,7 +140,8 @@ static void add(struct doctor *d, Pawl__V1__Problem p)
     d->counts[p.severity]++;
 }
 
-/* A problem that this client has found. The texts are borrowed. */
+/* Builds a problem that was detected on the client side. The strings are
+ * borrowed. */
 static Pawl__V1__Problem problem(Pawl__V1__Problem__Severity severity,
                                  const char *check, const char *title,
                                  const char *advice)
@@ -326,8 +327,9 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
         return;
     }
     /*
-     * Make this only a note if the cluster reports this member as running. It
-     * was not among --endpoints, so this machine may not be meant to reach it.
+     * Lower the severity to a note if the cluster reports this member as
+     * running. It was not among --endpoints, so this machine may not be meant
+     * to reach it.
      */
     if (!is_given && a->status == NULL && d->source != NULL && !is_down) {
         p.severity = SEVERITY(NOTE);
@@ -340,7 +342,7 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
 }
 
 /* Adds the errors in the status of a server that does not report problems, such
- * as an etcd. */
+ * as etcd. */
 static void add_status_errors(struct doctor *d, const struct ctl_answer *a)
 {
     for (size_t i = 0; a->status->leader != 0 && i < a->status->n_errors; i++) {

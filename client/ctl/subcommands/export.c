@@ -7,8 +7,8 @@
  *       {"key": "app/logo", "value_base64": "iVBORw=="}
  *     ]
  *
- * It has no revisions and no times, so the same keys give the same file. An
- * import also reads the exports of Consul and etcdctl, and directories.
+ * It has no revisions and no timestamps, so the same keys give the same file.
+ * An import also reads the exports of Consul and etcdctl, and directories.
  */
 #include <ctype.h>
 #include <errno.h>
@@ -59,7 +59,7 @@ static bool write_piece(void *context, const struct pawl_get_result *piece)
     return !ferror(e->out);
 }
 
-/* After a failure the JSON array is left without its end, so that no import
+/* After a failure the JSON array is left unterminated, so that no import
  * accepts the incomplete file. */
 static int run_export(struct ctl *ctl)
 {
@@ -141,7 +141,7 @@ static int check_path(struct ctl *ctl, const char *path, const char *root)
     return CTL_OK;
 }
 
-/* Refuses a link that leads out of root, or to the files of git, which may
+/* Refuses a link that leads out of root, or into git's metadata, which may
  * contain credentials. */
 static int check_link(struct ctl *ctl, const char *link, const char *root)
 {
@@ -260,13 +260,14 @@ static bool has(struct json_object *object, const char *name)
     return json_object_object_get_ex(object, name, NULL);
 }
 
-/* Returns 0 if the object lacks the field. */
+/* Returns a numeric field of the object, or 0 if the field is missing. */
 static int64_t number_of(struct json_object *object, const char *name)
 {
     return json_object_get_int64(json_object_object_get(object, name));
 }
 
-/* Reads one item of an export. Returns NULL, or what the item must have. */
+/* Reads one item of an export. Returns NULL, or a description of what is
+ * missing. */
 static const char *read_item(struct json_object *item, enum ctl_source source,
                              struct arena *a, struct pawl_kv *kv)
 {
@@ -293,8 +294,8 @@ static const char *read_item(struct json_object *item, enum ctl_source source,
               : "two strings: key or key_base64, and value or value_base64";
 }
 
-/* Could the item be one of Consul, whose value is in base64 with padding? *kv
- * then gets the decoded item. */
+/* Returns true if the item could be from a Consul export, whose values are in
+ * padded base64. *kv then gets the decoded item. */
 static bool fits_consul(struct json_object *item, struct arena *a,
                         struct pawl_kv *kv)
 {
@@ -381,7 +382,8 @@ static int read_items(struct ctl *ctl, struct json_object *root)
 }
 
 /* Parses ctl->input. Programs on Windows often write a byte order mark, or
- * UTF-16, which has zero bytes. json-c would ignore all after a zero byte. */
+ * UTF-16, which has zero bytes. json-c would ignore everything after a zero
+ * byte. */
 static int read_export(struct ctl *ctl)
 {
     struct json_tokener *t;
@@ -469,7 +471,7 @@ static bool is_empty(const struct ctl_import *im)
     return true;
 }
 
-/* The whole input is read and parsed before a server is asked. */
+/* The whole input is read and parsed before a server is contacted. */
 static int prepare_import(struct ctl *ctl)
 {
     const char *prefix = ctl->n == 2 ? ctl->arguments[1] : NULL;
@@ -488,7 +490,8 @@ static int prepare_import(struct ctl *ctl)
     arena_init(&ctl->import->arena);
     ctl_defer(ctl, import_free, ctl->import);
     code = read_source(ctl, ctl->n > 0 ? ctl->arguments[0] : "-", prefix);
-    /* An empty source is more likely a failed checkout than an intention. */
+    /* An empty source is more likely to be a failed checkout than
+     * intentional. */
     if (code == CTL_OK && needs_keys && is_empty(ctl->import)) {
         return ctl_error(
             ctl, "nothing was changed: the input has no keys to import; to "

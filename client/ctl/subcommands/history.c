@@ -11,8 +11,8 @@
 
 /* ---- reading the history ------------------------------------------------- */
 
-/* A change. Its pointers are into responses, which last until the subcommand
- * ends. */
+/* One change of a key. Its pointers refer to responses, which stay valid until
+ * the subcommand finishes. */
 struct entry {
     struct pawl_bytes key;
     struct pawl_change change;
@@ -132,8 +132,8 @@ static bool add_existing_keys(void *context,
     return true;
 }
 
-/* Finds the deletes between two revisions, by a watch that starts in the past.
- * A progress notification shows that the watch has sent them all. */
+/* Finds the deletes between two revisions, using a watch that starts at a past
+ * revision. A progress notification shows that the watch has sent them all. */
 static int add_deleted_keys(struct search *s, int64_t first, int64_t last)
 {
     struct ctl *ctl = s->ctl;
@@ -239,8 +239,8 @@ static int read_prefix(struct ctl *ctl, struct history *h)
 
 /* ---- history ------------------------------------------------------------- */
 
-/* Returns the text of the column VALUE, which the caller frees. For a text with
- * line ends, the lines that have changed follow below the row. */
+/* Returns the text of the column VALUE, which the caller frees. For multi-line
+ * text, the lines that have changed follow below the row. */
 static char *value_cell(const struct entry *e)
 {
     const struct pawl_kv *kv = e->change.kv;
@@ -257,7 +257,7 @@ static char *value_cell(const struct entry *e)
         ctl_print_short(out, kv->value);
     }
     fclose(out);
-    /* Remove the last line end, because the table ends the row itself. */
+    /* Remove the last newline, because the table ends the row itself. */
     if (size > 0 && text[size - 1] == '\n') {
         text[size - 1] = '\0';
     }

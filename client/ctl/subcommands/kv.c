@@ -112,7 +112,8 @@ static int prepare_put(struct ctl *ctl)
         return CTL_OK;
     }
     code = ctl_read_input(ctl, stdin, "standard input", STDIN_BYTES_MAX);
-    /* A command that fails before the pipe must not empty the key. */
+    /* Reject empty input, so that a failed command earlier in a shell pipeline
+     * does not overwrite the value. */
     if (code == CTL_OK && ctl->input_size == 0) {
         return ctl_usage(ctl, ctl->subcommand,
                          "standard input is empty; to store an empty value, "

@@ -20,11 +20,11 @@ const struct pawl_fence *ctl_fence(const struct ctl *ctl); /* NULL: none */
  * error. */
 int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,
                    size_t bytes_max);
-/* If the moment is a time, asks a server for the revision at that time, and
- * stores it in the moment. */
+/* If *moment is a time rather than a revision, looks up the revision at that
+ * time on a server, and stores it in *moment. */
 enum pawl_status ctl_find_revision(struct ctl *ctl, struct ctl_moment *moment);
 
-/* These make the options of a request from the flags and arguments. */
+/* These build the options of a request from the flags and arguments. */
 struct pawl_put_options ctl_put_options(const struct ctl *ctl);
 struct pawl_get_options ctl_get_options(const struct ctl *ctl);
 struct pawl_delete_options ctl_delete_options(const struct ctl *ctl);

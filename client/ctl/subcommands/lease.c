@@ -61,7 +61,7 @@ static void sleep_third(int64_t ttl_s)
 }
 
 /* The next renewal is retried until the lease expires, so that an outage does
- * not end keep-alive while the lease is valid. */
+ * not stop keep-alive while the lease is valid. */
 static void allow_rest_of_ttl(struct ctl *ctl, int64_t ttl_s)
 {
     uint64_t left_ms = (uint64_t)ttl_s * 1000 / 3 * 2;
@@ -114,7 +114,7 @@ struct service {
     struct pawl_registration *registration;
 };
 
-/* Runs on the thread of libpawl's listeners. */
+/* Runs on libpawl's listener thread. */
 static void print_change(void *context, bool is_registered)
 {
     const struct service *s = context;
@@ -144,7 +144,8 @@ static int run_register(struct ctl *ctl)
     enum pawl_status st;
     int code;
 
-    /* A signal ends pawlctl only after the key is removed. */
+    /* Block signals, so that they terminate pawlctl only after the key is
+     * removed. */
     close(ctl_child_block());
     st = pawl_register(ctl->pawl, pawl_text(ctl->arguments[0]),
                        pawl_text(ctl->arguments[1]), ctl->options.ttl_s,
@@ -153,7 +154,8 @@ static int run_register(struct ctl *ctl)
         ctl_child_unblock();
         return ctl_fail(ctl, st);
     }
-    /* If no thread is left, the command cannot be started either. */
+    /* The result is ignored: if no thread can be created, the command cannot be
+     * started either. */
     (void)pawl_registration_on_change(s.registration, print_change, &s);
     code = ctl_child_run(ctl, ctl->command, environ, -1);
     if (pawl_registration_close(ctl->pawl, s.registration) != PAWL_OK) {

@@ -108,7 +108,7 @@ static void notice_start(struct notice *n)
     n->stop = eventfd(0, EFD_CLOEXEC);
     ASSERT(n->stop >= 0);
     if (n->pawl == NULL || !pawl_start_thread(&n->thread, run_notice, n)) {
-        pawl_close(n->pawl); /* the wait goes on without notices */
+        pawl_close(n->pawl); /* keep waiting, without progress messages */
         n->pawl = NULL;
         close(n->stop);
     }
@@ -149,7 +149,8 @@ static enum pawl_status request(struct pawl *p, const char *name,
                                               pawl_text(value), options, hold);
 }
 
-/* Returns the rest of --timeout, but at least 1; or -1 if there is no limit. */
+/* Returns the remaining part of --timeout, but at least 1; or -1 if there is no
+ * limit. */
 static int64_t wait_left_ms(const struct ctl_options *o, uint64_t start_ms)
 {
     int64_t left = o->wait_ms - (int64_t)(clock_ms() - start_ms);
@@ -160,8 +161,8 @@ static int64_t wait_left_ms(const struct ctl_options *o, uint64_t start_ms)
 /*
  * The lock is requested in two calls. The first call does not wait for the
  * holder, so it fails within --command-timeout if no server is reachable. The
- * second call may wait for hours. Both end when the descriptor `ends` becomes
- * readable.
+ * second call may wait for hours. Both are cancelled when the descriptor `ends`
+ * becomes readable.
  */
 static enum pawl_status acquire(struct ctl *ctl, const char *name,
                                 const char *value, int ends,
@@ -190,7 +191,7 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
         pawl_set_call_timeout(ctl->pawl, (uint32_t)limit_ms);
     }
     st = request(ctl->pawl, name, value, &options, hold);
-    /* A full or frozen cluster may recover. Any other such refusal ends the
+    /* A full or frozen cluster may recover. Any other such refusal fails the
      * second call too. */
     is_refused = st == PAWL_LIMIT || st == PAWL_REFUSED;
     if (is_refused && waits && !o->quiet) {
@@ -211,8 +212,8 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
 
 /*
  * A failed release is printed, but does not change the exit code, because the
- * lock ends with its lease anyway. The timeout is short if the lock is lost:
- * then its lease has probably expired, or no server is reachable.
+ * lock is released anyway when its lease expires. The timeout is short if the
+ * lock is lost: then its lease has probably expired, or no server is reachable.
  */
 static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
 {
@@ -259,8 +260,9 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
     int code, ends;
 
     notice_start(&notice);
-    /* Signals are blocked before the wait. If a signal ended pawlctl just as it
-     * gets the lock, the lock would stay taken until the lease expires. */
+    /* Signals are blocked before the wait. If a signal killed pawlctl just as
+     * it acquired the lock, the lock would remain held until the lease
+     * expires. */
     ends = ctl_child_block();
     st = acquire(ctl, name, value, ends, &hold);
     close(ends);
@@ -312,7 +314,7 @@ static int prepare_lock(struct ctl *ctl)
     return CTL_OK;
 }
 
-/* As in etcdctl, the command of a lock needs no "--" before it. */
+/* As in etcdctl, the "--" before the command is optional. */
 static int run_lock(struct ctl *ctl)
 {
     return hold_lock(ctl, ctl->arguments[0], NULL, ctl->arguments + 1);
@@ -459,7 +461,7 @@ static int listen_to(struct ctl *ctl, const char *name)
         st = pawl_election_observe(ctl->pawl, pawl_text(name), print_leader,
                                    &options);
         close(signals);
-        if (st == PAWL_TIMEOUT) { /* the pending signal ends pawlctl here */
+        if (st == PAWL_TIMEOUT) { /* a pending signal kills pawlctl here */
             ctl_child_unblock();
             return CTL_OK;
         }

@@ -1,7 +1,6 @@
 /*
- * maintenance.c - the state of the cluster, and its upkeep:
- * endpoint status, health and hashkv; compaction, defrag, move-leader,
- * alarm list and disarm, freeze.
+ * maintenance.c - cluster status and maintenance: endpoint status, health and
+ * hashkv; compaction, defrag, move-leader, alarm list and disarm, freeze.
  */
 #include <inttypes.h>
 
@@ -13,7 +12,7 @@
 
 /* ---- endpoints ----------------------------------------------------------- */
 
-/* Asks all endpoints and prints their answers. The exit code is that of the
+/* Queries all endpoints and prints their answers. The exit code is that of the
  * last endpoint that failed. */
 static int report_all(struct ctl *ctl, ctl_ask *ask, ctl_describe *describe)
 {
@@ -94,7 +93,7 @@ static int run_hashkv(struct ctl *ctl)
     return report_all(ctl, ask_hash, ctl_hash_answer);
 }
 
-/* ---- upkeep -------------------------------------------------------------- */
+/* ---- maintenance --------------------------------------------------------- */
 
 static int parse_revision(struct ctl *ctl)
 {
@@ -159,7 +158,7 @@ static int run_move_leader(struct ctl *ctl)
 
 /* ---- alarms -------------------------------------------------------------- */
 
-/* Prints the alarms that it has ended, even if a later request fails. */
+/* Prints the alarms that it has disarmed, even if a later request fails. */
 static int run_alarm_disarm(struct ctl *ctl)
 {
     Etcdserverpb__AlarmRequest m = ETCDSERVERPB__ALARM_REQUEST__INIT;
@@ -193,8 +192,8 @@ static int run_alarm_disarm(struct ctl *ctl)
 }
 
 /* Waits until each endpoint has applied all writes from before the alarm, by
- * sending it a linearizable read. That is needed because an etcd member sends a
- * snapshot of its own state, without asking the leader. */
+ * sending it a linearizable read. That is needed because an etcd member serves
+ * a snapshot from its local state, without consulting the leader. */
 static void wait_for_endpoints(struct ctl *ctl)
 {
     struct ctl_answers all =

@@ -10,7 +10,7 @@
 #define RESPONSE_TIMEOUT_MS 1000 /* for the status of each member */
 /* A member that is unresponsive for this long counts as down. */
 #define RUNNING_TIMEOUT_MS 10000
-#define SCALE_MAX 64 /* 'member scale' has numbers below this one */
+#define SCALE_MAX 64 /* 'member scale' uses numbers below this limit */
 
 static int check_urls(struct ctl *ctl)
 {
@@ -28,7 +28,7 @@ static int check_urls(struct ctl *ctl)
 
 /* ---- the flags for starting the new member ------------------------------- */
 
-/* Was this program started through a link with etcdctl's name? */
+/* Returns true if this program was invoked through a link named etcdctl. */
 static bool runs_as_etcdctl(const struct ctl *ctl)
 {
     const char *slash = strrchr(ctl->argv[0], '/');
@@ -79,8 +79,8 @@ static void print_environment(const struct ctl *ctl, const char *name,
 /* ---- the subcommands ----------------------------------------------------- */
 
 /* Sends a membership change, and prints it; as JSON, it prints the new member
- * list. what is the verb of the message. If name is not NULL, the variables
- * that start the new member with this name are printed too. */
+ * list. `what` is the verb to use in the message. If name is not NULL, the
+ * variables that start the new member with this name are printed too. */
 static int change(struct ctl *ctl, const char *method, const void *request,
                   const char *what, const char *name)
 {
@@ -250,8 +250,8 @@ static bool any_has_leader(const struct ctl_answers *all)
     return false;
 }
 
-/* Reads the number of --deployed. If the file does not exist, nothing is
- * deployed yet, and *n stays. */
+/* Reads the server count from the --deployed file. If the file does not exist,
+ * nothing is deployed yet, and *n is unchanged. */
 static int read_deployed(struct ctl *ctl, int64_t *n)
 {
     const char *path = ctl->options.deployed;

@@ -15,7 +15,7 @@
 #include "proto/base/outfile.h"
 #include "proto/etcdfile/etcdfile.h"
 
-/* ---- looking into a file ------------------------------------------------- */
+/* ---- inspecting a backup ------------------------------------------------- */
 
 struct live_key {
     UT_hash_handle hh;
@@ -138,8 +138,8 @@ static int save(struct ctl *ctl, const char *path)
         st = ctl_download(ctl->pawl, path, &o);
     } else {
         /*
-         * Block the signals, so that one ends pawlctl only after the temporary
-         * file is removed.
+         * Block the signals, so that they terminate pawlctl only after the
+         * temporary file is removed.
          */
         int signals = ctl_child_block();
 

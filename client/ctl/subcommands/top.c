@@ -1,9 +1,9 @@
 /*
  * top.c - an overview of the cluster, updated every second.
  *
- * Each round asks all members at the same time, for their status, the member
- * list and their stats. The member list of one round has the addresses for the
- * next.
+ * Each polling round queries all members in parallel for their status, the
+ * member list and their stats. The member list from one round provides the
+ * addresses for the next.
  */
 #include <inttypes.h>
 #include <poll.h>
@@ -242,7 +242,7 @@ static void print_errors(FILE *out, const Etcdserverpb__Member *m,
 }
 
 /* Returns the answer of member i, or NULL if the member has no address yet and
- * so was not asked. *next is the index of the next answer. */
+ * so was not queried. *next is the index of the next answer. */
 static const struct ctl_answer *next_answer(const struct top *t, size_t i,
                                             size_t *next)
 {
@@ -322,11 +322,11 @@ static void terminal_end(struct terminal *t, FILE *out)
         tcsetattr(STDIN_FILENO, TCSANOW, &t->before);
     }
     close(t->signals);
-    ctl_child_unblock(); /* a signal ends pawlctl here */
+    ctl_child_unblock(); /* a pending signal terminates pawlctl here */
 }
 
-/* Waits for the next round. Returns false if a key or a signal ends the
- * program. */
+/* Waits for the next round. Returns false if a key press or a signal tells the
+ * program to quit. */
 static bool terminal_wait(const struct terminal *t)
 {
     uint64_t end = clock_ms() + PERIOD_MS, now;
@@ -397,8 +397,8 @@ static void draw(struct top *t, bool in_place)
 
 /* ---- the command --------------------------------------------------------- */
 
-/* Asks --endpoints for the member list. If no endpoint responds quickly, it
- * asks again with the full timeout. */
+/* Requests the member list from --endpoints. If no endpoint responds quickly,
+ * it retries with the full timeout. */
 static int find_members(struct top *t)
 {
     struct ctl_answers r =
@@ -479,7 +479,7 @@ static int print_until_ended(struct top *t)
         if (!terminal_wait(&terminal)) {
             break;
         }
-        (void)take_members(t, &t->now); /* on failure the old list stays */
+        (void)take_members(t, &t->now); /* on failure the old list is kept */
     }
     terminal_end(&terminal, t->ctl->out);
     return code;

@@ -1,6 +1,6 @@
 /*
- * txn.c - txn: comparisons and commands as etcdctl reads them, from lines of
- * standard input.
+ * txn.c - the subcommand txn, which reads comparisons and commands from
+ * standard input, in etcdctl's syntax.
  */
 #include <stdarg.h>
 #include <stdlib.h>
@@ -109,7 +109,7 @@ static const struct {
     {"value", -1},
 };
 
-/* In the order of enum pawl_comparison. */
+/* The operators, in the order of enum pawl_comparison. */
 static const char *const operators[] = {"=", ">", "<", "!="};
 
 /* Parses the number of a comparison. A lease is in hex, or 0 for "no lease". */

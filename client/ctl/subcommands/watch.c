@@ -22,10 +22,10 @@
 /* ---- a command for each event -------------------------------------------- */
 
 /* The environment of one command. setenv() is not used, because it would keep
- * each value in memory until pawlctl ends. */
+ * each value in memory until pawlctl exits. */
 struct environment {
     struct arena arena;
-    /* N variables; the texts are in environ or in the arena. */
+    /* n variables; the strings are in environ or in the arena. */
     char **variables;
     size_t n;
     FILE *err;
@@ -43,7 +43,7 @@ static void unset(struct environment *env, const char *name)
     }
 }
 
-/* A variable is never truncated: if it cannot have all of the bytes, it is not
+/* A variable is never truncated: if it cannot hold the whole value, it is not
  * set. */
 static void set_plain(struct environment *env, const char *name,
                       struct pawl_bytes b)
