@@ -230,27 +230,27 @@ int ctl_find_member(struct ctl *ctl)
 
 /* ---- all endpoints ------------------------------------------------------- */
 
-struct asker {
+struct query_task {
     pthread_t thread;
     bool has_thread;
     const struct ctl *ctl;
     uint64_t timeout_ms;
-    ctl_ask *ask;
+    ctl_query *query;
     struct ctl_answer *answer;
 };
 
-static void *run_asker(void *context)
+static void *run_query(void *context)
 {
-    struct asker *asker = context;
-    struct ctl_answer *a = asker->answer;
+    struct query_task *task = context;
+    struct ctl_answer *a = task->answer;
     bool has_scheme =
         url_uses_tls(a->endpoint) || url_socket_path(a->endpoint) != NULL;
     char *url = mem_printf("%s%s", has_scheme ? "" : "http://", a->endpoint);
-    struct pawl_options o = ctl_pawl_options(asker->ctl, url);
+    struct pawl_options o = ctl_pawl_options(task->ctl, url);
     char error[PAWL_ERROR_BYTES];
     struct pawl *p;
 
-    o.call_timeout_ms = (uint32_t)asker->timeout_ms;
+    o.call_timeout_ms = (uint32_t)task->timeout_ms;
     p = pawl_open(&o, error);
     if (p == NULL) {
         /* The TLS files may have become unreadable since ctl_open(). */
@@ -258,8 +258,8 @@ static void *run_asker(void *context)
         a->code = PAWL_UNAVAILABLE;
     } else {
         /* The address may lead to another cluster by now. */
-        ctl_set_cluster(p, ctl_cluster(asker->ctl->pawl));
-        a->code = asker->ask(asker->ctl, p, a);
+        ctl_set_cluster(p, ctl_cluster(task->ctl->pawl));
+        a->code = task->query(task->ctl, p, a);
     }
     a->end_ms = clock_ms();
     if (a->code != PAWL_OK && a->error == NULL) {
@@ -270,30 +270,30 @@ static void *run_asker(void *context)
     return NULL;
 }
 
-struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
-                               ctl_ask *ask)
+struct ctl_answers ctl_query_all(const struct ctl *ctl, uint64_t timeout_ms,
+                                 ctl_query *query)
 {
     size_t n = pawl_endpoint_count(ctl->pawl);
     struct ctl_answers all = {mem_alloc(n, sizeof(*all.list)), n};
-    struct asker *askers = mem_alloc(n, sizeof(*askers));
+    struct query_task *tasks = mem_alloc(n, sizeof(*tasks));
 
     for (size_t i = 0; i < n; i++) {
         all.list[i].endpoint = pawl_endpoint(ctl->pawl, i);
-        askers[i] = (struct asker){.ctl = ctl,
-                                   .timeout_ms = timeout_ms,
-                                   .ask = ask,
-                                   .answer = &all.list[i]};
-        askers[i].has_thread =
-            pawl_start_thread(&askers[i].thread, run_asker, &askers[i]);
+        tasks[i] = (struct query_task){.ctl = ctl,
+                                       .timeout_ms = timeout_ms,
+                                       .query = query,
+                                       .answer = &all.list[i]};
+        tasks[i].has_thread =
+            pawl_start_thread(&tasks[i].thread, run_query, &tasks[i]);
     }
     for (size_t i = 0; i < n; i++) {
-        if (askers[i].has_thread) {
-            pthread_join(askers[i].thread, NULL);
+        if (tasks[i].has_thread) {
+            pthread_join(tasks[i].thread, NULL);
         } else {
-            (void)run_asker(&askers[i]); /* no thread could be created */
+            (void)run_query(&tasks[i]); /* no thread could be created */
         }
     }
-    free(askers);
+    free(tasks);
     return all;
 }
 
@@ -311,17 +311,17 @@ void ctl_answers_release(struct ctl_answers *all)
     *all = (struct ctl_answers){0};
 }
 
-enum pawl_status ctl_ask_status(const struct ctl *ctl, struct pawl *p,
-                                struct ctl_answer *a)
+enum pawl_status ctl_query_status(const struct ctl *ctl, struct pawl *p,
+                                  struct ctl_answer *a)
 {
     (void)ctl;
     return ctl_call_endpoint(p, 0, "Maintenance/Status", NULL, &a->status);
 }
 
-enum pawl_status ctl_ask_stats(const struct ctl *ctl, struct pawl *p,
-                               struct ctl_answer *a)
+enum pawl_status ctl_query_stats(const struct ctl *ctl, struct pawl *p,
+                                 struct ctl_answer *a)
 {
-    enum pawl_status st = ctl_ask_status(ctl, p, a);
+    enum pawl_status st = ctl_query_status(ctl, p, a);
 
     if (st == PAWL_OK) { /* a->stats stays NULL for an etcd */
         (void)ctl_call_endpoint(p, 0, "Maintenance/Stats", NULL, &a->stats);
@@ -390,8 +390,8 @@ const char *ctl_without_endpoint(const char *error, const char *endpoint)
 /* If the check fails and the endpoint has no leader, a->error gets the errors
  * of its status, which explain more than a timeout. a->error does not begin
  * with "HOST:PORT: ". */
-enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
-                                struct ctl_answer *a)
+enum pawl_status ctl_query_health(const struct ctl *ctl, struct pawl *p,
+                                  struct ctl_answer *a)
 {
     uint64_t start_us = clock_us();
     enum pawl_status st = ctl_check_health(p);
@@ -402,7 +402,7 @@ enum pawl_status ctl_ask_health(const struct ctl *ctl, struct pawl *p,
     }
     a->error = mem_strdup(ctl_without_endpoint(pawl_error(p), a->endpoint));
     pawl_set_call_timeout(p, ctl_scaled_ms(ctl, EXPLAIN_TIMEOUT_MS));
-    (void)ctl_ask_status(ctl, p, a); /* a->status is NULL if it fails */
+    (void)ctl_query_status(ctl, p, a); /* a->status is NULL if it fails */
     /* If the endpoint has a leader, the read's error is kept. */
     (void)ctl_note_leaderless(a);
     return st;
@@ -430,7 +430,8 @@ void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p)
         return;
     }
     ms = ms < EXPLAIN_TIMEOUT_MS ? ms : EXPLAIN_TIMEOUT_MS;
-    all = ctl_ask_all(ctl, ctl_scaled_ms(ctl, (uint32_t)ms), ctl_ask_status);
+    all =
+        ctl_query_all(ctl, ctl_scaled_ms(ctl, (uint32_t)ms), ctl_query_status);
     for (size_t i = 0; i < all.n; i++) {
         if (ctl_note_leaderless(&all.list[i])) {
             fprintf(ctl->err, "%s: %s\n", all.list[i].endpoint,

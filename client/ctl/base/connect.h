@@ -24,22 +24,24 @@ struct pawl_options ctl_pawl_options(const struct ctl *ctl,
                                      const char *endpoints);
 
 /* Sends requests to the only endpoint of p, and stores the results in a. If the
- * function fails and has not set a->error, ctl_ask_all() calls
+ * function fails and has not set a->error, ctl_query_all() calls
  * ctl_note_error(). */
-typedef enum pawl_status ctl_ask(const struct ctl *ctl, struct pawl *p,
-                                 struct ctl_answer *a);
-ctl_ask ctl_ask_status, ctl_ask_health;
-ctl_ask ctl_ask_stats; /* the status, and the stats if the server is pawld */
+typedef enum pawl_status ctl_query(const struct ctl *ctl, struct pawl *p,
+                                   struct ctl_answer *a);
+ctl_query ctl_query_status, ctl_query_health;
+ctl_query
+    ctl_query_stats; /* the status, and the stats if the server is pawld */
 /* Sets a->error and a->symptoms from the last call of p. */
 void ctl_note_error(struct ctl_answer *a, const struct pawl *p);
 /* If a->status shows no leader, replaces a->error by "no leader; ..." with the
  * errors of that status, and returns true. */
 bool ctl_note_leaderless(struct ctl_answer *a);
-/* Calls ask for all endpoints of ctl->pawl at the same time, each in a thread.
- * A pawld refuses the requests unless it is in the cluster of ctl->pawl, if
- * that is known. The names of the endpoints are borrowed from ctl->pawl. */
-struct ctl_answers ctl_ask_all(const struct ctl *ctl, uint64_t timeout_ms,
-                               ctl_ask *ask);
+/* Calls query for all endpoints of ctl->pawl at the same time, each in a
+ * thread. A pawld refuses the requests unless it is in the cluster of
+ * ctl->pawl, if that is known. The names of the endpoints are borrowed from
+ * ctl->pawl. */
+struct ctl_answers ctl_query_all(const struct ctl *ctl, uint64_t timeout_ms,
+                                 ctl_query *query);
 void ctl_answers_release(struct ctl_answers *all);
 /* Scales a short timeout that has no dedicated flag. ms is its value with the
  * default --dial-timeout; it grows in proportion to a longer dial timeout. */

@@ -37,10 +37,10 @@ struct doctor {
 /* Queries one endpoint. If its status cannot be read, that failure is returned;
  * otherwise the outcome of a linearizable read. A learner serves neither that
  * read nor the member list. */
-static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
-                            struct ctl_answer *a)
+static enum pawl_status query(const struct ctl *ctl, struct pawl *p,
+                              struct ctl_answer *a)
 {
-    enum pawl_status st = ctl_ask_status(ctl, p, a);
+    enum pawl_status st = ctl_query_status(ctl, p, a);
 
     if (st != PAWL_OK) {
         return st;
@@ -60,10 +60,10 @@ static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
     return st;
 }
 
-static struct ctl_answers ask_all(struct doctor *d)
+static struct ctl_answers query_all(struct doctor *d)
 {
     struct ctl_answers all =
-        ctl_ask_all(d->ctl, d->ctl->options.command_timeout_ms, ask);
+        ctl_query_all(d->ctl, d->ctl->options.command_timeout_ms, query);
 
     for (size_t i = 0; i < all.n; i++) {
         ARRAY_APPEND(d->answers, d->n_answers, &all.list[i]);
@@ -95,7 +95,7 @@ static Etcdserverpb__MemberListResponse member_list(const struct doctor *d)
 
 /* Queries the members that are not among --endpoints: the given endpoint may be
  * the member that is partitioned from the rest. */
-static struct ctl_answers ask_other_members(struct doctor *d)
+static struct ctl_answers query_other_members(struct doctor *d)
 {
     Etcdserverpb__MemberListResponse all = member_list(d), others = {0};
 
@@ -112,7 +112,7 @@ static struct ctl_answers ask_other_members(struct doctor *d)
         }
     }
     return others.n_members > 0 && ctl_open_members(d->ctl, &others) == CTL_OK
-               ? ask_all(d)
+               ? query_all(d)
                : (struct ctl_answers){0};
 }
 
@@ -467,14 +467,14 @@ static void describe(struct ctl_printer *p, const void *result)
 static int run_doctor(struct ctl *ctl)
 {
     struct doctor d = {.ctl = ctl};
-    struct ctl_answers given = ask_all(&d), others;
+    struct ctl_answers given = query_all(&d), others;
     /* Keep this handle, because it owns the endpoint names in given. */
     struct pawl *first_handle = ctl->pawl;
 
     arena_init(&d.arena);
     d.n_given = given.n;
     ctl->pawl = NULL;
-    others = ask_other_members(&d);
+    others = query_other_members(&d);
     add_cluster_problems(&d);
     add_endpoint_problems(&d);
     if (ctl_is_for_people(&ctl->options)) {

@@ -14,10 +14,10 @@
 
 /* Queries all endpoints and prints their answers. The exit code is that of the
  * last endpoint that failed. */
-static int report_all(struct ctl *ctl, ctl_ask *ask, ctl_describe *describe)
+static int report_all(struct ctl *ctl, ctl_query *query, ctl_describe *describe)
 {
     struct ctl_answers all =
-        ctl_ask_all(ctl, ctl->options.command_timeout_ms, ask);
+        ctl_query_all(ctl, ctl->options.command_timeout_ms, query);
     int code = CTL_OK;
 
     for (size_t i = 0; i < all.n; i++) {
@@ -46,17 +46,17 @@ static int compare_endpoints(struct ctl *ctl, int code)
 
 static int run_status(struct ctl *ctl)
 {
-    return compare_endpoints(ctl,
-                             report_all(ctl, ctl_ask_stats, ctl_status_answer));
+    return compare_endpoints(
+        ctl, report_all(ctl, ctl_query_stats, ctl_status_answer));
 }
 
 /* As in etcdctl, an alarm of any member makes each endpoint unhealthy. */
-static enum pawl_status ask_health_and_alarms(const struct ctl *ctl,
-                                              struct pawl *p,
-                                              struct ctl_answer *a)
+static enum pawl_status query_health_and_alarms(const struct ctl *ctl,
+                                                struct pawl *p,
+                                                struct ctl_answer *a)
 {
     Etcdserverpb__AlarmResponse *r = NULL;
-    enum pawl_status st = ctl_ask_health(ctl, p, a);
+    enum pawl_status st = ctl_query_health(ctl, p, a);
 
     if (st == PAWL_OK) {
         st = ctl_call_endpoint(p, 0, "Maintenance/Alarm", NULL, &r);
@@ -76,11 +76,11 @@ static enum pawl_status ask_health_and_alarms(const struct ctl *ctl,
 static int run_health(struct ctl *ctl)
 {
     return compare_endpoints(
-        ctl, report_all(ctl, ask_health_and_alarms, ctl_health_answer));
+        ctl, report_all(ctl, query_health_and_alarms, ctl_health_answer));
 }
 
-static enum pawl_status ask_hash(const struct ctl *ctl, struct pawl *p,
-                                 struct ctl_answer *a)
+static enum pawl_status query_hash(const struct ctl *ctl, struct pawl *p,
+                                   struct ctl_answer *a)
 {
     Etcdserverpb__HashKVRequest m = ETCDSERVERPB__HASH_KVREQUEST__INIT;
 
@@ -90,7 +90,7 @@ static enum pawl_status ask_hash(const struct ctl *ctl, struct pawl *p,
 
 static int run_hashkv(struct ctl *ctl)
 {
-    return report_all(ctl, ask_hash, ctl_hash_answer);
+    return report_all(ctl, query_hash, ctl_hash_answer);
 }
 
 /* ---- maintenance --------------------------------------------------------- */
@@ -197,7 +197,7 @@ static int run_alarm_disarm(struct ctl *ctl)
 static void wait_for_endpoints(struct ctl *ctl)
 {
     struct ctl_answers all =
-        ctl_ask_all(ctl, ctl_scaled_ms(ctl, CATCH_UP_MS), ctl_ask_health);
+        ctl_query_all(ctl, ctl_scaled_ms(ctl, CATCH_UP_MS), ctl_query_health);
 
     for (size_t i = 0; i < all.n; i++) {
         if (all.list[i].code != PAWL_OK) {

@@ -285,8 +285,8 @@ static int scale_deployed(struct ctl *ctl)
     if (code != CTL_OK) {
         return code;
     }
-    all = ctl_ask_all(ctl, ctl_scaled_ms(ctl, RUNNING_TIMEOUT_MS),
-                      ctl_ask_status);
+    all = ctl_query_all(ctl, ctl_scaled_ms(ctl, RUNNING_TIMEOUT_MS),
+                        ctl_query_status);
     if (any_has_leader(&all)) {
         code = scale_with_quorum(ctl);
     } else if (deployed == ctl->number) {
@@ -322,8 +322,8 @@ static void print_members(struct ctl *ctl,
         has_urls = has_urls || r->members[i]->n_clienturls > 0;
     }
     if (has_urls && ctl_open_members(ctl, r) == CTL_OK) {
-        all = ctl_ask_all(ctl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS),
-                          ctl_ask_status);
+        all = ctl_query_all(ctl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS),
+                            ctl_query_status);
     }
     ctl_print(ctl->out, &ctl->options, ctl_members_result,
               &(struct ctl_members){r, &all});

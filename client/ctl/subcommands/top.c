@@ -21,7 +21,7 @@
 #define PERIOD_MS 1000
 /* A member that does not respond delays each round by this timeout only once,
  * because it gets no further request after its status has failed. */
-#define ASK_TIMEOUT_MS 450
+#define QUERY_TIMEOUT_MS 450
 
 struct top {
     struct ctl *ctl;
@@ -34,10 +34,10 @@ struct top {
     struct ctl_answers now, before;
 };
 
-static enum pawl_status ask(const struct ctl *ctl, struct pawl *p,
-                            struct ctl_answer *a)
+static enum pawl_status query(const struct ctl *ctl, struct pawl *p,
+                              struct ctl_answer *a)
 {
-    enum pawl_status st = ctl_ask_stats(ctl, p, a);
+    enum pawl_status st = ctl_query_stats(ctl, p, a);
 
     if (st == PAWL_OK) { /* a->members stays NULL if this request fails */
         (void)ctl_call_endpoint(p, 0, "Cluster/MemberList", NULL, &a->members);
@@ -402,12 +402,12 @@ static void draw(struct top *t, bool in_place)
 static int find_members(struct top *t)
 {
     struct ctl_answers r =
-        ctl_ask_all(t->ctl, ctl_scaled_ms(t->ctl, ASK_TIMEOUT_MS), ask);
+        ctl_query_all(t->ctl, ctl_scaled_ms(t->ctl, QUERY_TIMEOUT_MS), query);
     int code = CTL_OK;
 
     if (!take_members(t, &r)) {
         ctl_answers_release(&r);
-        r = ctl_ask_all(t->ctl, t->ctl->options.command_timeout_ms, ask);
+        r = ctl_query_all(t->ctl, t->ctl->options.command_timeout_ms, query);
     }
     if (t->members == NULL && !take_members(t, &r)) {
         code = CTL_UNAVAILABLE;
@@ -428,8 +428,8 @@ static int next_round(struct top *t)
     if (code == CTL_OK) {
         ctl_answers_release(&t->before);
         t->before = t->now;
-        t->now =
-            ctl_ask_all(t->ctl, ctl_scaled_ms(t->ctl, ASK_TIMEOUT_MS), ask);
+        t->now = ctl_query_all(t->ctl, ctl_scaled_ms(t->ctl, QUERY_TIMEOUT_MS),
+                               query);
     }
     return code;
 }
