@@ -6,7 +6,7 @@
  *     ca.crt, ca.key       the CA; while it is replaced, ca.crt has the new
  *                          certificate and then the old one
  *     ca.crl               a revocation list for each CA
- *     ca.renewed           lines of "KEY-HASH SERIAL", see note_renewal()
+ *     ca.renewed           lines of "KEY-HASH SERIAL", see record_renewal()
  *
  * No private key is ever overwritten, except old-ca.key, the key of a CA that
  * was replaced earlier.
@@ -411,8 +411,8 @@ static int run_all(struct ctl *ctl)
  * records all serial numbers of each key, and `cert revoke` revokes all of
  * them.
  */
-static int note_renewal(struct ctl *ctl, const struct cert_info *old,
-                        const struct cert_info *new)
+static int record_renewal(struct ctl *ctl, const struct cert_info *old,
+                          const struct cert_info *new)
 {
     const char *before = read_optional(ctl, "ca.renewed");
 
@@ -457,7 +457,7 @@ static int renew_with(struct ctl *ctl, const char *path, char **hosts, size_t n)
     }
     new = info_of(ctl, path, ctl_keep(ctl, text));
     ASSERT(new != NULL);
-    if (note_renewal(ctl, old, new) != CTL_OK ||
+    if (record_renewal(ctl, old, new) != CTL_OK ||
         replace_file(ctl, path, text) != CTL_OK) {
         return CTL_FAILED;
     }
@@ -504,7 +504,7 @@ static int run_add_host(struct ctl *ctl)
 
 /* ---- revoke -------------------------------------------------------------- */
 
-/* Revokes a certificate, and all serial numbers that note_renewal() has
+/* Revokes a certificate, and all serial numbers that record_renewal() has
  * recorded for its key. */
 static int revoke_key(struct ctl *ctl, const struct cert_info *info)
 {

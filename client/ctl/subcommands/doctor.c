@@ -45,10 +45,10 @@ static enum pawl_status query(const struct ctl *ctl, struct pawl *p,
     if (st != PAWL_OK) {
         return st;
     }
-    if (ctl_note_leaderless(a)) {
+    if (ctl_store_leaderless(a)) {
         st = PAWL_UNAVAILABLE;
     } else if (!a->status->islearner && (st = ctl_check_health(p)) != PAWL_OK) {
-        ctl_note_error(a, p);
+        ctl_store_error(a, p);
     }
     /* Each result stays NULL if its request fails. etcd does not report
      * problems. */
