@@ -29,7 +29,7 @@
 #include "proto/base/base.h"
 
 #define GRACE_MAX_MS 2000
-#define GRACE_PART 5 /* the grace period is a fifth of the TTL */
+#define GRACE_DIVISOR 5 /* the grace period is a fifth of the TTL */
 /* The grace period for a TTL of 1 s. It is less than a fifth, because a renewal
  * may need 0.8 s in a failover. */
 #define GRACE_MIN_MS 100
@@ -49,8 +49,8 @@ struct child {
     bool terminating;
     bool ended; /* the command has exited; code is its exit code */
     int code;
-    uint64_t notice_ms; /* the time for print_notice(); 0: never */
-    int ending_signal;  /* the last one that was forwarded, or 0 */
+    uint64_t notice_ms;     /* the time for print_notice(); 0: never */
+    int termination_signal; /* the last one that was forwarded, or 0 */
 };
 
 /*
@@ -66,7 +66,7 @@ static void add_unless_ignored(sigset_t *set, int signal)
     }
 }
 
-static void ending_signals(sigset_t *set)
+static void termination_signals(sigset_t *set)
 {
     sigemptyset(set);
     add_unless_ignored(set, SIGINT);
@@ -106,7 +106,7 @@ int ctl_child_block(void)
 {
     sigset_t set;
 
-    ending_signals(&set);
+    termination_signals(&set);
     sigprocmask(SIG_BLOCK, &set, NULL);
     return open_signals(&set);
 }
@@ -115,15 +115,15 @@ void ctl_child_unblock(void)
 {
     sigset_t set;
 
-    ending_signals(&set);
+    termination_signals(&set);
     sigprocmask(SIG_UNBLOCK, &set, NULL);
 }
 
 /* ---- while it runs ------------------------------------------------------- */
 
-static void ask_to_end(struct child *c, int signal, bool from_terminal)
+static void terminate(struct child *c, int signal, bool from_terminal)
 {
-    c->ending_signal = signal;
+    c->termination_signal = signal;
     ctl_supervisor_signal(&c->supervisor, signal, from_terminal);
     /*
      * Send SIGCONT too, because a stopped process would not handle the signal.
@@ -145,7 +145,7 @@ static void take_signal(struct child *c, int signal, bool from_kernel)
         if (from_kernel && signal == SIGINT) {
             c->interrupted = true;
         }
-        ask_to_end(c, signal, from_kernel);
+        terminate(c, signal, from_kernel);
         break;
     case SIGUSR1:
     case SIGUSR2:
@@ -153,7 +153,7 @@ static void take_signal(struct child *c, int signal, bool from_kernel)
         ctl_supervisor_signal(&c->supervisor, signal, false);
         break;
     default:
-        ask_to_end(c, signal, false);
+        terminate(c, signal, false);
     }
 }
 
@@ -183,7 +183,7 @@ static int watch_lease(struct child *c)
     }
     report_loss(c, left > 0 ? "ending the command: the lock is about to be lost"
                             : "ending the command: the lock is lost");
-    ask_to_end(c, SIGTERM, false);
+    terminate(c, SIGTERM, false);
     return -1;
 }
 
@@ -207,13 +207,13 @@ static int print_notice(struct child *c, int wait_ms)
         return wait_ms >= 0 && wait_ms < left_ms ? wait_ms : left_ms;
     }
     if (c->notice_ms != 0) {
-        bool flag_helps = c->keepalive != NULL && c->ending_signal == 0;
+        bool flag_helps = c->keepalive != NULL && c->termination_signal == 0;
 
         c->notice_ms = 0;
         fprintf(c->ctl->err,
                 "The command has ended; waiting for the processes that it has "
                 "started, such as pid %d%s\n",
-                (int)ctl_supervisor_example(&c->supervisor),
+                (int)ctl_supervisor_any_pid(&c->supervisor),
                 flag_helps ? "; with --leave-daemons they do not keep the lock"
                            : "");
         fflush(c->ctl->err);
@@ -272,7 +272,7 @@ static bool run_until_end(struct child *c)
 
 static uint64_t grace_of(const struct pawl_lock_result *lock)
 {
-    uint64_t part = (uint64_t)lock->ttl_s * 1000 / GRACE_PART;
+    uint64_t part = (uint64_t)lock->ttl_s * 1000 / GRACE_DIVISOR;
 
     return lock->ttl_s > 1 ? MIN(part, GRACE_MAX_MS) : GRACE_MIN_MS;
 }
@@ -307,7 +307,7 @@ static void receive_signals(struct child *c, sigset_t *before)
     while (sigtimedwait(&user, NULL, &(struct timespec){0}) > 0) {
         /* A signal that arrived while no command was running is dropped. */
     }
-    ending_signals(&set);
+    termination_signals(&set);
     sigorset(&set, &set, &user);
     sigaddset(&set, SIGWINCH);
     sigaddset(&set, SIGCHLD);
@@ -337,7 +337,7 @@ static int run(struct child *c, const struct ctl_command *command)
 }
 
 int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
-                         char **words, int *ending_signal)
+                         char **words, int *termination_signal)
 {
     struct child c = {
         .ctl = ctl,
@@ -347,13 +347,13 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
     struct ctl_command command = {
         .words = words,
         .input = -1,
-        .lock_end = pawl_keepalive_fd(hold->keepalive),
+        .lock_lost_fd = pawl_keepalive_fd(hold->keepalive),
         .waits_for_all = !ctl->options.leave_daemons,
     };
     bool has_died_of_sigint;
     int code;
 
-    if (command.lock_end < 0) {
+    if (command.lock_lost_fd < 0) {
         ctl_error(ctl, "%s: %s", words[0], strerror(EMFILE));
         return 126;
     }
@@ -364,10 +364,10 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
            ctl_keep(ctl, mem_printf("%" PRId64, hold->lock->holder_token)), 1);
     command.variables = environ; /* setenv() may have moved it */
     code = run(&c, &command);
-    if (ending_signal != NULL) {
-        *ending_signal = c.ending_signal;
+    if (termination_signal != NULL) {
+        *termination_signal = c.termination_signal;
     }
-    has_died_of_sigint = c.ending_signal == SIGINT && code == 128 + SIGINT;
+    has_died_of_sigint = c.termination_signal == SIGINT && code == 128 + SIGINT;
     if (c.interrupted || has_died_of_sigint) {
         /* The signal stays pending until ctl_child_unblock(): see child.h. */
         raise(SIGINT);
@@ -378,12 +378,14 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
 int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input)
 {
     struct child c = {.ctl = ctl};
-    const struct ctl_command command = {
-        .words = words, .variables = variables, .input = input, .lock_end = -1};
+    const struct ctl_command command = {.words = words,
+                                        .variables = variables,
+                                        .input = input,
+                                        .lock_lost_fd = -1};
     int code = run(&c, &command);
 
-    if (c.ending_signal != 0) {
-        raise(c.ending_signal);
+    if (c.termination_signal != 0) {
+        raise(c.termination_signal);
     }
     return code;
 }

@@ -43,7 +43,7 @@ void ctl_child_unblock(void);
  * ctl_child_unblock(): bash aborts a script only if its child dies of SIGINT.
  */
 int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
-                         char **words, int *ending_signal);
+                         char **words, int *termination_signal);
 /*
  * Runs a command without a lock, with this environment and standard input. It
  * does not wait for the processes that the command leaves behind. But if a

@@ -190,7 +190,7 @@ static void kill_tree(const struct ctl_tree *except)
 /* ---- in the supervisor --------------------------------------------------- */
 
 struct supervision {
-    int socket, lock_end;
+    int socket, lock_lost_fd;
     pid_t command;
     pid_t job;         /* the process group of pawlctl */
     bool is_running;   /* the command runs; later its pid may be reused */
@@ -335,14 +335,15 @@ static void supervise(struct supervision *s)
     sigset_t set;
     int ends, signal;
 
-    close_all_but(s->socket, s->lock_end >= 0 ? s->lock_end : s->socket);
+    close_all_but(s->socket,
+                  s->lock_lost_fd >= 0 ? s->lock_lost_fd : s->socket);
     sigemptyset(&set);
     sigaddset(&set, SIGCHLD);
     ends = signalfd(-1, &set, SFD_NONBLOCK);
     while (reap(s)) {
         struct pollfd fds[] = {
             {.fd = s->socket, .events = POLLIN},
-            {.fd = s->lock_end, .events = POLLIN},
+            {.fd = s->lock_lost_fd, .events = POLLIN},
             {.fd = ends, .events = POLLIN},
         };
 
@@ -357,7 +358,7 @@ static void supervise(struct supervision *s)
         }
         (void)!read(ends, &info, sizeof(info));
     }
-    if (s->has_children && s->lock_end >= 0) {
+    if (s->has_children && s->lock_lost_fd >= 0) {
         send_number(s->socket, CTL_SUPERVISOR_LEFTOVERS);
         /* A failed command may not have waited for its workers, and the next
          * holder is about to do the same work. */
@@ -418,7 +419,7 @@ static void run(const struct ctl_command *c, char **argv, int socket, int gate)
         send_number(socket, pid);
         supervise(&(struct supervision){
             .socket = socket,
-            .lock_end = c->lock_end,
+            .lock_lost_fd = c->lock_lost_fd,
             .command = pid,
             .job = job,
             .is_running = true,
@@ -456,7 +457,7 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
         return false;
     }
     s->socket = fds[0];
-    if (command->lock_end >= 0) {
+    if (command->lock_lost_fd >= 0) {
         prctl(PR_SET_CHILD_SUBREAPER, 1);
         s->earlier = mem_alloc(1, sizeof(*s->earlier));
         find_tree(s->earlier, getpid(), NULL);
@@ -507,7 +508,7 @@ void ctl_supervisor_signal(const struct ctl_supervisor *s, int signal,
     send_number(s->socket, signal | (from_terminal ? FROM_TERMINAL : 0));
 }
 
-pid_t ctl_supervisor_example(const struct ctl_supervisor *s)
+pid_t ctl_supervisor_any_pid(const struct ctl_supervisor *s)
 {
     struct ctl_tree t;
 

@@ -13,7 +13,7 @@ struct ctl_command {
     char **words;     /* ends with NULL */
     char **variables; /* its environment; ends with NULL */
     int input;        /* its standard input; -1: inherited */
-    int lock_end;     /* readable once its lock is lost; -1: it has no lock */
+    int lock_lost_fd; /* readable once its lock is lost; -1: it has no lock */
     /* Also wait for the processes that the command leaves behind. */
     bool waits_for_all;
 };
@@ -58,7 +58,7 @@ void ctl_supervisor_signal(const struct ctl_supervisor *s, int signal,
                            bool from_terminal);
 /* Returns one of the processes that are still running, or 0 if it finds no
  * process. */
-pid_t ctl_supervisor_example(const struct ctl_supervisor *s);
+pid_t ctl_supervisor_any_pid(const struct ctl_supervisor *s);
 /* Waits for the supervisor. Unless it has sent CTL_SUPERVISOR_DONE (is_done),
  * this also kills what is left of the command, and waits for that. */
 void ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done);
