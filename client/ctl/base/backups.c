@@ -47,7 +47,7 @@ static bool remove_backup(struct ctl *ctl, const char *path)
                   strerror(errno));
         return false;
     }
-    if (ctl_is_for_people(&ctl->options)) {
+    if (ctl_is_human_readable(&ctl->options)) {
         fprintf(ctl->out, "Removed %s\n", path);
     }
     return true;

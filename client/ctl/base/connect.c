@@ -476,7 +476,7 @@ int ctl_report_with(struct ctl *ctl, enum pawl_status status,
 {
     va_list ap;
 
-    if (status == PAWL_OK && ctl_is_for_people(&ctl->options)) {
+    if (status == PAWL_OK && ctl_is_human_readable(&ctl->options)) {
         va_start(ap, format);
         vfprintf(ctl->out, format, ap);
         va_end(ap);

@@ -231,7 +231,7 @@ static void describe_difference(struct ctl_printer *p, const void *result)
         {0},
     };
 
-    if (!ctl_is_for_people(p->options)) {
+    if (!ctl_is_human_readable(p->options)) {
         ctl_record(p, fields, NULL);
     } else if (ctl_has_lines(old, new)) {
         print_name(p->out, "--- ", before);

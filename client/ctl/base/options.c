@@ -517,7 +517,7 @@ const char *ctl_options_conflict(const struct ctl_options *o)
     return NULL;
 }
 
-bool ctl_is_for_people(const struct ctl_options *o)
+bool ctl_is_human_readable(const struct ctl_options *o)
 {
     return o->format == CTL_SIMPLE || o->format == CTL_TABLE;
 }

@@ -118,7 +118,7 @@ void ctl_options_init(struct ctl_options *o);
 const char *ctl_options_conflict(const struct ctl_options *o);
 /* Returns true if the output format is meant for humans, in which case a
  * subcommand may print additional lines. */
-bool ctl_is_for_people(const struct ctl_options *o);
+bool ctl_is_human_readable(const struct ctl_options *o);
 /* Exports the endpoint and TLS settings to the environment, so that a pawlctl
  * started by the user's command uses the same servers. Call it before a thread
  * is started. */

@@ -152,7 +152,7 @@ struct plan {
     struct ctl_sync_options options;
     struct range range; /* the keys that are read */
     bool is_revert;
-    bool leaves_leased; /* keys with a lease are not changed */
+    bool skips_leased; /* keys with a lease are not changed */
     struct arena arena;
     struct step *steps;
     size_t n_steps, capacity;
@@ -209,7 +209,7 @@ static bool add_step(void *context, const struct pawl_kv *now,
      * Skip a key with a lease. Changing it could delete the registration of a
      * running service, which would not notice that.
      */
-    if (plan->leaves_leased && (has_lease(now) || has_lease(wanted))) {
+    if (plan->skips_leased && (has_lease(now) || has_lease(wanted))) {
         plan->result.leased++;
         return true;
     }
@@ -451,7 +451,7 @@ enum pawl_status ctl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
     enum pawl_status st;
 
     plan.options.fence = options->fence;
-    plan.leaves_leased = options->prefix;
+    plan.skips_leased = options->prefix;
     arena_init(&plan.arena);
     /* Cannot fail. */
     (void)range_init(&plan.range, key, pawl_text(""), options->prefix, false);
@@ -510,7 +510,7 @@ enum pawl_status ctl_sync(struct pawl *p, const struct pawl_kv *kvs, size_t n,
                           const struct ctl_sync_options *options,
                           struct ctl_sync_result **result)
 {
-    struct plan plan = {.options = *options, .leaves_leased = true};
+    struct plan plan = {.options = *options, .skips_leased = true};
     struct pawl_get_result list = {.n_kvs = n};
     struct pages wanted = {.page = &list}; /* a single page, never released */
     struct pawl_kv *sorted;

@@ -197,7 +197,7 @@ static int run_user_get(struct ctl *ctl)
         ctl_call_words(ctl->pawl, "Auth/UserGet", ctl->arguments, &r);
     int code = CTL_OK;
 
-    if (st == PAWL_OK && (o->detail || ctl_is_for_people(o))) {
+    if (st == PAWL_OK && (o->detail || ctl_is_human_readable(o))) {
         fprintf(ctl->out, "User: %s\n", ctl->arguments[0]);
     }
     if (st != PAWL_OK || !o->detail) {

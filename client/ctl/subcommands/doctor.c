@@ -477,7 +477,7 @@ static int run_doctor(struct ctl *ctl)
     others = query_other_members(&d);
     add_cluster_problems(&d);
     add_endpoint_problems(&d);
-    if (ctl_is_for_people(&ctl->options)) {
+    if (ctl_is_human_readable(&ctl->options)) {
         print_text(&d);
     } else {
         ctl_print(ctl->out, &ctl->options, describe, &d);

@@ -327,7 +327,8 @@ static int run_history(struct ctl *ctl)
     }
     keep_newest(ctl, &h);
     ctl_print(ctl->out, &ctl->options, describe_history, &h);
-    if (!h.more && h.compact_revision > 0 && ctl_is_for_people(&ctl->options)) {
+    if (!h.more && h.compact_revision > 0 &&
+        ctl_is_human_readable(&ctl->options)) {
         fflush(ctl->out);
         ctl_print_history_start(ctl->err, h.compact_revision, h.compact_time_s);
     }

@@ -184,7 +184,7 @@ static int run_alarm_disarm(struct ctl *ctl)
     }
     active->n_alarms = n_ended;
     ctl_print(ctl->out, &ctl->options, ctl_alarms_result, active);
-    if (n_ended > 0 && ctl_is_for_people(&ctl->options)) {
+    if (n_ended > 0 && ctl_is_human_readable(&ctl->options)) {
         fprintf(ctl->out, "The alarms above have ended\n");
     }
     pawl_free(active);

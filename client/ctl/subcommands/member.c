@@ -90,7 +90,7 @@ static int change(struct ctl *ctl, const char *method, const void *request,
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
-    if (!ctl_is_for_people(&ctl->options)) {
+    if (!ctl_is_human_readable(&ctl->options)) {
         ctl_print(ctl->out, &ctl->options, ctl_members_result,
                   &(struct ctl_members){r, NULL});
     } else {

@@ -153,7 +153,7 @@ static int save(struct ctl *ctl, const char *path)
 
 static int report_saved(struct ctl *ctl, const char *path)
 {
-    if (ctl_is_for_people(&ctl->options)) {
+    if (ctl_is_human_readable(&ctl->options)) {
         fprintf(ctl->out, "Snapshot saved at %s\n", path);
     }
     return print_status(ctl, path);

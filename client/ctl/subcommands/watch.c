@@ -143,7 +143,7 @@ static int run_commands(struct ctl *ctl, const struct pawl_watch_result *r,
 /* ---- watch --------------------------------------------------------------- */
 
 /* Handles changes until the watch, the command or the output fails. */
-static int follow(struct ctl *ctl, struct pawl_watch *w, char **command)
+static int handle_events(struct ctl *ctl, struct pawl_watch *w, char **command)
 {
     int code = CTL_OK;
 
@@ -197,7 +197,7 @@ static int run_watch(struct ctl *ctl)
     if (status != PAWL_OK) {
         return ctl_fail(ctl, status);
     }
-    code = follow(ctl, w, ctl->command);
+    code = handle_events(ctl, w, ctl->command);
     pawl_watch_stop(w);
     return code;
 }
