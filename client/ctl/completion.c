@@ -371,7 +371,7 @@ static int run_version(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_program_subcommands[] = {
-    {"version", NULL, "", "print the version of this program", .is_local = true,
+    {"version", NULL, "", "print the version of pawlctl", .is_local = true,
      .run = run_version},
     {"completion", "bash", "", "print the completion script for bash",
      "Add to ~/.bashrc: source <(pawlctl completion bash)\n", .is_local = true,

@@ -22,7 +22,7 @@ static const struct {
     {ctl_kv_subcommands, "keys"},
     {ctl_watch_subcommands, NULL},
     {ctl_txn_subcommands, NULL},
-    {ctl_doctor_subcommands, "the state of the cluster"},
+    {ctl_doctor_subcommands, "cluster status"},
     {ctl_top_subcommands, NULL},
     {ctl_endpoint_subcommands, NULL},
     {ctl_lock_subcommands, "locks and elections"},
@@ -30,13 +30,13 @@ static const struct {
     {ctl_history_subcommands, "history and configuration"},
     {ctl_export_subcommands, NULL},
     {ctl_lease_subcommands, "leases"},
-    {ctl_member_subcommands, "members"},
+    {ctl_member_subcommands, "cluster membership"},
     {ctl_snapshot_subcommands, "backups and maintenance"},
     {ctl_maintenance_subcommands, NULL},
     {ctl_compare_subcommands, NULL},
-    {ctl_auth_subcommands, "users and roles"},
-    {ctl_cert_subcommands, "certificates"},
-    {ctl_program_subcommands, "this program"},
+    {ctl_auth_subcommands, "users and roles (RBAC)"},
+    {ctl_cert_subcommands, "certificates (TLS and mTLS)"},
+    {ctl_program_subcommands, "version and shell completion"},
 };
 
 /* Commands that people know from other tools, with advice on what to run
@@ -109,18 +109,18 @@ static void print_help(FILE *out)
         out,
         "\n"
         "exit codes:\n"
-        "   0  done\n"
-        "   1  failed; the message says why\n"
-        "   2  the command line is wrong\n"
+        "   0  success\n"
+        "   1  failure; see the error message\n"
+        "   2  invalid command line\n"
         "   3  not found: no such lease, lock, holder or member\n"
         "   4  compare: the stores differ; doctor: there are warnings\n"
         "   5  no server could serve the request in time; nothing was changed\n"
         "   6  no response to a write: it may have been applied\n"
-        "   7  refused: the fencing token is not the holder's\n"
+        "   7  rejected: the fencing token is not the holder's\n"
         "   8  the lock was lost while it was held\n"
         "   9  doctor: there are errors\n"
         "  75  another client holds the lock\n"
-        "'pawlctl lock' and 'watch' with a command end with the exit code\n"
+        "'pawlctl lock' and 'watch' with a command exit with the exit code\n"
         "of that command.\n\n"
         "'pawlctl COMMAND --help' explains each command, and 'man pawlctl'\n"
         "has examples.\n");

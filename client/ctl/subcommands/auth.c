@@ -382,28 +382,28 @@ static int run_provision(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_auth_subcommands[] = {
-    {"auth", "enable", "", "turn authentication on",
-     "Needs a user root. Every request needs a user from then on: --user.\n",
+    {"auth", "enable", "", "enable authentication",
+     "Requires a user named root. From then on, every request must be\n"
+     "authenticated: see --user.\n",
      .run = run_enable},
-    {"auth", "disable", "", "turn authentication off",
+    {"auth", "disable", "", "disable authentication",
      .method = "Auth/AuthDisable", .text = "Authentication Disabled\n"},
-    {"auth", "status", "", "print whether authentication is on",
+    {"auth", "status", "", "print whether authentication is enabled",
      .method = "Auth/AuthStatus",
      .text =
          "Authentication Status: {enabled}\nAuthRevision: {authRevision}\n"},
     {"user", "add", "NAME[:PASSWORD]", "create a user",
-     "Asks for the password if none is given.\n", .min = 1, .max = 1,
+     "Prompts for the password if none is given.\n", .min = 1, .max = 1,
      .prepare = prepare_user_add,
      .flags = {CTL_FLAG(ask), CTL_FLAG(new_password), CTL_FLAG(no_password),
                CTL_FLAG(if_not_exists)},
      .run = run_user_add, .method = "Auth/UserAdd"},
     {"user", "provision", "USER[:ACCESS:PREFIX]...",
      "create users with their roles",
-     "Each user gets a role of the same name, which may read, write or "
-     "readwrite\n"
-     "the prefix. A new user has no password, and logs in by a certificate. "
-     "The\n"
-     "command is idempotent, and may name a user several times.\n",
+     "Each user gets a role of the same name, with ACCESS (read, write or\n"
+     "readwrite) to PREFIX. A new user has no password, and authenticates\n"
+     "with a client certificate. The command is idempotent, and the same\n"
+     "user may be listed several times.\n",
      .min = 1, .max = CTL_ANY, .expected = "at least one user",
      .prepare = check_provisions, .run = run_provision},
     {"user", "delete", "NAME", "delete a user", .min = 1, .max = 1,
@@ -412,13 +412,13 @@ const struct ctl_subcommand ctl_auth_subcommands[] = {
      .flags = {CTL_FLAG(detail)}, .run = run_user_get},
     {"user", "list", "", "print all users", .method = "Auth/UserList",
      .text = "{users}"},
-    {"user", "passwd", "NAME", "change a password", .min = 1, .max = 1,
-     .prepare = read_new_password, .flags = {CTL_FLAG(ask)}, .run = run_passwd,
-     .method = "Auth/UserChangePassword"},
-    {"user", "grant-role", "USER ROLE", "give a role to a user", .min = 2,
+    {"user", "passwd", "NAME", "change the password of a user", .min = 1,
+     .max = 1, .prepare = read_new_password, .flags = {CTL_FLAG(ask)},
+     .run = run_passwd, .method = "Auth/UserChangePassword"},
+    {"user", "grant-role", "USER ROLE", "grant a role to a user", .min = 2,
      .max = 2, .method = "Auth/UserGrantRole",
      .text = "Role {role} is granted to user {user}\n"},
-    {"user", "revoke-role", "USER ROLE", "take a role from a user", .min = 2,
+    {"user", "revoke-role", "USER ROLE", "revoke a role from a user", .min = 2,
      .max = 2, .method = "Auth/UserRevokeRole",
      .text = "Role {role} is revoked from user {name}\n"},
     {"role", "add", "NAME", "create a role", .min = 1, .max = 1,
@@ -431,12 +431,12 @@ const struct ctl_subcommand ctl_auth_subcommands[] = {
     {"role", "list", "", "print all roles", .method = "Auth/RoleList",
      .text = "{roles}"},
     {"role", "grant-permission", "ROLE ACCESS KEY [END]",
-     "permit read, write or readwrite", .min = 3, .max = 4,
+     "grant read, write or readwrite", .min = 3, .max = 4,
      .prepare = check_permission,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key)},
      .run = run_grant_permission, .method = "Auth/RoleGrantPermission"},
     {"role", "revoke-permission", "ROLE KEY [END]",
-     "take a permission from a role", .min = 2, .max = 3,
+     "revoke a permission from a role", .min = 2, .max = 3,
      .prepare = check_range, .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key)},
      .run = run_revoke_permission, .method = "Auth/RoleRevokePermission"},
     {0},

@@ -746,60 +746,63 @@ static int run_show(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_cert_subcommands[] = {
-    {"cert", "all", "HOST...", "create all certificates of a cluster",
-     "The same as 'cert ca', 'cert server HOST...' and 'cert client root'.\n"
-     "If the directory has ca.crt and ca.key already, that CA is used.\n"
-     "Each server needs ca.crt, server.crt and server.key; each client needs\n"
-     "ca.crt, root.crt and root.key. Keep ca.key off the servers: with it,\n"
-     "anybody can create certificates that they accept.\n",
+    {"cert", "all", "HOST...", "create all certificates for a cluster",
+     "Equivalent to 'cert ca', 'cert server HOST...' and\n"
+     "'cert client root'. If the directory already has ca.crt and ca.key,\n"
+     "that CA is used. Each server needs ca.crt, server.crt and server.key;\n"
+     "each client needs ca.crt, root.crt and root.key. Keep ca.key off the\n"
+     "servers: anyone who has it can issue certificates that they accept.\n",
      .min = 1, .max = CTL_ANY,
      .expected = "the names or addresses of the servers", .is_local = true,
      .prepare = check_hosts, .run = run_all},
     {"cert", "ca", "", "create a CA: ca.crt and ca.key",
-     "It signs the certificates of servers and clients. Keep ca.key secret.\n"
-     "ca.crl is its revocation list, which is empty at first.\n",
+     "The CA signs server and client certificates. Keep ca.key secret.\n"
+     "ca.crl is its revocation list, which is initially empty.\n",
      .is_local = true, .flags = {CTL_FLAG(days)}, .run = create_ca},
-    {"cert", "server", "HOST...", "create a certificate for servers",
-     "HOST is a name or an IP address that clients or members connect to. The\n"
-     "certificate is for all of them, and for localhost. To give each server\n"
-     "its own, run this once for each, with --out. Needs ca.crt and ca.key.\n",
+    {"cert", "server", "HOST...", "create a server certificate",
+     "HOST is a host name or IP address that clients or members connect to.\n"
+     "The certificate is valid for all of them, and for localhost. To give\n"
+     "each server its own certificate, run this once per server with --out.\n"
+     "Requires ca.crt and ca.key.\n",
      .min = 1, .max = CTL_ANY,
      .expected = "the names or addresses of the servers", .is_local = true,
      .prepare = check_hosts, .flags = {CTL_FLAG(days), CTL_FLAG(out)},
      .run = run_server},
-    {"cert", "client", "USER", "create a certificate for a client",
-     "USER is its common name. If authentication is on, that names the user.\n"
-     "Creates USER.crt and USER.key. Needs ca.crt and ca.key.\n",
+    {"cert", "client", "USER", "create a client certificate",
+     "USER is the certificate's common name. If authentication is enabled,\n"
+     "the client is authenticated as that user. Creates USER.crt and\n"
+     "USER.key. Requires ca.crt and ca.key.\n",
      .min = 1, .max = 1, .expected = "the name of one user", .is_local = true,
      .flags = {CTL_FLAG(days), CTL_FLAG(out)}, .run = run_client},
-    {"cert", "renew", "FILE...", "extend certificates, or the CA",
-     "Key, names and uses stay the same, so only FILE has to be copied to its\n"
-     "server or client. Needs ca.crt and ca.key.\n",
+    {"cert", "renew", "FILE...", "renew certificates, or the CA",
+     "The key, names and key usages stay the same, so only FILE has to be\n"
+     "copied to its server or client. Requires ca.crt and ca.key.\n",
      .min = 1, .max = CTL_ANY, .expected = "the certificates to renew",
      .is_local = true, .flags = {CTL_FLAG(days)}, .run = run_renew},
-    {"cert", "add-host", "FILE HOST...",
-     "add hosts to a certificate for servers",
-     "Renews FILE with more names or IP addresses. Its key stays the same, so\n"
-     "only FILE has to be copied to the servers. Needs ca.crt and ca.key.\n",
+    {"cert", "add-host", "FILE HOST...", "add hosts to a server certificate",
+     "Renews FILE with additional host names or IP addresses. Its key stays\n"
+     "the same, so only FILE has to be copied to the servers. Requires\n"
+     "ca.crt and ca.key.\n",
      .min = 2, .max = CTL_ANY,
      .expected = "a certificate, and names or addresses", .is_local = true,
      .prepare = check_added_hosts, .flags = {CTL_FLAG(days)},
      .run = run_add_host},
     {"cert", "revoke", "FILE...", "revoke certificates",
-     "Adds each to ca.crl, with all its renewals. Servers need that file as\n"
-     "--client-crl-file or --peer-crl-file. Within a second of a change they\n"
-     "close the connections that use these certificates.\n",
+     "Adds each certificate and all its renewals to ca.crl. Pass that file\n"
+     "to the servers as --client-crl-file or --peer-crl-file. Within a\n"
+     "second after it changes, they close the connections that use a\n"
+     "revoked certificate.\n",
      .min = 1, .max = CTL_ANY, .expected = "the certificates to revoke",
      .is_local = true, .run = run_revoke},
-    {"cert", "replace-ca", "", "create a new CA, and trust both",
-     "ca.crt gets the new CA beside the old one, whose key becomes "
-     "old-ca.key.\n"
-     "From now on the new CA signs, also for 'cert renew'. The command prints\n"
-     "the next steps, which need no restart of a server.\n",
+    {"cert", "replace-ca", "", "rotate the CA, trusting old and new",
+     "Adds a new CA to ca.crt alongside the old one, whose key is renamed\n"
+     "to old-ca.key. From then on the new CA signs all certificates,\n"
+     "including renewals. The command prints the next steps, none of which\n"
+     "requires a server restart.\n",
      .is_local = true, .flags = {CTL_FLAG(days)}, .run = run_replace_ca},
-    {"cert", "drop-old-ca", "", "end the trust in the replaced CA",
-     "The last step after 'cert replace-ca': removes the old CA from ca.crt.\n"
-     "It fails while a certificate in this directory still needs that CA.\n",
+    {"cert", "drop-old-ca", "", "stop trusting the replaced CA",
+     "Completes 'cert replace-ca' by removing the old CA from ca.crt. Fails\n"
+     "if a certificate in this directory still depends on that CA.\n",
      .is_local = true, .run = run_drop_old_ca},
     {"cert", "show", "FILE...", "print names, expiry and fingerprint", .min = 1,
      .max = CTL_ANY, .expected = "a file with a certificate", .is_local = true,

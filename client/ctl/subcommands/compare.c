@@ -636,14 +636,15 @@ static int run_compare(struct ctl *ctl)
 
 const struct ctl_subcommand ctl_compare_subcommands[] = {
     {"compare", NULL, "ENDPOINTS ENDPOINTS", "check that two stores are equal",
-     "Each store is pawl or etcd. Compares the revision; all keys with their\n"
-     "values, revisions, versions and leases; leases with their granted TTLs\n"
-     "and keys; users and roles. Old revisions and passwords are not "
-     "compared.\n"
-     "Prints the first ten differences of each kind. It only reads, and uses\n"
-     "the same user and certificates for both stores.\n\n"
-     "Exit code 0: they are the same. 4: they differ. 1: there is no result,\n"
-     "for example because a store changed meanwhile: see 'freeze'.\n",
+     "Each store can be pawl or etcd. Compares the revision; all keys with\n"
+     "their values, revisions, versions and leases; leases with their\n"
+     "granted TTLs and keys; and users and roles. Old revisions and\n"
+     "passwords are not compared. Prints the first ten differences of each\n"
+     "kind. The command is read-only, and uses the same user and\n"
+     "certificates for both stores.\n\n"
+     "Exits with 0 if the stores are equal, 4 if they differ, and 1 if the\n"
+     "comparison is inconclusive, for example because a store changed while\n"
+     "it ran (see 'freeze').\n",
      .min = 2, .max = 2, .expected = "the endpoints of two stores",
      .is_local = true, .run = run_compare},
     {0},

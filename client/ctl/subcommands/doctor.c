@@ -494,11 +494,11 @@ static int run_doctor(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_doctor_subcommands[] = {
-    {"doctor", NULL, "", "explain what is wrong with the cluster",
-     "Checks quorum, members, the links between them, lag, disks, memory,\n"
-     "certificates, open ports, clocks, versions and backups. One endpoint is\n"
-     "enough, and no quorum is needed. It changes nothing. Exit code 4: there\n"
-     "are warnings; 9: errors.\n",
+    {"doctor", NULL, "", "diagnose problems in the cluster",
+     "Checks quorum, members, peer links, replication lag, disks, memory,\n"
+     "certificates, open ports, clocks, versions and backups. It needs only\n"
+     "one endpoint, works without a quorum, and changes nothing. Exits with\n"
+     "4 if there are warnings, and with 9 if there are errors.\n",
      .compares_endpoints = true, .run = run_doctor},
     {0},
 };

@@ -531,21 +531,23 @@ static int run_import(struct ctl *ctl)
 
 const struct ctl_subcommand ctl_export_subcommands[] = {
     {"export", NULL, "PREFIX", "print keys as JSON, for import",
-     "One line for each key, in key order, all of one revision. Binary data\n"
-     "is in base64. Keys with a lease, such as locks, are left out.\n",
+     "Prints one line per key, in key order, all from the same revision.\n"
+     "Binary data is base64-encoded. Keys that are attached to a lease,\n"
+     "such as locks, are omitted.\n",
      .min = 1, .max = 1, .expected = "a prefix; '' for all keys",
      .flags = {CTL_FLAG(at)}, .run = run_export},
     {"import", NULL, "[FILE|DIR] [PREFIX]",
-     "make keys equal to a file or directory",
+     "import keys from a file or directory",
      "FILE is the output of 'pawlctl export', 'consul kv export' or\n"
      "'etcdctl get --prefix -w json'; all its keys must begin with PREFIX.\n"
-     "Without FILE, or if it is -, standard input is read.\n\n"
-     "Each file below DIR becomes a key: PREFIX, followed by the file's path\n"
-     "within DIR. Names that begin with .git or .. are ignored. Symbolic "
-     "links\n"
-     "must stay within DIR, and the path DIR itself must have none.\n\n"
-     "Only keys that differ are written: in one transaction, or in several if\n"
-     "the server's limits require that. Keys with a lease are not changed.\n",
+     "If FILE is omitted or is -, standard input is read.\n\n"
+     "Each file under DIR becomes a key: PREFIX, followed by the file's\n"
+     "path relative to DIR. Names that begin with .git or .. are ignored.\n"
+     "Symbolic links must not point outside DIR, and the path DIR itself\n"
+     "must not contain any.\n\n"
+     "Only keys that differ are written, in one transaction, or in several\n"
+     "if the server's limits require it. Keys that are attached to a lease\n"
+     "are not changed.\n",
      .max = 2, .expected = "a file or a directory, and a prefix",
      .prepare = prepare_import,
      .flags = {CTL_FLAG(delete_others), CTL_FLAG(allow_empty),

@@ -46,17 +46,17 @@ static void describe_list(struct ctl_printer *p, const void *result)
 }
 
 const struct ctl_subcommand ctl_guard_subcommands[] = {
-    {"guard", "add", "PREFIX LOCK", "let only LOCK's holder write there",
-     "From now on, a write of a key that begins with PREFIX needs the fencing\n"
-     "token of a holder of LOCK, as with 'put --fenced'. That holds for every\n"
-     "client and user. The end of a lease still deletes such keys.\n"
-     "PREFIX must not overlap another guarded prefix, nor the keys below "
-     "LOCK/.\n",
+    {"guard", "add", "PREFIX LOCK", "restrict writes to the holder of LOCK",
+     "From now on, writing a key that begins with PREFIX requires the\n"
+     "fencing token of a holder of LOCK, as sent by 'put --fenced'. This\n"
+     "applies to every client and user. Such keys are still deleted when\n"
+     "their lease expires or is revoked. PREFIX must not overlap another\n"
+     "guarded prefix, or the keys under LOCK/.\n",
      .min = 2, .max = 2, .expected = "a prefix and the name of a lock",
      .method = "Guards/Add",
      .text = "Prefix {prefix} is guarded by lock {lock}\n"},
     {"guard", "remove", "PREFIX", "remove the guard of a prefix",
-     "Exit code 3: no guard has exactly this prefix.\n", .min = 1, .max = 1,
+     "Exits with 3 if no guard has exactly this prefix.\n", .min = 1, .max = 1,
      .run = run_remove},
     {"guard", "list", "", "print guarded prefixes and their locks",
      .method = "Guards/List", .describe = describe_list},

@@ -478,24 +478,26 @@ static int run_revert(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_history_subcommands[] = {
-    {"history", NULL, "KEY", "print the changes of a key",
-     "Of a text with line ends, it prints the lines that have changed.\n"
-     "The newest change is first. Times are those of the leader's clock, in\n"
-     "UTC. Changes are kept until they are compacted: by default for at least\n"
-     "an hour, and longer while there is space.\n",
+    {"history", NULL, "KEY", "print the change history of a key",
+     "Prints the newest change first. For multi-line text, only the changed\n"
+     "lines are printed. Times are in UTC, from the leader's clock. Changes\n"
+     "are kept until they are compacted: by default for at least an hour,\n"
+     "and longer while there is space.\n",
      .min = 1, .max = 1, .expected = "a key",
      .flags = {CTL_FLAG(prefix), CTL_FLAG(limit)}, .run = run_history},
-    {"diff", NULL, "PREFIX FROM [TO]", "compare the keys of two revisions",
-     "FROM and TO are revisions, or times such as 10m, 3d or 2026-01-31.\n"
-     "Without TO, it is the newest revision. A line with - has a value at\n"
-     "FROM, one with + at TO. Text is compared by lines, as by 'diff -u'.\n",
+    {"diff", NULL, "PREFIX FROM [TO]", "compare keys between two revisions",
+     "FROM and TO are revisions, or times such as 10m, 3d or 2026-01-31. TO\n"
+     "defaults to the latest revision. Lines marked - show the value at\n"
+     "FROM, and lines marked + the value at TO. Text is compared line by\n"
+     "line, as by 'diff -u'.\n",
      .min = 2, .max = 3, .expected = "a prefix, and one or two revisions",
      .prepare = prepare_diff, .run = run_diff},
-    {"revert", NULL, "KEY", "give keys the values of an old revision",
-     "A key that did not exist then is deleted. It is one transaction, or\n"
-     "several if the server's limits require that. It stops if a key is\n"
-     "changed meanwhile. 'pawlctl diff KEY WHEN' shows what would be undone.\n"
-     "With --prefix, keys that have a lease or had one then are not changed.\n",
+    {"revert", NULL, "KEY", "restore keys to an earlier revision",
+     "Keys that did not exist at that revision are deleted. The revert is\n"
+     "one transaction, or several if the server's limits require it, and\n"
+     "stops if a key is modified concurrently. 'pawlctl diff KEY WHEN'\n"
+     "shows what would be undone. With --prefix, keys that have a lease, or\n"
+     "had one at that revision, are not changed.\n",
      .min = 1, .max = 1, .expected = "a key", .prepare = prepare_revert,
      .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FLAG(allow_empty),
                CTL_FENCE_FLAGS},

@@ -259,22 +259,24 @@ static int run_del(struct ctl *ctl)
 
 const struct ctl_subcommand ctl_kv_subcommands[] = {
     {"put", NULL, "KEY [VALUE]", "store a value",
-     "Without VALUE, or if it is -, the value is read from standard input up\n"
-     "to its end; an empty input is refused. Put -- before a value that\n"
-     "begins with a dash.\n\n"
-     "Exit code 6: no response; the value may be stored or not. 7: the write\n"
-     "is guarded, and its fencing token is not the holder's.\n",
+     "If VALUE is omitted or is -, the value is read from standard input\n"
+     "until end of file; empty input is rejected. Put -- before a value\n"
+     "that begins with a dash.\n\n"
+     "Exits with 6 if there was no response, in which case the value may or\n"
+     "may not have been stored. Exits with 7 if the write is guarded and\n"
+     "its fencing token is not the holder's.\n",
      .min = 1, .max = 2, .expected = "a key and a value",
      .prepare = prepare_put,
      .flags = {CTL_FLAG(lease), CTL_FLAG(prev_kv), CTL_FLAG(ignore_value),
                CTL_FLAG(ignore_lease), CTL_FENCE_FLAGS},
      .run = run_put},
     {"get", NULL, "KEY [END]", "print keys and values",
-     "With END, all keys from KEY up to, but not including, END. If there is\n"
-     "no such key, nothing is printed and the exit code is 0.\n\n"
-     "A response has at most 256 MiB. --stream reads any number of keys, all\n"
-     "of one revision, without a time limit. It excludes other orders and the\n"
-     "--min and --max flags. Each piece is one line of JSON, or one table.\n",
+     "With END, gets all keys from KEY up to, but not including, END. If no\n"
+     "key matches, it prints nothing and exits with 0.\n\n"
+     "A response is limited to 256 MiB. --stream reads any number of keys\n"
+     "in chunks, all from the same revision, with no timeout. It cannot be\n"
+     "combined with another sort order, or with the --min and --max flags.\n"
+     "Each chunk is printed as one line of JSON, or as one table.\n",
      .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_get,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(limit),
                CTL_FLAG(count_only), CTL_FLAG(keys_only),
@@ -285,9 +287,9 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
                CTL_FLAG(max_create_revision), CTL_FLAG(min_revision),
                CTL_FLAG(stream)},
      .run = run_get},
-    {"del", NULL, "KEY [END]", "delete keys and print their number",
-     "With END, all keys from KEY up to, but not including, END.\n", .min = 1,
-     .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_del,
+    {"del", NULL, "KEY [END]", "delete keys and print how many",
+     "With END, deletes all keys from KEY up to, but not including, END.\n",
+     .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_del,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(prev_kv),
                CTL_FLAG(ignored_switch), CTL_FENCE_FLAGS},
      .run = run_del},

@@ -173,28 +173,27 @@ const struct ctl_subcommand ctl_lease_subcommands[] = {
      "a longer one.\n",
      .min = 1, .max = 1, .expected = "a TTL", .prepare = parse_ttl,
      .run = run_grant},
-    {"lease", "revoke", "ID", "end a lease and delete its keys", .min = 1,
+    {"lease", "revoke", "ID", "revoke a lease and delete its keys", .min = 1,
      .max = 1, .expected = "a lease id", .prepare = parse_id,
      .run = run_revoke},
     {"lease", "keep-alive", "ID", "renew a lease until interrupted",
-     "Exit code 3: the lease has ended. 5: no server could renew it before "
-     "its\n"
-     "TTL had passed.\n",
+     "Exits with 3 if the lease has expired or was revoked, and with 5 if\n"
+     "no server could renew it before its TTL ran out.\n",
      .min = 1, .max = 1, .expected = "a lease id", .prepare = parse_id,
      .flags = {CTL_FLAG(once)}, .run = run_keep_alive},
     {"lease", "timetolive", "ID", "print the remaining TTL of a lease",
-     "Exit code 3: there is no such lease.\n", .min = 1, .max = 1,
+     "Exits with 3 if there is no such lease.\n", .min = 1, .max = 1,
      .expected = "a lease id", .prepare = parse_id, .flags = {CTL_FLAG(keys)},
      .run = run_timetolive},
     {"lease", "list", "", "print the ids of all leases", .run = run_list},
     {"register", NULL, "KEY VALUE -- COMMAND ...",
-     "keep a key while COMMAND runs",
-     "Writes the key, runs COMMAND, removes the key, and ends with the exit\n"
-     "code of COMMAND. If pawlctl is killed, COMMAND is killed too, and the\n"
-     "key ends after --ttl.\n\n"
-     "If the key is lost, standard error says so, and COMMAND runs on. The "
-     "key\n"
-     "is put back when a server can be reached and no other client has it.\n",
+     "register a key while COMMAND runs",
+     "Writes the key, runs COMMAND, deletes the key, and exits with\n"
+     "COMMAND's exit code. If pawlctl is killed, COMMAND is killed too, and\n"
+     "the key expires after --ttl.\n\n"
+     "If the key is lost, pawlctl reports that on standard error, and\n"
+     "COMMAND keeps running. The key is written again as soon as a server\n"
+     "is reachable and no other client holds the key.\n",
      .min = 2, .max = 2, .expected = "a key, a value, and a command after --",
      .takes_command = true, .prepare = prepare_register,
      .flags = {CTL_FLAG(ttl_s)}, .run = run_register},

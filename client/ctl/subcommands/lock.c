@@ -500,46 +500,50 @@ static int run_elect(struct ctl *ctl)
 
 const struct ctl_subcommand ctl_lock_subcommands[] = {
     {"lock", NULL, "NAME [-- COMMAND ...]",
-     "take a lock, run COMMAND, release it",
-     "Without COMMAND, prints the lock's key and its fencing token, and holds\n"
-     "the lock until it is interrupted (Ctrl-C).\n\n"
-     "With COMMAND, runs it while the lock is held, and ends with its exit\n"
-     "code (128 + N if signal N ended it). The lock's key and token are in\n"
-     "its environment as PAWL_LOCK_KEY and PAWL_FENCING_TOKEN. 'put --fenced'\n"
-     "and 'del --fenced' use them: the server refuses such a write if\n"
-     "another client holds the lock by then. A pawlctl in COMMAND inherits\n"
-     "the endpoints and the flags for TLS, but not --user and --password.\n\n"
-     "The lock is released when COMMAND and all processes that it has started\n"
-     "have ended, daemons included. SIGINT, SIGTERM, SIGHUP and SIGQUIT are\n"
-     "forwarded to all of them; SIGUSR1, SIGUSR2 and SIGWINCH to COMMAND.\n"
-     "With --leave-daemons, it is released when COMMAND itself has ended. If\n"
-     "COMMAND has succeeded, what it has left, such as gpg-agent, runs on\n"
-     "without the lock; otherwise that is killed. Both print a warning.\n\n"
-     "With --once-per, COMMAND is skipped, with a message and exit code 0, if\n"
-     "it has succeeded in this period. An interrupted run does not count.\n"
-     "Periods are counted from 1970 by the clock of this machine: up to 1h in\n"
-     "UTC, and longer ones, up to 28d, in local time. The key NAME/succeeded\n"
-     "has the last success; delete it to run COMMAND again. PAWL_PERIOD is\n"
-     "the start of the period for which the run counts, such as\n"
-     "2031-05-06T00:00:00. For a period of up to 1h, it ends with Z.\n\n"
-     "If the lease cannot be renewed, the command gets SIGTERM while the lock\n"
-     "is still held. When the lease ends, when the lock's key is deleted, or\n"
-     "when pawlctl is killed, the command and all its children get SIGKILL.\n"
-     "Exit code 8: the lock was lost.\n\n"
+     "acquire a lock, run COMMAND, release it",
+     "Without COMMAND, prints the lock's key and fencing token, and holds\n"
+     "the lock until interrupted (Ctrl-C).\n\n"
+     "With COMMAND, runs it while the lock is held, and exits with its exit\n"
+     "code (128 + N if it was killed by signal N). The lock's key and token\n"
+     "are passed in the environment as PAWL_LOCK_KEY and\n"
+     "PAWL_FENCING_TOKEN. 'put --fenced' and 'del --fenced' use them: the\n"
+     "server rejects such a write if another client holds the lock by then.\n"
+     "A pawlctl started by COMMAND inherits the endpoints and the TLS\n"
+     "flags, but not --user and --password.\n\n"
+     "The lock is released when COMMAND and all its descendants, including\n"
+     "daemons, have exited. SIGINT, SIGTERM, SIGHUP and SIGQUIT are\n"
+     "forwarded to all of them; SIGUSR1, SIGUSR2 and SIGWINCH only to\n"
+     "COMMAND. With --leave-daemons, the lock is released as soon as\n"
+     "COMMAND itself exits. Remaining processes, such as gpg-agent, keep\n"
+     "running without the lock if COMMAND succeeded, and are killed\n"
+     "otherwise. pawlctl prints a warning in both cases.\n\n"
+     "With --once-per, COMMAND is skipped, with a message and exit code 0,\n"
+     "if it has already succeeded in the current period. An interrupted run\n"
+     "does not count. Periods are counted from 1970 using this machine's\n"
+     "clock: in UTC for periods of up to 1h, and in local time for longer\n"
+     "ones, up to 28d. The key NAME/succeeded records the last success;\n"
+     "delete it to run COMMAND again. PAWL_PERIOD is the start of the\n"
+     "period that the run counts for, such as 2031-05-06T00:00:00, with a\n"
+     "trailing Z for periods of up to 1h.\n\n"
+     "If the lease cannot be renewed, COMMAND receives SIGTERM while the\n"
+     "lock is still held. If the lease expires, the lock's key is deleted,\n"
+     "or pawlctl is killed, COMMAND and all its descendants receive\n"
+     "SIGKILL. pawlctl exits with 8 if the lock was lost.\n\n"
      "While another client holds the lock, pawlctl waits and prints the\n"
      "holder to standard error. If no server can serve the first request\n"
-     "within --command-timeout, it ends with exit code 5. Once it is in the\n"
-     "queue it waits for --timeout, even if no server can be reached. It also\n"
-     "waits while the cluster is full or frozen.\n\n"
-     "With --shared, any number of clients hold the lock together, and their\n"
-     "tokens guard only reads. With --permits N, up to N do. Clients get the\n"
-     "lock in the order in which they asked, whatever their modes are.\n"
-     "PAWL_HOLDER_TOKEN is the token of the oldest holder: all lower tokens\n"
-     "have lost the lock.\n\n"
-     "With --delay, the lock of a holder that has failed stays taken for that\n"
-     "time after --ttl. A release or 'lock-break' frees it at once.\n\n"
-     "Exit code 75: another client holds the lock, with --try or after\n"
-     "--timeout.\n",
+     "within --command-timeout, it exits with 5. Once it is queued, it\n"
+     "waits until --timeout expires, even if no server is reachable. It\n"
+     "also waits while the cluster is full or frozen.\n\n"
+     "With --shared, any number of clients can hold the lock together, and\n"
+     "their tokens guard only reads. With --permits N, up to N clients can.\n"
+     "Clients acquire the lock in the order of their requests, regardless\n"
+     "of mode. PAWL_HOLDER_TOKEN is the token of the oldest holder: all\n"
+     "clients with lower tokens have lost the lock.\n\n"
+     "With --delay, the lock of a failed holder stays unavailable for that\n"
+     "long after --ttl has expired. Releasing the lock, or 'lock-break',\n"
+     "frees it immediately.\n\n"
+     "With --try, or when --timeout expires, pawlctl exits with 75 if\n"
+     "another client holds the lock.\n",
      .min = 1, .max = CTL_ANY, .expected = "the name of a lock",
      .prepare = prepare_lock,
      .flags = {CTL_FLAG(ttl_s), CTL_FLAG(wait_ms), CTL_FLAG(try_only),
@@ -548,51 +552,49 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
                CTL_FLAG(leave_daemons)},
      .run = run_lock},
     {"unlock", NULL, "KEY TOKEN", "release a lock",
-     "KEY and TOKEN are the two lines that 'pawlctl lock' prints.\n"
-     "Exit code 3: this key and token do not hold a lock any more.\n",
+     "KEY and TOKEN are the two lines that 'pawlctl lock' prints. Exits\n"
+     "with 3 if this key and token no longer hold a lock.\n",
      .min = 2, .max = 2, .expected = "the key and the fencing token of a lock",
      .prepare = parse_token, .run = run_unlock},
     {"lock-check", NULL, "NAME [TOKEN]", "print the holder and queue of a lock",
-     "Prints the key and the fencing token of the oldest holder, and its "
-     "owner\n"
-     "if it has one (see 'lock --owner'). If there are other holders or\n"
-     "waiters, a table of the whole queue follows; -w table prints only that.\n"
-     "Exit code 3: nobody holds the lock. 7: TOKEN does not hold it.\n",
+     "Prints the key and the fencing token of the oldest holder, and its\n"
+     "owner if it has one (see 'lock --owner'). If there are other holders\n"
+     "or waiters, a table of the whole queue follows; -w table prints only\n"
+     "the table. Exits with 3 if the lock is not held, and with 7 if TOKEN\n"
+     "does not hold it.\n",
      .min = 1, .max = 2,
      .expected = "the name of a lock, or a name and a fencing token",
      .prepare = parse_token, .run = run_check},
-    {"lock-break", NULL, "NAME [TOKEN]", "take a lock from its holder",
-     "Removes all present holders of the lock, or only the one with TOKEN. "
-     "The\n"
-     "next waiter gets the lock at once. The old holder gets --reason, but\n"
-     "may work on for a moment: only its token is refused at once. Its lease\n"
-     "and the other keys of that lease stay.\n"
-     "Holders and waiters from before a recovery of the cluster are orphaned,\n"
-     "and all of them count as holders.\n"
-     "Exit code 3: the lock is not held, or not with TOKEN.\n",
+    {"lock-break", NULL, "NAME [TOKEN]", "forcibly release a lock",
+     "Removes all current holders of the lock, or only the one with TOKEN.\n"
+     "The next waiter acquires the lock immediately. The old holder\n"
+     "receives --reason. Its token is rejected immediately, but it may keep\n"
+     "working for a moment. Its lease and the other keys of that lease are\n"
+     "kept. After a cluster recovery, the holders and waiters from before\n"
+     "the recovery are orphaned, and all of them count as holders.\n\n"
+     "Exits with 3 if the lock is not held, or not held with TOKEN.\n",
      .min = 1, .max = 2,
      .expected = "the name of a lock, or a name and a fencing token",
      .prepare = prepare_break, .flags = {CTL_FLAG(reason)}, .run = run_break},
     {"locks", NULL, "[PREFIX]", "list locks and elections",
-     "Prints a table of the locks and elections that have a holder, whose "
-     "names\n"
-     "begin with PREFIX, and that the user may read. TOKEN and HOLDER are "
-     "those\n"
-     "of the oldest holder: its owner, its value in an election, or its key.\n",
+     "Prints a table of the held locks and elections whose names begin with\n"
+     "PREFIX and that the user may read. TOKEN and HOLDER refer to the\n"
+     "oldest holder. HOLDER shows its owner, its value in an election, or\n"
+     "its key.\n",
      .min = 0, .max = 1, .flags = {CTL_FLAG(limit)}, .run = run_list},
     {"elect", NULL, "NAME [VALUE] [-- COMMAND ...]",
      "become the leader, run COMMAND",
-     "Waits until this candidate leads the election NAME. Then it runs "
-     "COMMAND,\n"
-     "or prints the candidate's key and its fencing token and leads until it\n"
-     "is interrupted (Ctrl-C). VALUE, for example an address, is shown to\n"
-     "clients that ask for the leader.\n\n"
-     "An election is a lock with a value: environment, signals, exit codes "
-     "and\n"
-     "what happens when the lease is lost are those of 'pawlctl lock'.\n\n"
-     "With --listen, prints the present leader's key and value, and then each\n"
-     "new leader or value. When there is no leader, both lines are empty, and\n"
-     "standard error says so. It continues if a server fails.\n",
+     "Waits until this candidate wins the election NAME, and then runs\n"
+     "COMMAND. Without COMMAND, prints the candidate's key and fencing\n"
+     "token, and remains the leader until interrupted (Ctrl-C). VALUE, for\n"
+     "example an address, is returned to clients that query the leader.\n\n"
+     "An election is a lock with a value. The environment, signal handling,\n"
+     "exit codes and the behaviour on lease loss are the same as for\n"
+     "'pawlctl lock'.\n\n"
+     "With --listen, prints the current leader's key and value, and then\n"
+     "each new leader or value. While there is no leader, both lines are\n"
+     "empty, and a message is printed to standard error. If a server fails,\n"
+     "it fails over to another one.\n",
      .min = 1, .max = 2,
      .expected =
          "the name of an election, maybe a value, and a command only after --",

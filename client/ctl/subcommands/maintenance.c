@@ -231,53 +231,58 @@ static int run_freeze(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_endpoint_subcommands[] = {
-    {"endpoint", "status", "", "print the state of each endpoint",
-     "Queries all of --endpoints at the same time. Exit code 5: one or more\n"
+    {"endpoint", "status", "", "print the status of each endpoint",
+     "Queries all of --endpoints in parallel. Exits with 5 if any of them\n"
      "did not respond.\n",
      .flags = {CTL_FLAG(cluster)}, .compares_endpoints = true,
      .run = run_status},
-    {"endpoint", "health", "", "check each endpoint, and the alarms",
-     "Sends a linearizable read to each of --endpoints. To serve it, a member\n"
-     "needs a leader and a quorum. While 'alarm list' shows an alarm, no\n"
-     "endpoint is healthy. Exit code 5: one or more are unhealthy.\n",
+    {"endpoint", "health", "", "check the health of each endpoint",
+     "Sends a linearizable read to each of --endpoints. To serve it, a\n"
+     "member needs a leader and a quorum. While 'alarm list' shows an\n"
+     "alarm, all endpoints are unhealthy. Exits with 5 if any endpoint is\n"
+     "unhealthy.\n",
      .flags = {CTL_FLAG(cluster)}, .compares_endpoints = true,
      .run = run_health},
     {0},
 };
 
 const struct ctl_subcommand ctl_maintenance_subcommands[] = {
-    {"compaction", NULL, "REVISION", "remove the revisions before this one",
-     "Later revisions, and the newest value of every key, stay. pawld "
-     "compacts\n"
-     "by itself: see its --auto-compaction-retention.\n",
+    {"compaction", NULL, "REVISION", "discard the history before REVISION",
+     "Later revisions, and the latest value of every key, are kept. pawld\n"
+     "also compacts automatically: see its --auto-compaction-retention.\n",
      .min = 1, .max = 1, .expected = "a revision", .prepare = parse_revision,
      .flags = {CTL_FLAG(physical)}, .run = run_compaction},
-    {"defrag", NULL, "", "return free disk space of state.db",
-     "Asks each of --endpoints, one after the other. pawld serves requests\n"
-     "meanwhile, and continues in the background if the timeout is too short.\n"
-     "It frees space by itself at its quota, and on a full disk.\n",
+    {"defrag", NULL, "", "reclaim the free space in state.db",
+     "Defragments each of --endpoints in turn. pawld keeps serving\n"
+     "requests, and continues in the background if the timeout is too\n"
+     "short. It also reclaims space automatically when it reaches its quota\n"
+     "or the disk is full.\n",
      .flags = {CTL_FLAG(cluster)}, .run = run_defrag},
-    {"move-leader", NULL, "MEMBER", "make another member the leader",
+    {"move-leader", NULL, "MEMBER", "transfer leadership to another member",
      "MEMBER is the name or id of a voter. One of --endpoints must be the\n"
-     "present leader; --cluster finds it. The choice overrides pawld's\n"
-     "--leader-priority for ten minutes, or until the next election.\n",
+     "current leader; --cluster finds it automatically. The transfer\n"
+     "overrides pawld's --leader-priority for ten minutes, or until the\n"
+     "next election.\n",
      .min = 1, .max = 1, .expected = "the name or id of a member",
      .names_member = true, .flags = {CTL_FLAG(cluster)},
      .run = run_move_leader},
     {"alarm", "list", "", "print the active alarms",
-     "NOSPACE: the disk, --quota-backend-bytes or --quota-memory-bytes of a\n"
-     "member is used up. Its log says which, and what to do.\n",
+     "NOSPACE means that a member's disk is full, or that it has reached\n"
+     "--quota-backend-bytes or --quota-memory-bytes. The member's log says\n"
+     "which, and what to do.\n",
      .method = "Maintenance/Alarm", .describe = ctl_alarms_result},
-    {"alarm", "disarm", "", "end the alarms that were activated",
-     "The alarm of a full pawld ends by itself as soon as there is space.\n",
+    {"alarm", "disarm", "", "disarm the alarms raised by clients",
+     "pawld clears its own NOSPACE alarm automatically as soon as there is\n"
+     "space again.\n",
      .run = run_alarm_disarm},
-    {"freeze", NULL, "", "make pawl or etcd read-only, for a migration",
-     "Activates the alarm CORRUPT. Keys and leases do not change until 'alarm\n"
-     "disarm'; reads, keepalives and backups work. Health checks fail.\n",
+    {"freeze", NULL, "", "make pawl or etcd read-only, to migrate",
+     "Raises the CORRUPT alarm. Keys and leases do not change until\n"
+     "'alarm disarm' is run. Reads, keepalives and backups still work, but\n"
+     "health checks fail.\n",
      .run = run_freeze},
     {"endpoint", "hashkv", "", "print a hash of each endpoint's keys",
      "Members have the same hash at the same revision (--rev) if they have\n"
-     "compacted the same revision.\n",
+     "compacted up to the same revision.\n",
      .flags = {CTL_FLAG(revision), CTL_FLAG(cluster)}, .run = run_hashkv},
     {0},
 };

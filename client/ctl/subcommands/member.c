@@ -357,49 +357,48 @@ static int run_list(struct ctl *ctl)
 
 const struct ctl_subcommand ctl_member_subcommands[] = {
     {"member", "add", "[NAME]", "add a member and print how to start it",
-     "Start pawld with the environment variables that this command prints, "
-     "its\n"
-     "--listen-client-urls and an empty data directory. It votes once it has\n"
-     "caught up, so a wrong URL does not endanger the quorum.\n",
+     "Start pawld with the environment variables that this command prints,\n"
+     "its --listen-client-urls and an empty data directory. The new member\n"
+     "votes only after it has caught up, so a wrong URL does not endanger\n"
+     "the quorum.\n",
      .max = 1, .expected = "at most one name", .prepare = check_urls,
      .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner), CTL_FLAG(auto_promote)},
      .run = run_add},
     {"member", "remove", "MEMBER", "remove a member",
-     "The member stops by itself. To let it join again, empty its data\n"
-     "directory and use 'member add': it gets a new id.\n",
+     "The removed member shuts down automatically. To add it back, empty\n"
+     "its data directory and run 'member add'; it gets a new id.\n",
      .min = 1, .max = 1, .expected = "the name or id of a member",
      .names_member = true, .run = run_remove},
     {"member", "update", "MEMBER", "change the peer URLs of a member", .min = 1,
      .max = 1, .expected = "the name or id of a member", .names_member = true,
      .prepare = check_urls, .flags = {CTL_FLAG(peer_urls)}, .run = run_update},
-    {"member", "promote", "MEMBER", "turn a learner into a voter", .min = 1,
+    {"member", "promote", "MEMBER", "promote a learner to a voter", .min = 1,
      .max = 1, .expected = "the name or id of a member", .names_member = true,
      .run = run_promote},
     {"member", "replace", "MEMBER [NAME]", "replace a member with a new one",
-     "The new member joins as a learner. Once it has caught up, it becomes a\n"
-     "voter and MEMBER is removed, in one step. Start it as after 'member\n"
-     "add'. Use this for a member that is dead or has lost its data.\n",
+     "The new member joins as a learner. Once it has caught up, it becomes\n"
+     "a voter and MEMBER is removed, in one step. Start it in the same way\n"
+     "as after 'member add'. Use this for a member that has failed\n"
+     "permanently or has lost its data.\n",
      .min = 1, .max = 2,
      .expected = "the old member, and optionally a name for the new one",
      .names_member = true, .prepare = check_urls,
      .flags = {CTL_FLAG(peer_urls)}, .run = run_replace},
     {"member", "scale", "N", "add or remove numbered members",
-     "For members whose peer URLs differ only in a number, such as the pods "
-     "of\n"
-     "a StatefulSet. --peer-urls is one URL, with {} in place of the number.\n"
-     "Adds the members 0 to N-1 that are missing, and removes those with "
-     "higher\n"
-     "numbers. Members with other URLs stay. If it fails, run it again.\n"
-     "With --deployed, it needs no quorum if FILE has N or does not exist.\n",
+     "Scales a cluster whose peer URLs differ only in a number, such as the\n"
+     "pods of a StatefulSet. --peer-urls is one URL, with {} in place of\n"
+     "the number. Adds any of the members 0 to N-1 that are missing, and\n"
+     "removes those with higher numbers. Members with other URLs are kept.\n"
+     "If the command fails, run it again. With --deployed, it needs no\n"
+     "quorum if FILE contains N or does not exist.\n",
      .min = 1, .max = 1, .expected = "the number of members",
      .prepare = check_scale,
      .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner), CTL_FLAG(deployed)},
      .run = run_scale},
-    {"member", "list", "", "print the members, and which respond",
-     "The status is 'unreachable' if a member does not respond at its client\n"
-     "URL within a second. Without a quorum, it prints the list of one "
-     "member,\n"
-     "and the exit code is 5.\n",
+    {"member", "list", "", "print the members and their status",
+     "The status is 'unreachable' if a member does not respond at its\n"
+     "client URL within a second. Without a quorum, the command prints one\n"
+     "member's local view of the list, and exits with 5.\n",
      .run = run_list},
     {0},
 };

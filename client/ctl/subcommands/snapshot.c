@@ -224,23 +224,25 @@ static int run_status(struct ctl *ctl)
 
 const struct ctl_subcommand ctl_snapshot_subcommands[] = {
     {"snapshot", "save", "FILE|DIR", "save a backup of the cluster to a file",
-     "The file contains every write that was acknowledged before the command\n"
-     "began, with all history. It is a snapshot in etcd's format: 'pawld\n"
-     "--restore-from FILE' and 'etcdutl snapshot restore' create a new\n"
-     "cluster from it. FILE is created, or replaced, when the backup is\n"
-     "complete, checked and synced. Any member can send it. --command-timeout\n"
-     "does not apply. If FILE is -, the backup goes to standard output; it is\n"
-     "complete only if the exit code is 0.\n\n"
-     "With --keep N the file is DIR/pawl-TIME.db. When it is verified, older\n"
-     "files with such names are removed, so that N stay. If a backup in DIR\n"
-     "has a lower revision than an older one, the cluster may have lost its\n"
-     "data: then nothing is removed, and the exit code is 1.\n",
+     "The backup contains every write that was acknowledged before the\n"
+     "command started, with the full history. It is a snapshot in etcd's\n"
+     "format: 'pawld --restore-from FILE' and 'etcdutl snapshot restore'\n"
+     "create a new cluster from it. FILE is created or replaced only after\n"
+     "the backup is complete, verified and synced. Any member can serve the\n"
+     "backup, and --command-timeout does not apply. If FILE is -, the\n"
+     "backup is written to standard output, and is complete only if the\n"
+     "exit code is 0.\n\n"
+     "With --keep N, the file is DIR/pawl-TIME.db. After it has been\n"
+     "verified, older files with such names are removed, so that N remain.\n"
+     "If a backup in DIR has a lower revision than an older one, the\n"
+     "cluster may have lost its data; in that case nothing is removed, and\n"
+     "the command exits with 1.\n",
      .min = 1, .max = 1, .expected = "one FILE or DIR",
      .flags = {CTL_FLAG(keep), CTL_FLAG(stale)}, .prepare = prepare_save,
      .run = run_save},
     {"snapshot", "status", "FILE", "verify a backup and print its revision",
-     "Prints its revision, its number of keys and its size. Needs no server.\n"
-     "FILE may also be a snapshot of etcd.\n",
+     "Prints the backup's revision, number of keys and size. Needs no\n"
+     "server. FILE may also be an etcd snapshot.\n",
      .min = 1, .max = 1, .expected = "one FILE", .is_local = true,
      .run = run_status},
     {0},

@@ -502,14 +502,14 @@ static int run_top(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_top_subcommands[] = {
-    {"top", NULL, "", "show the cluster, updated every second",
-     "Asks one of --endpoints for the members, and then all members at their\n"
-     "client URLs. LAG: for how long a member has lacked entries. DB: the\n"
-     "size of its database. FREE: space on its disk. REQ/S: requests of "
-     "clients.\n\n"
-     "q or Ctrl-C ends it. With --once, or if the output is not a terminal,\n"
-     "it measures for a second, prints one overview, and exits: with 5 if\n"
-     "the cluster has no quorum.\n",
+    {"top", NULL, "", "show a live overview of the cluster",
+     "Gets the member list from one of --endpoints, and then queries all\n"
+     "members at their client URLs every second. LAG is how long a member\n"
+     "has been missing log entries, DB is its database size, FREE is its\n"
+     "free disk space, and REQ/S is its client request rate.\n\n"
+     "Press q or Ctrl-C to quit. With --once, or if the output is not a\n"
+     "terminal, it measures for a second, prints one overview, and exits.\n"
+     "The exit code is then 5 if the cluster has no quorum.\n",
      .flags = {CTL_FLAG(once)}, .run = run_top},
     {0},
 };

@@ -375,9 +375,10 @@ static int run_txn(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_txn_subcommands[] = {
-    {"txn", NULL, "", "compare, read and write in one step",
-     "Reads three lists from standard input, each ended by an empty line:\n"
-     "comparisons, the commands if all of them hold, the commands if not.\n"
+    {"txn", NULL, "", "run an atomic transaction",
+     "Reads three lists from standard input, each ending in an empty line:\n"
+     "the comparisons, the commands to run if all of them hold, and the\n"
+     "commands to run otherwise.\n"
      "\n"
      "    mod(\"colour\") = \"7\"      create, mod, ver or lease: a number\n"
      "    value(\"shape\") != \"round\"  = != < >\n"

@@ -203,19 +203,20 @@ static int run_watch(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_watch_subcommands[] = {
-    {"watch", NULL, "KEY [END] [-- COMMAND ...]", "print the changes of keys",
-     "Prints each change from now on, or from the revision --rev on, until it\n"
-     "is interrupted (Ctrl-C). If a server fails, it continues at another one\n"
-     "and misses no change. With END, all keys from KEY up to, but not\n"
-     "including, END.\n\n"
-     "With COMMAND, runs it for each change, one after the other. The change\n"
-     "is in its environment: PAWL_EVENT (put or delete), PAWL_KEY, PAWL_VALUE\n"
-     "and PAWL_REVISION, and ETCD_WATCH_* as etcdctl sets them. If it fails,\n"
-     "pawlctl ends with its exit code. Signals are forwarded as by 'lock'.\n\n"
-     "The value is also the standard input of COMMAND. Read it there if it "
-     "may\n"
-     "have about 128 KiB or more, or a zero byte: then PAWL_VALUE is not "
-     "set.\n",
+    {"watch", NULL, "KEY [END] [-- COMMAND ...]",
+     "watch keys and print their changes",
+     "Prints each change from now on, or starting at revision --rev, until\n"
+     "interrupted (Ctrl-C). If a server fails, the watch resumes on another\n"
+     "one without missing a change. With END, watches all keys from KEY up\n"
+     "to, but not including, END.\n\n"
+     "With COMMAND, runs it once per change, sequentially. The change is\n"
+     "passed in the environment: PAWL_EVENT (put or delete), PAWL_KEY,\n"
+     "PAWL_VALUE and PAWL_REVISION, and ETCD_WATCH_* as etcdctl sets them.\n"
+     "If COMMAND fails, pawlctl exits with its exit code. Signals are\n"
+     "forwarded as for 'lock'.\n\n"
+     "The value is also passed on COMMAND's standard input. Read it from\n"
+     "there if it may be about 128 KiB or larger, or contain a zero byte,\n"
+     "because PAWL_VALUE is not set in those cases.\n",
      .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .takes_command = true,
      .prepare = prepare_watch,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(revision),
