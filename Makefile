@@ -2,8 +2,8 @@
 # and only writes config.mk. `make help` lists the targets, and docs/building.md
 # the variables.
 #
-# This file has the products and their installation. scripts/rules.mk says how
-# they are compiled, and tests/tests.mk has the tests and their targets.
+# This file defines the programs and libraries, and their installation. scripts/rules.mk has the
+# compilation rules, and tests/tests.mk defines the tests and their targets.
 #
 # Wildcards find all sources, so a new file or folder below raft/, proto/,
 # server/, client/ or tests/ needs no line here. Each kind of build has its own
@@ -11,8 +11,8 @@
 #     make B=build/asan SAN="-fsanitize=address,undefined"
 #     make B=build/clang CC=clang
 
-# OUT_PREFIX is the directory that has config.mk and build/, with a slash at its end.
-# It is empty unless configure ran outside the sources: see scripts/forward.mk.in.
+# OUT_PREFIX is the directory that contains config.mk and build/, with a trailing slash. It is
+# empty unless configure ran outside the sources: see scripts/forward.mk.in.
 export OUT_PREFIX :=
 -include $(OUT_PREFIX)config.mk
 
@@ -40,7 +40,7 @@ PKG_CONFIG ?= pkg-config
 B ?= $(OUT_PREFIX)build/release
 SAN ?=
 WERROR ?=
-# `make check` and `make demo` install missing packages of Debian, unless this is "no".
+# `make check` and `make demo` install missing Debian packages, unless this is "no".
 export INSTALL_PACKAGES ?= yes
 
 # The user's CFLAGS and LDFLAGS replace these defaults, because distributions have their
@@ -67,7 +67,7 @@ RAFT_VERSION := 0.1.0
 RAFT_SONAME := libpawl-raft.so.$(basename $(RAFT_VERSION))
 
 # ---- libraries --------------------------------------------------------------
-# Modules of pkg-config; scripts/libraries.txt has their lowest versions.
+# The pkg-config modules; scripts/libraries.txt lists their minimum versions.
 PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c sqlite3 libssl libcrypto libxxhash yaml-0.1 json-c zlib libzstd
 LIBPAWL_PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c libssl libcrypto
 RAFT_PKGS := sqlite3 libxxhash
@@ -86,7 +86,7 @@ SERVER_SRC := $(filter-out server/daemon/main.c server/salvage/%,$(call sources,
 SALVAGE_SRC := $(filter-out server/salvage/main.c,$(call sources,server/salvage,c))
 CTL_SRC := $(filter-out client/ctl/pawlctl.c,$(call sources,client/ctl,c))
 CLIENT_SRC := $(filter-out client/ctl/%,$(call sources,client,c))
-# libpawl does not need HTTP/1, JSON or the format of etcd's backups.
+# libpawl does not need HTTP/1, JSON or etcd's snapshot format.
 LIBPAWL_SRC := $(CLIENT_SRC) \
 	$(filter-out proto/h2/http1.c proto/json/% proto/etcdfile/%,$(PROTO_SRC))
 objects = $(patsubst %.c,$(B)/%.o,$(1))
@@ -143,7 +143,7 @@ $(B)/pawlctl: $(B)/client/ctl/pawlctl.o $(CTL_A) $(CLIENT_A) $(PROTO_A)
 $(B)/pawl-salvage: $(B)/server/salvage/main.o $(SALVAGE_A) $(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK)
 
-tinylock: $(B)/tinylock ## the example of docs/tinylock.md
+tinylock: $(B)/tinylock ## build the example in docs/tinylock.md
 $(B)/tinylock: $(B)/examples/tinylock.o $(PAWL_RAFT_A)
 	$(LINK)
 
@@ -154,16 +154,16 @@ include tests/tests.mk
 include packaging/packaging.mk
 
 # ---- tools -------------------------------------------------------------------
-demo: ## start three members, take a lock, kill the leader
+demo: ## start three members, acquire a lock, kill the leader
 	@scripts/demo
 
-deps: ## install the packages and toolchains of all checks (Debian)
+deps: ## install the packages and toolchains for all checks (Debian)
 	@scripts/deps --all
 
-reference: $(B)/plain/pawld $(B)/pawlctl ## write docs/reference/ and the lists of the man pages again
+reference: $(B)/plain/pawld $(B)/pawlctl ## regenerate docs/reference/ and the generated parts of the man pages
 	@B=$(B) scripts/reference
 
-surface: reference $(PAWL_SO) ## write tests/releases/surface.txt again, after a change of what 1.x promises
+surface: reference $(PAWL_SO) ## regenerate tests/releases/surface.txt after a change to the public interface
 	@B=$(B) scripts/surface
 
 # The project's own documents, without those that tools have downloaded or written.
@@ -172,7 +172,7 @@ MARKDOWN = $(shell find *.md client docs examples packaging proto raft scripts s
 	-o -name '*.md' -print)
 MKDOCS := $(OUT_PREFIX)build/mkdocs
 
-site: $(MKDOCS)/installed ## all documents as a site with search, in build/site/; fails for a broken link
+site: $(MKDOCS)/installed ## build the documentation site in build/site/; fails on a broken link
 	@MARKDOWN='$(MARKDOWN)' $(MKDOCS)/bin/python -B -m mkdocs build \
 		--config-file docs/site/mkdocs.yml --site-dir $(abspath $(OUT_PREFIX)build/site)
 
@@ -182,20 +182,20 @@ $(MKDOCS)/installed: docs/site/requirements.txt
 	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement $<
 	@touch $@
 
-format: ## lay out the sources as .clang-format says
+format: ## format the sources with clang-format
 	@scripts/format
 
-lint: ## clang-tidy, cppcheck, shellcheck
+lint: ## run clang-tidy, cppcheck and shellcheck
 	@B=$(B) scripts/lint
 
-lines: ## lines of code in each folder
+lines: ## count the lines of code in each folder
 	@scripts/count-lines
 
 print-cppflags: $(GEN_H) # for scripts/lint
 	@echo '$(subst \",",$(CPPFLAGS_ALL)) $(CHECK_CFLAGS)'
 
 JSON_COMMAND = $(subst ",\",$(subst \,\\,$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(CHECK_CFLAGS)))
-compile_commands.json: $(GEN_H) ## the flags of each source file, for editors and clangd
+compile_commands.json: $(GEN_H) ## write the compilation database, for editors and clangd
 	@separator=[; for file in $(call sources,raft proto server client tests,c); do \
 		printf '%s\n{"directory": "%s", "file": "%s", "command": "%s -c %s"}' \
 			"$$separator" '$(CURDIR)' $$file '$(JSON_COMMAND)' $$file; \
@@ -217,12 +217,12 @@ INSTALLED = $(addprefix $(BINDIR)/,$(notdir $(PROGRAMS))) \
 INSTALLED_DIRS = $(INCLUDEDIR)/pawl/etcd $(INCLUDEDIR)/pawl \
 	$(addprefix $(INCLUDEDIR)/,pawl-raft/raft/store pawl-raft/raft pawl-raft) \
 	$(addprefix $(DOCDIR)/,docs/reference docs examples) $(DOCDIR)
-# write_pc NAME, FOLDER, PACKAGES, VERSION: the file for pkg-config, from FOLDER/NAME.pc.in.
+# write_pc NAME, FOLDER, PACKAGES, VERSION: writes the pkg-config file from FOLDER/NAME.pc.in.
 write_pc = sed -e 's|@PREFIX@|$(PREFIX)|' -e 's|@LIBDIR@|$(LIBDIR)|' \
 	-e 's|@INCLUDEDIR@|$(INCLUDEDIR)|' -e 's|@VERSION@|$(4)|' \
 	-e 's|@REQUIRES@|$(3)|' $(2)/$(1).pc.in >$(DESTDIR)$(LIBDIR)/pkgconfig/$(1).pc
 
-install: all ## install them below PREFIX (/usr/local), in DESTDIR
+install: all ## install under PREFIX (/usr/local); supports DESTDIR
 	$(INSTALL) -d $(addprefix $(DESTDIR),$(BINDIR) $(LIBDIR)/pkgconfig $(INSTALLED_DIRS) \
 		$(MANDIR)/man1 $(MANDIR)/man3 $(MANDIR)/man8)
 	$(INSTALL) -m 755 $(PROGRAMS) $(DESTDIR)$(BINDIR)
@@ -265,7 +265,7 @@ distclean: clean ## `make clean`, and remove what configure has written
 		compile_commands.json $(if $(OUT_PREFIX),Makefile))
 
 HELP := scripts/help Makefile tests/tests.mk packaging/packaging.mk
-help: ## this list
+help: ## print this list
 	@$(HELP)
 
 .PHONY: all clean compile_commands.json demo deps dist distcheck distclean format help \

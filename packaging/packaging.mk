@@ -1,4 +1,4 @@
-# Units for systemd, completion, packages and their tests; a part of the Makefile.
+# systemd units, shell completion, packages and their tests; included by the Makefile.
 
 UNITDIR ?= $(PREFIX)/lib/systemd/system
 SHAREDIR ?= $(PREFIX)/share
@@ -27,22 +27,22 @@ uninstall-packaging:
 	rm -f $(addprefix $(DESTDIR),$(UNITS:%=$(UNITDIR)/%) $(BASH_COMPLETION) \
 		$(ZSH_COMPLETION) $(FISH_COMPLETION))
 
-deb: ## Debian packages, in build/deb/
+deb: ## build the Debian packages in build/deb/
 	@packaging/make-deb
 
 kubernetes-manifest: ## write packaging/kubernetes/pawl.yaml from the Helm chart (needs helm)
 	@manifest=$$(PATH=$$PATH:$(CURDIR)/build/kubernetes/bin packaging/kubernetes/make-manifest) && \
 		printf '%s\n' "$$manifest" >packaging/kubernetes/pawl.yaml
 
-check-deb: ## docs/install.md with the packages, under systemd in a bare Debian (needs root)
+check-deb: ## test docs/install.md with the packages, under systemd on minimal Debian (needs root)
 	@scripts/deps --deb
 	@packaging/make-deb
 	@tests/packaging/test_deb.sh
 
-check-image: $(PROGRAMS) ## the content of the container image, with the compose file (needs root)
+check-image: $(PROGRAMS) ## test the contents of the container image with the compose file (needs root)
 	@B=$(B) tests/packaging/test_image.sh
 
-check-publish: ## set other names in a copy of the sources, and build its packages
+check-publish: ## set different public names in a copy of the sources, and build its packages
 	@scripts/deps --publish
 	@tests/packaging/test_publish.sh
 

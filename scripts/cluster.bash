@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# cluster.bash - servers on loopback, for scripts to source.
+# cluster.bash - shell functions that run a cluster on the loopback interface.
 #
 # The files of a cluster are in one directory: NAME.data, NAME.log, NAME.pid and
 # NAME.endpoint of each server, and `endpoints`, all client addresses separated by commas.
@@ -12,13 +12,13 @@
 #                                          place of --learner, and start it
 #     cluster_pids DIR                     process ids separated by commas
 #     cluster_kill DIR NAME [SIGNAL]       kill -9, or send that signal
-#     member_stop DIR NAME [SIGNAL]        the same, and wait until it has ended
+#     member_stop DIR NAME [SIGNAL]        the same, and wait until it has exited
 #     member_has_ended DIR NAME            is its process gone?
-#     cluster_stop DIR                     stop all, wait until they have ended
+#     cluster_stop DIR                     stop all, wait until they have exited
 #     until_true COMMAND...                retry the command until it succeeds; false
 #                                          after two minutes, or PATIENCE_S seconds
 #
-# Tests source tests/lib.bash, which adds to this file.
+# Tests source tests/lib.bash, which extends this file.
 
 # free_ports N prints N ports that are not in use now.
 free_ports() {
@@ -107,7 +107,7 @@ cluster_pids() {
     )
 }
 
-# runs_here DIR PID: does PID still belong to a server of DIR?
+# runs_here DIR PID: succeeds if PID still belongs to a server in DIR.
 runs_here() {
     local words
     mapfile -d '' words 2>/dev/null <"/proc/$2/cmdline" && [[ ${words[*]} == *"$1/"* ]]
@@ -146,8 +146,8 @@ cluster_stop() {
     done
 }
 
-# The delays grow up to delay_ms_max, which is below 1000. By default they stay short,
-# because benchmarks measure these waits.
+# The delay between retries grows up to delay_ms_max, which is below 1000. By default they stay
+# short, because benchmarks measure these waits.
 until_true() {
     local end=$((SECONDS + ${PATIENCE_S:-120})) delay_ms=20 delay_s
     until "$@"; do

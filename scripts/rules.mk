@@ -1,4 +1,4 @@
-# How pawl is compiled; a part of the Makefile.
+# The compilation rules; included by the Makefile.
 
 # ---- libraries ---------------------------------------------------------------
 # `make check` installs missing libraries, as `make demo` does. Other targets stop with
@@ -60,8 +60,8 @@ ifeq ($(V),)
 say = @printf '  %-7s%s\n' $(1) $@;
 endif
 
-# Each of these files is rewritten only if its content changes. So objects are compiled
-# again when the flags change, and the simulator when the commit changes.
+# Each of these files is rewritten only if its content changes. Objects are therefore recompiled
+# when the flags change, and the simulator when the commit changes.
 $(B)/flags: HELD = $(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(LDFLAGS_ALL)
 $(B)/lto/flags: HELD = $(LTO)
 $(B)/commit: HELD = $(COMMIT)

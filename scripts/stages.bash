@@ -2,7 +2,7 @@
 # stages.bash - run checks as named stages, and print one table of their results.
 #
 # .ci/run, check-release and search source this file, and set `logs` to a directory. Each stage
-# leaves NAME.log and NAME.result there, so stages may run side by side.
+# leaves NAME.log and NAME.result there, so stages may run in parallel.
 #
 #     stage NAME COMMAND...    run the command; succeeds if the command does
 #     read_result NAME         set result, seconds, cpu_seconds, passed, failed, skipped

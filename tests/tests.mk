@@ -71,7 +71,8 @@ $(B)/slow/%.o: %.c $(B)/flags
 
 $(B)/slow/%.o: EXTRA_CFLAGS = -DPAWL_SLOW_ASSERTS
 $(B)/tests/%.o: EXTRA_CFLAGS = $(CHECK_CFLAGS)
-# The optimiser would need four times as long for a file of tests, whose own code runs briefly.
+# Test files are not optimised: that would take four times as long, and their own code runs only
+# briefly.
 $(TESTS:=.o): EXTRA_CFLAGS = $(CHECK_CFLAGS) -O0
 $(RAFT_SLOW_A): $(RAFT_SRC:%.c=$(B)/slow/%.o)
 
@@ -81,7 +82,7 @@ $(B)/plain/pawld: $(B)/server/daemon/main.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
 	@mkdir -p $(@D)
 	$(LINK)
 
-# Tests of upgrades need a pawld with one more level: see tests/next_release.h.
+# Tests of upgrades need a pawld with one more feature level: see tests/next_release.h.
 $(B)/tests/next/main.o: EXTRA_CFLAGS = -Dthis_release=next_release
 $(B)/tests/next/main.o: server/daemon/main.c $(B)/flags | $(GEN_H)
 	@mkdir -p $(@D)
@@ -94,10 +95,10 @@ $(B)/tests/next/pawld: $(B)/tests/next/main.o $(B)/tests/next_release.o \
 $(B)/pawl-bench: $(B)/tests/bench/main.o $(call test_helpers,bench) $(PROTO_A)
 	$(LINK) -lm
 
-# The simulator redirects these system calls to simulated disks and clocks, and observes
-# the writes of the Raft log. It also has its own implementation of the files in SIM_OWN.
-# These files are left out of the archive, so the link fails if the simulator lacks one of
-# their functions.
+# The simulator redirects these system calls to simulated disks and clocks, and observes the
+# writes of the Raft log. It also has its own implementation of the files in SIM_OWN. These
+# files are left out of the archive, so the link fails if the simulator does not implement one
+# of their functions.
 COMMA := ,
 SIM_WRAP := $(patsubst %,-Wl$(COMMA)--wrap=%,open close read write pread pwrite \
 	fsync fdatasync ftruncate fstat stat sync_file_range access rename unlink \
@@ -112,9 +113,9 @@ $(B)/tests/sim/main.o: $(B)/commit
 $(B)/sim: $(B)/tests/sim/main.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
 	$(LINK) $(SIM_WRAP)
 
-# The search for hostile requests counts the basic blocks that the path of a request
-# executes, and the calls of the functions in COUNTED_WRAP. A new folder of server/ is
-# counted. The counted objects come first in the link, so they replace those in the archives.
+# The search for hostile requests counts the basic blocks that a request executes, and the calls
+# of the functions in COUNTED_WRAP. A new folder of server/ is counted. The counted objects come
+# first in the link, so they replace those in the archives.
 UNCOUNTED := audit backup base daemon gateway join log login options peers recovery snapshot
 COUNTED_OBJ := $(patsubst %.c,$(B)/counted/%.o,$(call sources,proto/h2 proto/rpc,c) \
 	$(filter-out $(UNCOUNTED:%=server/%/%),$(SERVER_SRC)))
@@ -160,27 +161,28 @@ $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 	$(LINK) $(CTL_LIBS)
 
 # ---- checks -----------------------------------------------------------------
-# All of hostile/ is a search, so it runs only if ALL or DIR asks for it.
+# Everything in hostile/ is a randomised search, so it runs only if ALL or DIR asks for it.
 UNIT_TESTS := $(filter-out $(if $(ALL)$(ONLY),,$(call tests_of,hostile)),$(call selected,$(TESTS)))
 
 # Every test runs, even if another one fails. count-tests then adds up the results, and
 # fails if a test has failed. The checks of the sources do not depend on a sanitizer.
 check: check-units $(if $(ONLY)$(SAN),,check-layers check-exports check-headers \
 	check-rules check-reference check-surface check-help)
-check: ## build and run the unit tests: minutes; DIR=server/kv: one folder; ALL=1: also the searches
+check: ## build and run the unit tests (minutes); DIR=server/kv selects a folder; ALL=1 adds the slow and randomised tests
 	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(UNIT_TESTS))
 
-check-release: ## every long check once, with fixed seeds and one table; CHECKS="deb ui": some; CONTINUE=1
+check-release: ## run every long check once, with fixed seeds; CHECKS="deb ui" selects checks; CONTINUE=1 skips passed ones
 	@scripts/check-release
 
-test-programs: unit-programs $(SIM) $(E2E_PROGRAMS) $(B)/tinylock $(B)/pawl-bench ## only build the tests
+test-programs: unit-programs $(SIM) $(E2E_PROGRAMS) $(B)/tinylock $(B)/pawl-bench ## build the tests without running them
 unit-programs: $(call selected,$(TESTS))
 
 check-units: $(addsuffix .ran,$(UNIT_TESTS)) # also for `make coverage`
 
 # The tests with the tags "search" and "slow" run only with ALL=1. Each other test takes
-# seconds, so it hangs if it takes minutes. A wait gives up first, because it can print its
-# condition. Sanitizers make a test up to twenty times slower, and select their own tags.
+# seconds, so one that takes minutes is considered hung. A wait inside a test times out first,
+# because it can print the condition that it was waiting for. Sanitizers make a test up to
+# twenty times slower, and select their own tags.
 ifeq ($(SAN)$(ALL),)
 check-units: export CK_EXCLUDE_TAGS ?= search slow
 check-units: export PATIENCE_S ?= 90
@@ -198,7 +200,7 @@ ASAN := $(SANITIZED) B=$(OUT_PREFIX)build/asan \
 
 # The tests that are tagged as slow would take minutes with sanitizers, and other tests
 # run the same code.
-check-asan: ## the unit tests with the address and undefined sanitizers
+check-asan: ## run the unit tests with the address and undefined-behaviour sanitizers
 	+@CK_EXCLUDE_TAGS=slow $(MAKE) check $(ASAN)
 
 # These tests start no thread, so the thread sanitizer cannot find anything in them.
@@ -209,7 +211,7 @@ ONE_THREAD := hostile/% raft/% sim/% $(addsuffix /%,$(addprefix proto/,etcdfile 
 	%/test_cert.c %/test_outcomes.c %/test_pack.c %/test_transactions.c
 TSAN := $(SANITIZED) B=$(OUT_PREFIX)build/tsan SAN=-fsanitize=thread \
 	TEST_SRC="$(filter-out $(addprefix tests/,$(ONE_THREAD)),$(TEST_SRC))"
-check-tsan: ## the unit tests that start threads, with the thread sanitizer
+check-tsan: ## run the multithreaded unit tests with the thread sanitizer
 	+@CK_EXCLUDE_TAGS=slow $(MAKE) check $(TSAN)
 
 # .ci/run builds these while other tests wait.
@@ -218,35 +220,35 @@ build-asan:
 build-tsan:
 	+@$(MAKE) unit-programs $(TSAN)
 
-coverage: ## lines and branches that the unit tests reach, by folder: five minutes
+coverage: ## report the unit tests' line and branch coverage by folder (five minutes)
 	@find $(OUT_PREFIX)build/coverage -name '*.gcda' -delete 2>/dev/null || true
 	+@$(MAKE) --no-print-directory check-units B=$(OUT_PREFIX)build/coverage SAN=--coverage
 	@scripts/coverage $(OUT_PREFIX)build/coverage
 
 PROGRAM_OBJ := $(call objects,$(PROTO_SRC) $(SERVER_SRC) $(SALVAGE_SRC) $(CLIENT_SRC) $(CTL_SRC))
-check-layers: $(call objects,$(CORE_SRC)) $(PROGRAM_OBJ) ## includes between folders, circles of calls, what pure code links to
+check-layers: $(call objects,$(CORE_SRC)) $(PROGRAM_OBJ) ## check include dependencies, call cycles, and that the Raft core and state machine do no I/O
 	@scripts/check-layers --core $(call objects,$(CORE_SRC)) --state $(call objects,$(STATE_SRC))
 	@$(if $(findstring /server/salvage/,$(PAWLD_OBJ)),$(error pawld must not link server/salvage/))
 	@scripts/check-structure $(B) $(PROGRAM_OBJ)
 
 SERVER_OBJ := $(call objects,$(SERVER_SRC) server/daemon/main.c)
-check-exports: $(PAWL_RAFT_A) $(PAWL_RAFT_SO) $(SERVER_OBJ) ## the names of libpawl-raft have its prefix, and pawld uses no others
+check-exports: $(PAWL_RAFT_A) $(PAWL_RAFT_SO) $(SERVER_OBJ) ## check libpawl-raft's exported symbols, and that pawld uses only those
 	@CC='$(CC)' scripts/check-exports $(PAWL_RAFT_A) $(PAWL_RAFT_SO) '$(RAFT_HEADERS)' $(SERVER_OBJ)
 
-check-reference: $(B)/plain/pawld $(B)/pawlctl ## docs/reference/ and the man pages are current
+check-reference: $(B)/plain/pawld $(B)/pawlctl ## check that docs/reference/ and the man pages are up to date
 	@B=$(B) scripts/reference --check
 
-check-surface: check-reference $(PAWL_SO) ## the build has the public names of tests/releases/surface.txt
+check-surface: check-reference $(PAWL_SO) ## check that the public interface matches tests/releases/surface.txt
 	@B=$(B) scripts/surface --check
 
-check-rules: ## each rule of etcd that is cited is in docs/etcd-behaviour.md
+check-rules: ## check that each cited etcd rule is defined in docs/etcd-behaviour.md
 	@scripts/check-rules
 
-check-help: # each target that has a text is in a group of `make help`
+check-help: # checks that each documented target is in a group of `make help`
 	@$(HELP) >/dev/null
 
 check-headers: $(HEADERS:%=$(B)/%.ok) $(patsubst %,$(B)/%.alone.ok,client/c/pawl.h $(RAFT_HEADERS))
-check-headers: ## each header compiles on its own
+check-headers: ## check that each header compiles on its own
 
 # This is the quick way to see the warnings of another compiler.
 check-syntax: $(B)/examples/tinylock.c.ok
@@ -272,17 +274,17 @@ $(B)/%.h.alone.ok: %.h $(RAFT_HEADERS)
 		echo '#include "$<"' | $(CXX) $(ALONE) -x c++ -; fi
 	@touch $@
 
-check-sim: $(SIM) ## simulated clusters: two minutes; TIME=8h JOBS=2; SEED=0x5eed RUNS=1: one again
+check-sim: $(SIM) ## run the cluster simulator (two minutes); TIME=8h JOBS=2 runs longer; SEED=0x5eed RUNS=1 replays one run
 	@$(SIM) $(if $(TARGET),--target $(TARGET)) $(if $(SEED),--seed $(SEED)) \
 		$(if $(RUNS),--runs $(RUNS)) $(if $(TIME),--time $(TIME)) \
 		$(if $(JOBS),--jobs $(JOBS))
 
-check-spec: ## model-check the specifications with Spin: minutes; QUICK=1: a sample; SPEC=raft: one
+check-spec: ## model-check the specifications with Spin (minutes); QUICK=1 runs a sample; SPEC=raft selects one
 	@scripts/deps spin
 	@CC='$(CC)' scripts/check-spec $(if $(QUICK),--quick) $(SPEC)
 
-# Tests with leases of a second cannot wait for a disk that other programs keep busy.
-# So they keep their data in /dev/shm, if it has 4 GiB free and allows programs to run.
+# Tests with one-second leases cannot wait for a disk that other programs keep busy. So they
+# keep their data in /dev/shm, if it has 4 GiB free and allows programs to run.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
 check-differential check-disks check-e2e check-large check-mutants check-sdk check-stress: export TMPDIR ?= $(TEST_TMPDIR)
@@ -290,7 +292,7 @@ check-differential check-disks check-e2e check-large check-mutants check-sdk che
 e2e-programs: $(PROGRAMS) $(LIBRARIES) $(B)/tinylock $(B)/tests/next/pawld $(E2E_PRELOADS) \
 	$(call selected,$(E2E_PROGRAMS))
 
-check-e2e: e2e-programs ## real servers, real sockets, kill -9: minutes; DIR=e2e/data: one folder
+check-e2e: e2e-programs ## run the end-to-end tests with real servers and kill -9 (minutes); DIR=e2e/data selects a folder
 	@$(call require_tests,$(E2E_TESTS))scripts/deps --e2e
 	@run() { printf '%s\n' "$$@" | B=$(B) xargs -P "$$jobs" -I{} sh -c \
 		't={}; exec scripts/run-test $(B)/$${t#$(B)/}.log $$t'; }; \
@@ -299,12 +301,12 @@ check-e2e: e2e-programs ## real servers, real sockets, kill -9: minutes; DIR=e2e
 	@scripts/count-tests $(foreach t,$(call selected,$(E2E_TESTS)),$(B)/$(t:$(B)/%=%).log)
 
 check-stress: $(PROGRAMS) $(B)/tests/e2e/faults/test_stress
-check-stress: ## 1,000 clients with locks and counters under faults: half an hour; TIME=5m; their logins last TOKEN_TTL=3s
+check-stress: ## stress-test 1,000 clients with locks and counters under faults (half an hour); TIME=5m; TOKEN_TTL=3s sets the auth token TTL
 	@TIME=$(or $(TIME),30m) TOKEN_TTL=$(or $(TOKEN_TTL),3s) $(B)/tests/e2e/faults/test_stress
 
 check-large: $(PROGRAMS) $(addprefix $(B)/tests/,e2e/limits/test_large_work e2e/limits/test_leases \
 		server/kv/test_compact)
-check-large: ## very many keys, revisions and leases; prints the delays of others: five minutes
+check-large: ## test very many keys, revisions and leases, and print the latency of other clients (five minutes)
 	@set -e; for n in 1 3; do export MEMBERS=$$n; echo "== MEMBERS=$$n"; \
 		KEYS=300000 VALUE_BYTES=256 REVISIONS=500000 $(B)/tests/e2e/limits/test_large_work; \
 		KEYS=150000 LEASES=100000 CK_INCLUDE_TAGS=many $(B)/tests/e2e/limits/test_leases; \
@@ -329,50 +331,50 @@ build/bench/probe: tests/bench/etcd/go.mod tests/bench/etcd/probe/main.go
 DIFFERENTIAL := $(B)/tests/e2e/differential
 build-search-differential check-differential: $(PROGRAMS) $(DIFFERENTIAL)/test_differential \
 		$(DIFFERENTIAL)/test_round_trip $(if $(ETCD),,$(ETCD_3_7) $(ETCDUTL_3_7))
-check-differential: ## 10,000 random sequences to pawld and etcd 3.7, 60 stores there and back: half an hour; ROUNDS=100 STORES=6
+check-differential: ## compare pawld with etcd 3.7 on 10,000 random request sequences and 60 round-trip migrations (half an hour); ROUNDS=100 STORES=6
 	@set -e; $(if $(ETCD),,export ETCD=$(CURDIR)/$(ETCD_3_7) ETCDUTL=$(CURDIR)/$(ETCDUTL_3_7);) \
 		STORES=$(or $(STORES),60) $(DIFFERENTIAL)/test_round_trip; \
 		ROUNDS=$(or $(ROUNDS),10000) $(DIFFERENTIAL)/test_differential
 
-check-clients: $(PROGRAMS) ## etcd's clients in several languages, and Kubernetes; CLIENTS="go java": some
+check-clients: $(PROGRAMS) ## test etcd clients in several languages, and Kubernetes; CLIENTS="go java" selects some
 	@B=$(B) tests/clients/run $(CLIENTS)
 
-check-sdk-quick: $(PROGRAMS) ## linters and own tests of the libraries for Python, Go and Java; LANGUAGES="go java": some
+check-sdk-quick: $(PROGRAMS) ## lint and unit-test the Python, Go and Java libraries; LANGUAGES="go java" selects some
 	@B=$(B) tests/sdk/run quick
 
-check-sdk: $(PROGRAMS) $(PAWL_SO) ## all four client libraries in the same scenarios with faults, and their mutants: a quarter of an hour
+check-sdk: $(PROGRAMS) $(PAWL_SO) ## run all four client libraries through the same fault scenarios, and check their mutants (15 minutes)
 	@B=$(B) tests/sdk/run quick scrambled mutants
 
-bench-sdk: $(PROGRAMS) $(PAWL_SO) ## speed and failover times, for each library beside etcd's Go client
+bench-sdk: $(PROGRAMS) $(PAWL_SO) ## compare each library's speed and failover time with etcd's Go client
 	@B=$(B) tests/sdk/run bench
 
-check-ui: $(PROGRAMS) ## the web UI in a browser: a minute
+check-ui: $(PROGRAMS) ## test the web UI in a browser (one minute)
 	@B=$(B) tests/ui/run
 
-picture: $(PROGRAMS) ## take docs/web-ui.png, the README's picture of the web UI, again
+picture: $(PROGRAMS) ## retake docs/web-ui.png, the README's screenshot of the web UI
 	@B=$(B) tests/ui/run --picture docs/web-ui.png
 
-check-kubernetes: $(PROGRAMS) ## the chart under a real kubelet, kubeadm and several clusters (needs root): a quarter of an hour
+check-kubernetes: $(PROGRAMS) ## test the Helm chart under a real kubelet, kubeadm, and several clusters (15 minutes, needs root)
 	@scripts/deps --kubernetes
 	@B=$(B) tests/kubernetes/run
 
-check-disks: $(PROGRAMS) ## full disks on ext4, XFS and btrfs, with one member and with three (needs root): minutes
+check-disks: $(PROGRAMS) ## test full disks on ext4, XFS and btrfs, with one and three members (minutes, needs root)
 	@scripts/deps --disks
 	@B=$(B) tests/disks/test_full.sh
 
-check-s3: $(PROGRAMS) ## the guide to encrypted backups, with an S3 server (needs root): half a minute
+check-s3: $(PROGRAMS) ## test the guide to encrypted backups against an S3 server (half a minute, needs root)
 	@scripts/deps --s3
 	@B=$(B) tests/s3/test_backups.sh
 
 RECIPE_TESTS := $(wildcard tests/recipes/test_*.sh)
 check-recipes: $(PROGRAMS) $(B)/tests/e2e/preload/wallclock.so
-check-recipes: ## the recipes for PostgreSQL, S3, cron, nginx and gunicorn, with frozen holders: five minutes
+check-recipes: ## test the PostgreSQL, S3, cron, nginx and gunicorn recipes with paused lock holders (five minutes)
 	@scripts/deps --recipes
 	@tests/recipes/build
 	@for test in $(RECIPE_TESTS); do B=$(B) scripts/run-test $(B)/$$test.log $$test; done
 	@scripts/count-tests $(RECIPE_TESTS:%=$(B)/%.log)
 
-check-platforms: ## `make check` in a bare Debian 12 and 13, with gcc and clang, and on arm64 (needs root); PLATFORMS=arm64: some
+check-platforms: ## run `make check` on minimal Debian 12 and 13, with gcc and clang, and on arm64 (needs root); PLATFORMS=arm64 selects some
 	@tests/platforms/run $(PLATFORMS)
 
 check-fuzz: ## replay the corpus of every fuzz target, in the build of check-asan
@@ -389,7 +391,7 @@ FUZZ_PARSERS = $(filter-out hostile containers,$(FUZZ))
 FUZZ_SECONDS = $(shell echo '$(or $(TIME),10m)' | sed 's/h/*3600/; s/m/*60/; s/s//')
 
 fuzz: $(addprefix fuzz-,$(filter hostile containers,$(FUZZ))) $(if $(FUZZ_PARSERS),fuzz-parsers)
-fuzz: ## hostile requests, and each fuzz target with sanitizers (needs clang); TIME=10m each; FUZZ="h2 hostile": some
+fuzz: ## run the hostile request search, and each fuzz target with sanitizers (needs clang); TIME=10m each; FUZZ="h2 hostile" selects some
 
 fuzz-hostile: $(B)/tests/hostile/test_hostile
 	@$< $(or $(SEED),$$(date +%s)000) $$(($(FUZZ_SECONDS)))
@@ -412,7 +414,7 @@ fuzz-parsers: build-search-parsers
 			>$$found.log 2>&1 || { tail -n 60 $$found.log; exit 1; }; \
 		echo "$$f: $$(tail -n 1 $$found.log)"; done
 
-search: ## the simulator, fuzzers and hostile clients with new seeds (needs root); TIME=10m; SEARCHES="sim parsers": some
+search: ## run the simulator, fuzzers and hostile clients with new seeds (needs root); TIME=10m; SEARCHES="sim parsers" selects some
 	@scripts/search $$(($(FUZZ_SECONDS)))
 
 build-search-sim: $(SIM)
@@ -420,24 +422,24 @@ build-search-hostile: $(B)/tests/hostile/test_hostile
 build-search-containers: $(PROGRAMS)
 build-search-stress: $(PROGRAMS) $(B)/tests/e2e/faults/test_stress
 
-check-findings: ## the seeds that a search has found, from tests/findings.txt
+check-findings: ## replay the regression seeds in tests/findings.txt
 	+@grep -v '^#' tests/findings.txt | xargs -t -L 1 $(MAKE) -s
 	@echo "$$(grep -vc '^#' tests/findings.txt) passed, 0 failed"
 
-check-mutants: ## apply each mutant: do the tests detect it? MUTANT=A01: one
+check-mutants: ## check that the tests detect each mutant; MUTANT=A01 selects one
 	@MUTANT="$(MUTANT)" SAMPLE="$(SAMPLE)" scripts/check-mutants
 
-hazards: ## known bugs of such stores: which tests and mutants show each
+hazards: ## list the known bugs of replicated stores, with the tests and mutants that cover each
 	@scripts/hazards
 
-bench: ## pawl and etcd side by side; QUICK=1: three minutes; DATA=2G: also a large data set
+bench: ## benchmark pawl against etcd; QUICK=1 takes three minutes; DATA=2G adds a large data set
 	@tests/bench/run
 
-bench-faults: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## pawl and etcd under faults from mild to total: 20 minutes, as root; FAULTS=pause
+bench-faults: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## benchmark pawl and etcd under faults, from mild to total (20 minutes, needs root); FAULTS=pause selects some
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/faults/sweep.py $(FAULTS)
 
-bench-chart: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## measure and draw README's chart, docs/benchmarks.png: ten minutes, as root
+bench-chart: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## measure and draw the README's chart, docs/benchmarks.png (ten minutes, needs root)
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/chart.py
 

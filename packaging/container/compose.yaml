@@ -1,5 +1,5 @@
-# Three members on one machine, to try pawl. They have no TLS for clients and no users,
-# so their ports are published on loopback only.
+# Three members on one machine, for trying out pawl. They have no client TLS and no
+# authentication, so their ports are published on loopback only.
 #
 #     docker compose -f packaging/container/compose.yaml up --detach --wait
 name: pawl

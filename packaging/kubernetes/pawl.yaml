@@ -1,7 +1,7 @@
 # A pawl cluster of three members. docs/kubernetes.md has the two Secrets that it needs.
 # "make kubernetes-manifest" writes this file from the chart.
 ---
-# The drain of a node waits until the other voters are ready.
+# A node drain waits until the other voters are ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -19,7 +19,7 @@ spec:
       app.kubernetes.io/component: voter
 ---
 # A member needs this list only when it starts without data. It is not in the
-# template of the pods, so that a change of the members restarts no pod.
+# pod template, so that a membership change does not restart any pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -30,11 +30,11 @@ metadata:
     app.kubernetes.io/instance: "pawl"
 data:
   members: pawl-0=http://pawl-0.pawl-members.pawl.svc:2380,pawl-1=http://pawl-1.pawl-members.pawl.svc:2380,pawl-2=http://pawl-2.pawl-members.pawl.svc:2380
-  # Only the chart's hook reads these two: before a change, they have the old numbers.
+  # Only the chart's hook reads these two values, to learn the counts before a change.
   replicas: "3"
   readReplicas: "0"
 ---
-# Clients use this Service. It has the voters that are ready.
+# Clients use this Service. It routes to the voters that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -51,7 +51,7 @@ spec:
   ports:
     - {name: client, port: 2379}
 ---
-# This Service gives each member its name in DNS.
+# This Service gives each member its DNS name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -84,11 +84,11 @@ metadata:
 spec:
   replicas: 3
   serviceName: pawl-members
-  # No member is ready alone, so all must start together. Updates still go one by one.
+  # No member becomes ready alone, so all must start together. Updates are still sequential.
   podManagementPolicy: Parallel
-  # The next pod of an update stops when DNS no longer has the old address of this one.
+  # During an update, the next pod stops only after this pod's old address has expired from DNS.
   minReadySeconds: 40
-  # A rolling update does not look at the quorum: see "Upgrades" in docs/kubernetes.md.
+  # A rolling update does not check the quorum: see "Upgrades" in docs/kubernetes.md.
   updateStrategy: {type: OnDelete}
   selector:
     matchLabels:
@@ -161,7 +161,7 @@ spec:
             - --listen-metrics-urls=http://0.0.0.0:2381 # probes have no certificate
             - --cluster-secret-file=/etc/pawl/cluster/secret
             - --initial-cluster=$(MEMBERS)
-            - --initial-cluster-state=wait # only `pawld --init` creates a cluster
+            - --initial-cluster-state=wait # only `pawld --init` bootstraps a cluster
             - --cert-file=/etc/pawl/tls/tls.crt
             - --key-file=/etc/pawl/tls/tls.key
             - --trusted-ca-file=/etc/pawl/tls/ca.crt

@@ -1,15 +1,16 @@
-# The settings of the chart. docs/kubernetes.md is the guide.
-# In the names of objects, pawl stands for the name of the release.
+# Default values for the chart. See docs/kubernetes.md for the guide.
+# In the object names below, pawl stands for the release name.
 
 image:
   repository: pawl
-  tag: "" # the default is the version of the chart
+  tag: "" # defaults to the chart's version
   pullPolicy: IfNotPresent
   pullSecrets: [] # the names of Secrets
 
-# The number of members that vote. `helm upgrade` adds or removes members.
+# The number of voting members. `helm upgrade` adds or removes members.
 replicas: 3
-# The number of members that serve clients but do not vote. Their Service is pawl-replicas.
+# The number of read replicas, which serve clients but do not vote. Their Service is
+# pawl-replicas.
 readReplicas: 0
 
 # pawld derives its quota from the memory limit: see "Memory and disk" in the guide.
@@ -21,48 +22,51 @@ resources:
   limits:
     memory: 2Gi
 
-# The volume of each member. Kubernetes refuses a later change of these two values.
+# Each member's persistent volume. Kubernetes does not allow changing these two values later.
 storage:
   size: 10Gi
-  className: "" # the default is the default class of the cluster
+  className: "" # defaults to the cluster's default StorageClass
 
-# More flags for pawld, such as --auto-compaction-retention=24h.
+# Additional flags for pawld, such as --auto-compaction-retention=24h.
 extraArgs: []
 
-# With false, you create the Secrets: pawl-cluster, and those of the certificates.
+# If false, you must create the Secrets yourself: pawl-cluster, and the certificate Secrets.
 createSecrets: true
 
 tls:
-  # With true, clients use TLS and need a certificate. Members always encrypt their own traffic.
+  # If true, clients must use TLS with a client certificate (mTLS). Peer traffic is always
+  # encrypted.
   enabled: true
-  # An issuer of cert-manager, such as {kind: ClusterIssuer, name: my-ca}. Without one, the
-  # chart creates a CA, and renews the certificates at each upgrade.
+  # A cert-manager issuer, such as {kind: ClusterIssuer, name: my-ca}. Without one, the chart
+  # creates a CA, and renews the certificates at each upgrade.
   issuerRef: {}
-  # How long the certificates are valid that the chart signs itself.
+  # The validity, in days, of the certificates that the chart signs itself.
   days: 1825
-  # More host names for the certificate of the members.
+  # Additional host names for the members' certificate.
   extraHosts: []
   clusterDomain: cluster.local
 
-# Each user gets a certificate in the Secret pawl-user-NAME, and permissions for prefixes of
-# keys. The first user turns authentication on. The chart never takes a permission away.
+# RBAC users. Each one gets a client certificate in the Secret pawl-user-NAME, and permissions
+# on key prefixes. Adding the first user enables authentication. The chart never revokes a
+# permission.
 users: {}
 #  shop:
 #    readwrite: [/shop/]
 #    read: [/common/]
 
 backup:
-  # The name of an existing volume claim. If it is set, a CronJob saves backups there.
+  # The name of an existing PersistentVolumeClaim. If it is set, a CronJob saves backups there.
   claim: ""
   schedule: "17 2 * * *"
   keep: 7
 
 restore:
-  # A backup from which `helm install` creates the cluster. Upgrades and plain renders refuse it.
+  # A backup from which `helm install` restores the cluster. Upgrades and `helm template` reject
+  # this value.
   file: ""
-  # The volume claim that has the file. The default is backup.claim.
+  # The PersistentVolumeClaim that contains the file. Defaults to backup.claim.
   claim: ""
-  # More flags for the restore, such as --keep-revisions.
+  # Additional flags for the restore, such as --keep-revisions.
   extraArgs: []
 
 metrics:
@@ -74,15 +78,16 @@ metrics:
   # A ConfigMap with the label grafana_dashboard, for Grafana's sidecar.
   dashboard: false
 
-# How the pods of voters get new values: RollingUpdate, or OnDelete, with which you delete each
-# pod yourself. The default is RollingUpdate with Helm, and OnDelete in a plain render.
+# The update strategy for voter pods: RollingUpdate, or OnDelete, with which you delete each pod
+# yourself. Defaults to RollingUpdate when Helm installs or upgrades, and to OnDelete under
+# `helm template`.
 updateStrategy: ""
 
 # A pod is ready when the leader has found its new address. The other members may get the
 # old one from DNS for 30 s, and the next pod must not stop before that.
 minReadySeconds: 40
 
-# These apply to all pods, also to those of jobs.
+# These apply to all pods, including Job pods.
 podAnnotations: {}
 podLabels: {}
 nodeSelector: {}
@@ -97,5 +102,5 @@ podSecurityContext:
   seccompProfile:
     type: RuntimeDefault
 
-# This applies to the pods of members, which are also spread over nodes and zones.
+# This applies to member pods, which are also spread across nodes and zones.
 affinity: {}

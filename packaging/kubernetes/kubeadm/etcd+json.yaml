@@ -6,7 +6,7 @@
 - op: replace
   path: /spec/containers/0/command/0
   value: /usr/bin/pawld
-# Only root can read kubeadm's keys, and the image has another user.
+# Only root can read kubeadm's keys, and the image runs as a different user by default.
 - op: add
   path: /spec/containers/0/securityContext
   value:

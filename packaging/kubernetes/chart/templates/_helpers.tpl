@@ -1,9 +1,9 @@
-{{/* The name with which the names of all objects begin. */}}
+{{/* The prefix of all object names. */}}
 {{- define "pawl.name" -}}
 {{ .Release.Name }}{{ if not (contains "pawl" .Release.Name) }}-pawl{{ end }}
 {{- end }}
 
-{{/* The domain in which each member has the name of its pod. */}}
+{{/* The DNS domain under which each member is reachable by its pod name. */}}
 {{- define "pawl.domain" -}}
 {{ include "pawl.name" . }}-members.{{ .Release.Namespace }}.svc
 {{- end }}
@@ -23,7 +23,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 app.kubernetes.io/component: {{ last . }}
 {{- end }}
 
-{{/* The metadata of an object. The argument is (list $ END-OF-ITS-NAME). */}}
+{{/* The metadata of an object. The argument is (list $ NAME-SUFFIX). */}}
 {{- define "pawl.metadata" -}}
 name: {{ include "pawl.name" (first .) }}{{ last . }}
 namespace: {{ (first .).Release.Namespace | quote }}
@@ -31,13 +31,13 @@ labels:
   {{- include "pawl.labels" (first .) | nindent 2 }}
 {{- end }}
 
-{{/* "true" if Helm itself installs or upgrades, and empty in a plain render. In a plain render,
+{{/* "true" if Helm itself installs or upgrades, and empty under `helm template`, where
      `lookup` returns nothing, not even an empty list. */}}
 {{- define "pawl.isLive" -}}
 {{ if lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}true{{ end }}
 {{- end }}
 
-{{/* "true" for a `helm install` that finds no volume claim of an earlier release with its name. */}}
+{{/* "true" for a `helm install` that finds no PVC from an earlier release of the same name. */}}
 {{- define "pawl.isFirstInstall" -}}
 {{- $claims := lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}
 {{- $isFirst := and .Release.IsInstall $claims }}
@@ -49,7 +49,7 @@ labels:
 {{- if $isFirst }}true{{ end }}
 {{- end }}
 
-{{/* How the pods of voters are replaced. A rolling update begins with the last pod, even if the
+{{/* The update strategy for voter pods. A rolling update begins with the last pod, even if the
      quorum needs it. So it is the default only where statefulsets.yaml can check that first. */}}
 {{- define "pawl.updateStrategy" -}}
 {{ .Values.updateStrategy | default (ternary "OnDelete" "RollingUpdate" (empty (include "pawl.isLive" .))) }}
@@ -66,7 +66,7 @@ resources:
     storage: {{ .Values.storage.size }}
 {{- end }}
 
-{{/* The metadata of a hook. The argument is (list $ END-OF-ITS-NAME EVENTS). */}}
+{{/* The metadata of a hook. The argument is (list $ NAME-SUFFIX EVENTS). */}}
 {{- define "pawl.hook" -}}
 {{ include "pawl.metadata" (initial .) }}
 annotations:
@@ -74,7 +74,7 @@ annotations:
   helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 {{- end }}
 
-{{/* The beginning of a pod's template. The argument is (list $ COMPONENT). */}}
+{{/* The common part of a pod template. The argument is (list $ COMPONENT). */}}
 {{- define "pawl.pod" -}}
 {{- $values := (first .).Values -}}
 metadata:
@@ -118,7 +118,7 @@ securityContext:
     drop: [ALL]
 {{- end }}
 
-{{/* The template of a job's pod that runs commands of pawlctl as root, one after the other. The
+{{/* The pod template of a Job that runs pawlctl commands in sequence, as the user root. The
      image has no shell, so each command is a container, and all but the last are init
      containers. The argument is (list $ COMPONENT COMMANDS); a command is a list of words. */}}
 {{- define "pawl.commands" -}}
@@ -128,7 +128,7 @@ securityContext:
 {{- $isScale := eq (index . 1) "scale" }}
 {{- $commands := last . }}
 {{- $endpoints := list }}
-{{- /* Before the members change, any of the 9 possible voters may be the one that runs. */}}
+{{- /* Before the members change, any of the 9 possible voters may be the only one running. */}}
 {{- range until (ternary 9 (int $top.Values.replicas) $isScale) }}
 {{- $endpoints = append $endpoints (printf "%s://%s-%d.%s:2379" (include "pawl.scheme" $top) $name . (include "pawl.domain" $top)) }}
 {{- end }}

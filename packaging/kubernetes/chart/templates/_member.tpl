@@ -43,7 +43,7 @@
         - --cluster-secret-file=/etc/pawl/cluster/secret
         {{- if $isVoter }}
         - --initial-cluster=$(MEMBERS)
-        - --initial-cluster-state=wait # only `pawld --init` creates a cluster
+        - --initial-cluster-state=wait # only `pawld --init` bootstraps a cluster
         {{- else }}
         - --initial-cluster=$(MEMBERS),$(PAWL_NAME)=$(PAWL_INITIAL_ADVERTISE_PEER_URLS)
         - --initial-cluster-state=existing

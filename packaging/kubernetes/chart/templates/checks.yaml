@@ -1,4 +1,4 @@
-{{- /* The rules for values that values.schema.json cannot explain. This file creates no object. */}}
+{{- /* Validation for which values.schema.json cannot give a useful error. Creates no objects. */}}
 {{- $name := include "pawl.name" . }}
 {{- $voters := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if gt (len $name) 36 }}

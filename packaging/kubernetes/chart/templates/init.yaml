@@ -1,6 +1,6 @@
-{{- /* These hooks create the cluster. The job leaves the request for an empty cluster, or the
-       restored data, on the volume of the first voter. No other object has a trace of it, so
-       neither a rollback nor a new volume repeats it. */}}
+{{- /* These hooks bootstrap the cluster. The Job writes the bootstrap request, or the restored
+       data, to the first voter's volume. No other object records it, so neither a rollback
+       nor a new volume can trigger a second bootstrap. */}}
 {{- if include "pawl.isFirstInstall" . }}
 {{- $first := print (include "pawl.name" .) "-0" }}
 apiVersion: v1
@@ -27,7 +27,8 @@ spec:
   template:
     {{- include "pawl.pod" (list . "init") | nindent 4 }}
       restartPolicy: Never
-      # This pod may decide where the volume is, so it has the affinity and resources of a member.
+      # This pod may determine where the volume is provisioned, so it has the affinity and
+      # resources of a member.
       affinity: {{ toJson .Values.affinity }}
       containers:
         - name: pawld

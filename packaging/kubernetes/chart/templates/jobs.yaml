@@ -1,4 +1,4 @@
-{{- /* Each command of these jobs is idempotent, so a job that fails simply begins again. */}}
+{{- /* Each command of these jobs is idempotent, so a failed job can simply be retried. */}}
 {{- $name := include "pawl.name" . }}
 {{- $urls := printf "--peer-urls=http://%s%%s-{}.%s:2380" $name (include "pawl.domain" .) }}
 {{- $voters := list "member" "scale" (toString .Values.replicas) (printf $urls "") }}
@@ -15,7 +15,7 @@
 {{- end }}
 {{- range $event, $commands := $hooks }}
 ---
-# The members change before the pods do: a voter must be removed while it still counts for
+# The membership changes before the pods do: a voter must be removed while it still counts for
 # the quorum, and a new pod becomes ready only after its member was added.
 apiVersion: batch/v1
 kind: Job
@@ -36,7 +36,8 @@ spec:
 {{- $pod := include "pawl.commands" (list . "add-members" $additions) }}
 ---
 # This job adds the read replicas of a new cluster, and after a restore the other voters. A hook
-# would run only after their pods are ready. A job cannot be changed, so its name depends on its pod.
+# would run only after their pods are ready. A Job is immutable, so its name is derived from its
+# pod template.
 apiVersion: batch/v1
 kind: Job
 metadata:
@@ -49,7 +50,7 @@ spec:
 {{- if .Values.users }}
 {{- $words := concat (list "user" "provision" "root") (keys .Values.users | sortAlpha) }}
 {{- range $user, $permissions := .Values.users }}
-{{- /* A role has one permission for a prefix, so one that is in two lists gets readwrite. */}}
+{{- /* A role has one permission per prefix, so a prefix that is in two lists gets readwrite. */}}
 {{- $grants := dict }}
 {{- range $access, $prefixes := $permissions }}
 {{- range uniq $prefixes }}{{ $_ := set $grants . (ternary "readwrite" $access (hasKey $grants .)) }}{{ end }}
@@ -82,7 +83,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 2
-      # A job that hangs would prevent all later ones.
+      # A job that hangs would block all later ones.
       activeDeadlineSeconds: 21600
       template:
         {{- $save := list "snapshot" "save" "/backups" (printf "--keep=%d" (int .Values.backup.keep)) }}

@@ -4,13 +4,13 @@
 {{- $members = append $members (printf "%s-%d=http://%s-%d.%s:2380" $name . $name . (include "pawl.domain" $)) }}
 {{- end -}}
 # A member needs this list only when it starts without data. It is not in the
-# template of the pods, so that a change of the members restarts no pod.
+# pod template, so that a membership change does not restart any pod.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   {{- include "pawl.metadata" (list . "-members") | nindent 2 }}
 data:
   members: {{ join "," $members }}
-  # Only the chart's hook reads these two: before a change, they have the old numbers.
+  # Only the chart's hook reads these two values, to learn the counts before a change.
   replicas: {{ quote .Values.replicas }}
   readReplicas: {{ quote .Values.readReplicas }}

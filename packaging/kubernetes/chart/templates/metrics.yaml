@@ -22,7 +22,7 @@ spec:
 
 {{- if .Values.metrics.rules }}
 {{- $rules := .Files.Get "files/alerts.yml" | replace `job="pawl"` (printf "job=%q" $job) }}
-{{- /* The rule for the quorum counts members, and must not count read replicas. */}}
+{{- /* The quorum alert counts members, and must not count read replicas. */}}
 {{- $rules = replace "count by (job) (up{" `count by (job) (up{component="voter",` $rules }}
 ---
 apiVersion: monitoring.coreos.com/v1

@@ -4,7 +4,7 @@
 {{- if .Values.createSecrets }}
 {{- $old := lookup "v1" "Secret" $namespace (printf "%s-cluster" $name) }}
 ---
-# Members recognise each other by this secret.
+# Members authenticate each other with this secret.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -24,7 +24,7 @@ data:
 {{- $host := printf "%s.%s.svc" . $namespace }}
 {{- $hosts = concat $hosts (list $host (printf "%s.%s" $host $.Values.tls.clusterDomain)) }}
 {{- end }}
-{{- /* The common name of the members has a dot, so it is not the name of one of the users. */}}
+{{- /* The members' common name contains a dot, so it cannot collide with a user name. */}}
 {{- $certificates := list (dict "end" "-tls" "name" "pawl.member" "hosts" $hosts) }}
 {{- range append (keys .Values.users | sortAlpha) "root" }}
 {{- $certificates = append $certificates (dict "end" (printf "-user-%s" .) "name" . "hosts" list) }}
@@ -37,7 +37,7 @@ apiVersion: cert-manager.io/v1
 kind: Certificate
 metadata:
   {{- include "pawl.metadata" (list $ .end) | nindent 2 }}
-  annotations: {argocd.argoproj.io/sync-wave: "-2"} # before the hook that scales
+  annotations: {argocd.argoproj.io/sync-wave: "-2"} # before the scaling hook
 spec:
   secretName: {{ $name }}{{ .end }}
   issuerRef: {{ toJson $.Values.tls.issuerRef }}
@@ -47,7 +47,7 @@ spec:
   {{- end }}
   usages: [digital signature, {{ if .hosts }}server auth{{ else }}client auth{{ end }}]
   privateKey: {algorithm: ECDSA}
-  # The alert PawlCertificateExpiresSoon fires 30 days before the end.
+  # The alert PawlCertificateExpiresSoon fires 30 days before expiry.
   duration: 2160h
   renewBefore: 1080h
 {{- end }}
@@ -72,7 +72,7 @@ data:
   tls.crt: {{ b64enc $ca.Cert }}
   tls.key: {{ b64enc $ca.Key }}
 {{- range $certificates }}
-{{- /* A certificate keeps its key, so that a program may read the two files at different times. */}}
+{{- /* A renewed certificate keeps its key, so that a program may read the two files at different times. */}}
 {{- $old := lookup "v1" "Secret" $namespace (print $name .end) }}
 {{- $key := dig "data" "tls.key" (genPrivateKey "ecdsa" | b64enc) $old | b64dec }}
 {{- $new := genSignedCertWithKey .name nil .hosts (int $.Values.tls.days) $ca $key }}

@@ -1,4 +1,4 @@
-# Clients use this Service. It has the voters that are ready.
+# Clients use this Service. It routes to the voters that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -10,7 +10,7 @@ spec:
     - {name: client, port: 2379}
 {{- if .Values.readReplicas }}
 ---
-# This Service has the read replicas that are ready.
+# This Service routes to the read replicas that are ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -22,7 +22,7 @@ spec:
     - {name: client, port: 2379}
 {{- end }}
 ---
-# This Service gives each member its name in DNS.
+# This Service gives each member its DNS name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -39,7 +39,7 @@ spec:
     - {name: peer, port: 2380}
     - {name: metrics, port: 2381}
 ---
-# The drain of a node waits until the other voters are ready.
+# A node drain waits until the other voters are ready.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -2,9 +2,10 @@
 {{- $strategy := include "pawl.updateStrategy" . }}
 {{- $hash := print $strategy (include "pawl.member" (list . "voter")) | sha256sum | trunc 16 }}
 
-{{- /* A rolling update stops the last voter first, and each other one only when all later ones are
-       ready. So it keeps the quorum if the voters before the last one are a quorum now. One or
-       two voters can never spare one, so it is enough that all run. */}}
+{{- /* A rolling update stops the last voter first, and each remaining one only when all later
+       ones are ready. It therefore keeps the quorum if the voters before the last one form a
+       quorum now. A cluster of one or two voters cannot tolerate a failure anyway, so it is
+       enough that all of them are running. */}}
 {{- with and (eq $strategy "RollingUpdate") (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
 {{- $count := min .spec.replicas $.Values.replicas }}
 {{- $needed := min (add1 (div $count 2)) (sub $count 1) }}
@@ -39,15 +40,15 @@ metadata:
 spec:
   replicas: {{ $count }}
   serviceName: {{ $name }}-members
-  # No member is ready alone, so all must start together. Updates still go one by one.
+  # No member becomes ready alone, so all must start together. Updates are still sequential.
   podManagementPolicy: Parallel
-  # The next pod of an update stops when DNS no longer has the old address of this one.
+  # During an update, the next pod stops only after this pod's old address has expired from DNS.
   minReadySeconds: {{ $.Values.minReadySeconds }}
   {{- if $isVoter }}
-  # A rolling update does not look at the quorum: see "Upgrades" in docs/kubernetes.md.
+  # A rolling update does not check the quorum: see "Upgrades" in docs/kubernetes.md.
   updateStrategy: {type: {{ $strategy }}}
   {{- else }}
-  # The voters have all data. Their own claims stay, or a `kubectl scale` could delete it.
+  # The voters have all the data. Their PVCs are retained, or `kubectl scale` could delete it.
   persistentVolumeClaimRetentionPolicy: {whenScaled: Delete, whenDeleted: Delete}
   {{- end }}
   selector:
