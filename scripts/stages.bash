@@ -85,7 +85,7 @@ print_failures() {
         case $result in
         FAILED)
             printf '\n%s has failed; from %s:\n' "$name" "$log"
-            grep -aE ':[FE]:|: error:|FAILED|GREEN|^SUMMARY: ' "$log" | tail -n 20 || true
+            grep -aE ':[FE]:|: error:|FAILED|SURVIVED|^SUMMARY: ' "$log" | tail -n 20 || true
             echo ...
             tail -n 8 "$log"
             ;;
