@@ -351,7 +351,7 @@ bench-sdk: $(PROGRAMS) $(PAWL_SO) ## compare each library's speed and failover t
 check-ui: $(PROGRAMS) ## test the web UI in a browser (one minute)
 	@B=$(B) tests/ui/run
 
-picture: $(PROGRAMS) ## retake docs/web-ui.png, the README's screenshot of the web UI
+screenshot: $(PROGRAMS) ## retake docs/web-ui.png, the README's screenshot of the web UI
 	@B=$(B) tests/ui/run --picture docs/web-ui.png
 
 check-kubernetes: $(PROGRAMS) ## test the Helm chart under a real kubelet, kubeadm, and several clusters (15 minutes, needs root)
@@ -448,6 +448,6 @@ bench-chart: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## measure 
 	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
-	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards picture replay-fuzz \
+	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
 	check-findings search test-programs unit-programs \
 	$(addprefix build-search-,containers differential hostile parsers sim stress)
