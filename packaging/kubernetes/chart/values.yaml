@@ -61,8 +61,8 @@ backup:
   keep: 7
 
 restore:
-  # A backup from which `helm install` restores the cluster. Upgrades and `helm template` reject
-  # this value.
+  # A backup from which `helm install` restores the cluster. Upgrades and a plain `helm
+  # template` reject this value.
   file: ""
   # The PersistentVolumeClaim that contains the file. Defaults to backup.claim.
   claim: ""
@@ -79,8 +79,8 @@ metrics:
   dashboard: false
 
 # The update strategy for voter pods: RollingUpdate, or OnDelete, with which you delete each pod
-# yourself. Defaults to RollingUpdate when Helm installs or upgrades, and to OnDelete under
-# `helm template`.
+# yourself. Defaults to RollingUpdate when Helm installs or upgrades, and to OnDelete under a
+# plain `helm template`.
 updateStrategy: ""
 
 # A pod is ready when the leader has found its new address. The other members may get the

@@ -31,7 +31,7 @@ labels:
   {{- include "pawl.labels" (first .) | nindent 2 }}
 {{- end }}
 
-{{/* "true" if Helm itself installs or upgrades, and empty under `helm template`, where
+{{/* "true" if Helm itself installs or upgrades, and empty under a plain `helm template`, where
      `lookup` returns nothing, not even an empty list. */}}
 {{- define "pawl.isLive" -}}
 {{ if lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" }}true{{ end }}

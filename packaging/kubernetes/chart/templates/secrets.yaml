@@ -72,7 +72,7 @@ data:
   tls.crt: {{ b64enc $ca.Cert }}
   tls.key: {{ b64enc $ca.Key }}
 {{- range $certificates }}
-{{- /* A renewed certificate keeps its key, so that a program may read the two files at different times. */}}
+{{- /* A renewed certificate keeps its key, so a program may read the two files at different times. */}}
 {{- $old := lookup "v1" "Secret" $namespace (print $name .end) }}
 {{- $key := dig "data" "tls.key" (genPrivateKey "ecdsa" | b64enc) $old | b64dec }}
 {{- $new := genSignedCertWithKey .name nil .hosts (int $.Values.tls.days) $ca $key }}
