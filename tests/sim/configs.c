@@ -130,7 +130,7 @@ bool seen_config_is(const struct seen_config *c,
     return true;
 }
 
-/* ---- from one to the next ------------------------------------------------ */
+/* ---- transitions between configurations ---------------------------------- */
 
 static uint64_t leaving(const struct seen_config *c)
 {
@@ -165,7 +165,7 @@ static const char *check_step(const struct seen_config *from,
                : NULL;
 }
 
-/* ---- all of them --------------------------------------------------------- */
+/* ---- the set of all configurations --------------------------------------- */
 
 const struct seen_config *configs_at(const struct configs *c,
                                      const struct history *h, raft_index upto)

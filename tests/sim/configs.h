@@ -2,7 +2,7 @@
  * configs.h - the configurations of the cluster, computed a second time: from
  * the entries in the logs, without the core's own code (raft/config.c).
  *
- * Each configuration entry is noted once, with the log that it ends. A log's
+ * Each configuration entry is recorded once, with the log that it ends. A log's
  * configuration is the newest one that it holds (4.1).
  */
 #ifndef TESTS_SIM_CONFIGS_H
@@ -28,7 +28,7 @@ void configs_release(struct configs *c);
 
 /*
  * Record the configuration in e, the entry at h->last. Returns NULL if it may
- * follow the previous configuration of h, and otherwise a text that says why
+ * follow the previous configuration of h, and otherwise a message that says why
  * not.
  */
 const char *configs_record(struct configs *c, const struct history *h,

@@ -14,8 +14,8 @@
 struct raft_message;
 
 enum event_kind {
-    EVENT_TICK,           /* a member's clock */
-    EVENT_MESSAGE,        /* arrives at a member */
+    EVENT_TICK,           /* a member's clock ticks */
+    EVENT_MESSAGE,        /* it arrives at a member */
     EVENT_DISK,           /* a member's disk work is done */
     EVENT_REQUEST,        /* a client's operation arrives at a member */
     EVENT_START,          /* a member's process starts */
@@ -25,9 +25,9 @@ enum event_kind {
     EVENT_TARGETED_FAULT, /* at a new leader, a candidate, ... */
     EVENT_HEAL,           /* all partitions end */
     /* For the target `core` only: */
-    EVENT_RESUME,          /* a member goes on where it was stopped */
+    EVENT_RESUME,          /* a paused member resumes */
     EVENT_SAVED,           /* a member's state is on its disk */
-    EVENT_SNAPSHOT,        /* arrives at a member */
+    EVENT_SNAPSHOT,        /* it arrives at a member */
     EVENT_SENT,            /* the result of a snapshot reaches its sender */
     EVENT_INSTALLED,       /* a member's state is replaced, or could not be */
     EVENT_CONNECTION_LOST, /* a member's connection to another broke */
@@ -35,14 +35,14 @@ enum event_kind {
     /* For whole nodes only: */
     EVENT_ITERATION, /* a member's event loop runs once */
     EVENT_THREAD,    /* a member's worker thread is done */
-    EVENT_TIMER,     /* of a member's event loop */
+    EVENT_TIMER,     /* a timer of a member's loop fires */
     EVENT_CALL,      /* something arrives on a connection of members */
-    EVENT_ANSWER,    /* reaches a client */
+    EVENT_ANSWER,    /* a response reaches a client */
     EVENT_KEEPALIVE, /* a client renews its lease */
     EVENT_WATCH,     /* a client that watches reads, or does something else */
-    EVENT_WATCH_REQUEST, /* of such a client, arrives at a member */
+    EVENT_WATCH_REQUEST, /* its request arrives at a member */
     EVENT_SUBSCRIPTION,  /* a client reads from Lock/Subscribe, or times out */
-    EVENT_SUBSCRIBE_REQUEST, /* of such a client, arrives at a member */
+    EVENT_SUBSCRIBE_REQUEST, /* its request arrives at a member */
     EVENT_SCRUB,             /* a member reads a few rows again */
     EVENT_ISOLATE,           /* isolate a member during a leadership transfer */
     EVENT_PINGS_FAIL,        /* the connections of a frozen machine break */
@@ -56,7 +56,7 @@ struct event {
     uint64_t at_us;
     uint64_t number; /* set by events_put() */
     enum event_kind kind;
-    unsigned target; /* place of the member or client */
+    unsigned target; /* slot of the member or client */
     uint64_t life;   /* only for this start of the member; 0: any */
     uint64_t value, attempt;
     struct raft_message *message; /* owned by the event */

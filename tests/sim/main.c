@@ -6,10 +6,10 @@
  *
  * Targets: the Raft core with its log store (core_cluster.h), whole nodes with
  * clients that use leases and locks (cluster.h), or machines with an operator
- * who recovers clusters (scenario.h); all: in turns. It stops at the first run
- * that violates an invariant, prints the command that repeats it, and otherwise
- * ends when the time is over. With N jobs, N processes share the seeds. --trace
- * shows every step of a run.
+ * who recovers clusters (scenario.h); "all" runs them round-robin. It stops at
+ * the first run that violates an invariant, prints the command that repeats it,
+ * and otherwise ends when the time is over. With N jobs, N processes share the
+ * seeds. --trace shows every step of a run.
  *
  * A run keeps no trace. If it fails it is repeated with one, and must fail
  * again.
@@ -67,7 +67,7 @@ struct shared {
 
 static struct shared *shared;
 
-/* The run under way, for the handler of fatal signals. */
+/* The run in progress, for the handler of fatal signals. */
 static struct {
     enum target target;
     const struct run_options *options;
@@ -731,7 +731,7 @@ int main(int argc, char **argv)
     struct series s = {
         .target = ALL,
         /*
-         * Seeds count up from here, so two programs get ranges that are far
+         * Seeds count up from here, so two invocations get ranges that are far
          * apart.
          */
         .seed = (uint64_t)time(NULL) << 32 ^ (uint64_t)getpid() << 20,

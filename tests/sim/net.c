@@ -172,7 +172,7 @@ void net_shape(struct net *net, enum net_graph graph, const unsigned *list,
     }
 }
 
-/* Two sides, each member on one of them by chance. */
+/* Split the network in two, with each member on a random side. */
 static void cut_in_two(struct net *net, bool one_way)
 {
     uint64_t side = rng_next(&net->rng);
@@ -213,7 +213,7 @@ static void partition_links(struct net *net, bool one_way)
     }
 }
 
-/* One of the named graphs, of members in any order. */
+/* Apply one of the named graphs to the members, in a random order. */
 static void cut_to_graph(struct net *net)
 {
     unsigned list[NODES_MAX] = {0};

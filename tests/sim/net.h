@@ -1,7 +1,7 @@
 /*
  * net.h - the simulated network: messages are lost, duplicated, delayed and
- * reordered. Links are partitioned in one direction or both, or clogged: then
- * messages arrive when that is over.
+ * reordered. Links are partitioned in one direction or both, or clogged, which
+ * delays their messages until the clog ends.
  */
 #ifndef TESTS_SIM_NET_H
 #define TESTS_SIM_NET_H
@@ -10,10 +10,10 @@
 #include "raft/raft.h"
 #include "tests/sim/events.h"
 
-#define NODES_MAX 12 /* the number of places */
+#define NODES_MAX 12 /* the number of machine slots */
 #define IDS_MAX 60   /* the number of member ids, from 1 */
 
-/* Chances in a million messages; times in microseconds. */
+/* Probabilities are per million messages, and times are in microseconds. */
 struct net_quality {
     uint32_t loss, duplication, detour; /* a detour: delayed much longer */
     uint64_t delay_min_us, delay_max_us, detour_max_us;
@@ -23,7 +23,7 @@ struct net {
     struct rng rng;
     unsigned n_nodes;
     struct net_quality quality;
-    bool blocked[NODES_MAX][NODES_MAX]; /* [from][to], places */
+    bool blocked[NODES_MAX][NODES_MAX]; /* [from][to], by slot */
     uint64_t clogged_until_us[NODES_MAX][NODES_MAX];
     uint64_t n_sent, n_lost, n_duplicated;
 };
@@ -35,13 +35,13 @@ const char *message_name(enum raft_message_type type);
 
 void net_init(struct net *net, uint64_t seed, unsigned n_nodes,
               const struct net_quality *quality);
-/* Member ids are places + 1. */
+/* Member ids are slots + 1. */
 void net_send(struct net *net, struct events *events,
               const struct raft_message *m);
 /* Would a message arriving now get through? */
 bool net_delivers(const struct net *net, const struct raft_message *m);
 void net_heal(struct net *net);
-/* Block all links from and to the member at this place. */
+/* Block all links from and to the member in this slot. */
 void net_isolate(struct net *net, unsigned slot);
 /*
  * Clog the links from or to this member, or those between it and one other
@@ -51,7 +51,7 @@ void net_clog(struct net *net, unsigned slot, uint64_t until_us);
 
 /*
  * The graphs of links that are known to keep clusters without a leader, though
- * one member sees a quorum (A13), for the members in list, by place.
+ * one member sees a quorum (A13), for the members in list, by slot.
  */
 enum net_graph {
     NET_HUB,         /* "quorum loss": all reach list[0] and no other member */

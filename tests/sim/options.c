@@ -203,7 +203,7 @@ static void draw_clients(struct run_options *o, struct rng *g)
 }
 
 /*
- * Some runs are about old leaders: they are isolated again and again just when
+ * Some runs focus on deposed leaders: they are repeatedly isolated just when
  * another member takes over, and clients read from them.
  */
 static void draw_deposed_leaders(struct run_options *o, struct rng *g)
@@ -296,7 +296,10 @@ void options_draw(struct run_options *o, uint64_t seed)
     outlast_disk(o);
 }
 
-/* What both targets have in common, for ticks of 10 ms. */
+/*
+ * Draw the options that the targets `core` and `node` share, for ticks of 10
+ * ms.
+ */
 static void draw_common(struct run_options *o, uint64_t seed)
 {
     struct rng g;
@@ -422,8 +425,10 @@ static void draw_stalls(struct run_options *o, struct rng *g)
     o->disk_stall_elections = elections;
 }
 
-/* Limits of members, in a few runs. Members report them each second, so the
- * ticks must be shorter than that. */
+/*
+ * Draw member limits, for a few runs. Members report them each second, so the
+ * ticks must be shorter than that.
+ */
 static void draw_limits(struct run_options *o)
 {
     struct rng g;
@@ -442,7 +447,7 @@ static void draw_limits(struct run_options *o)
     }
 }
 
-/* Every third seed has a cache for no value, or for a few. */
+/* Every third seed has a cache that holds no value, or only a few. */
 static void draw_cache(struct run_options *o)
 {
     struct rng g;
@@ -465,7 +470,7 @@ static void keep_only_outages(struct run_options *o)
 
 /*
  * An outage lasts long, so each kind occurs in only a quarter of the runs. The
- * rules for lost disks assume that the news of a loss is not delayed for long.
+ * rules for lost disks assume that a loss is detected soon.
  */
 static void draw_outages(struct run_options *o)
 {
@@ -495,7 +500,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     o->tick_us = between(&g, 1, 5) * 10000;
     o->length_us = between(&g, 5, 40) * 1000000;
     o->net.loss = rng_below(&g, 2) ? 0 : (uint32_t)between(&g, 0, 300000);
-    /* Pawld always has both. */
+    /* pawld always uses both pre-vote and check quorum. */
     o->no_pre_vote = o->no_check_quorum = false;
     o->wal_pages = (unsigned)between(&g, 16, 200);
     o->stops = weight(&g);

@@ -1,7 +1,7 @@
 /*
  * options.h - the options of a run. All are drawn from the seed. Each run
  * leaves out most kinds of faults and has many of the others, which finds more
- * than a little of everything ("swarm testing").
+ * bugs than a few faults of every kind ("swarm testing").
  */
 #ifndef TESTS_SIM_OPTIONS_H
 #define TESTS_SIM_OPTIONS_H
@@ -16,8 +16,10 @@
 struct run_options {
     uint64_t seed;
     unsigned n_nodes, n_clients;
-    unsigned n_slots;   /* core: members at first and all that may join */
-    uint64_t length_us; /* with faults; then they stop and it must recover */
+    /* For `core`, the number of initial members plus all that may join. */
+    unsigned n_slots;
+    /* Duration of the faults, after which the cluster must recover. */
+    uint64_t length_us;
     uint64_t tick_us;
     /* The time of day of all machines when the run begins, in seconds since
      * 1970. 0: a machine has only its monotonic clock. */
@@ -31,11 +33,14 @@ struct run_options {
     unsigned wal_pages;
     uint64_t disk_min_us, disk_max_us, disk_stall_max_us;
     uint32_t disk_stall; /* chance in a million writes */
-    uint64_t think_us;   /* of a client between operations, at most */
+    uint64_t think_us;   /* a client's longest delay between operations */
     uint64_t client_timeout_us;
     unsigned write_percent;
     size_t data_size_max;
-    size_t cache_bytes; /* for long values; 0: the default, which has all */
+    /*
+     * The cache for long values; 0 selects the default, which holds them all.
+     */
+    size_t cache_bytes;
     raft_index compact_every; /* entries; 0: never */
     uint64_t fault_every_us;  /* 0: none */
     /*
@@ -49,12 +54,13 @@ struct run_options {
      * A tenth of an election timeout: the unit of pauses, faults and timeouts.
      */
     uint64_t time_unit_us;
-    uint64_t slowdown;        /* whole nodes: slower than most by this factor */
+    /* For whole nodes, the factor by which timeouts are extended. */
+    uint64_t slowdown;
     uint64_t drift_permille;  /* how far members' clocks are apart */
     uint64_t uptime_ticks;    /* the uptime of a process at its start */
-    uint64_t change_every_us; /* of the members; 0: never */
+    uint64_t change_every_us; /* membership changes; 0: never */
     bool compacts_early; /* without regard to followers that need the entries */
-    raft_index keep_entries;  /* entries that are kept all the same */
+    raft_index keep_entries;  /* entries that are kept anyway */
     uint64_t snapshot_max_us; /* the longest transfer of a snapshot */
     uint32_t snapshot_loss, snapshot_duplication, install_failure,
         install_crash; /* chances in a million */
@@ -63,7 +69,7 @@ struct run_options {
      * clock.
      */
     uint32_t pause_between;
-    bool lazy_clocks;   /* members look at their clocks only when it matters */
+    bool lazy_clocks;   /* members read their clocks only when it matters */
     bool batches_input; /* members handle all waiting input at once */
     unsigned clogs, connection_losses;
     unsigned candidate_pause_percent; /* of candidates, paused for a moment */
@@ -88,14 +94,16 @@ struct run_options {
         divergences;      /* damage */
     uint32_t start_crash; /* chance in a million that a start is interrupted */
     /*
-     * The chance in a million that a member gets a fault soon after a response.
+     * The chance in a million that a fault hits a member soon after a response.
      */
     uint32_t response_fault_chance;
     uint32_t stream_break; /* chance in a million forwarded items */
     unsigned request_timeout_ms;
     /* See system/dial.h. */
-    uint64_t round_trip_us;  /* between members, at most; 0: they are near */
-    uint64_t lookup_us;      /* of each host name; 0: addresses are numeric */
+    /* The longest round trip between members; 0 for a local network. */
+    uint64_t round_trip_us;
+    /* The duration of a DNS lookup; 0 if addresses are numeric. */
+    uint64_t lookup_us;
     uint32_t lookup_failure; /* chance in a million */
     size_t log_keep_entries;
     unsigned state_wal_pages; /* a small WAL is checkpointed often */
@@ -110,20 +118,21 @@ struct run_options {
     uint32_t install_fault_chance;
     size_t fragment_bytes;    /* of events in one response of a watch */
     uint64_t volume_bytes;    /* of each member, see volumes.h; 0: no limit */
-    unsigned ballast_percent; /* of the faults, at which a volume is filled */
+    unsigned ballast_percent; /* the share of fault events that fill a volume */
     unsigned bulk_keys;
     size_t bulk_key_bytes, bulk_value_bytes; /* at most */
     int64_t ttl_max_s;
-    unsigned n_keys, n_locks;     /* few collide often */
+    unsigned n_keys, n_locks;     /* small numbers cause contention */
     unsigned lock_client_percent; /* more than usual, so that queues are long */
     bool attacks_queues; /* clients write the keys of lock queues themselves */
     bool compacts_history;    /* clients compact the history */
     unsigned compact_keep_ms; /* automatic compaction; 0: never */
     bool has_limits;          /* see node/limits.h; the lowest quotas, or 0: */
     uint64_t memory_quota_bytes, backend_quota_bytes;
-    bool has_slow_minority;   /* and no other fault; see node/minority.h */
-    bool has_priorities;      /* each start draws a --leader-priority */
-    unsigned upgrade_percent; /* of the starts that are of the next release */
+    bool has_slow_minority; /* and no other fault; see node/minority.h */
+    bool has_priorities;    /* each start draws a --leader-priority */
+    /* The share of starts that run the next release. */
+    unsigned upgrade_percent;
 };
 
 void options_draw(struct run_options *o, uint64_t seed);

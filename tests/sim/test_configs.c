@@ -384,7 +384,7 @@ TEST(stale_read_is_detected)
 
     group_init(&g);
     write = oracle_begin(&g.o, true);
-    read = oracle_begin(&g.o, false); /* beside the write: may miss it */
+    read = oracle_begin(&g.o, false); /* concurrent: may miss the write */
     oracle_answer(&g.o, write, 1);
     oracle_answer(&g.o, read, 0);
     ck_assert(!g.o.failed);

@@ -347,8 +347,10 @@ TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
         {&sum.distant_connections, 20},
     };
 
-    /* Each change of the code gives other runs, so the sample has no fixed
-     * size. */
+    /*
+     * Each change of the code produces different runs, so the sample has no
+     * fixed size.
+     */
     for (uint64_t seed = 100;
          seed < 400 && !has_stats(wanted, sizeof wanted / sizeof wanted[0]);
          seed++) {

@@ -1,5 +1,5 @@
 /*
- * trace.c - the lines of a run.
+ * trace.c - the event trace of a run.
  */
 #include "tests/sim/trace.h"
 

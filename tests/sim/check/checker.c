@@ -22,7 +22,7 @@ struct moment {
 };
 
 struct memory {
-    uint64_t *hashes; /* 0: free */
+    uint64_t *hashes; /* 0: unused bucket */
     size_t n, capacity;
 };
 

@@ -19,10 +19,10 @@
 
 /* Values are numbers, 0 is "no such key". */
 struct check_op {
-    uint64_t begin, end; /* CHECK_OPEN: no answer came */
+    uint64_t begin, end; /* CHECK_OPEN: no response arrived */
     bool sees;           /* the response has the previous value */
     uint64_t seen;
-    bool writes; /* it sets value; 0: deletes */
+    bool writes; /* it sets `value`; the value 0 is a delete */
     uint64_t value;
 };
 

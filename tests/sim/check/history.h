@@ -1,7 +1,7 @@
 /*
- * history.h - what a log holds, as the oracles remember it: for each index the
- * term, and a hash of the whole log up to there. Two logs with the same hash
- * at an index are equal up to that index. Compaction does not shorten it.
+ * history.h - the oracles' record of a Raft log: for each index the term, and a
+ * hash of the whole log up to there. Two logs with the same hash at an index
+ * are equal up to that index. Compaction does not shorten it.
  */
 #ifndef TESTS_SIM_HISTORY_H
 #define TESTS_SIM_HISTORY_H
@@ -11,11 +11,12 @@
 struct history_entry {
     raft_term term;
     uint64_t prefix; /* hash of all entries up to this one */
-    uint64_t bytes;  /* of their data */
+    uint64_t bytes;  /* total data size up to this entry */
 };
 
 struct history {
-    struct history_entry *entries; /* [0, last]; [0] is before the log */
+    /* Indexed from 0 to last; element 0 precedes the first entry. */
+    struct history_entry *entries;
     size_t capacity;
     raft_index last;
     struct raft_hard_state hard_state;

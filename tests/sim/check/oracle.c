@@ -11,7 +11,7 @@
 #include "raft/base.h"
 
 struct known {
-    raft_index index; /* 0: free */
+    raft_index index; /* 0: unused bucket */
     struct history_entry entry;
 };
 
@@ -20,7 +20,7 @@ void oracle_init(struct oracle *o, unsigned n_nodes)
     *o = (struct oracle){.n_nodes = n_nodes};
     o->raft_spec = validate_raft_new(o);
     history_init(&o->committed);
-    o->n_operations = 1; /* number 0 is none */
+    o->n_operations = 1; /* number 0 is not used */
     o->operations_capacity = 64;
     o->operations =
         raft_mem_alloc(o->operations_capacity, sizeof *o->operations);
@@ -385,7 +385,7 @@ void oracle_sends(struct oracle *o, const struct raft_message *m,
         check_vote_request(o, m, durable);
     }
     if (m->type == RAFT_PRE_VOTE || m->type == RAFT_PRE_VOTE_RESPONSE) {
-        return; /* of a term without a vote or leader */
+        return; /* a pre-vote's term is not stored */
     }
     if (m->term > hs->term) {
         oracle_fail(o,

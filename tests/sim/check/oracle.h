@@ -1,6 +1,7 @@
 /*
  * oracle.h - the invariants of every run. The simulator reports each step of
- * the members; an oracle fails if a step violates an invariant.
+ * the members; an oracle, which is a check against the expected behaviour,
+ * fails if a step violates an invariant.
  *
  *     O1 at most one leader in a term  O2 one vote per term and member
  *     O3 equal (index, term): equal logs up to there
@@ -56,13 +57,14 @@ struct oracle {
     raft_id *votes[IDS_MAX]; /* by term */
     size_t n_votes[IDS_MAX];
 
-    struct raft_validator *raft_spec; /* of the targets with one history */
+    struct raft_validator *raft_spec; /* for targets with one history */
     struct raft_actions raft_actions;
 
     struct configs configs;
     struct seen_config used_config[IDS_MAX]; /* see oracle_uses_config() */
 
-    struct known *known; /* (index, term) -> log up to there; a hash table */
+    /* A hash table from (index, term) to the log up to that entry. */
+    struct known *known;
     size_t n_known, known_capacity;
 
     struct history committed; /* entries that a quorum has synced */
@@ -105,13 +107,15 @@ void oracle_holds(struct oracle *o, raft_index index,
  */
 void oracle_appends(struct oracle *o, raft_id id, const struct history *log,
                     raft_index index);
-/* C1, C6: log ends with e, a configuration. The member that has it assumes that
- * all up to commit is committed, which is checked next. */
+/*
+ * C1, C6: `log` ends with the configuration entry e. The member that has it
+ * assumes that all entries up to `commit` are committed, which is checked next.
+ */
 void oracle_configures(struct oracle *o, const struct history *log,
                        const struct raft_entry *e, raft_index commit);
 /*
  * Record the configuration c that a member uses. log is its whole log,
- * including all entries that its core has handed out.
+ * including all entries that its core has returned for writing.
  */
 void oracle_uses_config(struct oracle *o, raft_id id, const struct history *log,
                         const struct raft_configuration *c);
@@ -141,11 +145,11 @@ void oracle_sends(struct oracle *o, const struct raft_message *m,
 void oracle_applies(struct oracle *o, raft_id id, const struct state *state,
                     uint64_t operation);
 
-/* O8. A client begins; returns the operation's number, from 1. */
+/* O8: a client begins an operation. Returns its number, counting from 1. */
 uint64_t oracle_begin(struct oracle *o, bool is_write);
 /* The operation received a response with this revision. */
 void oracle_answer(struct oracle *o, uint64_t operation, uint64_t revision);
-/* The response was that the write has not and will not take effect. */
+/* The response was that the write has not taken effect and never will. */
 void oracle_refuse(struct oracle *o, uint64_t operation);
 
 #endif

@@ -113,7 +113,9 @@ static void proclaim(struct process *p, const struct op *op,
     calls_send_request(p, "/v3electionpb.Election/Proclaim", &rq.base, a);
 }
 
-/* A library renews several leases in one call. Here one of them has ended. */
+/*
+ * A library renews several leases in one call. Here one of them does not exist.
+ */
 static void renew(struct process *p, const struct op *op, struct client_call *a)
 {
     Pawl__V1__RenewRequest rq = PAWL__V1__RENEW_REQUEST__INIT;
@@ -227,7 +229,7 @@ static const enum status refusals[] = {
 
 /*
  * Find the call's status in the list. etcd's Lock and Election services send
- * only a text, so texts are compared too.
+ * only an error message, so messages are compared too.
  */
 static bool is_one_of(const enum status *list, size_t n,
                       const struct client_call *a, const char *text,
@@ -253,7 +255,7 @@ static struct op_answer error_answer(const struct op *op,
                   &a.status)) {
         return a;
     }
-    /* The wait for a lock may fail long after the acquire was applied. */
+    /* A pending lock request may fail long after the acquire was applied. */
     a.not_applied = is_one_of(refusals, ARRAY_LENGTH(refusals), client_call,
                               text, &a.status) &&
                     op->kind != OP_ACQUIRE;

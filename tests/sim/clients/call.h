@@ -1,6 +1,6 @@
 /*
- * call.h - operations that go through the services of server/api/, which run as
- * they ship: transactions, compaction, and the Lock and Election services.
+ * call.h - operations that go through the services of server/api/, which run
+ * unmodified: transactions, compaction, and the Lock and Election services.
  */
 #ifndef TESTS_SIM_CALL_H
 #define TESTS_SIM_CALL_H

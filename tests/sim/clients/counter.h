@@ -23,8 +23,10 @@ void counter_read(struct process *p, const struct op *op, struct client_call *a,
 struct op_answer counter_check_read(struct process *p, const struct op *op,
                                     struct arena *arena, const uint8_t *reply,
                                     size_t size);
-/* At the end: the counter equals the increments that were acknowledged, and
- * some of those whose outcome is unknown. */
+/*
+ * At the end of a run, check that the counter equals the number of acknowledged
+ * increments, plus some of those whose outcome is unknown.
+ */
 void counter_check(struct cluster *c);
 
 #endif

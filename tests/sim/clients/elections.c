@@ -1,5 +1,6 @@
 /*
- * elections.c - tenures, and responses compared with them.
+ * elections.c - records the hold periods of locks, and checks responses against
+ * them.
  */
 #include "tests/sim/clients/elections.h"
 

@@ -16,15 +16,17 @@ struct cluster;
 struct op;
 struct process;
 
-/* The time in which one key held a lock. */
+/* The period during which one key held a lock. */
 struct hold_period {
     size_t lock; /* index into the model's locks */
     int64_t token;
-    raft_index first, last; /* entries that began and ended it; last 0: none */
+    /* The entries that began and ended it; last is 0 while it continues. */
+    raft_index first, last;
     uint64_t begin_us;
     uint64_t end_us; /* 0: it holds the lock now */
     /*
-     * A plain delete or a break ended the tenure; a client cannot foresee that.
+     * A plain delete or a break ended the period, which its client cannot
+     * predict.
      */
     bool broken;
 };
@@ -32,26 +34,28 @@ struct hold_period {
 struct elections {
     struct hold_period *hold_periods;
     size_t n, capacity;
-    size_t first_open; /* all tenures before it have ended */
+    size_t first_open; /* all earlier periods have ended */
 };
 
-/* An entry was committed. is_attack: it is a plain write to a lock queue, or a
- * break. */
+/*
+ * Record a committed entry. is_attack is true for a plain write to a lock
+ * queue, or a request that breaks a lock.
+ */
 void elections_record(struct cluster *c, const struct model_outcome *m,
                       bool is_attack);
 /*
- * After an event loop iteration of a member. O10: its locks have the holders of
- * the model, so never more than their modes allow. O12: none of its calls waits
- * on although its key holds the lock or is gone.
+ * Check a member after an event loop iteration. O10: its locks have the holders
+ * of the model, so never more than their modes allow. O12: none of its calls is
+ * still pending although its key holds the lock or is gone.
  */
 void elections_check_member(struct process *p);
 /* True if a plain delete or a break has ended this grant. */
 bool elections_is_broken(const struct cluster *c, const char *name,
                          int64_t token);
 /*
- * A member sends a client the response that it holds the lock, or leads. This
- * must be true, or have been true until a moment ago: the member confirmed the
- * lease up to fresh_ms earlier, by its own clock.
+ * Check a response which tells a client that it holds a lock or leads an
+ * election. This must be true, or have been true until a moment ago: the member
+ * confirmed the lease up to fresh_ms earlier, by its own clock.
  */
 void elections_check_grant(struct cluster *c, const struct process *p,
                            const char *name, int64_t token, uint64_t fresh_ms);

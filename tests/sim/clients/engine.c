@@ -9,17 +9,20 @@
 #include "proto/base/array.h"
 #include "tests/sim/node/cluster.h"
 
-/* A client leaves a stream that is idle for this many heartbeat intervals. */
+/* A client abandons a stream that is idle for this many heartbeat intervals. */
 #define IDLE_INTERVALS 3
 #define CHECK_IDLE_TIMEOUT 1 /* the value of the events of that timer */
 
-/* It is the current stream of its engine until the client leaves it. */
+/*
+ * One Lock/Subscribe stream. It is its engine's current stream until the client
+ * abandons it.
+ */
 struct stream {
     struct client_call client_call; /* must be first, for casts */
     struct inbox inbox;
     struct stream_metadata metadata;
     unsigned number, client;
-    unsigned slot;    /* of the member */
+    unsigned slot;    /* the member's slot */
     uint64_t read_us; /* when it was requested, or the last message was read */
     /* The revisions of the last two heartbeats, the older one first; or 0. */
     int64_t heartbeats[2];
@@ -47,7 +50,10 @@ void engines_release(struct cluster *c)
     }
 }
 
-/* Neighbouring blocks show whether a list keeps to its own. */
+/*
+ * Clients get adjacent blocks of lease ids, to detect a list that includes keys
+ * of another block.
+ */
 static int64_t block_of(unsigned client)
 {
     return 1 + (int64_t)client;

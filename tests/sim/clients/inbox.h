@@ -1,6 +1,6 @@
 /*
- * inbox.h - the messages of a stream, on their way from a member to a client.
- * They arrive in order, and some arrive late. Each arrival is an event for the
+ * inbox.h - the messages of a stream, in flight from a member to a client. They
+ * arrive in order, and some arrive late. Each arrival is an event for the
  * client.
  */
 #ifndef TESTS_SIM_INBOX_H
@@ -12,7 +12,10 @@
 struct cluster;
 struct process;
 
-/* The metadata that pawl's libraries give a stream. It points into itself. */
+/*
+ * The metadata that pawl's libraries send with a stream. The struct has
+ * pointers into itself, so it must not be copied.
+ */
 struct stream_metadata {
     struct rpc_metadata items[2]; /* hasleader, then pawl-progress-ms */
     uint64_t progress_ms;
@@ -34,8 +37,8 @@ struct inbox_message {
 /* The client sets the first four fields. */
 struct inbox {
     struct cluster *cluster;
-    enum event_kind kind; /* of the event for an arrival */
-    unsigned target;      /* of that event */
+    enum event_kind kind; /* kind of the arrival event */
+    unsigned target;      /* target of that event */
     size_t messages_max;  /* unread messages at which the member must pause */
     struct inbox_message *messages;
     size_t n, capacity;

@@ -1,5 +1,5 @@
 /*
- * outcomes.c - checks writes with a sequence, and the outcomes of failed
+ * outcomes.c - checks writes with a sequence number, and the outcomes of failed
  * writes.
  */
 #include "tests/sim/clients/outcomes.h"

@@ -1,7 +1,7 @@
 /*
- * outcomes.h - writes with a sequence, and what a member claims about a write
- * that has failed (docs/exactly-once.md). Increments, and most releases and
- * proclamations, have a sequence.
+ * outcomes.h - writes with a sequence number, and what a member claims about a
+ * write that has failed (docs/exactly-once.md). Increments, and most releases
+ * and proclamations, have a sequence number.
  */
 #ifndef TESTS_SIM_OUTCOMES_H
 #define TESTS_SIM_OUTCOMES_H
@@ -10,7 +10,9 @@
 #include "tests/sim/clients/session.h"
 #include "tests/sim/system/calls.h"
 
-/* Add the session and the sequence of op to the metadata of the request. */
+/*
+ * Add the session and the sequence number of op to the metadata of the request.
+ */
 void outcomes_add_metadata(const struct op *op, uint64_t cluster_id,
                            struct client_call *a, struct arena *arena);
 /*

@@ -28,7 +28,7 @@ static struct block_key *find_token(const struct reports *r, int64_t token)
     return NULL;
 }
 
-/* Is the revision of a grant or an end at most `limit`? 0 is "not yet". */
+/* Is the revision of a grant or a deletion at most `limit`? 0 is "not yet". */
 static bool is_reached(int64_t revision, int64_t limit)
 {
     return revision != 0 && revision <= limit;
@@ -178,7 +178,7 @@ static void check_list(struct cluster *c, struct reports *r, int64_t listed,
     }
 }
 
-/* The list of each later stream is at least as new as these ends. */
+/* The list of each later stream is at least as new as these deletions. */
 static void skip_ended_keys(struct reports *r)
 {
     while (r->first < r->n_keys &&

@@ -1,12 +1,14 @@
 /*
- * reports.h - the messages of Lock/Subscribe for one block of leases, compared
- * with the model (O10). The rules are those of docs/lock-protocol.md:
+ * reports.h - the messages of Lock/Subscribe for one block of lease ids,
+ * compared with the model (O10). The rules are those of docs/lock-protocol.md:
  *
  * - A report is about a key of the block, and is true at the revision of its
- *   message. In one stream a key only moves forward: it waits, holds, and ends.
+ *   message. In one stream a key only moves forward: it waits, holds, and is
+ *   deleted.
  * - A stream has one list. Its revision is linearizable, and it has each key of
- *   that revision that has not ended since.
- * - Each later end is reported, and so is each grant to a key that had to wait.
+ *   that revision that has not been deleted since.
+ * - Each later deletion is reported, and so is each grant to a key that had to
+ *   wait.
  */
 #ifndef TESTS_SIM_REPORTS_H
 #define TESTS_SIM_REPORTS_H
@@ -37,8 +39,8 @@ struct reports {
     struct block_key *keys; /* all so far, in the order of their tokens */
     size_t n_keys, keys_capacity;
     size_t first;  /* no stream has to report an earlier key any more */
-    size_t n_past; /* the changes in model.past that were looked at */
-    /* Of the current stream: */
+    size_t n_past; /* the changes in model.past that have been processed */
+    /* The state of the current stream: */
     int64_t floor;  /* the highest revision in a response before it began */
     int64_t listed; /* listed_revision; 0: the list is not complete */
 };
@@ -55,8 +57,8 @@ void reports_check(struct cluster *c, struct reports *r,
 /* The stored report for a token. */
 enum report reports_find(const struct reports *r, int64_t token);
 /*
- * Returns a key whose grant or end up to revision `due` is not reported, or
- * NULL. The stream must have its list. `shown` is the revision of its last
+ * Returns a key whose grant or deletion up to revision `due` is not reported,
+ * or NULL. The stream must have its list. `shown` is the revision of its last
  * message.
  */
 const struct block_key *reports_missing(const struct reports *r, int64_t due,

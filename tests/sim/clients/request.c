@@ -1,6 +1,6 @@
 /*
  * request.c - a client's operation at a member: proposals and reads of the
- * node. What goes through a service is in call.c.
+ * node. Requests that go through a service are in call.c.
  */
 #include "tests/sim/clients/request.h"
 
@@ -20,9 +20,9 @@ struct request {
     struct node_proposal proposal; /* must be first: done() casts it back */
     struct node_read read;
     struct node_lease_query query;
-    struct cursor *cursor;          /* FETCHING */
-    struct buffer packed;           /* FETCHING */
-    struct client_call client_call; /* CALLING */
+    struct cursor *cursor;          /* used in the state FETCHING */
+    struct buffer packed;           /* used in the state FETCHING */
+    struct client_call client_call; /* used in the state CALLING */
     Etcdserverpb__RangeRequest range;
     struct arena arena;
     struct process *process;
@@ -318,7 +318,7 @@ static Etcdserverpb__RangeRequest range_of(const struct op *op,
     char *end = arena_printf(arena, "%s", op->key);
 
     end[strlen(end) - 1]++;
-    /* Op may be reallocated. */
+    /* Copy the key, because op may be reallocated. */
     rq.key = text(arena_printf(arena, "%s", op->key));
     rq.revision = op->revision;
     if (op->kind != OP_GET) {
@@ -475,8 +475,8 @@ static void serve_locally(struct process *p, uint64_t attempt)
 
     rq->range = range_of(op_of(rq), &rq->arena);
     /*
-     * Ranges are small here, so half of the reads that could be served at once
-     * are served in steps instead.
+     * Ranges are small here, so half of the reads that could be served
+     * immediately are served in steps instead.
      */
     if (rq->range.revision == 0 && !kv_is_writing(applier_kv(p->applier)) &&
         cluster_chance(p->cluster, 500000) && serve_at_once(rq)) {

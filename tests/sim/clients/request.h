@@ -1,5 +1,6 @@
 /*
- * request.h - operations of clients at a member, and what becomes of them.
+ * request.h - executes client operations at a member, and reports their
+ * results.
  */
 #ifndef TESTS_SIM_REQUEST_H
 #define TESTS_SIM_REQUEST_H
@@ -12,10 +13,11 @@ struct process;
 void request_start(struct process *p, uint64_t attempt);
 /* The client has gone away, which closes its call. */
 void request_close(struct process *p, uint64_t attempt);
-/* Drop the requests of a process that has ended, with its node. */
+/* Drop the requests of a process that has exited, together with its node. */
 void requests_drop(struct process *p);
 /*
- * End all reads in steps with ST_STOPPED. Call it before the service is freed.
+ * Fail all incremental reads with ST_STOPPED. Call it before the service is
+ * freed.
  */
 void requests_stop_cursors(struct process *p);
 

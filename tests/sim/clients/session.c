@@ -131,7 +131,7 @@ void session_start(struct cluster *c, unsigned client, const struct op *like)
 
 /* ---- which client does what ---------------------------------------------- */
 
-/* Give op the next sequence of that client's session, if it has one. */
+/* Give op the next sequence number of that client's session, if it has one. */
 static void use_session(struct cluster *c, struct op *op,
                         const struct session *s)
 {
@@ -142,7 +142,7 @@ static void use_session(struct cluster *c, struct op *op,
     }
 }
 
-/* Most releases and proclamations have a sequence. */
+/* Most releases and proclamations have a sequence number. */
 static void mostly_use_session(struct cluster *c, struct op *op)
 {
     if (draws(c, 70)) {
@@ -459,7 +459,7 @@ static void break_lock(struct cluster *c, unsigned k)
     begin(c, op);
 }
 
-/* As another user, take the sequence that a client is about to use. */
+/* As another user, use the sequence number that a client is about to use. */
 static void intrude(struct cluster *c, unsigned k, const struct session *owner)
 {
     struct op *op = op_new(c, k, OP_PUT);
@@ -515,7 +515,10 @@ static bool is_waiting(const struct session *s)
     return s->wait.state == WAIT_QUEUED || s->wait.state == WAIT_GRANTED;
 }
 
-/* A library releases a lock, and gives up a wait, by revoking the lease. */
+/*
+ * A library releases a lock, and cancels a pending request, by revoking the
+ * lease.
+ */
 static void revoke(struct cluster *c, unsigned k)
 {
     struct op *op = op_new(c, k, OP_REVOKE);
@@ -559,8 +562,10 @@ static void use_lock(struct cluster *c, unsigned k)
         return;
     }
     if (s->token != 0 && !s->holds && draw < 30) {
-        write_guarded(c, k); /* as a client does that was paused while it held
-                                the lock (I8) */
+        /*
+         * This imitates a client that was paused while it held the lock (I8).
+         */
+        write_guarded(c, k);
         return;
     }
     if (s->holds && draw < 60) {
@@ -603,8 +608,10 @@ void session_begin(struct cluster *c, unsigned client)
     if (c->requests_over || s->op != 0 || volumes_use(c, client)) {
         return;
     }
-    /* A client notices the end of its lease only half of the time. The clock
-     * does not end the wait of a library. */
+    /*
+     * A client notices the expiry of its lease only half of the time. A library
+     * does not cancel a pending lock request because of its own clock.
+     */
     if (s->lease != 0 && cluster_now(c) >= s->safe_until_us && !is_waiting(s) &&
         draws(c, 50)) {
         forget_lease(s);
@@ -859,12 +866,13 @@ static void take_lock(struct cluster *c, const struct op *op)
     const struct op_answer *a = &op->answer;
 
     if (s->lease != op->lease) {
-        return; /* the lease has ended meanwhile */
+        return; /* the lease has expired meanwhile */
     }
     if (s->is_library && a->token != 0) {
         s->wait.state = a->acquired ? WAIT_GRANTED : WAIT_QUEUED;
         s->wait.token = a->token;
-        session_take_reports(c, op->client); /* they may have come first */
+        /* The reports may have arrived first. */
+        session_take_reports(c, op->client);
     } else if (a->acquired) {
         hold(c, op->client, op->service, op->mode, a->token);
     }
@@ -990,7 +998,7 @@ static void end(struct cluster *c, struct op *op, enum op_end how)
     /*
      * The client cannot tell whether it holds the lock, will get it, or will
      * lose it, so it gives everything up. etcd's Unlock has no token: without a
-     * sequence, an earlier attempt may release the lock that the client
+     * sequence number, an earlier attempt may release the lock that the client
      * acquires next. A library revokes its lease in its next step.
      */
     if ((how != OP_DONE && !s->is_library &&

@@ -1,13 +1,14 @@
 /*
  * session.h - the clients of a cluster of whole nodes, their operations and the
- * responses. Each client has one operation at a time, and beside it keeps its
- * lease alive. Clients retry as libpawl does: operations that certainly had no
- * effect, reads, and what is idempotent. A write with an unknown outcome is
- * retried only if it has a sequence.
+ * responses. Each client has one operation at a time, and keeps its lease alive
+ * concurrently. Clients retry as libpawl does: operations that certainly had no
+ * effect, reads, and idempotent writes. A write with an unknown outcome is
+ * retried only if it has a sequence number.
  *
  * Most clients of locks are libraries, which follow docs/lock-protocol.md (see
  * also engine.h). The others wait in a blocking call, as curl and etcd's
- * clients do.
+ * clients do. A client relies on a lock while it believes, by its own clock,
+ * that it holds the lock.
  */
 #ifndef TESTS_SIM_SESSION_H
 #define TESTS_SIM_SESSION_H
@@ -62,8 +63,9 @@ enum op_end {
 
 /* A member's response. */
 struct op_answer {
-    bool not_applied; /* certainly; otherwise status is the result */
-    bool unknown;     /* it may or may not have been applied */
+    /* Certainly not applied; if false, status is the result. */
+    bool not_applied;
+    bool unknown; /* it may or may not have been applied */
     enum status status;
     int64_t revision;
     /*
@@ -72,12 +74,12 @@ struct op_answer {
      */
     uint64_t value;
     int64_t mod_revision, create_revision;
-    int64_t count; /* deleted, or in the range */
+    int64_t count; /* keys deleted, or in the range */
     int64_t ttl_s;
     bool acquired;
     bool changed; /* a transaction changed something */
     int64_t token;
-    raft_index granted_index; /* of a lease */
+    raft_index granted_index; /* log index of a lease grant */
 };
 
 #define QUEUE_LEASES 3
@@ -86,17 +88,18 @@ struct op {
     enum op_kind kind;
     enum op_end end;
     unsigned client;
-    bool is_keepalive; /* beside the client's main operation */
+    bool is_keepalive; /* runs concurrently with the client's main operation */
     uint64_t begin_us, end_us;
     int64_t floor; /* highest revision in a response before it began */
     char key[MODEL_KEY_SIZE];
-    char key_end[MODEL_KEY_SIZE]; /* of a delete; empty: key alone */
+    /* The range end of a delete; empty for a single key. */
+    char key_end[MODEL_KEY_SIZE];
     char value[64];
     size_t key_padding;   /* extra bytes in the key of a put */
     size_t value_padding; /* extra bytes, for large values */
     int64_t lease, ttl_s, token;
-    bool previous; /* asks for the value replaced */
-    bool fenced;   /* by fence_key and token */
+    bool previous; /* request the previous value */
+    bool fenced;   /* with fence_key and token */
     char fence_key[MODEL_KEY_SIZE];
     bool try_only, queue_only, campaign; /* as in AcquireRequest */
     bool revoke_lease;
@@ -108,10 +111,10 @@ struct op {
     enum model_mode mode;
     bool is_physical;  /* a compaction waits until the disk is changed */
     uint64_t txn_seed; /* see txn.h */
-    int64_t revision;  /* asked for */
+    int64_t revision;  /* the requested revision */
     /*
-     * For a write with a sequence (outcomes.h): the lease of its session (0
-     * without a session), and the entry that executed it (0 until then).
+     * For a write with a sequence number (outcomes.h): the lease of its session
+     * (0 without a session), and the entry that executed it (0 until then).
      */
     int64_t session, sequence;
     raft_index granted_index, executed;
@@ -121,7 +124,7 @@ struct op {
     struct op_answer answer;
 };
 
-/* One try of an operation at one member. */
+/* One attempt at an operation at one member. */
 struct attempt {
     uint64_t op;
     raft_index committed; /* 0: not (yet) */
@@ -143,26 +146,29 @@ enum wait_state {
     WAIT_QUEUED,  /* the key waits */
     WAIT_GRANTED, /* the grant may be old, so it waits for a renewal */
     WAIT_TRUSTED, /* the client holds the lock */
-    WAIT_OVER,    /* the key has ended, or the client has given up */
+    WAIT_OVER,    /* the key is deleted, or the client has given up */
 };
 
 struct lock_wait {
     enum wait_state state;
     enum model_mode mode;
     int64_t token;       /* from WAIT_QUEUED on */
-    uint64_t give_up_us; /* the deadline of the wait */
+    uint64_t give_up_us; /* deadline of the lock request */
 };
 
 struct session {
-    uint64_t op, keepalive; /* under way; 0: none */
+    uint64_t op, keepalive; /* in progress; 0: none */
     unsigned hint;
-    unsigned role;            /* 0 keys, 1 leases, 2 locks, 3 the counter */
-    int64_t lease, ttl_s;     /* 0: no lease */
-    raft_index granted_index; /* of that lease if it came from OP_GRANT; or 0 */
-    uint64_t safe_until_us;   /* the lease is valid until then */
-    bool keepalive_due;       /* the next keepalive is scheduled */
+    unsigned role;        /* 0 keys, 1 leases, 2 locks, 3 the counter */
+    int64_t lease, ttl_s; /* 0: no lease */
+    /*
+     * The log index of the lease's grant if it came from OP_GRANT, otherwise 0.
+     */
+    raft_index granted_index;
+    uint64_t safe_until_us; /* the lease is valid until then */
+    bool keepalive_due;     /* the next keepalive is scheduled */
     unsigned lock;
-    enum lock_service service; /* that granted the lock */
+    enum lock_service service; /* the service that granted it */
     enum model_mode mode;
     char lock_key[MODEL_KEY_SIZE];
     int64_t token;   /* 0: it never had a lock */
@@ -194,7 +200,7 @@ void session_timeout(struct cluster *c, uint64_t number, uint64_t attempt);
 /* The grant of a lease, or its expiry, was committed. */
 void session_granted(struct cluster *c, int64_t lease);
 void session_expired(struct cluster *c, int64_t lease);
-/* For struct locks_validator_config. */
+/* The callback is_relied_on of struct locks_validator_config. */
 bool session_relies_on(void *cluster, int64_t lease, int64_t token);
 
 #endif

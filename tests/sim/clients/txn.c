@@ -1,6 +1,6 @@
 /*
- * txn.c - draws transactions: comparisons of which some hold, and for both
- * outcomes a list of puts, deletes, reads, old reads and a nested transaction.
+ * txn.c - draws transactions: comparisons, some of which hold, and for each
+ * outcome a list of puts, deletes, reads, old reads and a nested transaction.
  */
 #include "tests/sim/clients/txn.h"
 

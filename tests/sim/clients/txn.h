@@ -24,7 +24,7 @@ struct txn_part {
 Etcdserverpb__TxnRequest *txn_build(const struct cluster *c,
                                     const struct op *op, struct arena *arena);
 /*
- * Note the parts of an attempt for the checker. If rs is NULL, the outcome is
+ * Record the parts of an attempt for the checker. If rs is NULL, the outcome is
  * unknown, so either list may have been executed.
  */
 void txn_record_parts(struct cluster *c, uint64_t attempt,

@@ -187,7 +187,7 @@ void watch_check_compacted(struct cluster *c, struct watch *w,
                     w->next, compacted, c->model.compacted);
     }
     c->stats.watches_compacted++;
-    w->next = compacted; /* what is lost has to be read */
+    w->next = compacted; /* the client has to read what it missed */
 }
 
 bool watch_is_complete(const struct cluster *c, struct watch *w)

@@ -25,14 +25,15 @@ struct watch {
         WATCH_CANCEL,    /* to be canceled with the next request */
         WATCH_CANCELING, /* waits for the response */
     } state;
-    bool is_compacted; /* it starts again when it is canceled */
+    bool is_compacted; /* it is created again after the cancellation */
     uint64_t order;    /* requests are answered in this order */
     int64_t id, chosen_id;
-    char key[MODEL_KEY_SIZE], end[MODEL_KEY_SIZE]; /* end "": key alone */
+    /* An empty end selects a single key. */
+    char key[MODEL_KEY_SIZE], end[MODEL_KEY_SIZE];
     bool prev_kv, no_put, no_delete, fragment;
-    bool is_joining; /* the rest of a response follows */
+    bool is_joining; /* more fragments of a response follow */
     int64_t next;    /* revision; 0: the one after its creation */
-    size_t at;       /* changes before this one in model.past were looked at */
+    size_t at; /* changes before this one in model.past have been processed */
 };
 
 void watch_draw(struct cluster *c, struct watch *w);

@@ -12,7 +12,7 @@
 
 /* The value of an EVENT_WATCH. Those that the inbox schedules have 0. */
 enum wake_reason {
-    WAKE_TO_READ = 0, /* read the inbox, and open or leave the stream if due */
+    WAKE_TO_READ = 0, /* read the inbox, and open or close the stream if due */
     WAKE_TO_ACT,      /* the same, and then take a random action */
 };
 
@@ -397,7 +397,7 @@ void watcher_request(struct process *p, uint64_t number)
     w->request_due = false;
     if (w->state == WATCHER_OPENING && !p->cluster->watches_over) {
         open_stream(w, p);
-    } else if (w->state != WATCHER_OPEN) { /* the client has left */
+    } else if (w->state != WATCHER_OPEN) { /* the client has closed it */
         calls_cancel(&w->client_call);
         stream_ended(w);
     }

@@ -17,15 +17,17 @@
 struct watcher {
     struct cluster *cluster;
     struct client_call client_call;
-    unsigned slot; /* of the member */
+    unsigned slot; /* the member's slot */
     enum { WATCHER_IDLE, WATCHER_OPENING, WATCHER_OPEN, WATCHER_LEAVING } state;
     struct watch watches[WATCHES_MAX];
     size_t n_watches; /* 0: it observes an election */
     struct observed observed;
     uint64_t n_asked;
     struct inbox inbox;
-    /* A stream has none of these, as with etcd's clients, or only hasleader, or
-     * both, as with pawl's libraries. */
+    /*
+     * A stream has no metadata, as with etcd's clients, or only hasleader, or
+     * both items, as with pawl's libraries.
+     */
     struct stream_metadata metadata;
     bool wants_progress;
     bool member_has_diverged; /* so its messages are not checked */
@@ -45,7 +47,7 @@ void watcher_refuse(struct cluster *c, uint64_t number);
 void watchers_distrust(struct cluster *c, const struct process *p);
 /* Have all watchers received all events? */
 bool watchers_are_complete(const struct cluster *c);
-/* Make all watchers end their streams. */
+/* Make all watchers close their streams. */
 void watchers_end(struct cluster *c);
 bool watchers_are_gone(const struct cluster *c);
 

@@ -200,7 +200,7 @@ static void deliver(struct core_cluster *cl, struct replica *n,
     cl->busy = n;
 }
 
-/* A stopped process handles nothing; its events wait until it goes on. */
+/* A stopped process handles nothing; its events wait until it resumes. */
 static bool is_postponed(struct core_cluster *cl, const struct replica *n,
                          const struct event *e)
 {
@@ -295,7 +295,7 @@ static void handle(struct core_cluster *cl, struct event *e)
     message_free(e->message);
 }
 
-/* A process takes all that has arrived before it looks at its clock (A17). */
+/* A process handles all pending input before it reads its clock (A17). */
 static bool more_arrives(const struct core_cluster *cl)
 {
     const struct event *next = events_next(&cl->events);

@@ -15,8 +15,8 @@
 #define CLIENTS_MAX 16
 
 struct client {
-    uint64_t operation; /* open; 0: none */
-    unsigned hint;      /* place of the last known leader */
+    uint64_t operation; /* in progress; 0: none */
+    unsigned hint;      /* slot of the last known leader */
 };
 
 struct core_stats {
@@ -35,7 +35,7 @@ struct core_stats {
     uint64_t election_timeouts; /* elapsed, in units of the shortest timeout */
 };
 
-/* A copy of a member's state on its way to another. */
+/* A snapshot in transit to another member. */
 struct transfer {
     raft_id from, to;
     uint64_t from_life;
@@ -56,7 +56,7 @@ struct core_cluster {
     struct client clients[CLIENTS_MAX];
     struct transfer *transfers;
     size_t n_transfers, transfers_capacity;
-    uint64_t next_context; /* of reads */
+    uint64_t next_context; /* next context number for reads */
     struct replica *busy;  /* has work to do once all its events have arrived */
     bool faults_over;      /* no more faults are injected */
     bool requests_over;    /* clients begin nothing new */
@@ -116,8 +116,7 @@ void core_repair_disks(struct core_cluster *cl);
 /* Propose another configuration to the leader. */
 void core_change_members(struct core_cluster *cl);
 /*
- * The places of the members in the committed configuration, which must catch
- * up.
+ * The slots of the members in the committed configuration, which must catch up.
  */
 uint64_t core_committed_members(const struct core_cluster *cl);
 

@@ -1,9 +1,9 @@
 /*
  * core_liveness.c - the liveness phase at the end of a run: faults stop, and
- * the cluster must make progress (O12). In some runs not everything works at
- * once: only a quorum of the members is reachable, or only some links work,
- * with one member that reaches a quorum and can win (A13). That must be enough.
- * Then all links work.
+ * the cluster must make progress (O12). In some runs not everything is repaired
+ * immediately: only a quorum of the members is reachable, or only some links
+ * work, with one member that reaches a quorum and can win (A13). That must be
+ * enough. Then all links work.
  */
 #include <inttypes.h>
 
@@ -55,7 +55,7 @@ static void end_faults(struct core_cluster *cl)
         if (!is_wanted(cl, n)) {
             continue;
         }
-        if (n->clock.since_us > core_now(cl)) { /* it stood still */
+        if (n->clock.since_us > core_now(cl)) { /* it was stopped */
             replica_hold_clock(cl, n, core_now(cl));
         }
         if (!replica_is_up(n)) {
@@ -230,7 +230,10 @@ static const struct seen_config *settled_config(const struct core_cluster *cl)
     return s;
 }
 
-/* The voters, the one with the most up-to-date log first, and their number. */
+/*
+ * List the voters, beginning with the one with the most up-to-date log. Returns
+ * their number.
+ */
 static unsigned list_voters(const struct core_cluster *cl,
                             const struct seen_config *s, unsigned *list)
 {
@@ -269,7 +272,7 @@ static bool restore_some_links(struct core_cluster *cl)
     char text[160];
 
     if (s == NULL || cl->options.no_check_quorum || cl->options.no_pre_vote) {
-        return false; /* these are what makes it possible */
+        return false; /* A13 needs pre-vote and check quorum */
     }
     n = list_voters(cl, s, list);
     if (n < 3) {

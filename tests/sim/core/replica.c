@@ -112,7 +112,7 @@ void replica_alarm(struct replica *n, uint64_t which)
     }
 }
 
-/* Give the core all ticks that have passed, at once. */
+/* Deliver all elapsed ticks to the core in one batch. */
 static void pass_time(struct core_cluster *cl, struct replica *n)
 {
     uint64_t ticks = clock_us(&n->clock, core_now(cl)) / cl->options.tick_us;
@@ -206,7 +206,7 @@ void replica_retire(struct core_cluster *cl, struct replica *n)
     end_process(cl, n, false);
 }
 
-/* The process ends by itself: its disk refused something. */
+/* The process exits because of a disk error. */
 static void die_of_disk(struct core_cluster *cl, struct replica *n,
                         enum raft_store_status st, uint64_t n_errors)
 {
@@ -334,7 +334,7 @@ void replica_start(struct core_cluster *cl, struct replica *n)
     raft_store_content_release(&c);
 }
 
-/* ---- what the core hands out --------------------------------------------- */
+/* ---- the output of the core ---------------------------------------------- */
 
 static void send_messages(struct core_cluster *cl, struct replica *n,
                           const struct raft_ready *rd)
@@ -439,7 +439,8 @@ static void serve_reads(struct core_cluster *cl, struct replica *n)
 }
 
 /*
- * Check O1, O4, O6 and O7 for a member whose core has handed out its whole log.
+ * Check O1, O4, O6 and O7 for a member whose core has submitted its whole log
+ * for writing.
  */
 static void check_leader_and_commit(struct core_cluster *cl, struct replica *n)
 {

@@ -1,11 +1,12 @@
 /*
- * replica.h - one member as the simulator runs it: the shipping core and log
- * store, a log thread that takes simulated time, a state machine of one
- * number. A node is a process that can die and start again on its disk.
+ * replica.h - one member as the simulator runs it: the production core and log
+ * store, a log thread that takes simulated time, and a state machine whose
+ * state is one number. A replica is a process that can die and start again on
+ * its disk.
  *
  *     replica.c        start and stop, the clock, handling raft_get_ready()
  *     replica_log.c    the log thread; what the disk must hold at a start
- *     replica_state.c  the state machine's storage, and copies for others
+ *     replica_state.c  the state machine's storage, and snapshots
  */
 #ifndef TESTS_SIM_REPLICA_H
 #define TESTS_SIM_REPLICA_H
@@ -61,9 +62,9 @@ struct read {
 /* The clock of a process. It may drift, jump or stop. */
 struct clock {
     uint64_t base_us;  /* the clock's reading at since_us */
-    uint64_t since_us; /* before this time the clock stands still */
+    uint64_t since_us; /* before this time the clock is stopped */
     uint64_t rate_ppm; /* its rate after since_us */
-    uint64_t ticks;    /* that the core was given */
+    uint64_t ticks;    /* ticks delivered to the core */
     uint64_t alarm;    /* identifies the valid EVENT_TICK */
     uint64_t due;      /* the alarm's tick; 0: it has fired */
 };
@@ -83,8 +84,8 @@ struct replica {
     struct log_write *jobs; /* the disk works on the first n_running */
     size_t n_jobs, jobs_capacity, n_running;
 
-    struct history submitted; /* what the core handed out */
-    struct history durable;   /* what is surely on the disk */
+    struct history submitted; /* the log as submitted by the core */
+    struct history durable;   /* what is certainly on the disk */
     struct history maybe;     /* what may be there instead, after a crash */
     bool has_maybe;
 
@@ -103,7 +104,7 @@ struct replica {
     struct read *reads;
     size_t n_reads, reads_capacity;
 
-    raft_term led_term;      /* the last one that it was seen to lead */
+    raft_term led_term;      /* last term that it was seen to lead */
     raft_index commit_index; /* as last seen since this start */
 };
 
@@ -178,7 +179,7 @@ uint64_t replica_draw_disk_time(struct core_cluster *cl);
 
 /* ---- replica_state.c ----------------------------------------------------- */
 
-/* Put the state on disk, and then compact the log, if it is time. */
+/* If a save is due, write the state to disk, and then compact the log. */
 void replica_save(struct core_cluster *cl, struct replica *n);
 void replica_saved(struct core_cluster *cl, struct replica *n);
 /* Send a snapshot to a member that needs one. */

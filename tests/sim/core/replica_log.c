@@ -97,7 +97,7 @@ void replica_compact_log(struct core_cluster *cl, struct replica *n,
     TRACE(cl, "n%" PRIu64 " compacts to %" PRIu64, n->id, to);
 }
 
-/* ---- the disk at work ---------------------------------------------------- */
+/* ---- disk writes --------------------------------------------------------- */
 
 uint64_t replica_draw_disk_time(struct core_cluster *cl)
 {
@@ -133,7 +133,7 @@ void replica_start_disk(struct core_cluster *cl, struct replica *n)
     replica_disk_goes(cl, n);
 }
 
-/* What the disk will hold if the running work gets done. */
+/* Compute what the disk will hold if the running writes complete. */
 static void prepare_maybe(struct core_cluster *cl, struct replica *n)
 {
     history_copy(&n->maybe, &n->durable);

@@ -89,7 +89,7 @@ void replica_saved(struct core_cluster *cl, struct replica *n)
     raft_index to;
 
     if (!n->is_saving) {
-        return; /* a copy was installed meanwhile */
+        return; /* a snapshot was installed meanwhile */
     }
     n->is_saving = false;
     n->saved = n->saving;

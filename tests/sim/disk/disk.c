@@ -159,10 +159,11 @@ static void remember(struct file *f, size_t offset, size_t size)
     f->n_overwritten++;
 }
 
-/* How much of what was written reaches the platter. */
+/* The probability that unsynced data reaches the platter. */
 struct chance {
     unsigned percent; /* of the sectors */
-    bool keeps_size;  /* every truncation does, whatever the percentage */
+    /* If set, every truncation is durable, whatever the percentage. */
+    bool keeps_size;
 };
 
 static void settle_change(struct disk *d, struct file *f,
@@ -286,8 +287,8 @@ static void sync_directory(struct disk *d, const char *name)
 }
 
 /*
- * The share of unsynced sectors that survive a crash. All and none are cases of
- * their own, so they are drawn often.
+ * The share of unsynced sectors that survive a crash. All and none are special
+ * cases, so they are drawn often.
  */
 static unsigned draw_percent(struct disk *d)
 {
@@ -502,8 +503,10 @@ static int file_sync(sqlite3_file *base, int flags)
         return rc;
     }
     if (rc != SQLITE_OK) {
-        /* A file system whose journal cannot be written stops permanently. If
-         * it goes on, only data was lost. */
+        /*
+         * A file system whose journal cannot be written stops permanently. If
+         * it continues, only data was lost.
+         */
         settle_file(d, h->file, (struct chance){draw_percent(d), true});
         if (rng_below(&d->rng, 2)) { /* some file systems forget the rest */
             bytes_copy(&h->file->seen, &h->file->platter);
@@ -580,7 +583,10 @@ static int file_check_reserved(sqlite3_file *base, int *out)
 
 /* ---- shared memory ------------------------------------------------------- */
 
-/* It exists while a handle maps it; after a crash it is created again. */
+/*
+ * Shared memory exists while a handle maps it; after a crash it is created
+ * again.
+ */
 
 static int shm_map(sqlite3_file *base, int region, int size, int extend,
                    void volatile **out)
@@ -837,7 +843,7 @@ int disk_handle_size(void)
     return (int)sizeof(struct handle);
 }
 
-/* The copy's file that stands for f. */
+/* Return the file in the copy that corresponds to f. */
 static struct file *twin_of(struct disk *copy, const struct disk *d,
                             const struct file *f)
 {
@@ -871,7 +877,7 @@ struct disk *disk_clone(const struct disk *d, uint64_t seed)
 
     ASSERT(d->n_open == 0);
     for (const struct file *f = d->files; f != NULL; f = f->next) {
-        (void)new_file(copy); /* in the list, which is all that counts */
+        (void)new_file(copy); /* this only adds it to the list */
     }
     to = copy->files;
     for (const struct file *f = d->files; f != NULL; f = f->next) {

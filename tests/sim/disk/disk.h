@@ -7,8 +7,8 @@
  * return the platter. When only the process dies, the page cache stays.
  *
  * A sector is written completely or not at all. A write does not touch the
- * bytes beside it in a sector ("powersafe overwrite"), as SQLite assumes on
- * Linux too.
+ * other bytes of its sector ("powersafe overwrite"), as SQLite assumes on Linux
+ * too.
  *
  * After a failed sync the written pages count as clean: they never reach the
  * platter unless written again, even if a later sync succeeds. The page cache
@@ -37,7 +37,10 @@ enum disk_operation {
     DISK_ANY = 1023,
 };
 
-/* Chances in a million operations. A full disk refuses to grow files. */
+/*
+ * Fault probabilities, per million operations. A full disk refuses to grow
+ * files.
+ */
 struct disk_faults {
     uint32_t read_error, write_error, sync_error, full;
 };
@@ -48,7 +51,7 @@ void disk_free(struct disk *d); /* no file may be open */
 const char *disk_vfs(const struct disk *d);
 /* The size of an open file's handle in the disk's VFS, in bytes. */
 int disk_handle_size(void);
-/* A copy of the whole disk with a VFS of its own. No file may be open. */
+/* A copy of the whole disk with a separate VFS. No file may be open. */
 struct disk *disk_clone(const struct disk *d, uint64_t seed);
 
 /* ---- for programs other than SQLite -------------------------------------- */
@@ -77,8 +80,8 @@ uint64_t disk_free_bytes(const struct disk *d);
 
 void disk_set_faults(struct disk *d, const struct disk_faults *faults);
 /*
- * The n-th operation of these kinds from now on (1: next) fails with code,
- * once.
+ * Make the n-th operation of these kinds fail once with `code`. n is 1 for the
+ * next operation.
  */
 void disk_fail_operation(struct disk *d, unsigned kinds, uint64_t n, int code);
 /* The power fails, or the process dies, before the n-th operation from now. */

@@ -30,13 +30,13 @@ struct mount {
     struct disk *disk; /* NULL: free */
 };
 
-/* What a descriptor stands for. */
+/* The open file behind a descriptor. */
 struct open_file {
     struct disk *disk; /* NULL: free */
     sqlite3_file *file;
     bool is_directory;
-    char name[64]; /* of a directory: with a name after its '/' */
-    off_t at;      /* of read() and write() */
+    char name[64]; /* for a directory, a file name follows the '/' */
+    off_t at;      /* offset for read() and write() */
 };
 
 static struct mount mounts[MOUNTS_MAX];
@@ -243,7 +243,9 @@ static int open_file(struct disk *d, const char *name, int flags)
 {
     sqlite3_vfs *vfs = vfs_of(d);
     sqlite3_file *file = raft_mem_alloc(1, (size_t)vfs->szOsFile);
-    /* A database's sync leaves its directory alone, as fsync() does. */
+    /*
+     * Syncing a database file does not sync its directory, just like fsync().
+     */
     int rc = vfs->xOpen(
         vfs, name, file,
         SQLITE_OPEN_MAIN_DB | (flags & O_CREAT ? SQLITE_OPEN_CREATE : 0), NULL);
@@ -547,8 +549,8 @@ WRAP(int, mkdir, const char *path, mode_t mode)
 
 /*
  * The free space for a file. A member that receives a snapshot has space for
- * one, but not for a second one beside an earlier partial transfer. All other
- * files have plenty of space.
+ * one, but not for a second one in addition to an earlier partial transfer. All
+ * other files have plenty of space.
  */
 static uint64_t free_space_on(const struct disk *d, const char *name)
 {

@@ -1,11 +1,11 @@
 /*
- * files.h - simulated disks in the file system: what lies below "/sim/NAME/" is
- * on a simulated disk, for SQLite (a default VFS) as for open(), rename() and
- * their like. So the shipping code runs as it is, down to its system calls:
- * they are replaced when the simulator is linked (SIM_WRAP in tests.mk) and
- * pass on what is not below "/sim/".
+ * files.h - mounts simulated disks in the file system. Paths below "/sim/NAME/"
+ * are on a simulated disk, both for SQLite (through a default VFS) and for
+ * system calls such as open() and rename(). So the production code runs
+ * unmodified. The linker wraps the system calls (SIM_WRAP in tests.mk), and the
+ * wrappers pass all other paths through.
  *
- * The one table of mounts is global, as a file system is.
+ * The mount table is global, like that of a real system.
  */
 #ifndef TESTS_SIM_FILES_H
 #define TESTS_SIM_FILES_H

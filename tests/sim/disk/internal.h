@@ -23,7 +23,7 @@ struct bytes {
 
 /* A write, or with data NULL a truncation, that is not on the platter yet. */
 struct change {
-    size_t offset, size; /* of a truncation: 0 and the new size */
+    size_t offset, size; /* for a truncation, 0 and the new size */
     uint8_t *data;
 };
 
@@ -40,14 +40,14 @@ struct handle;
 /* The content of a file, which may have no name any more while it is open. */
 struct file {
     struct file *next;
-    bool is_log; /* was made as raft.db */
+    bool is_log; /* was created as raft.db */
     struct bytes seen, platter;
     struct change *changes; /* since the last sync, in order */
     size_t n_changes, changes_capacity;
-    struct overwritten overwritten[REMEMBERED_MAX]; /* a ring */
-    size_t n_overwritten;                           /* in all */
+    struct overwritten overwritten[REMEMBERED_MAX]; /* a ring buffer */
+    size_t n_overwritten;                           /* total so far */
     struct handle *handles;                         /* open handles */
-    void *shm[SHM_REGIONS_MAX]; /* shared memory, as long as one maps it */
+    void *shm[SHM_REGIONS_MAX]; /* shared memory, while a handle maps it */
 };
 
 /* A name, in the directory that programs see and in the one on the platter. */
@@ -86,13 +86,13 @@ struct disk {
     unsigned n_open;
 };
 
-/* What SQLite holds of an open file. */
+/* SQLite's handle for an open file. */
 struct handle {
     sqlite3_file base;
     struct disk *disk;
     struct file *file;
     char name[NAME_MAX_SIZE]; /* under which it was opened */
-    struct handle *next;      /* of the same file */
+    struct handle *next;      /* next handle of the same file */
     bool is_database;
     bool syncs_directory; /* with its first sync */
     int persist_wal;

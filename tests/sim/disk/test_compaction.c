@@ -289,7 +289,7 @@ static bool save(struct state *s, raft_index index)
 }
 
 /*
- * As the server does it: append, save the state, and when that is synced
+ * Follow the server's order: append, save the state, and when that is synced
  * compact the log up to it. After a power failure at any time, the log has all
  * entries after the state.
  */

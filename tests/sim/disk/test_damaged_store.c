@@ -1,7 +1,7 @@
 /*
- * test_damaged_store.c - raft.db on a disk that rots, misplaces writes and
- * tears the end of the WAL: damage is detected, and nothing else is taken for
- * it.
+ * test_damaged_store.c - raft.db on a disk that flips bits, misdirects writes
+ * and tears the end of the WAL: damage is detected, and nothing else is
+ * mistaken for damage.
  */
 #include <sqlite3.h>
 #include <stdio.h>
@@ -11,7 +11,7 @@
 #include "tests/sim/disk/logmodel.h"
 #include "tests/suite.h"
 
-/* ---- rot ----------------------------------------------------------------- */
+/* ---- corruption ---------------------------------------------------------- */
 
 /* A log of several pages, with all of its WAL checkpointed. */
 static struct disk *make_settled_log(struct wanted *w)
@@ -70,7 +70,7 @@ TEST(F2_flipped_bit_is_always_detected, .runs = 4)
 
 /*
  * F4: one page of the file is as it was before the last transactions: a write
- * that was lost, or went elsewhere. Every single page is right by itself.
+ * that was lost, or went elsewhere. Each page is valid when considered alone.
  */
 TEST(F4_lost_page_write_is_detected)
 {
@@ -194,7 +194,7 @@ TEST(F4_empty_or_old_wal_header_is_detected)
 }
 
 /*
- * The remains of a torn commit must not be taken for a commit after later
+ * The remains of a torn commit must not be mistaken for a commit after later
  * writes.
  */
 TEST(F2_torn_commit_is_not_taken_for_damage, .runs = 20)
@@ -387,8 +387,9 @@ static void mix_sectors(struct disk *d, const uint8_t *before, size_t from,
 
 /*
  * F5: of the last write, interrupted by a power failure, any sectors may be
- * there, and between them remains of an earlier generation of the WAL. Wherever
- * it starts: at some places a frame's header spans two sectors.
+ * there, and between them remains of an earlier generation of the WAL. This
+ * must hold wherever the write starts, because at some offsets a frame's header
+ * spans two sectors.
  */
 TEST(F5_any_sectors_of_the_last_write_may_be_missing, .runs = 24)
 {

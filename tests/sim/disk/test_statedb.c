@@ -191,7 +191,7 @@ TEST(F1_start_whose_sync_fails_does_not_damage_the_file, .runs = 100)
  */
 TEST(F4_frames_after_a_lost_write_are_never_used, .runs = 4)
 {
-    static const uint8_t nothing[24]; /* the head of a frame */
+    static const uint8_t nothing[24]; /* a frame header */
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
     struct life l;
     long lost;

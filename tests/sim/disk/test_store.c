@@ -12,7 +12,7 @@
 
 /* ---- power failures ------------------------------------------------------ */
 
-/* A random step; most runs meet truncation, compaction and checkpoints. */
+/* A random step; most runs include truncation, compaction and checkpoints. */
 static enum raft_store_status random_step(struct raft_store *s,
                                           struct wanted *w, struct rng *g)
 {
@@ -362,8 +362,8 @@ TEST(G7_every_disk_error_is_reported,
 }
 
 /*
- * F7: the n-th write finds no space. The call has no effect, neither at once
- * nor after a crash, and a retry succeeds.
+ * F7: the n-th write finds no space. The call has no effect, neither
+ * immediately nor after a crash, and a retry succeeds.
  */
 TEST(F7_write_rejected_by_a_full_disk_can_be_retried, .runs = 24)
 {
@@ -431,10 +431,10 @@ static uint64_t count_writes(size_t n_entries)
 }
 
 /*
- * F7, F2: a long write is refused at its very last page, so that the head of
- * the frame that would have ended it is in the WAL. A short write then takes
- * the place of its beginning, and the one after that is torn. What is left of
- * the first is not a sign of damage.
+ * F7, F2: a long write is refused at its very last page, so that the header of
+ * the frame that would have ended it is in the WAL. A short write then
+ * overwrites its beginning, and the one after that is torn. What is left of the
+ * first is not a sign of damage.
  */
 TEST(F7_remains_of_a_rejected_write_are_not_damage)
 {
@@ -541,8 +541,10 @@ TEST(G3_wal_stays_within_its_limit)
     disk_free(d);
 }
 
-/* Write and compact in turns, and keep a tail of so many entries. Returns the
- * largest size of the WAL, in frames. */
+/*
+ * Write and compact alternately, and keep a tail of the given number of
+ * entries. Returns the largest size of the WAL, in frames.
+ */
 static uint64_t postpone_with_tail(raft_index tail)
 {
     struct disk *d = disk_new(1, 4096);

@@ -14,7 +14,7 @@ void model_delete(struct model *m, struct model_pair *p);
 struct model_pair *model_insert(struct model *m, const char *key);
 struct model_pair *model_find(const struct model *m, const char *key);
 /*
- * The pairs from key up to end as of a revision, in key order; An empty end
+ * The pairs from key up to end as of a revision, in key order. An empty end
  * selects the key alone. A view must be released.
  */
 struct model_view {
@@ -26,7 +26,7 @@ void model_view(const struct model *m, const char *key, const char *end,
                 int64_t revision, struct model_view *v);
 void model_view_release(struct model_view *v);
 
-/* Is the key with this lease in a lock queue? name gets that of the lock. */
+/* Is the key with this lease in a lock queue? `name` gets the lock's name. */
 bool model_would_be_lock_key(const char *key, int64_t lease,
                              char name[MODEL_KEY_SIZE]);
 /* The reasons to refuse a put. */

@@ -1,5 +1,6 @@
 /*
- * model.c - keys, leases and locks once more, in the simplest way.
+ * model.c - a second, deliberately simple implementation of keys, leases and
+ * locks.
  */
 #include "tests/sim/model/model.h"
 
@@ -723,7 +724,7 @@ static void apply_change(struct model *m, const command *c,
         apply_revoke(m, c->lease_revoke, out, changes);
         break;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_CHECKPOINT:
-        out->is_own = true; /* changes no keys, and ends no lease */
+        out->is_own = true; /* changes no keys, and revokes no lease */
         break;
     case PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH:
         apply_publish(m, c->member_publish, out);
@@ -749,8 +750,10 @@ static void apply_change(struct model *m, const command *c,
     }
 }
 
-/* The status of a command that duplicates the one at index. Of the transactions
- * with a sequence only increments read, and they do that first. */
+/*
+ * The status of a command that duplicates the one at index. Of the transactions
+ * with a sequence number, only increments read, and they do that first.
+ */
 static enum status replay(const struct model *m, const command *c,
                           raft_index index)
 {

@@ -23,10 +23,10 @@ enum model_mode { MODE_EXCLUSIVE, MODE_SHARED, MODE_TWO, MODE_THREE };
 #define MODEL_MODES 4
 extern const struct model_mode_row {
     const char *value;
-    size_t limit; /* of holders */
+    size_t limit; /* maximum number of holders */
 } model_modes[MODEL_MODES];
 
-/* A key's newest change, or one of its past. */
+/* A version of a key, either the newest or an earlier one. */
 struct model_pair {
     char key[MODEL_KEY_SIZE];
     uint64_t value; /* hash of its bytes */
@@ -49,7 +49,7 @@ struct model_outcome {
     int64_t lease, token, holder_token;
     /* lock release */
     bool released, holds;
-    int64_t granted;  /* a lease that begins */
+    int64_t granted;  /* the lease that was granted */
     int64_t expired;  /* a lease that this command expired */
     uint64_t content; /* hash of all keys and leases after it */
     bool is_own;      /* proposed by a member, not a client */
@@ -145,7 +145,10 @@ uint64_t model_mix(uint64_t hash, struct slice key, uint64_t value,
                    int64_t version, int64_t lease);
 uint64_t model_value(const void *data, size_t size);
 
-/* One pair's or lease's part of a content hash: they are added up. */
+/*
+ * The contribution of one pair or lease to a content hash, which is the sum of
+ * them.
+ */
 uint64_t model_pair_part(struct slice key, uint64_t value,
                          int64_t create_revision, int64_t mod_revision,
                          int64_t version, int64_t lease);

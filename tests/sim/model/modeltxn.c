@@ -25,7 +25,8 @@ struct execution {
     size_t n, at;
     uint64_t answer;
     size_t changes;
-    char lock[MODEL_KEY_SIZE]; /* that gets a key; clients write at most one */
+    /* The lock whose queue gets a key; clients write at most one. */
+    char lock[MODEL_KEY_SIZE];
 };
 
 /* ---- the hash of a response ---------------------------------------------- */

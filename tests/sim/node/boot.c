@@ -1,5 +1,5 @@
 /*
- * boot.c - starts of members, repairs among them.
+ * boot.c - starts members, including those that need a repair.
  */
 #include "tests/sim/node/boot.h"
 
@@ -32,7 +32,7 @@ static raft_index committed_part(const struct oracle *o,
 }
 
 /*
- * Convert a log that lost its end into a history. Returns false if it has
+ * Convert a log that lost its tail into a history. Returns false if it has
  * entries that never existed.
  */
 static bool history_of(struct process *p, const struct raft_store_content *c,
@@ -57,8 +57,8 @@ static bool history_of(struct process *p, const struct raft_store_content *c,
 }
 
 /*
- * The log has lost its end. The member must restart above each term in which it
- * has voted or acknowledged: then no leader has an old acknowledgement and a
+ * The log has lost its tail. The member must restart above each term in which
+ * it has voted or acknowledged: then no leader has an old acknowledgement and a
  * new one from it. What it has lost does not matter, acknowledged or not: see
  * boot_check_message().
  */
@@ -247,7 +247,10 @@ uint64_t process_content(const struct process *p)
     return c.sum;
 }
 
-/* Without damage a start finds the state where it was saved. */
+/*
+ * Without damage, a start must find the state at an index at which it was
+ * saved.
+ */
 static bool is_unexpected_index(const struct process *p, raft_index applied)
 {
     if (applied == p->saved ||

@@ -1,7 +1,8 @@
 /*
- * boot.h - how a member starts: its data directory, as
- * server/recovery/datadir.h finds it; if that is damaged, a repair from the
- * other members; then its node. And the oracles about what it finds there.
+ * boot.h - starts a member. The start loads the data directory
+ * (server/recovery/datadir.h), repairs it from the other members if it is
+ * damaged, and then creates the node. This file also has the oracles that check
+ * what the start finds on disk.
  */
 #ifndef TESTS_SIM_BOOT_H
 #define TESTS_SIM_BOOT_H
@@ -24,19 +25,19 @@ void boot_step(struct process *p);
 
 /*
  * The history that counts as the member's log at this index. The member may
- * have acknowledged the entry before its log lost its end.
+ * have acknowledged the entry before its log lost its tail.
  */
 const struct history *boot_counts(const struct process *p, raft_index index,
                                   const struct history_entry *at);
 /*
- * True if the member's log lost its end, and its disk does not show yet that it
- * may vote again.
+ * True if the member's log lost its tail, and its disk does not show yet that
+ * it may vote again.
  */
 bool boot_must_abstain(const struct process *p);
 /*
- * Check a message that the member sends. After its log lost its end it must
- * abstain; and no vote may go to a candidate that lacks a committed entry of
- * the lost log.
+ * Check a message that the member sends. After its log lost its tail it must
+ * abstain; and no vote may go to a candidate that is missing a committed entry
+ * of the lost log.
  */
 void boot_check_message(struct process *p, const struct raft_message *m);
 

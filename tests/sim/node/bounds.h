@@ -10,7 +10,7 @@
 
 /* Record that the member's log has changed. */
 void bounds_record_log(struct process *p);
-/* Check the sizes of the member's files. Call it now and then. */
+/* Check the sizes of the member's files. Call it periodically. */
 void bounds_check(struct process *p);
 /* Call it at each tick of the member. */
 void bounds_tick(struct process *p);
@@ -20,7 +20,10 @@ void bounds_tick(struct process *p);
  */
 void bounds_check_compaction(struct process *p, raft_index index);
 
-/* Faults are over and clients are idle: is nothing waiting or under way? */
+/*
+ * Returns true if no work is pending. Call it when the faults are over and the
+ * clients are idle.
+ */
 bool bounds_is_idle(const struct cluster *c);
 /* Check that an idle cluster has nothing pending, and no unneeded files. */
 void bounds_check_idle(struct cluster *c);

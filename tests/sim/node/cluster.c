@@ -32,8 +32,10 @@
  * at each of its two addresses.
  */
 #define LIVENESS_LOOKUPS 4
-/* A copy for a snapshot stays half a minute, in case a transfer breaks; a
- * transfer that receives nothing takes half of that to end. */
+/*
+ * The copy for a snapshot is kept for 30 seconds, in case a transfer breaks. A
+ * stalled transfer takes half that time to fail.
+ */
 #define REST_US 60000000
 
 uint64_t cluster_now(const struct cluster *c)
@@ -176,7 +178,7 @@ static const struct op *record_effect(struct cluster *c,
     struct attempt *a;
 
     if (m->is_own) {
-        return NULL; /* a member proposed it by itself */
+        return NULL; /* no client proposed it */
     }
     if (key == NULL || key->request == 0) {
         oracle_fail(&c->oracle, "O11: entry %" PRIu64 " has no request",
@@ -226,7 +228,7 @@ static uint64_t reference_content(struct cluster *c)
     return sum;
 }
 
-/* The shipping applier and the model agree on every entry. */
+/* Check that the production applier and the model agree on every entry. */
 static void compare(struct cluster *c, const struct raft_entry *e,
                     const struct model_outcome *m, const struct applied *r)
 {
@@ -311,8 +313,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
     }
 }
 
-/* ---- places ---------------------------------------------------------------
- */
+/* ---- slots --------------------------------------------------------------- */
 
 struct process *cluster_member(struct cluster *c, raft_id id)
 {
@@ -387,7 +388,7 @@ static void tell_process(struct cluster *c, struct process *p,
     }
 }
 
-/* A stopped process handles nothing; its events wait until it goes on. */
+/* A stopped process handles nothing; its events wait until it resumes. */
 static bool is_postponed(struct cluster *c, const struct process *p,
                          const struct event *e)
 {
@@ -511,9 +512,9 @@ void cluster_run_until(struct cluster *c, uint64_t end_us,
 
 /*
  * Faults are over: the network and the disks work, and all processes run.
- * Pauses, stalls and outages end by themselves. What waits for a process is
- * then handled in its order: a request before the news that its client has
- * gone.
+ * Pauses, stalls and outages end on schedule. A process then handles its
+ * pending events in order, so a request comes before the notification that its
+ * client has disconnected.
  */
 static void end_faults(struct cluster *c)
 {
@@ -697,8 +698,10 @@ void cluster_expect(struct cluster *c, uint64_t bound_us,
     expect(c, bound_us, done, claim);
 }
 
-/* Each new leader extends all leases by a full TTL, and a member that joins
- * late, in place of another, may cause an election. */
+/*
+ * Each new leader extends all leases by a full TTL, and a member that joins
+ * late, to replace another, may cause an election.
+ */
 static void let_leases_end(struct cluster *c, uint64_t bound_us)
 {
     uint64_t elections;
@@ -924,8 +927,8 @@ static void commit_bootstrap(struct cluster *c, const struct raft_entry *e)
 }
 
 /*
- * Until a member writes the bootstrap entry, the oracles use one without keys
- * in its place.
+ * Until a member writes the bootstrap entry, the oracles use a placeholder
+ * without keys.
  */
 static void expect_bootstrap(struct cluster *c)
 {
@@ -971,7 +974,7 @@ void cluster_record_bootstrap(struct cluster *c, const struct process *p,
     model_release(&c->model);
     applier_free(c->reference);
     commit_bootstrap(c, e);
-    c->gone[0].last = 0; /* no member has got anything from it */
+    c->gone[0].last = 0; /* no member has received anything from it */
 }
 
 /*

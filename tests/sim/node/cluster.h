@@ -3,10 +3,12 @@
  * and faults, in one thread and in simulated time. The same options give the
  * same run.
  *
- * An applier of the code that ships applies every committed entry once
- * (reference, digests), and so does a model of the expected behaviour
- * (model.h). Each response is compared with the model, and at the end the
- * checker examines the history of each key (checker.h).
+ * Each machine has a slot, which is its fixed index in the cluster's arrays. A
+ * member id is not fixed: a wiped machine gets a new one. A production applier
+ * applies every committed entry once (reference, digests), and so does a model
+ * of the expected behaviour (model.h). Each response is compared with the
+ * model, and at the end the checker examines the history of each key
+ * (checker.h).
  */
 #ifndef TESTS_SIM_CLUSTER_H
 #define TESTS_SIM_CLUSTER_H
@@ -36,7 +38,7 @@
 struct cluster_stats { /* uint64_t only: they are added up as an array */
     uint64_t kills, power_failures, stops, pauses, suspends, clocks, partitions,
         breaks, bad_disks, transfers, isolating_transfers, targeted_faults;
-    uint64_t hangs[DISK_WORKS]; /* batches, by their work */
+    uint64_t hangs[DISK_WORKS]; /* batches, by kind of work */
     uint64_t thin_links, overtakes, freezes, dead_machines;
     uint64_t minority_faults, timed_requests, timed_grants; /* minority.h */
     uint64_t elections, failed_starts, disk_deaths, disk_errors;
@@ -52,10 +54,12 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     /* Outcomes that were checked; those of them that were "comparison-failed".
      */
     uint64_t outcomes, lost_comparisons;
-    /* Grants beside another holder; commands that the rules of modes refused.
+    /*
+     * Grants while there was another holder; commands that the rules of modes
+     * refused.
      */
     uint64_t joint_grants, modes_refused;
-    /* Of Lock/Subscribe: reports; keys in lists; streams that timed out. */
+    /* For Lock/Subscribe: reports; keys in lists; streams that timed out. */
     uint64_t reports, reported_breaks, listed_keys, idle_subscriptions;
     /* What libraries have learned from reports; their calls of Lease/Renew. */
     uint64_t reported_grants, reported_losses, renewals;
@@ -63,7 +67,10 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     uint64_t liveness_signals, streams_behind;
     uint64_t guarded; /* writes that a guard refused */
     uint64_t watch_streams, events, fragments, progress, watches_compacted;
-    /* Needed, sent, installed; found installed after a crash. */
+    /*
+     * Snapshots that were needed, sent, installed, and found installed after a
+     * crash.
+     */
     uint64_t snapshots_asked, snapshot_copies, snapshots_sent,
         snapshots_refused, snapshots_resumed, corrupted_chunks, installed,
         restores, torn_installs;
@@ -103,38 +110,39 @@ struct cluster {
     struct trace trace;
     struct oracle oracle;
     struct identity_validator *identity;
-    /* Wiped while only entry 1 was committed; one bit for each place. */
+    /* Wiped while only entry 1 was committed; one bit for each slot. */
     uint64_t wiped_initial_members;
     /*
      * The flags of each machine; id is its id as an initial member. The
      * initial members come first.
      */
     struct member machines[NODES_MAX];
-    /* Only a running member publishes this URL, so `machines` lacks it. */
+    /* Only a running member publishes this URL, so it is not in `machines`. */
     char *client_urls[NODES_MAX];
     unsigned n_slots;
     raft_id last_id;              /* the last id given to a member */
     struct history gone[IDS_MAX]; /* content of lost disks, which their members
                                      may have acknowledged */
     struct change_request *change_requests; /* see members.h */
-    uint64_t loss_is_known_us; /* when a leader surely knows of a wipe */
+    uint64_t loss_is_known_us; /* when a leader certainly knows of a wipe */
     struct process processes[NODES_MAX];
 
     struct model model;
     struct applier *reference;
     struct locks_validator *locks_validator; /* observes the reference */
     struct arena arena;
-    uint64_t *digests; /* the reference's, by index */
+    uint64_t *digests; /* digests of the reference, by index */
     size_t digests_capacity;
     struct index_times commit_times;
-    raft_index level_index; /* the first entry of the next level; 0: none */
+    /* The first entry of the next feature level; 0: none. */
+    raft_index level_index;
 
     struct session sessions[SESSIONS_MAX];
-    struct op *ops; /* number 0 is none */
+    struct op *ops; /* number 0 is not used */
     size_t n_ops, ops_capacity;
-    struct attempt *attempts; /* number 0 is none */
+    struct attempt *attempts; /* number 0 is not used */
     size_t n_attempts, attempts_capacity;
-    struct request_key *request_keys; /* request -> attempt; a hash table */
+    struct request_key *request_keys; /* a hash table from request to attempt */
     size_t n_request_keys, request_keys_capacity;
     struct lease_record *leases;
     size_t n_leases, leases_capacity;
@@ -155,7 +163,7 @@ struct cluster {
     bool watches_over;  /* clients watch no more */
     raft_index faults_over_index;
     uint64_t stalled_until_us; /* the end of the last stall of a disk */
-    uint64_t faults_end_us;    /* as planned */
+    uint64_t faults_end_us;    /* when the faults are to end */
     struct cluster_stats stats;
 };
 
@@ -195,7 +203,7 @@ void cluster_expect(struct cluster *c, uint64_t bound_us,
 /* No client waits for a response, and no member works on a request. */
 bool cluster_has_no_open_op(const struct cluster *c);
 
-/* A new try of an operation. */
+/* Create a new attempt at an operation. */
 uint64_t cluster_attempt(struct cluster *c, uint64_t op);
 
 /* The member has become the leader. */

@@ -34,7 +34,7 @@ static const struct process *machine_of(const struct cluster *c, raft_id id)
     return p != NULL && p->in_use && !p->over ? p : NULL;
 }
 
-/* The place of the machine at the member's address; see machines_init(). */
+/* The slot of the machine at the member's address; see machines_init(). */
 static unsigned member_slot(const struct member *m)
 {
     const char *port = strrchr(m->peer_urls[0], ':') + 1;

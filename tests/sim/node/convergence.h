@@ -33,7 +33,7 @@ bool convergence_is_cut_off(const struct cluster *c, const struct process *p);
  * reason why it should not: one line. text may be NULL.
  */
 bool convergence_is_reached(const struct cluster *c, char *text, size_t size);
-/* The members and the state of each: one line. */
+/* Describe the members and their states in one line. */
 void convergence_show(const struct cluster *c, char *text, size_t size);
 
 #endif

@@ -1,5 +1,6 @@
 /*
- * damage.c - damages files of simulated disks, within what must be survived.
+ * damage.c - damages files of simulated disks, within the limits of what pawl
+ * must survive.
  */
 #include "tests/sim/node/damage.h"
 
@@ -85,8 +86,10 @@ static bool others_can_help(const struct cluster *c, const struct process *p)
            machines_can_do_without(c, p);
 }
 
-/* If the log loses its end, the member needs its metadata, which an interrupted
- * first start has not written; and the others must elect a leader without it.
+/*
+ * If the log loses its tail, the member needs its metadata, which an
+ * interrupted first start has not written; and the others must elect a leader
+ * without it.
  */
 static bool may_damage_log(const struct cluster *c, const struct process *p)
 {
@@ -95,9 +98,10 @@ static bool may_damage_log(const struct cluster *c, const struct process *p)
 }
 
 /*
- * One member's state at a time; it is rebuilt from its own log, or else others
- * must have all of it. A complete log may be compacted before the damage is
- * detected, so a single member needs a log that is never compacted.
+ * Only one member's state is damaged at a time. It is rebuilt from its own log,
+ * or else others must have all of it. A complete log may be compacted before
+ * the damage is detected, so a single member needs a log that is never
+ * compacted.
  */
 static bool may_damage_state(const struct cluster *c, const struct process *p)
 {
@@ -157,9 +161,8 @@ static size_t find_last(const uint8_t *wal, size_t size, size_t frame_size,
 
 /*
  * Where the last three transactions of a WAL begin: the last one cannot be
- * distinguished from a torn one, nor in each case the one before
- * (docs/failures.md, "Damaged files"); state.db has no such
- * check.
+ * distinguished from a torn one, and sometimes neither can the one before it
+ * (docs/failures.md, "Damaged files"); state.db has no such check.
  */
 static size_t end_of_promised(const uint8_t *wal, size_t size,
                               size_t frame_size)
@@ -408,7 +411,7 @@ static raft_index common_end(const struct cluster *c)
             end--;
         }
         end = damage_is_unrepaired(p) || p->damaged.metadata ? 0 : end;
-        /* If the others compact the entry, the log loses its end. */
+        /* If the others compact the entry, the log loses its tail. */
         if (c->options.log_keep_entries < LOG_IS_KEPT &&
             !machines_have_quorum_without(c, p)) {
             end = 0;
@@ -505,7 +508,9 @@ static void move_wal(struct process *p)
     }
 }
 
-/* Members with damaged entries that keep running: a start checks all entries.
+/*
+ * Restart some of the running members that have damaged entries, because a
+ * start checks all entries.
  */
 static void restart_some_damaged(struct cluster *c)
 {

@@ -1,6 +1,6 @@
 /*
- * damage.h - damage to data on disk and in memory: bits flip, writes go to the
- * wrong place, confirmed writes are lost, or a member's state diverges.
+ * damage.h - damage to data on disk and in memory: bits flip, writes are
+ * misdirected, confirmed writes are lost, or a member's state diverges.
  *
  * Only damage that pawl must survive is done (server/recovery/README.md).
  * README.md in this folder lists what that leaves out.
@@ -14,8 +14,9 @@ enum damage {
     DAMAGE_BIT_FLIP,  /* some bits of a file flip */
     DAMAGE_MISDIRECT, /* a sector is written over another, or two exchanged */
     DAMAGE_LOSE,      /* a write was confirmed and dropped */
-    DAMAGE_DISJOINT,  /* different entries rot on all members at once */
-    DAMAGE_DIVERGE,   /* one member's state changes in memory */
+    /* A different entry is corrupted on each member at the same time. */
+    DAMAGE_DISJOINT,
+    DAMAGE_DIVERGE, /* one member's state changes in memory */
 };
 
 /*

@@ -9,7 +9,7 @@
 
 /* EVENT_FAULT: inject a random fault, and schedule the next one. */
 void faults_inject(struct cluster *c);
-/* EVENT_TARGETED_FAULT: a fault, if it is still the same process. */
+/* EVENT_TARGETED_FAULT: inject a fault, if it is still the same process. */
 void faults_inject_targeted(struct cluster *c, struct process *p,
                             uint64_t life);
 /* EVENT_ISOLATE: cut the member off from all other members. */

@@ -10,7 +10,7 @@
 #include "tests/sim/check/checker.h"
 #include "tests/sim/node/cluster.h"
 
-/* What a history may cost the checker, in steps. */
+/* The maximum number of checker steps for one history. */
 #define CHECKER_STEPS 2000000
 
 static bool has_key(const struct op *op, const char *key)
@@ -69,8 +69,7 @@ static struct check_op check_op_of(const struct op *op)
 
 /*
  * Convert a part of a transaction for the checker. Returns false if it took no
- * effect in this attempt. If the response was lost, the effect is known all the
- * same.
+ * effect in this attempt. If the response was lost, the effect is still known.
  */
 static bool check_op_of_part(const struct cluster *c,
                              const struct txn_part *part, struct check_op *x)

@@ -18,7 +18,7 @@
 /* All data fits into this one. pawld always has a memory quota, so a member
  * without one would not report the change. */
 #define HUGE_BYTES UINT32_MAX
-/* The mean life of a mortal read replica. */
+/* The mean lifetime of a short-lived read replica. */
 #define REPLICA_LIFE_US 3000000
 /* The delay between two attempts of an operator's request. */
 #define RETRY_US 200000
@@ -299,7 +299,10 @@ static void request(struct cluster *c, struct op op, uint64_t bound_us,
     }
 }
 
-/* What docs/operating.md says to do at a quota. Only the counter stays. */
+/*
+ * Follow the procedure of docs/operating.md for an exceeded quota. Only the
+ * counter is kept.
+ */
 static void free_space(struct cluster *c, uint64_t bound_us)
 {
     static const char when[] = "at the quota";

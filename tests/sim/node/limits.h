@@ -25,22 +25,23 @@ struct limits {
 
 void limits_draw(struct cluster *c);
 
-/* Is p a read replica that has ended, and is not started again? */
+/* Is p a read replica that has exited, and is not started again? */
 bool limits_keep_down(const struct process *p);
 /* May p write this file of a snapshot? name is relative to its directory. */
 bool limits_have_space(const struct process *p, const char *name);
 
 /*
  * Call it after each tick of a running member. Returns false if its process has
- * ended.
+ * exited.
  */
 bool limits_tick(struct process *p);
 /* The member has reported that it is too small, and is about to stop. */
 void limits_record_too_small(struct process *p);
 
 /*
- * The oracle, after the faults. Something must be applied within each bound_us.
- * At its end the operator removes all limits and starts all read replicas.
+ * Run the oracle after the faults. Something must be applied within each
+ * bound_us. At its end the operator removes all limits and starts all read
+ * replicas.
  */
 void limits_check(struct cluster *c, uint64_t bound_us);
 

@@ -28,17 +28,18 @@ static const char *const change_names[] = {
 /* A membership change that was requested from a member. */
 struct change_request {
     struct client_call client_call; /* must be first: done() casts it back */
-    struct node_proposal proposal;  /* of REPLACE, which has no call */
+    struct node_proposal proposal;  /* for REPLACE, which has no gRPC call */
     struct arena arena;
     struct change_request *next;
     struct cluster *cluster;
     enum change_kind kind;
-    int slot; /* of the machine that is to join; -1: none */
+    int slot; /* slot of the joining machine; -1: none */
     bool over;
-    raft_id removes;     /* a member id, or 0 */
-    raft_id moves;       /* a member id, or 0 */
-    unsigned moved_slot; /* of its machine, which may be wiped meanwhile */
-    uint64_t until_us;   /* it may take effect until then */
+    raft_id removes; /* a member id, or 0 */
+    raft_id moves;   /* a member id, or 0 */
+    /* The slot of its machine, which may be wiped meanwhile. */
+    unsigned moved_slot;
+    uint64_t until_us; /* it may take effect until then */
 };
 
 /* ---- machines ------------------------------------------------------------ */
@@ -52,7 +53,7 @@ void machines_init(struct cluster *c)
         m->name = mem_printf("m%u", i + 1);
         m->peer_urls = mem_alloc(2, sizeof *m->peer_urls);
         /*
-         * The port encodes the machine's place + 1, and how often it has moved.
+         * The port encodes the machine's slot + 1, and how often it has moved.
          */
         m->peer_urls[0] = mem_printf("http://127.0.0.1:%u", 100 + i + 1);
         m->n_peer_urls = 1;
@@ -132,8 +133,8 @@ static uint64_t holders(const struct cluster *c, const struct process *p)
 
 /*
  * Will there be a majority with data when those members are removed? A learner
- * that lost its data may be promoted all the same, by a leader that has not
- * noticed the loss; and the member that it replaces is gone then.
+ * that lost its data may be promoted anyway, by a leader that has not noticed
+ * the loss; and the member that it replaces is gone then.
  */
 static bool has_quorum_without(const struct cluster *c,
                                const struct seen_config *s, uint64_t have,
@@ -293,10 +294,10 @@ bool machines_can_do_without(const struct cluster *c, const struct process *p)
 }
 
 /*
- * Until a lost disk can be noticed, no member may be removed that is needed in
- * its place: a removal counts as soon as it is in the leader's log, and then
- * it cannot be undone. Later on the leader has to reject such a request: that
- * is pawl's part (CLU9).
+ * Until a lost disk can be noticed, no member may be removed that is needed for
+ * a quorum without that disk: a removal counts as soon as it is in the leader's
+ * log, and then it cannot be undone. Later on the leader has to reject such a
+ * request: that is pawl's responsibility (CLU9).
  */
 static bool may_remove(const struct cluster *c, raft_id id)
 {
@@ -346,7 +347,7 @@ void machines_restart_empty(struct cluster *c, struct process *p)
     process_start_within(p, 2000000);
 }
 
-/* The place of an unused machine, or -1. */
+/* The slot of an unused machine, or -1. */
 static int free_machine(struct cluster *c)
 {
     unsigned first = (unsigned)cluster_between(c, 0, c->n_slots - 1);
@@ -375,7 +376,7 @@ static void start_machine(struct cluster *c, unsigned slot)
     process_start_within(p, 2000000);
 }
 
-/* Change url to the machine's next address. Its place stays the same. */
+/* Change url to the machine's next address. Its slot stays the same. */
 static void next_url(char *url)
 {
     char *digit = url + strlen(url) - 3;
@@ -418,7 +419,7 @@ void machines_move(struct cluster *c, struct process *p, raft_id id)
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* The place of this member's machine, or 0 if it has no machine. */
+/* The slot of this member's machine, or 0 if it has no machine. */
 static unsigned machine_at(struct cluster *c, raft_id id)
 {
     const struct process *p = cluster_member(c, id);
@@ -595,8 +596,7 @@ static void update(struct cluster *c, struct process *p)
     char url[40], *urls[] = {url, c->machines[slot].peer_urls[0]};
     struct change_request *o;
 
-    /* All initial members have the same flags, with the addresses of the
-     * beginning. */
+    /* All initial members have the same flags, with the original addresses. */
     if (c->processes[slot].id != id || !machines_initial_members_had_data(c)) {
         return;
     }
@@ -680,7 +680,7 @@ void member_change_request(struct cluster *c)
  * A member that no machine can run: it was added for a machine that never
  * started, or it was wiped and its replacement has been removed. Such a voter
  * has to be removed, and so has a replacement that never starts; unless another
- * member replaces it, which happens by itself.
+ * member replaces it, which happens automatically.
  */
 static raft_id draw_lost(const struct cluster *c)
 {

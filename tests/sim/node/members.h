@@ -2,8 +2,8 @@
  * members.h - the machines of a cluster of whole nodes, and membership changes:
  * members are added, removed, promoted, moved and replaced through any of them,
  * as with pawlctl. A machine that is to join starts with an empty disk. One
- * whose member was removed stops by itself and may get another disk and another
- * member.
+ * whose member was removed stops automatically and may get another disk and
+ * another member.
  */
 #ifndef TESTS_SIM_MEMBERS_H
 #define TESTS_SIM_MEMBERS_H
@@ -45,11 +45,11 @@ bool machines_have_quorum_without(const struct cluster *c,
  */
 void machines_need_new_disk(struct cluster *c, struct process *p);
 
-/* EVENT_MOVE: the machine of that member goes on at another address. */
+/* EVENT_MOVE: the machine of that member restarts at another address. */
 void machines_move(struct cluster *c, struct process *p, raft_id id);
 /*
- * The member's data is not the data that the other members know it by. Do what
- * its error message asks for.
+ * Restart the machine with an empty disk. Call it when the other members have
+ * detected that the member has lost its data, as the error message instructs.
  */
 void machines_restart_empty(struct cluster *c, struct process *p);
 /*
@@ -68,7 +68,7 @@ bool machines_can_do_without(const struct cluster *c, const struct process *p);
 void member_change_request(struct cluster *c);
 /*
  * After the faults, remove the members that no machine can run any more, if the
- * cluster cannot replace them by itself.
+ * cluster cannot replace them automatically.
  */
 void member_changes_clean_up(struct cluster *c);
 void member_changes_release(struct cluster *c);

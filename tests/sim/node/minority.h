@@ -13,7 +13,7 @@ struct cluster;
 struct process;
 struct run_options;
 
-/* The last such fault of one member. */
+/* The most recent pause or slowdown of one member. */
 struct minority_fault {
     uint64_t disk_us;      /* the extra time of each batch on the disk */
     uint64_t until_us;     /* when the fault ends */

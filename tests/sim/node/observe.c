@@ -191,7 +191,7 @@ static void stepped(void *context, const struct raft_message *m,
     }
     /*
      * A rejected message is a bug, except if it comes from a non-member, or if
-     * this member's log lost its end: it may then get responses to messages
+     * this member's log lost its tail: it may then get responses to messages
      * from before the loss.
      */
     if ((st == RAFT_BAD_MESSAGE || st == RAFT_TOO_FAR_AHEAD) &&
@@ -203,7 +203,8 @@ static void stepped(void *context, const struct raft_message *m,
 }
 
 /*
- * The member's state is about to be replaced, which is a good time for a fault.
+ * The member's state is about to be replaced, which is a good time to inject a
+ * fault.
  */
 static void restoring(void *context, enum raft_status st)
 {
@@ -352,7 +353,7 @@ void observe_state(struct process *p)
     if (applied == p->applied) {
         return;
     }
-    if (p->damaged.diverged) { /* unless a snapshot has come */
+    if (p->damaged.diverged) { /* unless a snapshot has arrived */
         p->damaged.diverged =
             applied > c->model.index ||
             applier_digest(p->applier) != c->digests[applied] ||
@@ -390,9 +391,11 @@ void observe_node(struct process *p)
     }
 }
 
-/* The node may not have handed out yet what the core has changed: a new
+/*
+ * The node may not yet have processed what the core has changed: a new
  * configuration, or that a snapshot has replaced the log. What the snapshot
- * contains was committed before. */
+ * contains was committed before.
+ */
 void observe_response(struct process *p)
 {
     if (!p->cluster->oracle.failed &&

@@ -38,7 +38,10 @@ void outages_hang(struct cluster *c, const struct process *p)
           p->id, o->hang_until_us, o->hanging_works);
 }
 
-/* A batch runs when it is complete, so its work must be foreseen. */
+/*
+ * A batch is executed only at its completion time, so the kind of its work must
+ * be predicted.
+ */
 static unsigned works_of_log_thread(const struct process *p)
 {
     const struct history *have = &p->durable, *want = &p->submitted;

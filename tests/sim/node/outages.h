@@ -1,7 +1,7 @@
 /*
  * outages.h - faults that last for seconds, and cause no error: files that
- * hang, thin links and frozen machines. A cluster has at most one outage of
- * each kind at a time, and all end with the other faults.
+ * hang, thin (low-bandwidth) links and frozen machines. A cluster has at most
+ * one outage of each kind at a time, and all end with the other faults.
  */
 #ifndef TESTS_SIM_OUTAGES_H
 #define TESTS_SIM_OUTAGES_H
@@ -23,7 +23,7 @@ enum disk_work {
 };
 
 struct outages {
-    /* This work hangs at one machine. */
+    /* The machine whose disk hangs, and the kinds of work that are affected. */
     unsigned hang_slot;
     unsigned hanging_works; /* bit: enum disk_work */
     uint64_t hang_until_us;
@@ -32,13 +32,15 @@ struct outages {
 
 void outages_hang(struct cluster *c, const struct process *p);
 void outages_thin_link(struct cluster *c, const struct process *p);
-/* As after SIGSTOP, or in a dead machine: no connection is reset, and messages
- * wait. In the end the process goes on, or its machine boots. */
+/*
+ * Freeze a machine, as with SIGSTOP or a power loss: no connection is reset,
+ * and messages are queued. Finally the process resumes, or its machine boots.
+ */
 void outages_freeze(struct cluster *c, struct process *p);
 /* EVENT_PINGS_FAIL or EVENT_POWER_OFF, of a frozen machine. */
 void outages_handle(struct cluster *c, const struct event *e);
 
-/* For how long a batch hangs that the thread with this name begins now. */
+/* Returns how long a batch hangs if the thread with this name begins it now. */
 uint64_t outages_hang_us(const struct process *p, const char *thread);
 
 #endif

@@ -334,7 +334,10 @@ static void on_state_damaged(void *context, const char *why)
 {
     struct process *p = context;
 
-    /* All reads of a killed process fail, which SQLite's check calls damage. */
+    /*
+     * All reads of a killed process fail, which SQLite's check reports as
+     * damage.
+     */
     if (p->dying) {
         return;
     }
@@ -358,7 +361,7 @@ static void configure(struct process *p, struct daemon_config *config)
     nc->heartbeat_ms = nc->tick_ms * o->raft.heartbeat_ticks;
     nc->election_ms = nc->tick_ms * o->raft.election_ticks;
     nc->request_timeout_ms = o->request_timeout_ms;
-    nc->iteration_work_max = 3; /* so that much is left for later turns */
+    nc->iteration_work_max = 3; /* so that much is left for later iterations */
     nc->bulk_bytes_max = 1000;  /* so that writes are queued */
     nc->log_keep_entries = o->log_keep_entries;
     if (o->log_keep_entries >= LOG_IS_KEPT) {
@@ -375,7 +378,10 @@ static void configure(struct process *p, struct daemon_config *config)
     }
     nc->disk_stall_elections = o->disk_stall_elections;
     nc->compact_keep_ms = o->compact_keep_ms;
-    /* Some runs keep more while there is space, as pawld does by default. */
+    /*
+     * Some runs keep more history while there is space, as pawld does by
+     * default.
+     */
     if (o->compact_keep_ms > 0 && o->seed % 4 == 2) {
         nc->compact_keep_revisions = 100;
     }
@@ -620,7 +626,10 @@ void process_scrub(struct process *p)
 {
     put(p, EVENT_SCRUB, DAEMON_SCRUB_MS * 1000);
     daemon_scrub(p->daemon);
-    /* Some runs pack after each compaction, so that faults meet the steps. */
+    /*
+     * Some runs pack after each compaction, so that faults hit the packing
+     * steps.
+     */
     if (p->cluster->options.seed % 4 == 3) {
         statethread_pack(p->daemon->statethread, STATEDB_DEFRAGMENT);
     }

@@ -26,11 +26,11 @@ struct damaged {
     bool log, state;     /* these files may be found damaged */
     bool rebuilt;        /* its state was quarantined and is built again */
     bool metadata;       /* the metadata may be found damaged */
-    bool entry;          /* entries have rotted; no other damage is added */
-    bool begins_anew;    /* the log may be found to have lost its end */
+    bool entry;          /* entries are corrupt; no other damage is added */
+    bool begins_anew;    /* the log may be found to have lost its tail */
     bool stateless;      /* it runs without a state, and needs a snapshot */
     raft_term sent_term; /* the highest term in which it has sent a message */
-    raft_term abstain_term; /* of the last log that had lost its end */
+    raft_term abstain_term; /* of the last log that had lost its tail */
     struct history lost;    /* the log as it was before that loss */
     bool diverged;          /* its state differs from the committed state */
 };
@@ -57,18 +57,19 @@ struct process {
     bool was_upgraded; /* it has run the next release, see upgrades.h */
     bool must_upgrade; /* it runs the next release from its next start */
 
-    struct options flags; /* what its command line would say */
+    struct options flags; /* its command line options */
     struct peer_key key;  /* of its data directory */
     struct trust *trust;
     struct rpc_loop *loop;      /* NULL: no process runs there */
-    struct rpc_server *server;  /* what the other members call */
-    struct rpc_server *clients; /* what clients call */
+    struct rpc_server *server;  /* serves the other members */
+    struct rpc_server *clients; /* serves the clients */
     struct start *start;
     struct daemon *daemon;   /* NULL: it has not started yet */
     struct node *node;       /* the daemon's; NULL before the start */
-    struct applier *applier; /* of the start; NULL: not loaded yet */
-    struct node_env effects; /* of the daemon, which observe.c calls */
-    bool is_log_observed;    /* observe.c records the writes to raft.db */
+    struct applier *applier; /* loaded by the start; NULL until then */
+    /* The daemon's real effects, which observe.c calls. */
+    struct node_env effects;
+    bool is_log_observed; /* observe.c records the writes to raft.db */
 
     bool is_replaced;   /* a repair replaced its log in this start */
     bool owes_snapshot; /* its state diverged; another member must send one */
@@ -97,12 +98,12 @@ struct process {
     uint64_t paused_until_us;
     uint64_t bad_disk_until_us;
     struct minority_fault minority_fault;
-    /* Its clock shows clock_us at since_us, and stands still until then. */
+    /* Its clock shows clock_us at since_us, and is stopped until then. */
     uint64_t clock_us, since_us;
     uint64_t rate_ppm;
     uint64_t slept_us; /* time that the clock missed before since_us */
 
-    raft_index saved; /* what state.db surely holds */
+    raft_index saved; /* what state.db certainly holds */
     /*
      * The indexes that the state thread is writing. After a crash, state.db may
      * be at one of them instead.
@@ -111,8 +112,8 @@ struct process {
     size_t n_saving, saving_capacity;
     struct snapshots_stats snapshots_seen;
 
-    struct history submitted; /* what the core handed out */
-    struct history durable;   /* what is surely on the disk */
+    struct history submitted; /* the log as submitted by the core */
+    struct history durable;   /* what is certainly on the disk */
     struct history maybe;     /* what may be there instead, after a crash */
     bool has_maybe;
     bool last_is_vote;   /* the last write changed the term or the vote */
@@ -122,7 +123,7 @@ struct process {
 
     struct request *requests; /* all requests in progress */
     uint64_t attempt;         /* the one that is arriving now; 0: none */
-    raft_term led_term;       /* the last one that it was seen to lead */
+    raft_term led_term;       /* last term that it was seen to lead */
     raft_index commit_index;  /* as last seen since this start */
     raft_index applied;
     int64_t revision;
@@ -143,7 +144,10 @@ void process_start_within(struct process *p, uint64_t max_us);
 /* Build the rest of the process, once its data directory is loaded (boot.h). */
 void process_begin(struct process *p);
 void process_schedule_tick(struct process *p);
-/* End the process. Its machine needs a new disk before it can start again. */
+/*
+ * Terminate the process. Its machine needs a new disk before it can start
+ * again.
+ */
 void process_end_permanently(struct process *p, const char *why);
 /*
  * Kill the process in the middle of its work. With power_failure, its page
@@ -156,7 +160,7 @@ void process_kill(struct process *p, bool power_failure);
  */
 void process_stop(struct process *p);
 
-/* End the process, and schedule its next start. */
+/* Terminate the process, and schedule its next start. */
 void process_end(struct process *p, bool power_failure);
 
 uint64_t process_clock_us(const struct process *p);

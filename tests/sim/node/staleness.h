@@ -1,7 +1,7 @@
 /*
- * staleness.h - E5: what a member vouches for is never older than the bound of
- * docs/failures.md. The oracle sees when entries are committed and applied, and
- * knows nothing of read indexes.
+ * staleness.h - E5: a member's liveness signals are never staler than the bound
+ * of docs/failures.md. The oracle sees when entries are committed and applied,
+ * and knows nothing of read indexes.
  *
  * A member is behind if an entry was committed more than 3 election timeouts
  * ago, by the slowest clock, and the member
@@ -11,7 +11,7 @@
  *   ahead of the member for that time plus the age of a report.
  *
  * Such a member sends no liveness signal. After 3 more election timeouts it has
- * ended each stream whose client has sent hasleader.
+ * closed each stream whose client has sent hasleader.
  */
 #ifndef TESTS_SIM_STALENESS_H
 #define TESTS_SIM_STALENESS_H

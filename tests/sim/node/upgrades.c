@@ -1,5 +1,6 @@
 /*
- * upgrades.c - which release a member runs, and what must hold for levels.
+ * upgrades.c - which release a member runs, and what must hold for feature
+ * levels.
  */
 #include "tests/sim/node/upgrades.h"
 

@@ -1,7 +1,7 @@
 /*
- * upgrades.h - members of two releases (J9). In some runs each start is of this
- * release or of the next one (tests/next_release.h), so members are upgraded
- * and rolled back at any time, and old ones join.
+ * upgrades.h - members of two releases (J9). In some runs each start runs
+ * either this release or the next one (tests/next_release.h), so members are
+ * upgraded and rolled back at any time, and old ones join.
  */
 #ifndef TESTS_SIM_UPGRADES_H
 #define TESTS_SIM_UPGRADES_H
@@ -10,13 +10,15 @@
 
 /* Draw the release for the next start of p. */
 const struct release *upgrades_draw_release(struct process *p);
-/* The reference has just applied the first entry of the next level. */
+/* The reference has just applied the first entry of the next feature level. */
 void upgrades_check_first_use(struct cluster *c);
 /* After an event loop iteration: p has applied nothing that it does not
  * support. */
 void upgrades_check_member(struct process *p);
-/* p ends, or does not start, because it is too old. Its next start is of the
- * next release. */
+/*
+ * Record that p has exited, or has not started, because it is too old. Its next
+ * start runs the next release.
+ */
 void upgrades_record_too_old(struct process *p);
 
 #endif

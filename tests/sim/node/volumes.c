@@ -209,7 +209,7 @@ void volumes_wait(struct process *p)
         remove_ballast(p);
         return;
     }
-    logthread_scrub(p->daemon->logthread); /* as each second */
+    logthread_scrub(p->daemon->logthread); /* as pawld does every second */
     threads_finish_log(p);
     if (disk_free_bytes(p->disk) > free_bytes) {
         return;

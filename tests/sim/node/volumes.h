@@ -6,7 +6,7 @@
  * large values. Sometimes another program takes all free space for a while.
  * After the faults, volumes_check_remedy() does what docs/operating.md says.
  *
- * F7: a member ends, waits or fails to start for lack of space only while that
+ * F7: a member exits, waits or fails to start for lack of space only while that
  * other program is there. Even then it starts if it still had its reserve.
  */
 #ifndef TESTS_SIM_VOLUMES_H
@@ -41,9 +41,12 @@ bool volumes_use(struct cluster *c, unsigned client);
 
 /* Before a start: set the flags of p. */
 void volumes_boot(struct process *p);
-/* Each tick of the faults: the other program comes and goes. */
+/*
+ * Call this for each fault event. It makes the other program fill the disk, or
+ * release the space.
+ */
 void volumes_inject(struct cluster *c, struct process *p);
-/* May p have ended, or failed to start, for lack of space? */
+/* May p have exited, or failed to start, for lack of space? */
 bool volumes_allow_exit(const struct process *p);
 bool volumes_allow_failed_start(const struct process *p);
 /* The state thread of p waits for space; give it some. */

@@ -9,8 +9,10 @@
 #include "tests/sim/operator/pawld.h"
 
 #define STEPS_MAX 12
-/* In this time a running member has called each machine that runs, even if its
- * old connection to that machine was dead. */
+/*
+ * In this time a running member has connected to every running machine, even if
+ * its old connection to that machine was dead.
+ */
 #define CALL_US (8 * SECOND_US)
 #define NEVER UINT64_MAX
 
@@ -18,16 +20,17 @@
 struct machine_state {
     bool is_real, is_aside_real;
     struct data_directory aside;
-    uint64_t incarnation;         /* of the process to which the times belong */
-    uint64_t led_us, had_data_us; /* since when that is so; or NEVER */
+    uint64_t incarnation; /* the process to which the times belong */
+    /* Since when it has led, and has had data; or NEVER. */
+    uint64_t led_us, had_data_us;
 };
 
 struct shuffle {
     struct scenario *scenario;
     unsigned members;
     struct machine_state machine_states[MACHINES];
-    bool has_asked;        /* for a new cluster */
-    bool may_have_changed; /* the members of the real cluster */
+    bool has_asked;        /* it has requested a new cluster */
+    bool may_have_changed; /* the real cluster's membership */
 };
 
 static struct machine_state *state_of(struct shuffle *x,
@@ -132,7 +135,9 @@ static void record_requests(struct shuffle *x)
     }
 }
 
-/* The request is noted first, because a single initial member starts at once.
+/*
+ * The request is recorded first, because a single initial member starts
+ * immediately.
  */
 static void start(struct shuffle *x, struct machine *m)
 {

@@ -1,12 +1,13 @@
 /*
  * directories.h - an operator who wipes the data directories of the members,
- * puts them aside, swaps them and returns them, in any order.
+ * moves them away, swaps them and returns them, in any order.
  *
- * R5  No member serves an empty store, or lower tokens, in the place of one
+ * R5  No member serves an empty store, or lower tokens, as the successor of one
  *     that had data, unless the operator has asked for a new cluster: by
  *     starting an initial member whose flags name only machines without data.
- *     Even then an empty cluster stops when a member with the real data calls
- *     it. A member with the real data never stops for another cluster.
+ *     Even then an empty cluster stops when a member with the real data
+ *     connects to it. A member with the real data never stops for another
+ *     cluster.
  */
 #ifndef TESTS_SIM_DIRECTORIES_H
 #define TESTS_SIM_DIRECTORIES_H

@@ -172,8 +172,10 @@ static struct machine *machine_of(void *context)
     return ((struct daemon *)context)->config.context;
 }
 
-/* Has m committed an entry that its leader lacks? A leader that has committed
- * nothing in its term does not count. */
+/*
+ * Has m committed an entry that its leader does not have? A leader that has
+ * committed nothing in its term does not count.
+ */
 static bool conflicts_with_leader(const struct machine *m)
 {
     const struct raft *own = node_raft(m->process->node);

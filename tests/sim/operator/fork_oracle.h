@@ -1,12 +1,12 @@
 /*
- * fork_oracle.h - the oracles about histories. They hold whatever the operator
- * has done, also after a rollback.
+ * fork_oracle.h - the oracles that detect forked or mixed histories. They hold
+ * whatever the operator has done, also after a rollback.
  *
  * R2  Two clusters never have one id.
  * R3  No log and no state is a mix of two histories. Each log is a prefix of a
  *     log that a leader has written, and equal logs give equal states. A
- *     member that has committed an entry which its leader lacks gets no read
- *     index, and stops.
+ *     member that has committed an entry which its leader does not have gets no
+ *     read index, and stops.
  *
  * Until one of its disks is rolled back, each cluster is also validated against
  * the specification of Raft (validate_raft.h).
@@ -25,12 +25,14 @@ void fork_oracle_record_start(struct machine *m);
 void fork_oracle_record_rollback(struct scenario *s);
 /* For struct daemon_config, whose context is the machine. */
 void fork_oracle_observe(void *context, struct node_env *env);
-/* After each input of a running member. */
+/* Call this after each input of a running member. */
 void fork_oracle_record_role(struct machine *m);
-/* After each iteration of its event loop. */
+/* Call this after each iteration of its event loop. */
 void fork_oracle_check_state(struct machine *m);
-/* Returns false if a running member has committed an entry that its leader
- * lacks, although that leader can commit. */
+/*
+ * Returns false if a running member has committed an entry that its leader does
+ * not have, although that leader can commit.
+ */
 bool fork_oracle_has_no_conflict(struct scenario *s);
 
 #endif

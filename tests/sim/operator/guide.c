@@ -87,8 +87,9 @@ static void maybe_disturb(struct scenario *s)
 
 /* ---- a healthy cluster --------------------------------------------------- */
 
-/* Has m applied a configuration whose voters are the members, and has it no
- * newer one? */
+/*
+ * Is the newest configuration of m applied, and are all members voters in it?
+ */
 static bool has_all_voters(struct scenario *s, const struct machine *m)
 {
     const struct raft_configuration *c =

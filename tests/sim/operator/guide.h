@@ -2,7 +2,7 @@
  * guide.h - the procedures of docs/members.md and docs/recovery.md. Each lets
  * simulated time pass until it is complete, and fails the run (R4) if its
  * result is not the one that the guide promises. After a failure they return
- * at once.
+ * immediately.
  */
 #ifndef TESTS_SIM_GUIDE_H
 #define TESTS_SIM_GUIDE_H
@@ -14,8 +14,10 @@
  * granted. */
 void guide_expect_health(struct scenario *s);
 
-/* If the site waits for requests, run 'pawld --init' on one or two of these
- * machines, which are empty. */
+/*
+ * If the scenario's members wait for requests, run 'pawld --init' on one or two
+ * of these machines, which are empty.
+ */
 void guide_request_cluster(struct scenario *s, unsigned set);
 /* Create a cluster on these machines, which are empty. */
 void guide_bootstrap(struct scenario *s, unsigned set);
@@ -25,8 +27,8 @@ void guide_add_member(struct scenario *s, struct machine *m);
 void guide_begin_add(struct scenario *s, struct machine *m);
 /*
  * Start m, a member that has lost its data, empty and with
- * --initial-cluster-state existing unless the site shares its flags. set has
- * all members, for --initial-cluster.
+ * --initial-cluster-state existing unless the scenario's members share their
+ * flags. set has all members, for --initial-cluster.
  */
 void guide_rejoin(struct scenario *s, struct machine *m, unsigned set);
 

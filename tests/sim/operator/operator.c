@@ -159,8 +159,10 @@ static void give_up_during_change(struct scenario *s)
     recover(s, m->revision > 1 ? s->members : s->members & ~set_of(m));
 }
 
-/* One member is forced by mistake, while the others are a quorum. They must go
- * on, and the mistake ends when its data directory is emptied. */
+/*
+ * One member is forced by mistake, while the others are a quorum. They must
+ * keep working, and the mistake ends when its data directory is emptied.
+ */
 static void force_by_mistake(struct scenario *s)
 {
     struct machine *m;
@@ -180,8 +182,10 @@ static void force_by_mistake(struct scenario *s)
     s->allows_split_brain = false;
 }
 
-/* A backup is restored on one member, while the others are a quorum. That
- * member must not start a cluster of its own. */
+/*
+ * A backup is restored on one member, while the others are a quorum. That
+ * member must not start a separate cluster.
+ */
 static void restore_by_mistake(struct scenario *s)
 {
     unsigned initial_members = s->initial_members, all;
@@ -210,7 +214,7 @@ static void restore_by_mistake(struct scenario *s)
     guide_rejoin(s, m, all);
 }
 
-/* A recent backup has grants that clients still count on. */
+/* A recent backup has grants that clients still rely on. */
 static void restore_new_backup(struct scenario *s)
 {
     guide_save_backup(s);
@@ -258,8 +262,10 @@ static unsigned draw_wiped(struct scenario *s)
     }
 }
 
-/* A wiped machine is replaced by itself if its flags name a member with data,
- * and those members are a quorum. */
+/*
+ * A wiped machine is replaced automatically if its flags name a member with
+ * data, and those members are a quorum.
+ */
 static bool rejoins_by_itself(const struct machine *m, unsigned old,
                               unsigned survivors)
 {
@@ -290,7 +296,7 @@ static void start_unnoticed(struct scenario *s, unsigned wiped,
     (void)scenario_wait(s, OBSERVATION_US, NULL);
 }
 
-/* Any set of members is installed again, and started with its old flags. */
+/* Any set of members is reinstalled, and started with its old flags. */
 static void wipe(struct scenario *s)
 {
     unsigned old = s->members, wiped = draw_wiped(s);
@@ -318,7 +324,7 @@ static void wipe(struct scenario *s)
     }
     FOR_MACHINES (m, s, old & ~s->members) {
         if (pawld_cluster_id(m) == s->cluster_id) {
-            s->members |= set_of(m); /* it has joined by itself */
+            s->members |= set_of(m); /* it has joined automatically */
         } else {
             pawld_disable(m, false);
         }
@@ -329,8 +335,10 @@ static void wipe(struct scenario *s)
     }
 }
 
-/* A member starts from an image that has its key, but no log. The follower of
- * identity.h checks that it gets a new id. */
+/*
+ * A member starts from an image that has its key, but no log. The trace
+ * validator for identity.h checks that it gets a new id.
+ */
 static void lose_log(struct scenario *s)
 {
     struct machine *m;
@@ -368,8 +376,11 @@ static void start_empty(struct scenario *s, unsigned set, unsigned listed)
     start_machines(s, set);
 }
 
-/* The operator wants a new, empty cluster on the same machines. The request
- * must succeed, although most of them have met the last old member. */
+/*
+ * The operator wants a new, empty cluster on the same machines. The request
+ * must succeed, although most of them have been in contact with the last old
+ * member.
+ */
 static void start_afresh(struct scenario *s)
 {
     unsigned all = s->members, last = set_of(scenario_draw_machine(s, all));
@@ -420,7 +431,9 @@ static unsigned draw_quorum_with(struct scenario *s, const struct machine *m)
                 : scenario_draw_set(s, others, quorum_of(s->members) - 1));
 }
 
-/* All members run, so those with another history than their leader must stop.
+/*
+ * All members run, so those whose history differs from their leader's must
+ * stop.
  */
 static void expect_conflicts_to_end(struct scenario *s)
 {
@@ -517,7 +530,8 @@ static void roll_back_initial_members(struct scenario *s)
     }
     (void)scenario_wait(s, INSTALLATION_US, NULL);
     start_machines(s, initial_members);
-    if (scenario_one_in(s, 2)) { /* the calls come while they have no leader */
+    if (scenario_one_in(s, 2)) {
+        /* The peers connect while they have no leader. */
         separate(s, initial_members);
         (void)scenario_wait(s, OBSERVATION_US, NULL);
         net_heal(&s->cluster->net);

@@ -379,7 +379,10 @@ void pawld_swap_disks(struct machine *a, struct machine *b)
     pawld_disable(b, true);
     TRACE(a->scenario->cluster, "n%u and n%u swap their disks", a->number,
           b->number);
-    /* An empty disk stands in, because a disk is mounted only once. */
+    /*
+     * An empty disk is used as a placeholder, because a disk cannot be mounted
+     * twice.
+     */
     of_a = replace_disk(a, empty_disk(a->scenario->cluster));
     disk_free(replace_disk(a, replace_disk(b, of_a)));
 }

@@ -1,19 +1,22 @@
 /*
  * pawld.h - pawld on one machine, with the steps of server/daemon/main.c: it
  * parses a command line, restores or starts, runs, and exits. The process of a
- * machine in scenario.members must never exit by itself.
+ * machine in scenario.members must never exit unless the operator stops it.
  */
 #ifndef TESTS_SIM_PAWLD_H
 #define TESTS_SIM_PAWLD_H
 
 #include "tests/sim/operator/scenario.h"
 
-/* Start pawld now, and again whenever it has ended. */
+/* Start pawld now, and again whenever it exits. */
 void pawld_enable(struct machine *m);
-/* kill -9 or a power failure, by chance. Nothing happens if it is down. */
+/*
+ * Crash the machine, by kill -9 or a power failure at random. Nothing happens
+ * if pawld is down.
+ */
 void pawld_kill(struct machine *m);
 /*
- * End pawld, and keep it down. With is_clean, a pawld that has started gets
+ * Stop pawld, and keep it down. With is_clean, a pawld that has started gets
  * SIGTERM.
  */
 void pawld_disable(struct machine *m, bool is_clean);

@@ -13,7 +13,7 @@
 
 #define WALL_CLOCK_START_S 1767225600 /* 2026-01-01 */
 
-/* ---- chance and sets ----------------------------------------------------- */
+/* ---- random choices and sets --------------------------------------------- */
 
 bool scenario_has_failed(const struct scenario *s)
 {

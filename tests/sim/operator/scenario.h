@@ -1,6 +1,7 @@
 /*
- * scenario.h - the target "operator": a few machines, the clusters that run on
- * them one after the other, and an operator who recovers them. See README.md.
+ * scenario.h - a scenario is one run of the target "operator": a few machines,
+ * the clusters that run on them one after the other, and an operator who
+ * recovers them. See README.md.
  *
  *     scenario_new()    draws the options of the run from the seed
  *     scenario_run()    the operator's actions (operator.c), to the end
@@ -18,7 +19,7 @@
 #define BACKUPS_MAX 16
 #define SECOND_US UINT64_C(1000000)
 
-/* A set of machines is an unsigned, with a bit for each place. */
+/* A set of machines is a bit mask, with one bit for each slot. */
 #define MACHINE_BIT(slot) (1u << (slot))
 #define ALL_MACHINES (MACHINE_BIT(MACHINES) - 1)
 
@@ -32,10 +33,10 @@ struct scenario_stats { /* uint64_t only: they are added up as an array */
     uint64_t unfinished_changes, added_with_old_flags, wrong_forces;
     uint64_t joins_with_shared_flags;
     uint64_t inits, lone_restores, wrong_restores, fresh_starts, lost_logs;
-    uint64_t history_conflicts; /* processes that ended for their history */
+    uint64_t history_conflicts; /* exits due to a history conflict */
     uint64_t returns, swaps, calls_to_empty; /* see directories.h */
-    uint64_t split_brains;                   /* clusters beside the real one */
-    uint64_t rejections; /* processes that ended for another cluster */
+    uint64_t split_brains; /* clusters other than the real one */
+    uint64_t rejections;   /* exits due to a cluster ID mismatch */
     uint64_t forks; /* entries with the index and term of another history */
     uint64_t writes, lost_writes, checked_writes, grants;
     /* The grants that a client relied on during a recovery. */
@@ -48,14 +49,14 @@ struct scenario_stats { /* uint64_t only: they are added up as an array */
 struct machine {
     struct scenario *scenario;
     struct process *process;
-    unsigned number; /* its place + 1 */
+    unsigned number; /* its slot + 1 */
 
     /* The command line of its pawld. */
     unsigned initial_cluster; /* a set of machines */
     bool joins;               /* --initial-cluster-state existing */
     bool forces;              /* --force-new-cluster */
 
-    bool is_enabled; /* a service manager starts pawld whenever it has ended */
+    bool is_enabled; /* a service manager starts pawld whenever it exits */
     /* Its data is new, restored or forced, and no member has run on it yet. */
     bool is_new;
     bool is_rejected;   /* its disk has the file "rejected" */
@@ -73,8 +74,8 @@ struct backup_file {
 struct scenario {
     struct cluster *cluster;
     struct machine machines[MACHINES];
-    bool has_ca; /* certificates: a member accepts callers that it does not know
-                  */
+    /* With certificates, a member accepts peers that it does not know. */
+    bool has_ca;
     /* All members get the list of the current members, and none gets the state
      * "existing", as from the Helm chart. */
     bool shares_flags;
@@ -86,7 +87,9 @@ struct scenario {
     /* The --initial-cluster of its bootstrap or restore. */
     unsigned initial_members;
     bool is_changing; /* one of the members may not be a voter yet */
-    /* Will start with their old data beside the next cluster. */
+    /*
+     * These machines will start with their old data alongside the next cluster.
+     */
     unsigned old_members;
 
     bool has_faults;
@@ -122,7 +125,7 @@ void scenario_show_stats(const struct scenario_stats *f);
  */
 bool scenario_run(struct scenario *s);
 
-/* ---- for the files of this directory ------------------------------------- */
+/* ---- internal to this directory ------------------------------------------ */
 
 bool scenario_has_failed(const struct scenario *s);
 uint64_t scenario_between(struct scenario *s, uint64_t low, uint64_t high);

@@ -16,7 +16,7 @@
 #define LOCKS 2
 #define TIMEOUT_US (3 * SECOND_US)
 
-/* A put of the key "w/NUMBER", where NUMBER is its place in users.writes. */
+/* A put of the key "w/NUMBER", where NUMBER is its index in users.writes. */
 struct write {
     int64_t revision; /* 0: it was not acknowledged */
     bool is_promised; /* the real cluster must have it */
@@ -33,8 +33,8 @@ struct writer {
 /*
  * IDLE ──lease granted──► LEASED ──lock acquired──► HOLDING ──► LEAVING
  *
- * A locker goes on to LEAVING also if it does not get the lock. There it
- * revokes its lease or lets it expire, and is IDLE again.
+ * A locker moves to LEAVING even if it does not get the lock. There it revokes
+ * its lease or lets it expire, and is IDLE again.
  */
 enum locker_state { IDLE, LEASED, HOLDING, LEAVING };
 
@@ -46,11 +46,11 @@ struct locker {
     char key[40], token_text[24];
     struct rpc_metadata fence[2];
     unsigned recoveries; /* users.recoveries when the lease was granted */
-    uint64_t expiry_us;  /* the earliest end of the lease */
+    uint64_t expiry_us;  /* earliest expiry of the lease */
     uint64_t leaves_us;  /* HOLDING: its work is done then */
     bool is_refused;     /* it has learned that the lock is lost */
     bool is_cut_off;     /* it reaches no member until expiry_us */
-    bool is_exempt;      /* the recovered data lacks its key */
+    bool is_exempt;      /* its key is not in the recovered data */
 };
 
 struct users {
@@ -470,8 +470,9 @@ void users_promise_revision(struct scenario *s, int64_t revision)
 }
 
 /*
- * A holder that reaches the new cluster learns at once that its lock is lost.
- * Only holders that do not are a danger, so half of all holders are cut off.
+ * A holder that reaches the new cluster learns immediately that its lock is
+ * lost. Only holders that do not are a danger, so half of all holders are cut
+ * off.
  */
 void users_record_recovery(struct scenario *s)
 {

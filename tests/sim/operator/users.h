@@ -1,12 +1,12 @@
 /*
- * users.h - the clients of a site, and the oracles about what they are
+ * users.h - the clients of a scenario, and the oracles about what they are
  * promised. Writers put new keys. Lockers take exclusive locks, renew their
  * leases, and write with their tokens. Like etcd's clients, they send each
  * request to any machine and ignore the cluster id.
  *
- * R1  At most one client counts on a lock, also across a recovery. Tokens and
- *     revisions only rise. A recovery ends the tokens and the renewals of all
- *     earlier grants; a planned migration ends none.
+ * R1  At most one client relies on a lock, even across a recovery. Tokens and
+ *     revisions only rise. A recovery invalidates the tokens and the renewals
+ *     of all earlier grants; a planned migration invalidates none.
  * R4  The cluster has each acknowledged write that the guides promise.
  */
 #ifndef TESTS_SIM_USERS_H
@@ -17,7 +17,7 @@
 struct users *users_new(struct scenario *s);
 void users_free(struct users *u); /* no process runs */
 
-/* EVENT_CLIENT. */
+/* Handle an EVENT_CLIENT. */
 void users_wake(struct scenario *s, unsigned client);
 
 /* ---- what the operator has done ------------------------------------------ */
@@ -48,7 +48,7 @@ void users_record_frozen(struct scenario *s, bool is_frozen);
 
 /* ---- checks -------------------------------------------------------------- */
 
-/* For struct locks_validator_config. */
+/* The callback is_relied_on of struct locks_validator_config. */
 bool users_rely_on(void *scenario, int64_t lease, int64_t token);
 
 /* From now on users_have_progressed() waits for a write, and for a grant of

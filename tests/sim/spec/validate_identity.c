@@ -46,7 +46,7 @@ struct seen {
     /* The member id that flags give to this machine. */
     raft_id initial_member_id;
     uint64_t incarnation; /* of the last process that started without a log */
-    raft_index applied;   /* at the last look */
+    raft_index applied;   /* at the last check */
     bool has_init;        /* the operator has run `pawld --init` for it */
     bool suspects;        /* a peer has made the member check its data */
     /* The guard that forbids a stop for that peer; or NULL. */
@@ -85,7 +85,7 @@ void validate_identity_show_stats(const char *target,
                  stats->copies, stats->joins, stats->promotions, stats->stops);
 }
 
-/* ---- steps, and the names of things -------------------------------------- */
+/* ---- steps, and the mapping of ids --------------------------------------- */
 
 static void refuse(struct process *p, const char *action, const char *rule)
 {
@@ -207,7 +207,10 @@ static void record_round(struct identity_validator *v, struct process *p,
     STEP(p, ask(&v->spec, p->slot, kind));
 }
 
-/* A server that lists only itself has rounds without calls. */
+/*
+ * A server that lists only itself completes its rounds without sending
+ * requests.
+ */
 void validate_identity_start_step(struct process *p)
 {
     struct identity_validator *v = validator_of(p);
@@ -408,8 +411,10 @@ static void record_members(struct identity_validator *v, struct process *p)
     }
 }
 
-/* A member stops some time after a call. Its read index shows at least the
- * state at the time of that call, so the guards are evaluated then. */
+/*
+ * A member stops some time after a peer connects. Its read index shows at least
+ * the state at the time of that connection, so the guards are evaluated then.
+ */
 static void record_peer(struct identity_validator *v, struct process *p)
 {
     const struct splitbrain *real = &p->daemon->splitbrain;

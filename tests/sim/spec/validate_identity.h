@@ -32,9 +32,12 @@ void validate_identity_roll_back(struct process *p);
 void validate_identity_lose_log(struct process *p);
 /* The operator has run `pawld --init` for p. */
 void validate_identity_init(struct process *p);
-/* The disk of p was exchanged with the one that its machine keeps aside. */
+/* The disk of p was exchanged with its machine's spare disk. */
 void validate_identity_exchange(struct process *p);
-/* Take the steps that the applied members of p show. p may be down. */
+/*
+ * Take the steps that follow from the member list that p has applied. p may be
+ * down.
+ */
 void validate_identity_look(struct process *p);
 /* The member of p stops to prevent a split brain. */
 void validate_identity_stop(struct process *p);

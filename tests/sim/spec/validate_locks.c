@@ -13,8 +13,8 @@
 
 typedef int64_t num;
 #define LOCKS 64
-#define LEASES 16384 /* at one time */
-#define KEYS 16384   /* at one time */
+#define LEASES 16384 /* at the same time */
+#define KEYS 16384   /* at the same time */
 #include "tests/spec/locks.h"
 
 #define CHANGE(name) PAWL__COMMAND__V1__COMMAND__CHANGE_##name
@@ -49,7 +49,7 @@ struct locks_validator {
     bool is_stopped;
     struct arena arena;
 
-    char *names[LOCKS]; /* the place of a name is the number of its lock */
+    char *names[LOCKS]; /* the index of a name is the number of its lock */
     num n_names;
     struct real_key *real; /* of the applier, in the order of their tokens */
     size_t n_real, real_capacity;
@@ -362,8 +362,10 @@ static void validate_puts(struct locks_validator *v)
     }
 }
 
-/* A forced member applies its log again, which may contain the end of an
- * earlier recovery. Its own recovery goes on after that entry. */
+/*
+ * A forced member applies its log again, which may contain the end of an
+ * earlier recovery. Its own recovery continues after that entry.
+ */
 static void validate_skip(struct locks_validator *v, const struct raft_entry *e,
                           int64_t revision)
 {

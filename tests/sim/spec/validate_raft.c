@@ -36,14 +36,14 @@ struct disk_state {
     struct entry log;
 };
 
-/* What is known of a member beside its state in the specification. */
+/* What is known of a member in addition to its state in the specification. */
 struct observed {
     raft_id id;
     struct disk_state synced;
     struct disk_state *pending; /* batches that are not stable yet */
     size_t n_pending, pending_capacity;
     raft_term abstain_term; /* of its last start */
-    raft_index commit;      /* was checked */
+    raft_index commit;      /* checked up to here */
     bool is_wiped;
 };
 
@@ -152,7 +152,9 @@ static bool is_validated(const struct raft_validator *v, int i)
            !v->members[i].is_wiped;
 }
 
-/* A new member counts as having the initial log while it receives that. */
+/*
+ * A new member counts as having the initial log while it is receiving that log.
+ */
 static struct entry entry_of(const struct raft_validator *v, raft_term term,
                              raft_index index)
 {

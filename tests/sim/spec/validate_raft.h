@@ -32,7 +32,7 @@ void validate_raft_show_actions(const char *target,
  */
 void validate_raft_start(struct raft_validator *v, raft_id id,
                          const struct raft_start *start);
-/* A member's core hands out a batch for the disk. */
+/* A member's core submits a batch for writing. */
 void validate_raft_submit(struct raft_validator *v, raft_id id,
                           const struct raft_ready *rd);
 /* Call it before raft_stable(), with the same batch. */

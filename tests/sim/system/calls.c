@@ -14,7 +14,7 @@
 #include "tests/sim/system/internal.h"
 #include "tests/sim/system/threads.h"
 
-#define TIMEOUT UINT64_MAX /* in place of an item's number */
+#define TIMEOUT UINT64_MAX /* used instead of an item's number */
 #define RAFT_PATH "/pawl.peer.v1.Peer/Raft"
 #define SNAPSHOT_PATH "/pawl.peer.v1.Peer/Snapshot"
 /* The time until pings detect that the other side is gone. */
@@ -39,7 +39,7 @@ struct item {
     enum grpc_code code;
     enum status status; /* with ITEM_FINISH */
     size_t size;
-    uint8_t *data; /* a message, or a text */
+    uint8_t *data; /* a message, or an error string */
     /* The items that have this data, as duplicates do; NULL: only this one. */
     unsigned *n_sharing;
 };
@@ -58,8 +58,10 @@ struct pipe {
     size_t n, capacity;
     bool under_way; /* an event for the first ordered item exists */
     bool closed;    /* nothing more is put in */
-    /* A thin link transmits for this connection until then. Only the call that
-     * has sent last has the time. */
+    /*
+     * A thin link transmits for this connection until then. The value is set
+     * only in the call that has sent last.
+     */
     uint64_t busy_until_us;
 };
 
@@ -70,8 +72,8 @@ struct pair {
     uint64_t generation;
     uint64_t connection; /* the number of the client's channel */
     const char *path;
-    char address[32];  /* that was called */
-    unsigned slots[2]; /* of the server and of the client: the receivers */
+    char address[32];  /* the address that was dialed */
+    unsigned slots[2]; /* the slots of the server and of the client */
     struct pipe pipes[2];
     struct rpc_call *ends[2]; /* server, client; NULL: not yet, or no more */
     bool was_served;          /* the first message has arrived */
@@ -397,8 +399,8 @@ static uint64_t draw_idle_timeout(struct calls *s, const struct pair *pair)
 
 /*
  * Break one direction of a call. Items in the network arrive up to a random
- * point. The receiver then learns of the loss, at once or, if slow, when pings
- * fail.
+ * point. The receiver then learns of the loss immediately or, if slow, when
+ * pings fail.
  */
 static void lose(struct calls *s, struct pair *pair, int direction, bool slow)
 {
@@ -434,7 +436,7 @@ static void break_pair(struct calls *s, struct pair *pair)
     lose(s, pair, TO_CLIENT, is_slow(s, pair, TO_CLIENT));
 }
 
-/* Both sides notice at once that their pings get no response. */
+/* Both sides notice immediately that their pings get no response. */
 static void fail_pings(struct calls *s, struct pair *pair)
 {
     s->n_breaks++;
@@ -1032,7 +1034,7 @@ const ProtobufCMessage *rpc_call_request(const struct rpc_call *c)
     return c->request;
 }
 
-/* Texts for log lines, which are not used here. */
+/* Strings for log lines, which are not used here. */
 /* No simulated client is etcd's Go client. */
 void rpc_server_on_unavailable(struct rpc_server *s, rpc_unavailable_text *text)
 {
@@ -1258,7 +1260,10 @@ static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
     transmit(s, pair, direction, &item);
     item.at_us = item.leaves_us + draw_delay(s);
     item.data = raft_mem_alloc(item.size + 1, 1);
-    /* This function counts too, since the queued item may be dropped below. */
+    /*
+     * This function holds a reference too, since the queued item may be dropped
+     * below.
+     */
     item.n_sharing = raft_mem_alloc(1, sizeof(*item.n_sharing));
     *item.n_sharing = 2;
     if (m != NULL) {

@@ -1,17 +1,17 @@
 /*
  * calls.h - connections between members: proto/rpc/rpc.h on the simulated
- * network. server/peers/ and server/snapshot/ run over it as they ship.
+ * network. server/peers/ and server/snapshot/ run over it unmodified.
  *
  * A call's messages arrive in order, and each once, in each direction; then the
  * call breaks, and messages in the network are lost from some point on. Both
- * sides detect that at once, or as late as pings do. A partition delays a call
- * or breaks it.
+ * sides detect that immediately, or as late as pings do. A partition delays a
+ * call or breaks it.
  *
  * Raft does not need a reliable stream. So after the Hello, the messages of the
  * method Raft are lost, duplicated, delayed and reordered as net.h's quality
  * says.
  *
- * An address is "127.0.0.1:PORT", a member's port is its place + 1.
+ * An address is "127.0.0.1:PORT", where a member's port is its slot + 1.
  */
 #ifndef TESTS_SIM_CALLS_H
 #define TESTS_SIM_CALLS_H
@@ -50,10 +50,11 @@ struct client_call {
 };
 
 /*
- * The link of one machine has a low rate in each direction, which its busy
- * connections share evenly. A connection transmits one message after the other,
- * for all its calls. So a small message overtakes a large one only on another
- * connection. At until_us, all that still waits is transmitted at once.
+ * A thin link: one machine's link has a low rate in each direction, which its
+ * busy connections share evenly. A connection transmits one message after the
+ * other, for all its calls. So a small message overtakes a large one only on
+ * another connection. At until_us, everything that is still queued is
+ * transmitted immediately.
  */
 struct thin_link {
     unsigned slot;
@@ -83,7 +84,7 @@ void calls_loop_free(struct rpc_loop *l);
 
 /*
  * Calls of clients to the running process p. They take no time, so a call that
- * the member ends at once is done when these functions return.
+ * the member closes immediately is done when these functions return.
  */
 void calls_send_request(struct process *p, const char *path,
                         const ProtobufCMessage *m, struct client_call *a);
@@ -97,19 +98,19 @@ void calls_has_read_all(struct client_call *a);
 /* Cancel the call. done() is not called. */
 void calls_cancel(struct client_call *a);
 
-/* Visit the open calls of clients to p. visit() must not end one. */
+/* Visit the open calls of clients to p. visit() must not close one. */
 void calls_each_client_call(struct process *p,
                             void (*visit)(struct process *p,
                                           struct client_call *a));
 
-/* The place of the machine at this address or peer URL. */
+/* The slot of the machine at this address or peer URL. */
 unsigned calls_slot_at(const char *address);
 
 /* Handle an EVENT_CALL. */
 void calls_arrive(struct calls *s, const struct event *e);
 /* End the calls of a process that is gone without closing them. */
 void calls_end(struct calls *s, const struct process *p);
-/* Break all calls from and to this place, because pings got no response. */
+/* Break all calls from and to this slot, because pings got no response. */
 void calls_fail_pings(struct calls *s, unsigned slot);
 /* Break a random open call. Returns false if no call is open. */
 bool calls_break_one(struct calls *s);

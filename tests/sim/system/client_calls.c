@@ -1,6 +1,6 @@
 /*
- * client_calls.c - calls of clients: the server's side of proto/rpc/rpc.h
- * without a network. Clients draw the delays themselves.
+ * client_calls.c - client calls: the server's side of proto/rpc/rpc.h without a
+ * network. Clients draw the delays themselves.
  */
 #include <string.h>
 

@@ -10,7 +10,7 @@
 #include "tests/sim/node/cluster.h"
 
 #define HANDSHAKE_ROUND_TRIPS 3
-/* A known address is used after this time: proto/rpc/channel.c. */
+/* A cached address is used after this delay, as in proto/rpc/channel.c. */
 #define KNOWN_ADDRESS_US 100000
 /* The resolver asks the second name server after this time. */
 #define SLOW_LOOKUP_US 5000000

@@ -4,8 +4,8 @@
  * of struct rpc_channel_config in proto/rpc/rpc.h, with the timeout that the
  * code under test has given.
  *
- * Only runs with distance or with host names use it. In the others a connection
- * is open at once.
+ * It is used only in runs with long round trips or with host names. In the
+ * others a connection opens immediately.
  */
 #ifndef TESTS_SIM_DIAL_H
 #define TESTS_SIM_DIAL_H
@@ -24,14 +24,14 @@ struct dial_names {
 void dial_names_release(struct dial_names *names);
 
 /*
- * Draws distance and host names for a share of the runs of whole nodes. Returns
- * the factor by which the timeouts must grow to fit the distance, or 1.
+ * Draws round-trip times and host names for a share of the runs of whole nodes.
+ * Returns the factor by which the timeouts must grow to fit the distance, or 1.
  */
 uint64_t dial_draw(struct run_options *o);
 bool dial_is_simulated(const struct run_options *o);
 /*
- * The backoff of a client before this try. A start takes long in such runs, so
- * without a backoff they would consist of refused requests.
+ * The backoff of a client before this attempt. A start takes long in such runs,
+ * so without a backoff they would consist of refused requests.
  */
 uint64_t dial_retry_us(const struct run_options *o, uint64_t tries);
 

@@ -21,18 +21,19 @@ struct rpc_server {
 };
 
 struct rpc_call {
-    struct rpc_call *next; /* among those that are gone */
+    struct rpc_call *next; /* in the list of closed calls */
     struct pair *pair;     /* NULL: it is over */
     struct process *process;
     bool is_server;
-    struct rpc_channel *channel; /* of a client */
+    struct rpc_channel *channel; /* set on the client side */
     const struct rpc_call_events *events;
     const ProtobufCMessageDescriptor *response;
-    const struct rpc_method *method; /* of a server */
+    const struct rpc_method *method; /* set on the server side */
     void *service;
     char peer[32];
-    enum status status;                /* rpc_call_fail()'s */
-    struct client_call *client_call;   /* of a server: instead of a pair */
+    enum status status; /* from rpc_call_fail() */
+    /* Set instead of `pair` for a simulated client's call. */
+    struct client_call *client_call;
     struct rpc_call *next_client_call; /* the next one of this process */
     uint8_t *reply;
     size_t reply_size;

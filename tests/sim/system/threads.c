@@ -28,14 +28,14 @@ struct worker {
     struct job_list running;
     bool busy;
     bool ran;       /* the batch was run, and waits to be reported */
-    bool tidies;    /* more tidying is pending */
+    bool tidies;    /* background work is pending */
     bool in_batch;  /* stays set if a job calls log_die() */
     unsigned ticks; /* since the batch began, if it uses the disk */
 };
 
 struct looptimer {
     struct process *process;
-    struct looptimer *next; /* of the process's */
+    struct looptimer *next; /* next timer of the process */
     void (*fn)(void *context);
     void *context;
     bool repeats;
@@ -228,8 +228,9 @@ static void report(void *arg)
 }
 
 /*
- * Report the jobs of a batch. Returns false if the process died of a report. In
- * a crash, the remaining jobs are reported all the same, to free their memory.
+ * Report the jobs of a batch. Returns false if a completion callback killed the
+ * process. In a crash, the remaining jobs are still reported, to free their
+ * memory.
  */
 static bool report_all(struct worker *w)
 {
@@ -336,7 +337,7 @@ void threads_finish_log(struct process *p)
 
 /*
  * A thread waits for space on a full disk. It cannot block here, so it gets
- * space at once.
+ * space immediately.
  */
 int __real_pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
                                   const struct timespec *end);

@@ -2,11 +2,11 @@
  * threads.h - the simulated system of a member's process, except for files:
  * worker threads and timers (other implementations of server/base/worker.h,
  * looptimer.h and stall.h), clocks and random numbers (system calls, as in
- * files.h), its log, and the end by log_die() (struct log_sink).
+ * files.h), its log, and its exit through log_die() (struct log_sink).
  *
  * A worker's batch is run at the time when it would be done, and its jobs are
- * reported at once. If the process is killed in between, the batch runs against
- * a disk that stops somewhere in the middle of it.
+ * reported immediately. If the process is killed in between, the batch runs
+ * against a disk that stops somewhere in the middle of it.
  *
  * Only one process runs at a time, and system calls have no argument for it, so
  * the current process is a global variable.
@@ -44,7 +44,7 @@ bool threads_work_done(struct process *p, uint64_t number);
  * point.
  */
 void threads_crash(struct process *p, uint64_t number);
-/* The most ticks that a current batch on the disk of p has lasted. */
+/* The age, in ticks, of the oldest running batch that uses the disk of p. */
 unsigned threads_longest_batch(const struct process *p);
 /* EVENT_TIMER of p. Returns false if the process died of it. */
 bool threads_timer(struct process *p, uint64_t number);
