@@ -1,20 +1,20 @@
 /*
- * clock.c - the clock of the tests in proto/, client/ and server/. It advances
- * only while all threads and child processes of the test sleep, and it stops at
- * each deadline. So work takes no time, however slow the machine is.
+ * clock.c - the virtual clock of the tests in proto/, client/ and server/. It
+ * advances only while all threads and child processes of the test sleep, and it
+ * stops at each deadline. So work takes no time, however slow the machine is.
  *
  * The functions here replace those of the C library, also for libevent. A wait
- * publishes its deadline, and blocks without a timeout. A separate process, the
- * keeper, reads the states of the threads in /proc, advances the clock, and
+ * publishes its deadline, and blocks without a timeout. A separate clock
+ * process reads the states of the threads in /proc, advances the clock, and
  * interrupts all waits with a signal. The clock is never faster than the real
  * one, because the timers of TCP are real.
  *
  * A thread that spins stops the clock, so it hangs if it waits for a thread
- * that waits for the clock. The keeper therefore counts the test's CPU time,
- * which a busy machine does not change. The test fails if it uses too much of
- * it while the clock stands still and one wait with a deadline goes on. Work
- * alone never fails a test, and neither does work beside a wait without a
- * deadline.
+ * that waits for the clock. The clock process therefore counts the test's CPU
+ * time, which a busy machine does not change. The test fails if it uses too
+ * much of it while the clock is stopped and the same wait with a deadline is
+ * pending. Work alone never fails a test, and neither does work while another
+ * thread waits without a deadline.
  */
 #include <dirent.h>
 #include <errno.h>
@@ -71,9 +71,9 @@ static int64_t ms_of(struct timespec t)
     return t.tv_sec * 1000 + (t.tv_nsec + 999999) / 1000000;
 }
 
-/* ---- the keeper ---------------------------------------------------------- */
+/* ---- the clock process --------------------------------------------------- */
 
-/* The text is empty if the thread has ended. */
+/* The result is an empty string if the thread has ended. */
 static char *read_proc(pid_t thread, const char *name, char text[BUFSIZ])
 {
     FILE *f;
@@ -145,13 +145,16 @@ void test_clock_advance(int64_t ms)
     shared->advanced_work_ms = shared->work_ms;
     shared->now_ms += ms;
     if (shared->now_ms >= shared->deadline_ms) {
-        shared->deadline_ms = NEVER; /* each wait publishes its own again */
+        /* Each wait publishes its deadline again. */
+        shared->deadline_ms = NEVER;
         wake_all();
     }
 }
 
-/* While the clock stands still, the waits are woken after each CHECK_WORK_MS,
- * so that they call check_spin_limit(). */
+/*
+ * While the clock is stopped, the waits are woken after each CHECK_WORK_MS, so
+ * that they call check_spin_limit().
+ */
 static void count_work(int64_t more_ms)
 {
     int64_t before_ms = shared->work_ms - shared->advanced_work_ms;
@@ -162,7 +165,10 @@ static void count_work(int64_t more_ms)
     }
 }
 
-/* One visit is not atomic. Two with the same sum show that no thread ran. */
+/*
+ * A call of visit() is not atomic. Two calls with the same sum show that no
+ * thread ran.
+ */
 static void keep_time(void)
 {
     int64_t last_work_ms = 0;
@@ -220,14 +226,16 @@ __attribute__((constructor)) static void start_clock(void)
     }
 }
 
-/* ---- a clock that stands still ------------------------------------------- */
+/* ---- detecting threads that spin ----------------------------------------- */
 
 void test_clock_set_spin_limit(int64_t work_ms)
 {
     spin_ms_max = work_ms;
 }
 
-/* The caller has waited for the clock since the CPU time began_work_ms.
+/*
+ * began_work_ms is the test's CPU time when the caller began to wait for the
+ * clock.
  */
 static void check_spin_limit(int64_t began_work_ms)
 {
@@ -246,7 +254,7 @@ static void check_spin_limit(int64_t began_work_ms)
     kill(getpgrp() == getpgid(shared->program) ? getpid() : 0, SIGXCPU);
 }
 
-/* ---- in place of the C library ------------------------------------------- */
+/* ---- replacements for the C library -------------------------------------- */
 
 /* Returns true if that time has come. Otherwise the clock will stop there. */
 static bool is_due(int64_t ms)
@@ -278,8 +286,10 @@ __attribute__((weak)) int clock_gettime(clockid_t id, struct timespec *out)
     return test_clock_gettime(id, out);
 }
 
-/* The real timer expires at once or never. Its interval stores the deadline,
- * so that poll() finds it in each process that has the descriptor. */
+/*
+ * The real timer expires either immediately or never. Its interval stores the
+ * deadline, so that poll() finds it in each process that has the descriptor.
+ */
 int timerfd_settime(int fd, int flags, const struct itimerspec *due,
                     struct itimerspec *old)
 {
@@ -366,7 +376,10 @@ struct timed_wait {
     struct pollfd done;
 };
 
-/* No signal interrupts the wait for a condition, so this thread ends it. */
+/*
+ * A signal does not interrupt a wait on a condition variable, so this thread
+ * wakes the waiter.
+ */
 static void *time_out(void *context)
 {
     struct timed_wait *w = context;

@@ -8,7 +8,7 @@ sources=$(realpath "${BASH_SOURCE[0]%/*}/..")
 PATH=$sources/build/tools/bin:$PATH # the toolchains of scripts/deps
 delay_ms_max=300 # most attempts of until_true start several processes
 
-# ---- the beginning and the end ---------------------------------------------------------
+# ---- setup and teardown ----------------------------------------------------------------
 
 # test_begin creates the directory $dir, and puts the programs of $build into PATH. The
 # variable B names that build. The current directory must be $sources.
@@ -22,7 +22,7 @@ test_begin() {
     trap test_end EXIT
 }
 
-# test_end calls clean_up, if the test has such a function. Then it ends the background
+# test_end calls clean_up, if the test has such a function. Then it kills the background
 # jobs, and the servers of $dir and of its subdirectories.
 test_end() {
     local status=$? job cluster
@@ -75,8 +75,8 @@ check_equal() { # NAME WANTED GOT
 
 # ---- conditions, for check and until_true ----------------------------------------------
 
-# fails accepts any error, unless the command cannot be run at all. Prefer fails_with. For a
-# text that must be missing, use prints_no_line.
+# `fails` accepts any error, unless the command cannot be run at all. Prefer fails_with. To
+# check that a line is absent, use prints_no_line.
 fails() {
     "$@"
     [[ $? != @(0|126|127) ]]
@@ -153,7 +153,7 @@ cluster_use_tls() {
 cluster_enable_auth() {
     local line
     while read -r line; do
-        # shellcheck disable=SC2086 # words
+        # shellcheck disable=SC2086 # word splitting is intended
         ctl $line </dev/null >/dev/null || return
     done <<'END'
 user add root:root

@@ -1,6 +1,6 @@
 /*
  * next_release.h - a release after this one, for tests of upgrades. It has one
- * more level, and its new feature is the command that changes a guard.
+ * more feature level, and its new feature is the command that changes a guard.
  */
 #ifndef TESTS_NEXT_RELEASE_H
 #define TESTS_NEXT_RELEASE_H

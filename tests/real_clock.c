@@ -1,14 +1,14 @@
 /*
  * real_clock.c - the clock of the tests in e2e/ and bench/, which need real
- * time. It stands still only while the program waits for a CPU.
+ * time. It stops only while the program waits for a CPU.
  *
  * A busy machine runs a program late, and then time has passed in which the
  * program could do nothing. On this clock that time does not exist, so a
- * timeout of 50 ms still means 50 ms of work or sleep. The timers of the
- * servers run on. This clock takes the place of the C library's functions
- * in all code of the program, libevent's included. Linux counts the time that a
- * thread waits for a CPU in its schedstat; without that file this is the usual
- * clock. CLOCK_BOOTTIME stays as it is: the kernel's timers use it.
+ * timeout of 50 ms still means 50 ms of work or sleep. The servers' timers keep
+ * running. This clock replaces the C library's functions in all code of the
+ * program, libevent's included. Linux counts the time that a thread waits for a
+ * CPU in its schedstat; without that file this is the usual clock.
+ * CLOCK_BOOTTIME stays as it is: the kernel's timers use it.
  */
 #include <dirent.h>
 #include <fcntl.h>
@@ -24,10 +24,10 @@
 #include "tests/suite.h"
 
 #define NS_PER_S 1000000000LL
-#define SAMPLE_NS 2000000 /* how often the threads are looked at */
+#define SAMPLE_NS 2000000 /* how often the threads are sampled */
 
 static atomic_flag sampling = ATOMIC_FLAG_INIT;
-static int64_t waited_ns; /* of all threads, at the last sample */
+static int64_t waited_ns; /* total CPU wait at the last sample */
 static _Atomic int64_t sampled_ns, held_ns, last_ns;
 static atomic_bool is_real;
 
@@ -79,11 +79,14 @@ static void sample(int64_t now_ns)
             waited = process_waited_ns(getpid());
     int64_t more_ns = waited - waited_ns;
 
-    /* Threads wait side by side; and some time always passes. */
+    /*
+     * The waits of several threads can overlap, so their sum is capped, and the
+     * clock always advances a little.
+     */
     if (more_ns > passed_ns - passed_ns / 16) {
         more_ns = passed_ns - passed_ns / 16;
     }
-    if (more_ns > 0) { /* a thread that ended takes its time with it */
+    if (more_ns > 0) { /* the sum falls when a thread exits */
         held_ns += more_ns;
     }
     waited_ns = waited;
@@ -106,7 +109,7 @@ static int64_t clock_ns(void)
     }
     now_ns -= held_ns;
     last = last_ns;
-    do { /* it never runs back, nor stands quite still */
+    do { /* the clock is strictly increasing */
         next = now_ns > last + 1000 ? now_ns : last + 1000;
     } while (!atomic_compare_exchange_weak(&last_ns, &last, next));
     return next;

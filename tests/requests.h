@@ -1,5 +1,5 @@
 /*
- * requests.h - requests of etcd's API and commands of the log, each in one
+ * requests.h - requests of etcd's API and state machine commands, each in one
  * expression.
  *
  *     rq = PUT_REQUEST(.key = text_bytes("k"), .lease = 7);

@@ -12,7 +12,7 @@
  *         return suite_run(setup, teardown);
  *     }
  *
- * The Check library runs each test in a process of its own. CK_RUN_CASE=NAME in
+ * The Check library runs each test in a separate process. CK_RUN_CASE=NAME in
  * the environment runs only the test with that name.
  *
  * No test may fail because it is slow. A time limit only ends a test that
@@ -98,8 +98,10 @@ bool suite_remove_tree(const char *path);
 extern uint64_t patience_ms;
 #define PATIENCE_MS patience_ms
 
-/* Repeat the statement `turn` until x is true. Fails after PATIENCE_MS.
- * It sleeps now and then, so time passes even if no turn sleeps. */
+/*
+ * Run the statement `turn` repeatedly until x is true. Fails after PATIENCE_MS.
+ * It sleeps now and then, so time passes even if the statement never sleeps.
+ */
 #define wait_until(x, turn)                                                    \
     do {                                                                       \
         uint64_t end_ = clock_ms() + PATIENCE_MS;                              \
@@ -114,12 +116,14 @@ extern uint64_t patience_ms;
         }                                                                      \
     } while (0)
 
-/* Advance the clock at once, also while a process of the test is stopped. */
+/*
+ * Advance the clock immediately, also while a process of the test is stopped.
+ */
 void test_clock_advance(int64_t ms);
 
 /*
  * A test ends with SIGXCPU if it uses 10 s of CPU time (with sanitizers: 200 s)
- * while the clock stands still and a thread waits for it. This function sets
+ * while the clock is stopped and a thread waits for it. This function sets
  * another limit. Call it before the test starts threads or processes.
  */
 void test_clock_set_spin_limit(int64_t work_ms);
@@ -134,8 +138,9 @@ int64_t process_waited_ns(pid_t pid);
 
 /*
  * From now on the clock never stops. This is for tests in which a lease must
- * not expire. The client computes the end of a lease from CLOCK_BOOTTIME, which
- * never stops, so with a stopped clock it would renew too late.
+ * not expire. The client computes the expiry time of a lease from
+ * CLOCK_BOOTTIME, which never stops, so with a stopped clock it would renew too
+ * late.
  */
 void test_clock_use_real(void);
 

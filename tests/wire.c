@@ -104,7 +104,7 @@ void wire_call(struct buffer *b, size_t stream, const char *path,
         struct wire_header h = i < n_own ? own[i] : metadata[i - n_own];
 
         if (stream == 1) {
-            append_number(&head, 0x40, 1); /* the header enters the table */
+            append_number(&head, 0x40, 1); /* add it to the dynamic table */
             append_string(&head, h.name);
             append_string(&head, h.value);
         } else {

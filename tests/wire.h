@@ -10,21 +10,24 @@
 
 #include "proto/base/base.h"
 
-/* Windows of a stream, in bytes. */
+/* Flow control windows of a stream, in bytes. */
 #define WIRE_WINDOW_DEFAULT 65535
 #define WIRE_WINDOW_MAX 0x7fffffff
 
 struct wire_socket {
     const char *address; /* "127.0.0.9:2379"; NULL: port on 127.0.0.1 */
     int port;
-    size_t from;       /* is added to the own address, 127.0.0.1 */
+    size_t from;       /* offset of the source address from 127.0.0.1 */
     int receive_bytes; /* the size of the socket's buffer; 0: the default */
 };
 
 /* Returns a blocking socket, which the caller closes. A failure aborts. */
 int wire_connect(struct wire_socket s);
 
-/* Begin a connection. Only the windows of streams hold responses back. */
+/*
+ * Begin a connection. Only the flow control windows of streams limit the
+ * responses.
+ */
 void wire_preface(struct buffer *b, size_t window_bytes);
 /* Change the window of all streams. */
 void wire_window(struct buffer *b, size_t window_bytes);

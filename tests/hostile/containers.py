@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Callers that stop in the middle of a protocol, against pawld in a small cgroup.
+"""Attack pawld, in a small cgroup, with clients that stop in the middle of a protocol.
 
     containers.py BUILD                 the attacks that once succeeded
     containers.py BUILD SEED [SECONDS]  one seed, or the seeds from this one on
@@ -64,7 +64,7 @@ def call(stream, path, message=b"", fields=b"", ends=False):
 
 
 def conversations(port):
-    """Return what callers send, by name. An attack sends only a part of one."""
+    """Return the conversations of clients, by name. An attack sends only a part of one."""
     window = (1 << 30).to_bytes(4, "big")
     h2 = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + frame(SETTINGS, 0, 0, b"\0\4" + window)
     h2 += frame(WINDOW_UPDATE, 0, 0, window)
@@ -240,7 +240,7 @@ class Member(contextlib.ExitStack):
             log = (self.directory / "log").read_text()[-1000:]
             raise Failure(f"the member has ended with status {self.process.returncode}\n{log}")
         self.peak = max(self.peak, self.cgroup.used() if self.cgroup else 0)
-        # Clients have a quarter. Freed pages and bursts get another half.
+        # The client memory budget is a quarter. Another half allows for freed pages and bursts.
         if self.peak > self.limit * 3 // 4:
             raise Failure(f"with its sockets, the member uses {self.peak // MIB} MiB")
 
@@ -337,7 +337,7 @@ def run_seed(build, seed):
                 count=rng.choice([500, 1500, 3000]),
                 part=rng.choice([1, 0.995, rng.random()]),
                 flights=rng.choice([0, 1, 2, 2, 2, 2]),
-                # Without users, each caller with an address of its own is as good
+                # Without users, each client with a distinct address has the same rights
                 # as the honest client, and may replace it while it is idle.
                 addresses=rng.choice([1, 10, 100 if mode == "open" else 3000]),
                 leaves=rng.random() < 0.2,

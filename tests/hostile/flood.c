@@ -8,10 +8,16 @@
 
 #include "proto/base/net.h"
 
-/* Well within the first window of a server, so no update has to be read. */
+/*
+ * This is well within the server's initial flow control window, so no window
+ * update has to be read.
+ */
 #define FLOOD_BYTES 500000
-#define VARIED_BYTES 12000000 /* of all connections */
-/* The socket of a slow reader takes little, so the member holds the rest. */
+#define VARIED_BYTES 12000000 /* total of all connections */
+/*
+ * A slow reader has a small socket buffer, so the member must hold the rest of
+ * the response.
+ */
 #define SLOW_SOCKET_BYTES 4096
 
 static void append_call(const struct flood *f, size_t stream,

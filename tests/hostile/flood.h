@@ -15,18 +15,24 @@ struct flood {
     const struct rpc_method *method;
     struct pattern pattern;
     const char *token;              /* or NULL */
-    struct wire_header metadata[4]; /* up to one without a name */
-    size_t first_number;            /* of the requests: see request_pack() */
-    bool is_varied; /* each connection has other numbers; else all send the same
-                     */
+    struct wire_header metadata[4]; /* terminated by a NULL name */
+    size_t first_number; /* number of the first request; see request_pack() */
+    /*
+     * If set, each connection uses different request numbers; otherwise all
+     * send the same requests.
+     */
+    bool is_varied;
     size_t n_requests; /* on each connection, as far as its window allows */
-    size_t n_streams;  /* that share them, if the method takes a stream */
+    /*
+     * For a streaming method, the number of streams that carry these requests.
+     */
+    size_t n_streams;
     size_t n_connections, n_addresses;
     size_t first_address; /* 0: 127.0.0.2 */
     size_t read_bytes;    /* per connection and iteration; 0: it never reads */
 
     /* Set by flood_start(). */
-    size_t n_bytes; /* that all connections send */
+    size_t n_bytes; /* total that all connections send */
     struct {
         int fd;
         struct buffer

@@ -14,8 +14,10 @@
 
 #include "server/base/worker.h"
 
-/* What things cost, in nanoseconds. The disk writes 100 MB in a second, and
- * reads 400. */
+/*
+ * The simulated cost of operations, in nanoseconds. The disk writes 100 MB/s,
+ * and reads 400 MB/s.
+ */
 #define BLOCK_NS 2
 #define BYTE_NS 1
 #define DISK_BYTE_NS 10
@@ -64,7 +66,7 @@ size_t machine_held_bytes(void)
 
 /* ---- what the compiler and the linker call ------------------------------- */
 
-/* NOLINTBEGIN: the names are given. */
+/* NOLINTBEGIN: the compiler and the linker dictate these names. */
 
 void __sanitizer_cov_trace_pc(void);
 void __sanitizer_cov_trace_pc(void)
@@ -76,7 +78,10 @@ void __sanitizer_cov_trace_pc(void)
     }
 }
 
-/* A function of a library whose work is its last argument, in bytes. */
+/*
+ * Wrap a library function whose last argument is the number of bytes that it
+ * processes.
+ */
 #define COUNT_BYTES(result, name, first)                                       \
     result __real_##name(first a, const void *b, size_t size);                 \
     result __wrap_##name(first a, const void *b, size_t size);                 \
@@ -116,7 +121,9 @@ int __wrap_sqlite3_step(sqlite3_stmt *statement)
     return __real_sqlite3_step(statement);
 }
 
-/* These replace the C library's, for SQLite and libevent too. */
+/*
+ * These functions replace those of the C library, for SQLite and libevent too.
+ */
 
 ssize_t pwrite64(int fd, const void *data, size_t size, off64_t offset)
 {
@@ -158,7 +165,8 @@ ssize_t getrandom(void *data, size_t size, unsigned flags)
 struct worker {
     struct worker_config config;
     const struct event_base *base;
-    struct job_list todo, batch; /* batch has run, and returns at busy_until */
+    /* `batch` has already run, and is reported as complete at busy_until. */
+    struct job_list todo, batch;
     uint64_t busy_until_us;
     bool has_background;
     LIST_ENTRY(worker) link;

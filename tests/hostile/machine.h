@@ -1,11 +1,12 @@
 /*
- * machine.h - the machine of the search. It counts work, and its clock is that
- * count. So a seed gives the same event loop iterations on a fast computer and
- * on a busy one.
+ * machine.h - the simulated machine on which the search runs. It counts the
+ * work that is done, and derives its clock from that count. So a seed gives the
+ * same event loop iterations on a fast computer and on a busy one.
  *
  * The count does not depend on what pawl counts for itself. The compiler
  * reports each basic block, and the linker each byte that is copied, compared
- * or encoded. A unit is that of server/base/task.h: about a microsecond.
+ * or encoded. The unit of work is that of server/base/task.h: about a
+ * microsecond.
  *
  * There is one thread. This file implements server/base/worker.h: a batch runs
  * between two iterations, and returns when the time for its work has passed.
@@ -17,9 +18,9 @@
 
 #include "proto/base/base.h"
 
-/* The next number below n from the generator with this state. */
+/* Return a random number below n, and advance the generator state. */
 uint64_t draw(uint64_t *state, uint64_t n);
-/* One of the numbers after state. */
+/* Return one of the arguments after `state`, at random. */
 #define PICK(state, ...)                                                       \
     ((const int64_t[]){__VA_ARGS__})[draw(                                     \
         state, ARRAY_LENGTH(((const int64_t[]){__VA_ARGS__})))]
@@ -37,7 +38,10 @@ uint64_t machine_total_work(void);
 void machine_limit_work(uint64_t units, void (*exceeded)(void));
 void machine_sleep(uint64_t us);
 
-/* What malloc() has handed out, also to libraries. */
+/*
+ * The number of bytes currently allocated by malloc(), including those of
+ * libraries.
+ */
 size_t machine_held_bytes(void);
 
 /*

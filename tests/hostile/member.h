@@ -1,6 +1,6 @@
 /*
- * member.h - members in this process: the parts of pawld with its real ports on
- * loopback. The caller runs their event loops.
+ * member.h - members in this process: the components of pawld, listening on
+ * real loopback ports. The caller runs their event loops.
  */
 #ifndef TESTS_HOSTILE_MEMBER_H
 #define TESTS_HOSTILE_MEMBER_H

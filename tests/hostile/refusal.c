@@ -3,7 +3,8 @@
  * the member before and after each of them.
  *
  * One client opens a session, and a client at another address sends the
- * requests. So it shows if a request moves something between their shares.
+ * requests. This detects a request that charges a resource to the wrong
+ * client's share.
  */
 #include "tests/hostile/refusal.h"
 
@@ -20,10 +21,12 @@
 #define TRIES_MAX 50
 #define FIRST_SESSION 5000000
 
-/* What is done to make a request fail. It may also be invalid by itself. */
+/*
+ * The ways to make a request fail. A random request may also be invalid anyway.
+ */
 static const struct cause {
     bool has_old_token, has_session, has_ended_session;
-    bool lacks_leases; /* the sender has no capacity for one more */
+    bool lacks_leases; /* the sender is at its lease limit */
     bool lacks_login;
 } causes[] = {
     {0},
@@ -112,9 +115,11 @@ static struct view look(const struct trial *t)
     return v;
 }
 
-/* Has the member changed the state by itself after this index, with a command
- * such as an expiry, or with the uptime that it adds to one command a second?
- * Then a change need not be the effect of the request. */
+/*
+ * Has the member itself changed the state after this index, with a command such
+ * as an expiry, or with the uptime that it adds to one command a second? Then a
+ * change need not be the effect of the request.
+ */
 static bool has_own_change(const struct service *s, raft_index index)
 {
     struct arena arena;
@@ -221,12 +226,17 @@ static void check_request(struct trial *t, const struct cause *cause)
     send_request(t, cause);
     after = look(t);
     is_refused = after.n_errors > before.n_errors;
-    /* A stream can refuse a message and go on. No stream writes anything. */
+    /*
+     * A stream can refuse a message and stay open. No stream writes anything.
+     */
     if ((!is_refused && !t->method->server_streams) ||
         has_own_change(s, before.index)) {
         return;
     }
-    /* A session records an error in a slot, so that a retry gets the same. */
+    /*
+     * A session records an error in a slot, so that a retry gets the same
+     * error.
+     */
     slot = lease_find_slot(leases, t->session, t->sequence % LEASE_SLOTS);
     if (cause->has_session && !cause->lacks_leases && slot != NULL &&
         slot->sequence == t->sequence) {

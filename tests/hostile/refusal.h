@@ -10,7 +10,8 @@
 
 /* All pointers are borrowed. */
 struct refusal_run {
-    struct pawld *member; /* the only one; no other client sends requests */
+    /* The only member; no other client sends requests to it. */
+    struct pawld *member;
     const struct rpc_method *const *methods;
     size_t n_methods;
     const struct shape *shape; /* of its store */
@@ -19,7 +20,7 @@ struct refusal_run {
     /* Run the flood, close its connections, and wait until the member is idle.
      */
     void (*send)(const struct flood *f);
-    void (*end_alarms)(void); /* a request may have raised one */
+    void (*end_alarms)(void); /* clears alarms raised by requests */
     /* Report the failure together with the last flood. It does not return. */
     void (*fail)(const char *format, ...);
 };

@@ -1,6 +1,7 @@
 /*
- * request.c - walks a descriptor, and draws each field. The name of a field
- * chooses values that are likely to be accepted, and to cost much.
+ * request.c - walks a protobuf descriptor, and generates a random value for
+ * each field. The field's name selects values that are likely to be accepted,
+ * and to be expensive.
  */
 #include "tests/hostile/request.h"
 
@@ -13,7 +14,7 @@
 #include "tests/hostile/machine.h"
 
 #define DEPTH_MAX 6
-/* Repeated fields end when a request has this size. */
+/* Repeated fields get no further elements once a request has this size. */
 #define REQUEST_BYTES 16384
 
 /* Does nothing if b is NULL. */
@@ -116,7 +117,8 @@ static void draw_bytes(struct walk *w, const ProtobufCFieldDescriptor *f,
     } else if (kind < 5) {
         (is_named(f, "name") ? shape_name : shape_key)(s, 0, value);
     } else if (kind < 7) {
-        print(value, "k"); /* before all keys, and a lock above them */
+        /* Sorts before all keys; as a lock name, it is their prefix. */
+        print(value, "k");
     } else {
         print(value, "k/new%zu", w->number);
     }

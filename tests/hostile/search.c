@@ -1,6 +1,6 @@
 /*
- * search.c - fills a store, attacks it in waves, and checks the oracles after
- * each event loop iteration.
+ * search.c - fills a store, attacks it with waves of request floods, and checks
+ * the oracles after each event loop iteration.
  */
 #include "tests/hostile/search.h"
 
@@ -23,27 +23,32 @@
 /*
  * The limits of the oracles. An iteration has a work budget of 2,000 units, but
  * always completes an item or entry. It also serves its input: 256 KiB, and the
- * reads of the iteration before. A request can be as small as five bytes.
+ * reads of the previous iteration. A request can be as small as five bytes.
  */
 #define ITERATION_WORK_MAX 40000
 #define INPUT_BYTES_MAX ((size_t)512 << 10)
 #define INPUT_UNIT_BYTES 5
-/* The half is for caches and log entries. */
+/* The extra half allows for caches and log entries. */
 #define HELD_BYTES_MAX (MEMORY_LIMIT * 3 / 2)
 #define QUIET_WAIT_MS_MAX 1000
 #define BUSY_MS_MAX 5000
 
-#define NEW_LEASES_MAX 2000 /* that the limit on leases leaves for a wave */
-#define RUN_WORK 3000000    /* units of attacks after which a run ends */
-#define PROBES_WORK 300000  /* the single requests before a wave */
-#define WAVE_MS 150         /* most faults show at once */
-#define LONG_WAVE_MS 2500   /* longer than the quiet client's lease */
-#define STAGE_MS_MAX 1000   /* for the first flood of a staged wave */
+/* The number of new leases that the lease limit allows in a wave. */
+#define NEW_LEASES_MAX 2000
+#define RUN_WORK 3000000 /* work units after which a run ends */
+/* Work units for the single requests before a wave. */
+#define PROBES_WORK 300000
+#define WAVE_MS 150       /* most failures appear immediately */
+#define LONG_WAVE_MS 2500 /* longer than the quiet client's lease */
+#define STAGE_MS_MAX 1000 /* for the first flood of a staged wave */
 #define QUIET_LEASE 777777777
 #define QUIET_TTL_S 2
 #define QUIET_PAUSE_MS 200
 
-/* The leases must fit into the share of the quiet client. */
+/*
+ * The leases of a shape must fit into the lease quota of the quiet client, the
+ * well-behaved client that fills the store.
+ */
 static const struct shape shapes[] = {
     /* keys, padding, value, old versions, leases, queue, nested */
     {"many keys", 60000, 0, 10, 0, 0, 0, false},
@@ -58,12 +63,12 @@ static const struct shape shapes[] = {
     {"nested names", 3000, 3000, 10, 0, 1, 0, true},
 };
 
-/* Calls of the quiet client, of one kind. */
+/* The quiet client's calls of one method. */
 struct calls {
     const char *path;
     const ProtobufCMessageDescriptor *response;
     size_t n_open;
-    uint64_t started_ms; /* the last one */
+    uint64_t started_ms; /* start of the last call */
 };
 
 static struct {
@@ -71,9 +76,9 @@ static struct {
     const struct shape *shape;
     struct pawld members[2], *target;
     size_t n_members;
-    bool is_alone;   /* only the target runs */
+    bool is_alone;   /* only the attacked member runs */
     bool has_quorum; /* and the quiet client has its lease */
-    bool is_set_up;  /* it has had one */
+    bool is_set_up;  /* it has had a quorum before */
 
     const struct rpc_method *methods[200];
     size_t n_methods;
@@ -229,9 +234,11 @@ static void quiet_iteration(void)
 
 /* ---- iterations ---------------------------------------------------------- */
 
-/* Changes that wait for state.db have a limit of their own, at which the puts
- * of the quiet client fail. It includes the batch that is being written, and
- * the values that the changes have replaced. */
+/*
+ * Changes that wait for state.db have a separate limit, at which the puts of
+ * the quiet client fail. It includes the batch that is being written, and the
+ * values that the changes have replaced.
+ */
 static size_t held_bytes(void)
 {
     size_t held = machine_held_bytes(), unwritten = 0;
@@ -320,7 +327,8 @@ static bool run_iterations(size_t n_floods, uint64_t min_ms, uint64_t max_ms)
             is_busy |= flood_iteration(&run.floods[i]);
         }
         n_idle = step() || is_busy ? 0 : n_idle + 1;
-        if (machine_total_work() > run.sampled_work + 5000) { /* it is slow */
+        if (machine_total_work() > run.sampled_work + 5000) {
+            /* Measuring is slow. */
             size_t held = held_bytes();
 
             run.sampled_work = machine_total_work();
@@ -331,7 +339,7 @@ static bool run_iterations(size_t n_floods, uint64_t min_ms, uint64_t max_ms)
     return n_idle >= 3;
 }
 
-/* Work for clients that have gone must end soon. */
+/* Work for disconnected clients must stop soon. */
 static void wait_until_idle(uint64_t min_ms)
 {
     if (!run_iterations(0, min_ms, BUSY_MS_MAX)) {
@@ -358,7 +366,7 @@ static void grant(int64_t id, int64_t ttl_s)
          &etcdserverpb__lease_grant_response__descriptor);
 }
 
-/* One transaction that puts the keys from first to before end. */
+/* Put the keys in the range [first, end) in one transaction. */
 static void put_keys(size_t first, size_t end, uint8_t *value)
 {
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
@@ -422,7 +430,7 @@ static void make_values_cold(void)
     }
 }
 
-/* Have the attacks left the key in the middle as it was? */
+/* Is the store's middle key still unchanged by the attacks? */
 static bool has_its_shape(void)
 {
     size_t i = run.shape->n_keys / 2;
@@ -508,9 +516,9 @@ static void call_auth(const char *name, const char *packed,
 }
 
 /*
- * The quiet client is root. The floods are of the user u, who may read and
- * write the keys from k to l; or, if n_ranges is not 0, n_ranges single keys of
- * the shape.
+ * The quiet client is root. The floods authenticate as the user u, who may read
+ * and write the keys from k to l; or, if n_ranges is not 0, n_ranges single
+ * keys of the shape.
  */
 static void enable_users(size_t n_ranges)
 {
@@ -542,7 +550,10 @@ static void enable_users(size_t n_ranges)
 
 /* ---- attacks ------------------------------------------------------------- */
 
-/* Methods with many fields have more shapes. A stream has state of its own. */
+/*
+ * Methods with many fields have more variants, and streams have state, so both
+ * get a higher weight.
+ */
 static size_t weight_of(const struct rpc_method *m)
 {
     return 1 + request_count_fields(m->request) + (m->client_streams ? 40 : 0);
@@ -557,7 +568,7 @@ static bool stays_open(const struct rpc_method *m)
     return m->on_close != service_closed;
 }
 
-/* One request on one connection. */
+/* Draw a flood that consists of one request on one connection. */
 static struct flood draw_request(bool may_remove, bool must_stay_open)
 {
     struct flood f = {.method = run.methods[0],
@@ -590,8 +601,8 @@ static struct flood draw_request(bool may_remove, bool must_stay_open)
 
 /*
  * Run the floods; min_ms is 0 for a single request. Memory that stays after
- * their clients have gone is data. The rest of the peak was held for these
- * clients.
+ * their clients have disconnected counts as stored data. The rest of the peak
+ * was held for these clients.
  */
 static void run_wave(uint64_t min_ms, uint64_t max_ms, bool has_quorum)
 {
@@ -637,7 +648,7 @@ static void run_wave(uint64_t min_ms, uint64_t max_ms, bool has_quorum)
         held > run.worst.held_bytes ? held : run.worst.held_bytes;
 }
 
-/* Send n single requests, and return the one that cost most. */
+/* Send n single requests, and return the one that was most expensive. */
 static struct flood find_costly_request(int64_t n, bool may_remove)
 {
     struct flood costliest = draw_request(may_remove, false);
@@ -658,7 +669,7 @@ static struct flood find_costly_request(int64_t n, bool may_remove)
     return costliest;
 }
 
-/* Two floods, so that watches and waiters meet writes. */
+/* Run two floods together, so that watches and waiters coincide with writes. */
 static void attack(bool may_remove)
 {
     bool is_staged = draw(&run.rng, 2) == 0;

@@ -1,5 +1,6 @@
 /*
- * search.h - one run of the search for requests that cost too much: README.md.
+ * search.h - one run of the search for requests that are too expensive. See
+ * README.md.
  */
 #ifndef TESTS_HOSTILE_SEARCH_H
 #define TESTS_HOSTILE_SEARCH_H
@@ -13,21 +14,31 @@
  */
 void search_run(uint64_t seed, const char *directory);
 
-/* As search_run(), with the oracle of refusal.h. Odd seeds have users. */
+/*
+ * As search_run(), with the oracle of refusal.h. Odd seeds enable
+ * authentication.
+ */
 void search_refusals(uint64_t seed, const char *directory);
 
-/* One flood that is not drawn. */
+/* A known attack: a flood with a fixed request instead of a random one. */
 struct attack {
     struct shape shape; /* its name is that of the attack */
     const char *method; /* "KV/Txn" */
     const char *part;   /* as in struct pattern */
     size_t n_parts, n_requests, n_connections;
     bool has_two_members, lacks_quorum;
-    /* Instead of part. Each request of each connection has another number. */
+    /*
+     * An alternative to `part`. Each request on each connection gets a
+     * different number.
+     */
     void (*pack)(size_t number, struct buffer *out);
     bool does_not_read;
-    bool has_cold_values;      /* the cache has one byte */
-    size_t iteration_work_max; /* without that for input; 0: as in the search */
+    bool has_cold_values; /* the value cache is limited to one byte */
+    /*
+     * The work limit of an iteration, excluding the work for input; 0 means the
+     * default of the search.
+     */
+    size_t iteration_work_max;
     size_t n_ranges; /* not 0: the number of keys that its user may access */
     size_t n_block_leases; /* further leases, at the start of block 1 */
     /* If first is not NULL, its flood is sent first, and stays connected. */

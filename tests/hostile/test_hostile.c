@@ -1,5 +1,5 @@
 /*
- * test_hostile.c - runs of the search, each in a process of its own.
+ * test_hostile.c - runs of the search, each in a separate process.
  *
  *     test_hostile                 known attacks and a few seeds
  *     test_hostile SEED            the runs of one seed
@@ -42,7 +42,7 @@ static void pack_nested_name(size_t number, struct buffer *out)
     request_append_bytes(out, 1, nested(number));
 }
 
-/* Each range has all keys of the store, and long ends. */
+/* Each range has all keys of the store, and long bounds. */
 static void pack_nested_watch(size_t number, struct buffer *out)
 {
     struct buffer create = {0};
@@ -88,7 +88,10 @@ static void pack_refused_put(size_t number, struct buffer *out)
     request_append_number(out, 5, 1);  /* ignore_value */
 }
 
-/* For work that would grow with MEMORY_LIMIT, which is small here. */
+/*
+ * A lower work limit, for work that would grow with MEMORY_LIMIT, which is
+ * small here.
+ */
 #define SMALL_ITERATION 15000
 #define DELETE_ALL "\n\1k\22\1l"
 
@@ -190,7 +193,7 @@ static void report_failure(const char *name)
 
 typedef void seeded_run(uint64_t seed, const char *directory);
 
-/* The attack, or if it is NULL the run with the seed. */
+/* Run the attack or, if it is NULL, the search with this seed. */
 static bool passes(const char *program, const struct attack *attack,
                    seeded_run *run, uint64_t seed)
 {
@@ -199,7 +202,7 @@ static bool passes(const char *program, const struct attack *attack,
     int status = 1;
     pid_t child;
 
-    if (base == NULL) { /* in memory, if there is such a place */
+    if (base == NULL) { /* prefer a file system in memory */
         base = access("/dev/shm", W_OK) == 0 ? "/dev/shm" : "/tmp";
     }
     directory = mem_printf("%s/pawl-hostile-XXXXXX", base);
@@ -248,7 +251,7 @@ static void allow_many_files(void)
 
     if (getrlimit(RLIMIT_NOFILE, &limit) == 0) {
         limit.rlim_cur = limit.rlim_max;
-        (void)setrlimit(RLIMIT_NOFILE, &limit); /* else a flood reports it */
+        (void)setrlimit(RLIMIT_NOFILE, &limit); /* a flood reports a failure */
     }
 }
 

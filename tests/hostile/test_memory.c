@@ -1,5 +1,6 @@
 /*
- * test_memory.c - the budget counts what the allocator holds.
+ * test_memory.c - checks that the memory budget accounts for what is really
+ * allocated.
  *
  * Hundreds of clients ask for a large value, and stop reading. After each event
  * loop iteration of the member two things must hold:
@@ -36,7 +37,9 @@
 #define ADDRESSES 10
 #define LARGE 1400000
 #define LONG_KEY 30000
-/* All bytes of a value. In base64, three of them become "VVVV". */
+/*
+ * Every byte of a value is this letter. In base64, three of them become "VVVV".
+ */
 #define LETTER 'U'
 /* The heap may have a quarter more than the budget counts: the allocator's own
  * bytes, and small objects whose size is estimated. Besides, it may have: */
@@ -50,12 +53,18 @@ struct shape {
     const char *path; /* NULL: a watch through the JSON API */
     void (*pack)(struct buffer *request, size_t client);
     size_t n_clients;
-    size_t window;      /* of HTTP/2: bytes sent before the clients stop */
-    bool reads_window;  /* they read that much; else the socket fills up */
-    bool has_long_key;  /* the key that is put; else its value is large */
-    bool has_many_keys; /* each put has a key of its own */
-    size_t puts_before, puts_after; /* the requests of the clients */
-    size_t n_values; /* that each client must get; 0: it may be refused */
+    /* The HTTP/2 window: the bytes that are sent before the clients stop. */
+    size_t window;
+    bool reads_window; /* they read that much; else the socket fills up */
+    /* If set, the key that is put is long; otherwise its value is large. */
+    bool has_long_key;
+    bool has_many_keys; /* each put has a different key */
+    /* The number of puts before and after the clients' requests. */
+    size_t puts_before, puts_after;
+    /*
+     * The number of values that each client must get; 0 if it may be refused.
+     */
+    size_t n_values;
     void (*fill)(struct buffer *b); /* all that a client of a flood sends */
 };
 
@@ -160,7 +169,7 @@ static void pack_range(struct buffer *b, size_t client)
     pack_fields(b, &rq.base);
 }
 
-/* Each client has a lock of its own, and the long key is below all of them. */
+/* Each client has a different lock, and the long key is below all of them. */
 static void pack_nested_lock(struct buffer *b, size_t client)
 {
     V3lockpb__LockRequest rq = V3LOCKPB__LOCK_REQUEST__INIT;
@@ -543,7 +552,7 @@ static bool send_all(const struct buffer *b)
     return has_sent;
 }
 
-/* A new client, from an address of its own, must get the response to a put. */
+/* A new client, from a different address, must get the response to a put. */
 static void check_that_another_client_is_served(void)
 {
     static const char request[] =

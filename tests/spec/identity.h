@@ -3,15 +3,15 @@
  * cluster it is, and by which a member stops. The properties at the end are the
  * invariants of server/join/README.md.
  *
- * Raft is taken for granted (raft.h), so each cluster has one committed list of
- * members. Any action may be delayed forever, which covers crashes and lost
- * messages. The properties at the end rely on these assumptions:
+ * Raft is assumed to be correct (raft.h), so each cluster has one committed
+ * list of members. Any action may be delayed forever, which covers crashes and
+ * lost messages. The properties at the end rely on these assumptions:
  *
  *   - Keys and cluster ids are random, so none occurs twice.
  *   - A peer URL belongs to one machine, and a machine has one data directory.
  *     No copy of a data directory is started, except by roll_back() and
  *     lose_log().
- *   - All clusters have the same token, which is the worst case.
+ *   - All clusters have the same cluster token, which is the worst case.
  *   - Servers follow the rules. There are no attackers.
  *   - For initial_members_agree(): a machine's --initial-cluster only grows,
  *     and no data directory returns.
@@ -19,8 +19,8 @@
  * --initial-cluster-state only decides whether a start includes request(). Each
  * server may try to bootstrap a cluster, and to join one, in any order.
  *
- * The includer defines MACHINES, CLUSTERS, MEMBERS, and the unsigned types num
- * and set.
+ * The including file defines MACHINES, CLUSTERS, MEMBERS, and the unsigned
+ * types num and set.
  */
 #ifndef TESTS_SPEC_IDENTITY_H
 #define TESTS_SPEC_IDENTITY_H
@@ -29,7 +29,10 @@
 
 /* ---- the state ----------------------------------------------------------- */
 
-/* A server without a log asks the servers of its flags, in rounds. */
+/*
+ * A server without a log queries the servers in its --initial-cluster, in
+ * rounds.
+ */
 enum round_kind {
     PLAIN,
     CONFIRMING,   /* the creator's second round */
@@ -37,10 +40,10 @@ enum round_kind {
 };
 
 struct response {
-    /* From a server without a log. */
+    /* These fields come from a server without a log. */
     num key, backup;
     set initial_members;
-    /* From a member. */
+    /* These fields come from a member. */
     num cluster;
     set published; /* the members whose keys it certainly lists */
     set announced; /* the members that it certainly knows to have run */
@@ -59,16 +62,16 @@ struct spec_writes {
 };
 
 struct server {
-    /* Its data directory. */
+    /* The server's data directory. */
     num key;
-    num backup;      /* from which it was restored; 0: none */
+    num backup;      /* the backup that it was restored from; 0: none */
     num cluster, id; /* of its log; cluster is 0 if it has no log */
     struct spec_writes writes;
-    bool has_read_wrongly; /* a record for the properties */
+    bool has_read_wrongly; /* read only by the properties */
     num stopped_by; /* the cluster of the peer that has stopped it, or 0 */
     /* The machines of --initial-cluster, at its last start without a log. */
     set flags;
-    /* Its process, while it has no log. */
+    /* The state of the server's process, while it has no log. */
     /* The flags, unless a restore has named fewer members. */
     set initial_members;
     bool is_requested; /* the operator has asked it for a new cluster */
@@ -80,7 +83,9 @@ struct spec_member {
     num key;     /* 0: not published yet */
     bool is_initial_member, is_voter, has_joined;
     bool is_announced; /* all members know that it has run */
-    /* These two are a record for the properties; no guard reads them. */
+    /*
+     * These two fields are read only by the properties, and not by any guard.
+     */
     bool has_lost_votes, has_second_key;
 };
 
@@ -263,8 +268,10 @@ static inline bool respond_empty(struct identity *s, num j, num i)
     r->from[j] = (struct response){.key = v->key,
                                    .backup = v->backup,
                                    .initial_members = v->initial_members};
-    /* Server j discards the responses that are on their way to it. They may
-     * come from an earlier cluster, whose disks are all wiped by now. */
+    /*
+     * Server j discards the responses that are in flight to it. They may come
+     * from an earlier cluster, whose disks are all wiped by now.
+     */
     if (r->kind == CONFIRMING) {
         v->round = (struct round){.kind = v->round.kind};
     }
@@ -293,7 +300,7 @@ static inline bool respond_as_member(struct identity *s, num j, num i)
     return true;
 }
 
-/* ---- the three ways to a first log --------------------------------------- */
+/* ---- the three ways to get a first log ----------------------------------- */
 
 /* Server i creates a cluster. Entry 1 lists each initial member with its key.
  */
@@ -331,7 +338,9 @@ static inline bool create(struct identity *s, num i)
     return true;
 }
 
-/* Initial member i takes its place in the cluster of j's response. */
+/*
+ * Initial member i copies the bootstrap entry of the cluster in j's response.
+ */
 static inline bool copy_bootstrap_entry(struct identity *s, num i, num j)
 {
     struct server *v = &s->servers[i];
@@ -409,7 +418,10 @@ static inline bool commit_write(struct identity *s, num cluster)
     return true;
 }
 
-/* The member on machine i catches up. The checksums of Raft are the guard. */
+/*
+ * The member on machine i catches up. The guard models the comparison of Raft
+ * log checksums.
+ */
 static inline bool replicate(struct identity *s, num i)
 {
     struct server *v = &s->servers[i];
@@ -419,8 +431,10 @@ static inline bool replicate(struct identity *s, num i)
     return true;
 }
 
-/* With the votes of rolled-back members, the member on machine i becomes the
- * leader, although it lacks committed writes. One fork is enough here. */
+/*
+ * With the votes of rolled-back members, the member on machine i becomes the
+ * leader, although it is missing committed writes. One fork is enough here.
+ */
 static inline bool fork_history(struct identity *s, num i)
 {
     struct spec_cluster *c = &s->clusters[s->servers[i].cluster];
@@ -447,9 +461,9 @@ static inline bool serve_read(struct identity *s, num i)
 /* ---- the three ways to stop ---------------------------------------------- */
 
 /*
- * The member on machine i stops, because a member of another cluster calls it.
- * Here a stopped member may go on acting, as it does after a crash that comes
- * before the file "rejected" is written.
+ * The member on machine i stops, because a member of another cluster connects
+ * to it. Here a stopped member may keep acting, as it does after a crash that
+ * comes before the file "rejected" is written.
  */
 static inline bool stop_for_cluster(struct identity *s, num i, num other)
 {
@@ -464,7 +478,10 @@ static inline bool stop_for_cluster(struct identity *s, num i, num other)
     return true;
 }
 
-/* The member on machine i stops, because its leader lacks one of its writes. */
+/*
+ * The member on machine i stops, because its leader is missing one of its
+ * writes.
+ */
 static inline bool stop_for_history(struct identity *s, num i)
 {
     struct server *v = &s->servers[i];
@@ -474,8 +491,10 @@ static inline bool stop_for_history(struct identity *s, num i)
     return true;
 }
 
-/* The member on machine i stops, because a member of its own cluster calls it,
- * and a read index does not show that peer. */
+/*
+ * The member on machine i stops, because a member of its own cluster connects
+ * to it, and a read index does not show that peer.
+ */
 static inline bool stop_for_member(struct identity *s, num i, num peer)
 {
     struct server *v = &s->servers[i];
@@ -562,7 +581,9 @@ static inline bool stays_available(const struct identity *s, num i)
            v->stopped_by == v->cluster;
 }
 
-/* Invariant 2. No read is served from a history that the cluster has left. */
+/*
+ * Invariant 2. No read is served from a history that the cluster has abandoned.
+ */
 static inline bool serves_one_history(const struct identity *s, num i)
 {
     return !s->servers[i].has_read_wrongly;

@@ -3,7 +3,7 @@
  *
  * identity_checks.txt sets the bounds. The first INITIAL_MEMBERS machines have
  * the same --initial-cluster. The other machines name all machines, so they can
- * only join. With STANDALONE=1, the last machine names only itself. With
+ * only join. With STANDALONE=1, the last machine lists only itself. With
  * GROWS=1, an initial member may get the list of all machines at any start, as
  * from a new manifest.
  *

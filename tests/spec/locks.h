@@ -6,11 +6,12 @@
  * server/state/ implements the rules. I7 and similar ids are those of
  * tests/hazards.txt.
  *
- * The properties are listed below. They rely on two assumptions about clocks,
- * T1 and T2, which are guards of expire_lease() and recover().
+ * A client relies on a lock while it believes that it holds the lock, and acts
+ * on that belief. The properties are listed below. They rely on two assumptions
+ * about clocks, T1 and T2, which are guards of expire_lease() and recover().
  *
- * The includer defines the integer type num, and the sizes LOCKS, LEASES and
- * KEYS. It does not call an action that would exceed a size.
+ * The including file defines the integer type num, and the sizes LOCKS, LEASES
+ * and KEYS. It does not call an action that would exceed a size.
  */
 #ifndef TESTS_SPEC_LOCKS_H
 #define TESTS_SPEC_LOCKS_H
@@ -34,7 +35,7 @@ enum property {
     WRITE_BESIDE_READER,
     /* A token from before a recovery is never accepted after it. */
     TOKEN_SURVIVES_RECOVERY,
-    /* A request with a sequence is executed at most once. */
+    /* A request with a sequence number is executed at most once. */
     EXECUTED_TWICE,
     /* A replay returns the outcome of that one execution. */
     WRONG_REPLAY,
@@ -56,14 +57,17 @@ struct key_list {
     struct queued_key at[KEYS]; /* of all locks, the oldest first */
 };
 
-/* A lease is also a session. pawl's sessions have 64 independent slots, and
- * these have one. */
+/*
+ * A lease is also a session. pawl's sessions have 64 independent slots, but the
+ * specification has only one.
+ */
 struct lease {
     num id;
-    num grant;         /* see grant_lease(); an id may return */
-    num next_sequence; /* the sequence of the last executed request, plus 1 */
-    num outcome;       /* of that request */
-    bool is_orphaned;  /* it was granted before a recovery */
+    num grant; /* see grant_lease(); an id may be reused */
+    /* The sequence number of the last executed request, plus 1. */
+    num next_sequence;
+    num outcome;      /* of that request */
+    bool is_orphaned; /* it was granted before a recovery */
 };
 
 /* The replicated state, which a backup contains. */
@@ -75,7 +79,9 @@ struct data {
     struct lease leases[LEASES];
 };
 
-/* A request with a sequence. Its client may send it any number of times. */
+/*
+ * A request with a sequence number. Its client may send it any number of times.
+ */
 struct request {
     num lease, grant, sequence;
     bool is_executed;
@@ -152,7 +158,7 @@ static inline bool has_key_of(const struct key_list *list, num lease)
     return false;
 }
 
-/* Returns the place of a lease in d->leases, or -1. */
+/* Returns the index of a lease in d->leases, or -1. */
 static inline int find_lease(const struct data *d, num id)
 {
     int i = (int)d->n_leases - 1;
@@ -205,7 +211,7 @@ static inline bool grant_lease(struct locks_spec *s, num id, num grant)
     return true;
 }
 
-/* A lease ends together with its keys (I10) and its session. */
+/* A lease is removed together with its keys (I10) and its session. */
 static inline bool end_lease(struct data *d, num id)
 {
     int i = find_lease(d, id);
@@ -340,7 +346,10 @@ static inline bool accept_token(struct locks_spec *s, num lock, num lease,
 
 /* ---- sessions (§6.3) ----------------------------------------------------- */
 
-/* Returns the lease that is the session of r, or NULL if it has ended (J2). */
+/*
+ * Returns the lease that is the session of r, or NULL if it no longer exists
+ * (J2).
+ */
 static inline struct lease *session_of(struct data *d, const struct request *r)
 {
     int i = find_lease(d, r->lease);
@@ -408,7 +417,8 @@ static inline bool go_back(struct locks_spec *s, const struct data *older)
 
 /*
  * The new cluster skips revisions, orphans all leases, and serves clients. The
- * orphaned keys keep their places, because clients may still rely on them.
+ * orphaned keys keep their queue positions, because clients may still rely on
+ * them.
  *
  * T2: the new revision is above all that any earlier cluster has used. pawl
  * takes it from the wall clock, so that clock must be correct.

@@ -98,7 +98,10 @@ static void token_steps(const STATE *now, num id, num token)
         "lease %d writes with token %d", id, token);
 }
 
-/* The outcome of a request is its sequence, so two requests differ in it. */
+/*
+ * The outcome of a request is its sequence number, so two requests have
+ * different outcomes.
+ */
 static void request_steps(const STATE *now, num grant, num sequence)
 {
     TRY(execute(&s->spec, &s->requests[grant][sequence], sequence),

@@ -1,7 +1,7 @@
 /*
  * raft.h - the rules of Raft as pawl implements them: elections, commits,
  * membership changes, snapshots, the saved state machine, and logs that lose
- * their end.
+ * their tail through disk corruption.
  *
  * There are no messages, timers or crashes here. A member's state is what it
  * has synced. A leader or candidate that crashes just takes no more actions in
@@ -48,7 +48,7 @@ struct member {
     bool has_voted, is_leader; /* in that term */
     set votes;                 /* not empty while the member is a candidate */
     struct entry log;
-    number abstain_term; /* not 0 after the log has lost its end */
+    number abstain_term; /* not 0 after the log has lost its tail */
 };
 
 /* What the leader of a term has done. All is 0 until the term has one. */
@@ -354,7 +354,7 @@ static inline bool change_voters(struct raft_spec *s, int i, struct voters next)
     return true;
 }
 
-/* ---- a log that loses its end (server/recovery/README.md, rule 2) -------- */
+/* ---- a log that loses its tail (server/recovery/README.md, rule 2) ------- */
 
 /*
  * A damaged disk leaves member i with another log: a part of its log, an
@@ -418,7 +418,9 @@ static inline bool has_leader_completeness(const struct raft_spec *s)
     return true;
 }
 
-/* No saved state machine has an entry that the synced log of its member lacks.
+/*
+ * No saved state machine has an entry that is missing from its member's synced
+ * log.
  */
 static inline bool has_recoverable_states(const struct raft_spec *s)
 {

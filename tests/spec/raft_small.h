@@ -9,7 +9,7 @@
  *     ELECTIONS    the terms after the bootstrap term
  *     APPENDS      entries other than changes and the no-ops of new leaders
  *     NEW_VOTERS   entries that change the voters; a joint change needs two
- *     LOSSES       logs that lose their end
+ *     LOSSES       logs that lose their tail
  *     SAVES        state machines that are written to disk
  */
 #include <stdint.h>
@@ -87,7 +87,7 @@ static void try_leading(const STATE *now, int i)
 
 /*
  * An acknowledgement only allows more commits. So no violation is missed if a
- * member acknowledges at once what it stores.
+ * member immediately acknowledges what it stores.
  */
 static void try_following(const STATE *now, int i, number t)
 {
@@ -153,7 +153,7 @@ static const char *violation(const STATE *s)
     return has_leader_completeness(&s->raft) ? NULL : "leader completeness";
 }
 
-/* ---- states that have the same future ------------------------------------ */
+/* ---- reduction of equivalent states -------------------------------------- */
 
 /* Forget the acknowledgements that cannot lead to a commit any more. */
 static void forget_matches(struct raft_spec *s)

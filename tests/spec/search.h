@@ -26,8 +26,9 @@ static void steps(const STATE *now);
 /* Return the name of a property that s violates, or NULL. */
 static const char *violation(const STATE *s);
 /*
- * Make states equal that have the same future, for example by sorting members.
- * s is a copy that is only hashed, so the search continues from real states.
+ * Normalize a state so that equivalent states are equal, for example by sorting
+ * members. s is a copy that is only hashed, so the search continues from real
+ * states.
  */
 static void reduce(STATE *s);
 /* The "Reach:" expression of a check. scripts/check-spec defines it. */

@@ -24,7 +24,7 @@
 struct member {
     char *name, *data_dir, *member_dir, *log;
     char *address, *peer_address;
-    pid_t pid; /* 0: does not run */
+    pid_t pid; /* 0: not running */
     bool paused;
     atomic_uint starts;
     char *disk_path; /* NULL: the real disk */
@@ -39,7 +39,7 @@ struct cluster {
     char *dir;
     char *initial; /* --initial-cluster */
     struct member members[CLUSTER_MAX];
-    int64_t waited_ns; /* of all processes so far */
+    int64_t waited_ns; /* total CPU wait of all processes */
 };
 
 /* ---- helpers ------------------------------------------------------------- */
@@ -132,7 +132,7 @@ static char *make_dir(void)
     return dir;
 }
 
-/* Memory shared with a member, by a file of that name. */
+/* Map a file with this name as memory that is shared with a member. */
 static void *share(const char *path, size_t size)
 {
     int fd = open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
@@ -226,8 +226,10 @@ struct cluster *cluster_up(const struct cluster_config *config)
     for (size_t i = 0; i < config->n; i++) {
         cluster_start(c, i);
     }
-    /* A leader is not enough: an initial member that has not created its data
-     * yet needs all others, so none may be stopped before. */
+    /*
+     * A leader is not enough: an initial member that has not created its data
+     * yet needs all others, so none may be stopped until then.
+     */
     cluster_settle(c);
     return c;
 }
@@ -236,7 +238,7 @@ static void remove_tree(const char *dir)
 {
     const char *argv[] = {"/bin/rm", "-rf", "--", dir, NULL};
 
-    (void)run_program(argv, PATIENCE_MS, NULL, 0); /* else it stays there */
+    (void)run_program(argv, PATIENCE_MS, NULL, 0); /* errors are ignored */
 }
 
 void cluster_free(struct cluster *c)
@@ -246,7 +248,7 @@ void cluster_free(struct cluster *c)
             cluster_kill(c, i);
         }
     }
-    for (size_t i = 0; i < c->config.n; i++) { /* built with a sanitizer */
+    for (size_t i = 0; i < c->config.n; i++) { /* check for sanitizer reports */
         ck_assert(!cluster_log_has(c, i, "WARNING: ThreadSanitizer"));
         ck_assert(!cluster_log_has(c, i, "runtime error: "));
     }
@@ -723,7 +725,10 @@ static size_t find_leader(struct cluster *c)
     return followers > c->config.n / 2 ? slot : c->config.n;
 }
 
-/* Fail at once if a server has exited by itself, instead of waiting for it. */
+/*
+ * Fail immediately if a server has exited unexpectedly, instead of waiting for
+ * it.
+ */
 static void check_alive(struct cluster *c)
 {
     for (size_t i = 0; i < c->config.n; i++) {

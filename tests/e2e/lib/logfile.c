@@ -114,7 +114,7 @@ static void run(sqlite3 *db, const char *sql)
                   "%s: %s", sql, sqlite3_errmsg(db));
 }
 
-/* A run's first entry takes the place of its row. */
+/* The first entry of each row replaces that row. */
 void logfile_unfold(const char *path)
 {
     sqlite3 *db = open_file(path);

@@ -7,10 +7,10 @@
 # ssh, apt-get and systemd. The name of a machine gives its address: n1 is 10.0.0.1, s1 is
 # 10.0.1.1, and the workstation is `laptop`. Its home directory is $dir/ADDRESS.
 #
-#     boot MACHINE...            creates them
+#     boot MACHINE...            creates the machines
 #     on MACHINE COMMANDS        runs them there as root, until one fails. Their output is
 #                                in $dir/output, and is appended to $dir/commands.log
-#     prints_on PATTERN MACHINE COMMANDS   do they print this, whether they fail or not?
+#     prints_on PATTERN MACHINE COMMANDS   checks their output, but not their status
 #     crash MACHINE              kills its pawld
 #     create_certificates        step 2 of install.md
 #     configure MACHINE          the first two blocks of step 3
@@ -18,7 +18,7 @@
 #     turn_on_users              step 4
 # shellcheck disable=SC2016,SC2154 # commands in quotes run on the machines; test_begin sets dir and build
 
-# The test starts again, from its original directory, in namespaces of its own.
+# The test executes itself again, from its original directory, in private namespaces.
 if [ $$ -ne 1 ]; then
     exec env -C "$OLDPWD" unshare --net --mount --pid --fork --kill-child --mount-proc "$0"
 fi

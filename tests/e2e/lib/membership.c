@@ -228,7 +228,8 @@ struct members_count members_count(struct cluster *c, size_t via, uint64_t id)
 
             n.voters += !learner;
             n.learners += learner;
-            n.started += rs->members[i]->n_clienturls > 0; /* published */
+            /* It has published its URLs. */
+            n.started += rs->members[i]->n_clienturls > 0;
             n.has = n.has || rs->members[i]->id == id;
         }
     }

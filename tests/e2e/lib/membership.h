@@ -1,6 +1,6 @@
 /*
- * membership.h - a cluster whose membership changes: each place of a struct
- * cluster may bootstrap, join, be wiped and join again.
+ * membership.h - a cluster whose membership changes: the server in each slot
+ * (index) of a struct cluster may bootstrap, join, be wiped and join again.
  *
  * Main thread only. An unexpected failure fails the test.
  */
@@ -10,36 +10,39 @@
 #include "tests/e2e/lib/cluster.h"
 
 /*
- * The list NAME=URL of the first n places, and of the place `also` if it is not
- * among them. The caller frees it.
+ * Return the NAME=URL list of the first n slots, and of the slot `also` if it
+ * is not among them. The caller frees it.
  */
 char *members_list(struct cluster *c, size_t n, size_t also);
 /*
- * Start place i as one of the first n_initial_members. flags has additional
- * flags, as pairs that end with NULL, and may be NULL.
+ * Start slot i as an initial member. The first n_initial_members slots are the
+ * initial members. flags has additional flags, as pairs that end with NULL, and
+ * may be NULL.
  */
 void member_bootstrap(struct cluster *c, size_t i, size_t n_initial_members);
 void member_bootstrap_with(struct cluster *c, size_t i,
                            size_t n_initial_members, const char *const *flags);
 /*
- * Start place i as a joining member, which asks the first n members for its id.
+ * Start slot i as a joining member, which asks the first n members for its id.
  */
 void member_join(struct cluster *c, size_t i, size_t n);
 void member_join_with(struct cluster *c, size_t i, size_t n,
                       const char *const *flags);
-/* Create n places with short timeouts, start the first n_initial_members, and
- * put the key "first" with the value "1". */
+/*
+ * Create n slots with short timeouts, start the first n_initial_members, and
+ * put the key "first" with the value "1".
+ */
 struct cluster *members_up(size_t n, size_t n_initial_members);
-/* Restore a backup at place i. initial_cluster is a members_list(), or NULL. */
+/* Restore a backup in slot i. initial_cluster is a members_list(), or NULL. */
 void member_restore(struct cluster *c, size_t i, const char *file,
                     const char *initial_cluster);
 /* The restore must exit with status 1, and print the text. */
 void member_restore_fails(struct cluster *c, size_t i, const char *file,
                           const char *text);
-/* Remove the data directory of place i. */
+/* Remove the data directory of slot i. */
 void member_wipe(struct cluster *c, size_t i);
 
-/* Any call, at member via. */
+/* Send a request of any method to the member in slot `via`. */
 struct answer cluster_ask(struct cluster *c, size_t via, const char *path,
                           const ProtobufCMessage *rq,
                           const ProtobufCMessageDescriptor *rs);
@@ -55,12 +58,14 @@ void member_remove(struct cluster *c, size_t via, uint64_t id);
 
 struct members_count {
     size_t voters, learners, started;
-    bool has; /* the member that was asked about */
+    bool has; /* the list has the requested member */
 };
 
 struct members_count members_count(struct cluster *c, size_t via, uint64_t id);
-/* Wait until there are that many voters, all have published, and there is no
- * learner. */
+/*
+ * Wait until there are that many voters, all have published their client URLs,
+ * and there is no learner.
+ */
 void members_wait(struct cluster *c, size_t via, size_t voters);
 /* Wait until the member responds. Returns its id. */
 uint64_t member_id(struct cluster *c, size_t i);

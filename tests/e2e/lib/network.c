@@ -20,12 +20,12 @@
 #include "tests/e2e/lib/cluster.h"
 
 #define NET "10.77.0."
-#define HUB 254    /* the test's place on the bridge */
+#define HUB 254    /* the test's host number on the bridge */
 #define NO_HOST 99 /* no host has it */
 
 struct network {
     size_t n;
-    int own; /* the namespace that the test came from */
+    int own; /* the test's original namespace */
     int hub;
     int spaces[CLUSTER_MAX];
     int sockets[CLUSTER_MAX]; /* one in each namespace, for ioctl() */

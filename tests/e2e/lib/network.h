@@ -6,8 +6,8 @@
  *                                    +-- 10.77.0.2   member 1 ...
  *
  * A partition drops packets silently, as a switch would: no side gets an error,
- * and connections stay open. The namespaces have no names and end with their
- * processes, however those end. Needs root, and `ip` from iproute2.
+ * and connections stay open. The namespaces are anonymous, and disappear when
+ * their processes exit. Needs root, and `ip` from iproute2.
  */
 #ifndef E2E_NETWORK_H
 #define E2E_NETWORK_H

@@ -1,5 +1,5 @@
 /*
- * program.c - seed, suite, and what is left of a test that failed.
+ * program.c - the random seed, the test suite, and the logs of failed tests.
  */
 #include "tests/e2e/lib/program.h"
 
@@ -55,7 +55,7 @@ uint64_t random_below(struct random *r, uint64_t bound)
     return next(r) % bound;
 }
 
-/* ---- what a failed test leaves ------------------------------------------- */
+/* ---- the logs of a failed test ------------------------------------------- */
 
 static void replace_watched(const char *old, const char *new)
 {

@@ -1,5 +1,5 @@
 /*
- * program.h - what the main() of each test program does: the seed, the suite.
+ * program.h - the random seed and the main() of each end-to-end test program.
  */
 #ifndef E2E_PROGRAM_H
 #define E2E_PROGRAM_H

@@ -17,9 +17,9 @@
 struct slowdisk {
     atomic_uint min_ms, max_ms; /* added to each sync */
     atomic_uint stalled;        /* 1: all syncs hang; or SLOWDISK_ONE_THREAD */
-    atomic_uint waiting;        /* syncs that a stall holds up now */
-    atomic_uint syncs;          /* that ended */
-    atomic_uint reads_waiting;  /* reads that a stall holds up now */
+    atomic_uint waiting;        /* syncs that are currently stalled */
+    atomic_uint syncs;          /* completed syncs */
+    atomic_uint reads_waiting;  /* reads that are currently stalled */
     char stalled_thread[16]; /* the reads of the thread with this name hang */
     atomic_ullong bad_inode, bad_offset; /* reads of this byte fail with EIO */
 };

@@ -33,7 +33,7 @@ void step_assert_value(struct cluster *c, size_t i, const char *key,
 /* Check the answer to a read of one key in the same way, and release it. */
 void step_assert_answer(struct answer a, const char *value);
 
-/* The status of member i, which must respond at once. */
+/* The status of member i, which must respond immediately. */
 struct member_status step_status(struct cluster *c, size_t i);
 
 /* Wait until the log of member i has a line with this text. */

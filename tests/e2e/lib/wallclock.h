@@ -12,7 +12,7 @@
 #define WALLCLOCK_ENV "PAWL_TEST_WALLCLOCK"
 
 struct wallclock {
-    atomic_long ahead_s; /* of the true time; may be negative */
+    atomic_long ahead_s; /* offset from the true time; may be negative */
     atomic_uint asked;   /* how often a server read it */
 };
 
