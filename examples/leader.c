@@ -1,7 +1,7 @@
 /*
  * leader.c - only one instance of this program works at a time. An instance
  * exits when it has lost the leadership, and should then be started again. The
- * server refuses its guarded write once another instance leads.
+ * server refuses its fenced write once another instance leads.
  *
  *     cc leader.c $(pkg-config --cflags --libs pawl) -o leader
  *     ./leader 10.0.0.1:2379 "$HOSTNAME"
@@ -21,11 +21,11 @@ int main(int argc, char **argv)
                                         pawl_text(argv[2]), &wait, &me)) {
         errx(1, "%s", p ? pawl_error(p) : "usage: leader SERVERS NAME");
     }
-    struct pawl_put_options guard = {.fence = &me->fence};
+    struct pawl_put_options fenced = {.fence = &me->fence};
     struct pollfd lost = {pawl_keepalive_fd(me->keepalive), POLLIN, 0};
 
     do { /* the work, once a second */
-        pawl_put(p, pawl_text("worker"), pawl_text(argv[2]), &guard, NULL);
+        pawl_put(p, pawl_text("worker"), pawl_text(argv[2]), &fenced, NULL);
     } while (poll(&lost, 1, 1000) == 0);
     pawl_hold_release(p, me);
     errx(1, "the leadership is lost");

@@ -44,13 +44,13 @@ struct pawl_put_result *put_result(void *result,
 struct pawl_delete_result *
 delete_result(void *result, const Etcdserverpb__DeleteRangeResponse *from);
 /*
- * Like call_run_into(), for a write or a transaction. The request is guarded if
+ * Like call_run_into(), for a write or a transaction. The request is fenced if
  * fence is not NULL, and gets a sequence number unless it is idempotent.
- * guarded_path is the same method in pawl.v1.KV.
+ * fenced_path is the same method in pawl.v1.KV.
  */
 enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,
-                           const char *guarded_path, void *result);
+                           const char *fenced_path, void *result);
 
 /* ---- txn.c --------------------------------------------------------------- */
 

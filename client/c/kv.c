@@ -167,13 +167,13 @@ enum pawl_status pawl_get_stream(
 /* ---- the fence ----------------------------------------------------------- */
 
 /*
- * A guarded write goes to pawl.v1.KV, which an etcd server does not have. With
+ * A fenced write goes to pawl.v1.KV, which an etcd server does not have. With
  * etcdserverpb.KV, an etcd server would ignore the fence and write. A write
  * with a sequence number goes there for the same reason.
  */
 enum pawl_status write_run(struct pawl *p, struct request *r,
                            const struct pawl_fence *fence,
-                           const char *guarded_path, void *result)
+                           const char *fenced_path, void *result)
 {
     struct rpc_metadata metadata[] = {{.name = "pawl-fence-key-bin"},
                                       {.name = "pawl-fence-token"}};
@@ -184,11 +184,11 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
         snprintf(token, sizeof(token), "%" PRId64, fence->token);
         metadata[0].value = slice_from(fence->key);
         metadata[1].value = slice_from(pawl_text(token));
-        r->path = guarded_path;
+        r->path = fenced_path;
         r->metadata = metadata;
         r->n_metadata = ARRAY_LENGTH(metadata);
     } else {
-        r->sequenced_path = guarded_path;
+        r->sequenced_path = fenced_path;
     }
     r->sequence = r->retry == RETRY_IDEMPOTENT ? SEQUENCE_NONE : SEQUENCE_OPEN;
     reply = call_run(p, r);
@@ -196,7 +196,7 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
     if (fence != NULL && reply.status == PAWL_UNSUPPORTED) {
         return pawl_fail(p, reply.status,
                          "nothing was written: this server does not support "
-                         "fencing tokens; guarded writes need pawld");
+                         "fencing tokens; fenced writes need pawld");
     }
     return reply.status;
 }

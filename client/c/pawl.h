@@ -96,7 +96,7 @@ enum pawl_status {
     PAWL_NOT_ACQUIRED = 4, /* another holder had the lock until the timeout */
     /* The lease expired or was revoked; its keys and locks are gone. */
     PAWL_LOST = 5,
-    PAWL_FENCED = 6,       /* guarded write refused: the lock is not held */
+    PAWL_FENCED = 6,       /* fenced write refused: the lock is not held */
     PAWL_REFUSED = 7,      /* the server's state does not allow it */
     PAWL_OUT_OF_RANGE = 8, /* a compacted or future revision; TTL too large */
     PAWL_LIMIT = 9,        /* too large, too many, no space */
@@ -378,7 +378,7 @@ PAWL_API enum pawl_status pawl_get_stream(
     void *context);
 
 /*
- * A fence makes a write a guarded write: the server refuses it with PAWL_FENCED
+ * A fence makes a write a fenced write: the server refuses it with PAWL_FENCED
  * unless the lock key and fencing token, from pawl_lock_hold(), still hold the
  * lock when the write is applied. With an etcd server nothing is written, and
  * the status is PAWL_UNSUPPORTED. Under a guarded prefix ('pawlctl guard add'),
@@ -394,7 +394,7 @@ struct pawl_put_options {
     bool prev_kv;      /* return the previous key-value pair */
     bool ignore_value; /* keep the key's value; the argument must be empty */
     bool ignore_lease; /* keep the key's lease */
-    const struct pawl_fence *fence; /* NULL: not guarded */
+    const struct pawl_fence *fence; /* NULL: not fenced */
     uint64_t reserved[8];
 };
 
@@ -424,7 +424,7 @@ struct pawl_delete_options {
     bool prefix;
     bool from_key;
     bool prev_kv;                   /* return the deleted pairs */
-    const struct pawl_fence *fence; /* NULL: not guarded */
+    const struct pawl_fence *fence; /* NULL: not fenced */
     uint64_t reserved[8];
 };
 
@@ -539,7 +539,7 @@ struct pawl_txn_result {
 
 /*
  * Execute the transaction; it can be executed again later. If fence is not
- * NULL, the whole transaction is guarded, even if it only reads. A transaction
+ * NULL, the whole transaction is fenced, even if it only reads. A transaction
  * that only reads is retried like a read, and any other like a write.
  */
 PAWL_API enum pawl_status pawl_txn_commit(struct pawl *p,
@@ -680,7 +680,7 @@ pawl_lease_list(struct pawl *p, struct pawl_lease_list_result **result);
  * or when the TTL has passed since the last successful renewal was sent. The
  * time is measured by a local clock that also counts while the machine sleeps.
  * So the program learns of the loss before another client can get the lock.
- * Writes that are already in flight may still arrive later: guard them with a
+ * Writes that are already in flight may still arrive later: protect them with a
  * pawl_fence.
  *
  * Functions that take a keepalive may be called from any thread.
@@ -894,7 +894,7 @@ struct pawl_lock_options {
      * These two fields choose the mode, which is exclusive by default. At most
      * one of them may be set, and an election allows neither.
      */
-    bool shared; /* any number of holders; their tokens guard only reads */
+    bool shared; /* any number of holders; their tokens fence only reads */
     /*
      * For a semaphore, the maximum number of holders. Each number counts as a
      * different mode.
@@ -967,7 +967,7 @@ PAWL_API enum pawl_status pawl_lock_break(struct pawl *p, struct pawl_bytes key,
  */
 struct pawl_hold {
     const struct pawl_lock_result *lock;
-    struct pawl_fence fence; /* for guarded writes */
+    struct pawl_fence fence; /* for fenced writes */
     /* For pawl_keepalive_status(), _fd(), _left_ms() and _error(). */
     struct pawl_keepalive *keepalive;
 };

@@ -8,7 +8,7 @@
 #include "proto/base/array.h"
 
 #define FENCE_ERROR                                                            \
-    "a transaction is guarded as a whole: give the fence to pawl_txn_commit()"
+    "a transaction is fenced as a whole: give the fence to pawl_txn_commit()"
 
 struct list {
     Etcdserverpb__RequestOp **ops;

@@ -125,7 +125,7 @@ enum status_class {
       "pawl: pawl-fence-key-bin and pawl-fence-token must come together, the " \
       "token as a decimal number")                                             \
     X(CANNOT_FENCE, FAILED_PRECONDITION, REFUSED,                              \
-      "pawl: this request cannot be guarded by a fencing token")               \
+      "pawl: this request cannot be fenced")                                   \
     X(LOCK_LOST, FAILED_PRECONDITION, REFUSED,                                 \
       "pawl: the lease ended while waiting for the lock, or the key was "      \
       "removed from the queue")                                                \
@@ -232,7 +232,7 @@ enum status_class {
       "pawl: this lease is in the queue of the lock with another mode: "       \
       "release the lock first, or use another lease")                          \
     X(SHARED_TOKEN, FAILED_PRECONDITION, REFUSED,                              \
-      "pawl: the token of a shared lock guards only reads: write refused")     \
+      "pawl: the token of a shared lock fences only reads: write refused")     \
     X(BAD_REASON, INVALID_ARGUMENT, REFUSED,                                   \
       "pawl: a break needs a reason of 1 to 1024 bytes")                       \
     X(GUARDED, FAILED_PRECONDITION, REFUSED,                                   \

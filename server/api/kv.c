@@ -119,11 +119,11 @@ static const struct method methods[] = {
                 METHOD_VOTER, check_range, on_range_stream,
                 .server_streams = true, .on_message = method_dispatch,
                 .on_sent = response_on_sent, .on_close = service_closed),
-    METHOD("/pawl.v1.KV/Put", etcdserverpb__put_request, METHOD_GUARDED,
+    METHOD("/pawl.v1.KV/Put", etcdserverpb__put_request, METHOD_FENCED,
            check_put, on_put),
     METHOD("/pawl.v1.KV/DeleteRange", etcdserverpb__delete_range_request,
-           METHOD_GUARDED, check_delete_range, on_delete_range),
-    METHOD("/pawl.v1.KV/Txn", etcdserverpb__txn_request, METHOD_GUARDED,
+           METHOD_FENCED, check_delete_range, on_delete_range),
+    METHOD("/pawl.v1.KV/Txn", etcdserverpb__txn_request, METHOD_FENCED,
            txn_method_check, txn_method_handler),
 };
 

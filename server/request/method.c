@@ -29,7 +29,7 @@ static bool is_stream(const struct method *m)
 
 static bool is_write(const struct method *m)
 {
-    return m->kind == METHOD_WRITE || m->kind == METHOD_GUARDED;
+    return m->kind == METHOD_WRITE || m->kind == METHOD_FENCED;
 }
 
 enum status method_check_kind(struct rpc_call *c,
@@ -49,7 +49,7 @@ enum status method_check_kind(struct rpc_call *c,
     if (!is_write(m) && md->has_sequence) {
         return ST_CANNOT_SEQUENCE;
     }
-    if (m->kind == METHOD_GUARDED && !md->has_fence && !md->has_sequence) {
+    if (m->kind == METHOD_FENCED && !md->has_fence && !md->has_sequence) {
         return ST_BAD_FENCE;
     }
     if (is_local_range && service_is_restricted(service_of(c))) {

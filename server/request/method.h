@@ -32,7 +32,7 @@ enum method_kind {
     METHOD_WRITE,
     /* As METHOD_WRITE, and the request must have a fencing token or a sequence
      * number. */
-    METHOD_GUARDED,
+    METHOD_FENCED,
 };
 
 struct method {

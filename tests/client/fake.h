@@ -116,7 +116,7 @@ struct fake {
 #define FAKE_SNAPSHOT_DATA "the whole state of a cluster, sent in two pieces"
 
 void fake_start(struct fake *f);
-/* A server with etcd's services only, without guarded writes. */
+/* A server with etcd's services only, without fenced writes. */
 void fake_start_etcd(struct fake *f);
 void fake_stop(struct fake *f);
 /* The response to the next call of that method; several calls of this function

@@ -260,7 +260,7 @@ static void check_request(struct trial *t, const struct cause *cause)
 static bool is_covered(const struct trial *t)
 {
     enum method_kind kind = ((const struct method *)t->method)->kind;
-    bool is_write = kind == METHOD_WRITE || kind == METHOD_GUARDED;
+    bool is_write = kind == METHOD_WRITE || kind == METHOD_FENCED;
 
     return is_write && t->run->user == NULL ? t->n_refused_at_apply > 0
                                             : t->n_refused > 0;

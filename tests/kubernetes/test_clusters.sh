@@ -92,7 +92,7 @@ check "a proxy writes to its cluster" is_only_in main events k
 check "one with a namespace writes below it" is_only_in events main tenant/k
 check "etcd's locks work through it" \
     env ETCDCTL_API=3 etcdctl --endpoints "$(cat "$dir/proxy/endpoints")" lock l true
-check "a guarded write is not sent without its token" fails_with "nothing was written" \
+check "a fenced write is not sent without its token" fails_with "nothing was written" \
     env PAWL_LOCK_KEY=l/1 PAWL_FENCING_TOKEN=1 pawlctl \
     --endpoints "$(cat "$dir/proxy/endpoints")" put k v --fenced
 

@@ -10,7 +10,7 @@
  *
  * The command gets SIGTERM while the lock is still held, so that it can exit
  * before another client acquires the lock. The command might not exit in time,
- * so its writes should be guarded with the fencing token. If the lock's key is
+ * so its writes should carry the fencing token. If the lock's key is
  * deleted, there is no such warning: the keepalive reports the loss after it
  * has happened.
  */

@@ -46,7 +46,7 @@ struct ctl {
     size_t input_size;
     struct pawl_txn *txn;
     struct ctl_import *import; /* the keys that `pawlctl import` has read */
-    struct pawl_fence fence;   /* its token is 0 for an unguarded write */
+    struct pawl_fence fence;   /* its token is 0 for an unfenced write */
     /* ctl_open() sets these fields. */
     char *user, *password; /* NULL: none */
     struct pawl *pawl;

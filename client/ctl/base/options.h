@@ -63,7 +63,7 @@ struct ctl_options {
     enum ctl_source source;
     /* watch */
     bool no_puts, no_deletes, progress_notify;
-    /* guarded writes */
+    /* fenced writes */
     bool fenced;
     const char *fence_key; /* NULL: not given */
     int64_t fence_token;   /* 0: not given */
@@ -107,7 +107,7 @@ struct ctl_options {
  */
 #define CTL_FLAG(field) offsetof(struct ctl_options, field)
 
-/* The flags of a guarded write. */
+/* The flags of a fenced write. */
 #define CTL_FENCE_FLAGS                                                        \
     CTL_FLAG(fence_key), CTL_FLAG(fence_token), CTL_FLAG(fenced)
 

@@ -14,7 +14,7 @@
 /* This limit for a value is higher than the limit of any server. */
 #define STDIN_BYTES_MAX ((size_t)64 << 20)
 
-/* ---- guarded writes ------------------------------------------------------ */
+/* ---- fenced writes ------------------------------------------------------ */
 
 int ctl_prepare_fence(struct ctl *ctl)
 {
@@ -263,7 +263,7 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
      "until end of file; empty input is rejected. Put -- before a value\n"
      "that begins with a dash.\n\n"
      "Exits with 6 if there was no response, in which case the value may or\n"
-     "may not have been stored. Exits with 7 if the write is guarded and\n"
+     "may not have been stored. Exits with 7 if the write is fenced and\n"
      "its fencing token is not the holder's.\n",
      .min = 1, .max = 2, .expected = "a key and a value",
      .prepare = prepare_put,

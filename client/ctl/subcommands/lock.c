@@ -535,7 +535,7 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "waits until --timeout expires, even if no server is reachable. It\n"
      "also waits while the cluster is full or frozen.\n\n"
      "With --shared, any number of clients can hold the lock together, and\n"
-     "their tokens guard only reads. With --permits N, up to N clients can.\n"
+     "their tokens fence only reads. With --permits N, up to N clients can.\n"
      "Clients acquire the lock in the order of their requests, regardless\n"
      "of mode. PAWL_HOLDER_TOKEN is the token of the oldest holder: all\n"
      "clients with lower tokens have lost the lock.\n\n"

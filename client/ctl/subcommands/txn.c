@@ -253,7 +253,7 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
     if (line.options.fenced || line.options.fence_key != NULL ||
         line.options.fence_token != 0) {
         return reject(
-            ctl, "a transaction is guarded as a whole: pawlctl txn --fenced");
+            ctl, "a transaction is fenced as a whole: pawlctl txn --fenced");
     }
     if (line.options.at.time_s != 0) {
         return reject(ctl, "a transaction excludes --at with a time");

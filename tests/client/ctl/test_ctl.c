@@ -232,7 +232,7 @@ static const struct {
     {"\nput a\n\n\n", "expected a key and a value"},
     {"\nput a \"b\n\n\n", "a quoted word does not end"},
     {"\nput a \"\\q\"\n\n\n", "a quoted word does not end, or"},
-    {"\nput a b --fence-key=x\n\n\n", "guarded as a whole"},
+    {"\nput a b --fence-key=x\n\n\n", "fenced as a whole"},
     {"\nput a b --endpoints=other\n\n\n", "unknown flag --endpoints"},
     {"\nget a --print-value-only\n\n\n", "a transaction excludes"},
     {"\nput a b\n\n", "an empty line must follow"},

@@ -257,10 +257,10 @@ struct answer client_call(struct client *c, const char *path,
 
 /* ---- keys ---------------------------------------------------------------- */
 
-static struct answer guarded(struct client *c, const char *path,
-                             const ProtobufCMessage *request,
-                             const ProtobufCMessageDescriptor *response,
-                             const struct fence *f)
+static struct answer call_fenced(struct client *c, const char *path,
+                                 const ProtobufCMessage *request,
+                                 const ProtobufCMessageDescriptor *response,
+                                 const struct fence *f)
 {
     struct rpc_metadata metadata[2];
     struct call call;
@@ -286,8 +286,8 @@ struct answer client_put(struct client *c, const char *key, const char *value,
     rq.key = text_bytes(key);
     rq.value = text_bytes(value);
     rq.lease = lease;
-    return guarded(c, "/etcdserverpb.KV/Put", &rq.base,
-                   &etcdserverpb__put_response__descriptor, fence);
+    return call_fenced(c, "/etcdserverpb.KV/Put", &rq.base,
+                       &etcdserverpb__put_response__descriptor, fence);
 }
 
 struct answer client_delete(struct client *c, const char *key,
@@ -297,8 +297,8 @@ struct answer client_delete(struct client *c, const char *key,
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
 
     rq.key = text_bytes(key);
-    return guarded(c, "/etcdserverpb.KV/DeleteRange", &rq.base,
-                   &etcdserverpb__delete_range_response__descriptor, fence);
+    return call_fenced(c, "/etcdserverpb.KV/DeleteRange", &rq.base,
+                       &etcdserverpb__delete_range_response__descriptor, fence);
 }
 
 struct answer client_range(struct client *c, const char *key, const char *end,

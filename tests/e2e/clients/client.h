@@ -89,7 +89,7 @@ struct answer client_call(struct client *c, const char *path,
 
 /* ---- common calls -------------------------------------------------------- */
 
-/* What a guarded write carries: pawl-fence-key-bin and pawl-fence-token. */
+/* What a fenced write carries: pawl-fence-key-bin and pawl-fence-token. */
 struct fence {
     char key[128];
     int64_t token;

@@ -34,14 +34,14 @@ struct locker {
     struct hold *holds;
     size_t n, capacity;
     struct fence past[LOCKS]; /* certainly released; token 0: none */
-    uint64_t grants, forgotten, lost, guarded, fenced, retries;
+    uint64_t grants, forgotten, lost, written, fenced, retries;
 };
 
 struct lock_clients {
     struct run *run;
     struct locker *lock_clients;
     size_t n;
-    atomic_llong guarded_revision[LOCKS]; /* newest acknowledged */
+    atomic_llong fenced_revision[LOCKS]; /* newest acknowledged */
 };
 
 static const char *const names[LOCKS] = {"lock/a", "lock/b"};
@@ -87,7 +87,7 @@ static bool is_fenced(const struct answer *a)
 }
 
 /* Write the token to g/NAME. Returns true if the store refused the write. */
-static bool write_guarded(struct locker *l, size_t lock, const struct fence *f)
+static bool write_fenced(struct locker *l, size_t lock, const struct fence *f)
 {
     char key[64], value[32];
     struct answer a;
@@ -98,8 +98,8 @@ static bool write_guarded(struct locker *l, size_t lock, const struct fence *f)
     a = client_put(links_current(&l->links), key, value, 0, f);
     fenced = is_fenced(&a);
     if (a.code == GRPC_OK) {
-        l->guarded++;
-        raise_to(&l->all->guarded_revision[lock], a.put->header->revision);
+        l->written++;
+        raise_to(&l->all->fenced_revision[lock], a.put->header->revision);
         raise_to(&l->all->run->newest_revision, a.put->header->revision);
         atomic_fetch_add(&l->all->run->acknowledged, 1);
     } else if (!fenced) {
@@ -182,7 +182,7 @@ static void release(struct locker *l, struct hold *h, const struct fence *f,
     }
     if (fenced) {
         run_finding(l->all->run,
-                    "a guarded write of the holder of %s, token %" PRId64
+                    "a fenced write of the holder of %s, token %" PRId64
                     ", was refused",
                     names[h->lock], f->token);
     }
@@ -200,7 +200,7 @@ static void lock_once(struct locker *l)
     }
     h.from_us = clock_us();
     h.token = f.token;
-    fenced = write_guarded(l, h.lock, &f);
+    fenced = write_fenced(l, h.lock, &f);
     if (random_below(&l->random, 8) == 0) {
         write_under_past_token(l, h.lock);
     }
@@ -309,8 +309,8 @@ static int64_t number_in(ProtobufCBinaryData b)
     return strtoll(text, NULL, 10);
 }
 
-/* Read the guarded key's history backwards: its tokens must never rise. */
-static void verify_guarded(struct lock_clients *all, size_t lock)
+/* Read the fenced key's history backwards: its tokens must never rise. */
+static void verify_fenced(struct lock_clients *all, size_t lock)
 {
     struct client *c = client_new(cluster_address(all->run->cluster, 0));
     int64_t revision = 0, newer = INT64_MAX;
@@ -336,8 +336,8 @@ static void verify_guarded(struct lock_clients *all, size_t lock)
         }
         newer = token;
         if (revision == 0 && a.range->kvs[0]->mod_revision <
-                                 atomic_load(&all->guarded_revision[lock])) {
-            run_finding(all->run, "the last guarded write to %s is lost", key);
+                                 atomic_load(&all->fenced_revision[lock])) {
+            run_finding(all->run, "the last fenced write to %s is lost", key);
         }
         revision = a.range->kvs[0]->version > 1
                        ? a.range->kvs[0]->mod_revision - 1
@@ -351,7 +351,7 @@ void lock_clients_verify(struct lock_clients *all)
 {
     for (size_t i = 0; i < LOCKS; i++) {
         verify_holds(all, i);
-        verify_guarded(all, i);
+        verify_fenced(all, i);
     }
 }
 
@@ -366,14 +366,14 @@ void lock_clients_report(const struct lock_clients *all)
         sum.n += l->n;
         sum.forgotten += l->forgotten;
         sum.lost += l->lost;
-        sum.guarded += l->guarded;
+        sum.written += l->written;
         sum.fenced += l->fenced;
         sum.retries += l->retries;
     }
     printf("locks: %" PRIu64 " grants, %zu released for certain, %" PRIu64
            " forgotten, %" PRIu64 " ended otherwise, %" PRIu64
-           " calls retried\nguarded writes: %" PRIu64 " acknowledged, %" PRIu64
+           " calls retried\nfenced writes: %" PRIu64 " acknowledged, %" PRIu64
            " refused under a past token\n",
-           sum.grants, sum.n, sum.forgotten, sum.lost, sum.retries, sum.guarded,
+           sum.grants, sum.n, sum.forgotten, sum.lost, sum.retries, sum.written,
            sum.fenced);
 }

@@ -2,7 +2,7 @@
  * lock_clients.h - clients that take and give back a few locks, and write under
  * their tokens.
  *
- * A locker acquires, does a guarded write of its token to g/NAME, and releases;
+ * A locker acquires, does a fenced write of its token to g/NAME, and releases;
  * now and then it abandons its lock, as a crashed client would, or tries a
  * write with one of its old tokens.
  */
@@ -17,7 +17,7 @@ struct lock_clients *lock_clients_start(struct run *r, size_t n);
 void lock_clients_join(struct lock_clients *l);
 /*
  * No two clients held a lock at the same time; tokens rose with each grant;
- * guarded writes are in the order of their tokens.
+ * fenced writes are in the order of their tokens.
  */
 void lock_clients_verify(struct lock_clients *l);
 void lock_clients_report(const struct lock_clients *l);

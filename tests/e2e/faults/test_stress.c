@@ -176,12 +176,12 @@ static enum mode draw_mode(struct client_thread *c, size_t lock)
     return (enum mode)(kind < MODES ? kind : random_below(&c->random, MODES));
 }
 
-static enum pawl_status write_guarded(struct client_thread *c,
-                                      const struct pawl_lock_result *l)
+static enum pawl_status write_fenced(struct client_thread *c,
+                                     const struct pawl_lock_result *l)
 {
     const struct pawl_fence fence = {l->key, l->token};
 
-    return pawl_put(c->pawl, pawl_text("guarded"), l->key,
+    return pawl_put(c->pawl, pawl_text("fenced"), l->key,
                     &(struct pawl_put_options){.fence = &fence}, NULL);
 }
 
@@ -203,11 +203,11 @@ static void hold(struct client_thread *c, struct lock *lock, enum mode mode,
                  const struct pawl_lock_result *l)
 {
     struct hold h = {mode, l->token, .from_us = clock_us()};
-    enum pawl_status written = mode != SHARED ? write_guarded(c, l) : PAWL_OK;
+    enum pawl_status written = mode != SHARED ? write_fenced(c, l) : PAWL_OK;
     bool released;
 
     if (written != PAWL_FENCED) {
-        (void)succeeds(c, "guarded write", written);
+        (void)succeeds(c, "fenced write", written);
     }
     pause_ms(random_below(&c->random, HOLD_MS_MAX));
     h.to_us = clock_us();
@@ -217,8 +217,7 @@ static void hold(struct client_thread *c, struct lock *lock, enum mode mode,
         run_finding(&run, "the token %" PRId64 " of a holder was refused",
                     l->token);
     }
-    if (random_below(&c->random, 8) == 0 &&
-        write_guarded(c, l) != PAWL_FENCED) {
+    if (random_below(&c->random, 8) == 0 && write_fenced(c, l) != PAWL_FENCED) {
         run_finding(&run, "the old token %" PRId64 " was not refused: %s",
                     l->token, pawl_error(c->pawl));
     }

@@ -223,17 +223,17 @@ script usr/bin/make-report <<'END'
 exit "$STATUS"
 END
 ln "$dir/usr/bin/make-report" "$dir/usr/bin/run-backup"
-guarded='recipes.md: Locks with fencing tokens'
-check "recipes.md: a guarded write, with the endpoints as a flag" run job "$guarded" \
+fenced='recipes.md: Locks with fencing tokens'
+check "recipes.md: a fenced write, with the endpoints as a flag" run job "$fenced" \
     "s/^pawlctl/$no_server pawlctl --endpoints $PAWLCTL_ENDPOINTS/"
 check "recipes.md: it stores the report" value_is report 'all is well'
-STATUS=1 check "recipes.md: it fails with make-report" fails run job "$guarded"
+STATUS=1 check "recipes.md: it fails with make-report" fails run job "$fenced"
 check "recipes.md: then the report stays" value_is report 'all is well'
-guarded='pawlctl.1: GUARDED WRITES'
-STATUS=1 check "$guarded fails with run-backup" fails run job "$guarded"
-check "$guarded writes nothing then" value_is backup/last ''
-check "$guarded" run job "$guarded"
-check "$guarded writes the date" prints_line '[0-9]:[0-9]{2}:[0-9]{2}' ctl get backup/last
+fenced='pawlctl.1: FENCED WRITES'
+STATUS=1 check "$fenced fails with run-backup" fails run job "$fenced"
+check "$fenced writes nothing then" value_is backup/last ''
+check "$fenced" run job "$fenced"
+check "$fenced writes the date" prints_line '[0-9]:[0-9]{2}:[0-9]{2}' ctl get backup/last
 check "pawlctl.1: a transaction" run job 'pawlctl.1: COMMANDS'
 check "pawlctl.1: it creates the key" value_is colour blue
 

@@ -136,7 +136,7 @@ static bool is_held(const struct fence *f)
 
 static void assert_put_refused(struct client *c, const struct fence *f)
 {
-    struct answer a = client_put(c, "guarded", "refused", 0, f);
+    struct answer a = client_put(c, "fenced", "refused", 0, f);
 
     assert_failed(&a, ST_FENCED);
 }
@@ -165,9 +165,9 @@ TEST(I8_lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
         ck_assert_uint_eq(a.range->n_kvs, 0);
         answer_release(&a);
     }
-    step_succeeds(client_put(clients[1], "guarded", "new", 0, &f));
+    step_succeeds(client_put(clients[1], "fenced", "new", 0, &f));
     assert_put_refused(clients[2], &dead);
-    step_assert_value(cluster, 0, "guarded", 0, "new");
+    step_assert_value(cluster, 0, "fenced", 0, "new");
     ck_assert(is_held(&f) && !is_held(&dead));
 }
 
@@ -292,7 +292,7 @@ TEST(acquire_with_try_returns_at_once)
     answer_release(&a);
 }
 
-/* ---- guarded writes ------------------------------------------------------ */
+/* ---- fenced writes ------------------------------------------------------ */
 
 TEST(fence_without_key_or_token_is_rejected)
 {

@@ -39,7 +39,7 @@ start ann lock job --shared --ttl 1h --owner ann
 until_true test -s "$dir/ann.out"
 start bob lock job --shared --ttl 1h
 check "readers hold a lock together" until_true queue_is job "holds shared holds shared"
-check "a shared token guards no write" exits_with 7 '' ctl put a 2 \
+check "a shared token fences no write" exits_with 7 '' ctl put a 2 \
     --fence-key "$(sed -n 1p "$dir/ann.out")" --fence-token "$(sed -n 2p "$dir/ann.out")"
 post lease/grant '{"ID": 7, "TTL": 3600}' >/dev/null
 post lock/lock "{\"name\": \"$(encode job)\", \"lease\": 7}" -o "$dir/etcd.out" &

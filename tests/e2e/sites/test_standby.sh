@@ -45,7 +45,7 @@ check "it does not vote" voters_are n1 n2 n3
 check "it saves a backup" on s1 'systemctl start pawl-backup'
 
 known=$(hold known)
-check "a guarded write" on laptop "pawlctl guard add app/ known; pawlctl put $known app/a received
+check "a fenced write" on laptop "pawlctl guard add app/ known; pawlctl put $known app/a received
     pawlctl put deleted back; $at_s1 get app/a"
 
 # ---- the replica misses some writes, and the first site is lost -----------------

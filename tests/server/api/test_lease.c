@@ -411,7 +411,7 @@ TEST(long_lists_are_complete)
     ck_assert_uint_eq(a.leases->n_leases, 1700);
 }
 
-/* ---- guarded writes ------------------------------------------------------ */
+/* ---- fenced writes ------------------------------------------------------ */
 
 /* Send a request with the fencing token of a lock that is free. */
 static void call_with_old_token(struct call *r, const char *method,
@@ -468,9 +468,9 @@ TEST(I8_old_token_writes_neither_leases_nor_locks)
     ck_assert_uint_eq(kv_count(applier_kv(one_node.applier)), 0);
 }
 
-/* A configuration entry has no field for a fence, so a guarded request is
+/* A configuration entry has no field for a fence, so a fenced request is
  * refused. */
-TEST(I8_change_of_the_members_cannot_be_guarded)
+TEST(I8_change_of_the_members_cannot_be_fenced)
 {
     Etcdserverpb__MemberAddRequest add = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
     char url[] = "http://127.0.0.1:9", *urls = url;
@@ -486,8 +486,8 @@ TEST(I8_change_of_the_members_cannot_be_guarded)
 
 /* The request is empty, so some methods reject it before they read the fence.
  */
-static void call_guarded(void *context, const struct rpc_method *m,
-                         const struct rpc_method_stats *f)
+static void call_fenced(void *context, const struct rpc_method *m,
+                        const struct rpc_method_stats *f)
 {
     ProtobufCMessage *rq = protobuf_c_message_unpack(m->request, NULL, 0, NULL);
     struct call r;
@@ -503,7 +503,7 @@ static void call_guarded(void *context, const struct rpc_method *m,
 
 TEST(I8_no_method_serves_a_request_with_an_old_token)
 {
-    rpc_server_each_method(one_node.server, call_guarded, NULL);
+    rpc_server_each_method(one_node.server, call_fenced, NULL);
 }
 
 int main(void)

@@ -192,7 +192,7 @@ static void check_listed(void *context, const struct rpc_method *m,
                          const struct rpc_method_stats *stats)
 {
     enum method_kind kind = ((const struct method *)m)->kind;
-    bool is_write = kind == METHOD_WRITE || kind == METHOD_GUARDED;
+    bool is_write = kind == METHOD_WRITE || kind == METHOD_FENCED;
     bool waits_for_lock = m->on_close == waiter_closed;
     bool is_listed = false;
 
@@ -238,7 +238,7 @@ TEST(grant_is_replayed_after_its_lease_has_ended)
     ck_assert(!lease_exists(applier_leases(one_node.applier), 5));
 }
 
-TEST(J1_guarded_write_is_replayed_after_its_lock_is_lost)
+TEST(J1_fenced_write_is_replayed_after_its_lock_is_lost)
 {
     users_apply("{\"lock_acquire\":" ACQUIRE "}");
     call_metadata[4] = "pawl-fence-key-bin";

@@ -818,7 +818,7 @@ TEST(I8_I9_an_old_token_of_the_same_key_is_refused)
     ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_OK);
 }
 
-TEST(I8_token_of_a_waiter_does_not_permit_a_guarded_write)
+TEST(I8_token_of_a_waiter_does_not_permit_a_fenced_write)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);

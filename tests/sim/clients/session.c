@@ -371,7 +371,7 @@ static void attack_guard(struct cluster *c, unsigned k)
 }
 
 /* A write that only the holder of the lock may do. */
-static void write_guarded(struct cluster *c, unsigned k)
+static void write_fenced(struct cluster *c, unsigned k)
 {
     const struct session *s = &c->sessions[k];
     struct op *op = op_new(c, k, draws(c, 30) ? OP_TXN : OP_PUT);
@@ -565,11 +565,11 @@ static void use_lock(struct cluster *c, unsigned k)
         /*
          * This imitates a client that was paused while it held the lock (I8).
          */
-        write_guarded(c, k);
+        write_fenced(c, k);
         return;
     }
     if (s->holds && draw < 60) {
-        write_guarded(c, k);
+        write_fenced(c, k);
     } else if (s->holds && draw < 90) {
         (s->is_library ? revoke : release)(c, k);
     } else if (s->holds || s->lease == 0) {

@@ -43,7 +43,7 @@ static int64_t queue_lease_at(const struct draft *d, unsigned i)
     return d->op->queue_leases[(d->first + i) % QUEUE_LEASES];
 }
 
-/* A guarded transaction uses only the key that its lock guards. */
+/* A fenced transaction uses only the key that its lock guards. */
 static ProtobufCBinaryData key_at(struct draft *d, unsigned i)
 {
     if (d->op->fenced) {

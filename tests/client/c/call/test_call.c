@@ -204,7 +204,7 @@ TEST(fence_is_sent_as_metadata)
 }
 
 /* A server without fences would ignore the fence, and write. */
-TEST(guarded_write_never_reaches_a_server_without_fences)
+TEST(fenced_write_never_reaches_a_server_without_fences)
 {
     struct pawl_fence fence = {{"n/1", 3}, 17};
     struct pawl_put_options put_options = {.fence = &fence};
