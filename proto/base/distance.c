@@ -12,7 +12,7 @@
  * Levenshtein distance: row[k] is the distance between the part of a that was
  * read so far and the first k characters of b.
  */
-size_t distance_between(const char *a, const char *b)
+size_t edit_distance(const char *a, const char *b)
 {
     size_t size = strlen(b), distance;
     size_t *row = mem_alloc(size + 1, sizeof(*row));

@@ -10,6 +10,6 @@
  * The edit distance: the number of characters to insert, delete or replace to
  * turn a into b.
  */
-size_t distance_between(const char *a, const char *b);
+size_t edit_distance(const char *a, const char *b);
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * read.c - JSON to packed messages.
+ * read.c - converts JSON to serialized protobuf messages.
  */
 #include <errno.h>
 #include <json-c/json.h>
@@ -61,9 +61,10 @@ static bool is_space(uint8_t byte)
 
 /*
  * A value outside of brackets ends with its line. Such a value is not a
- * message, but this way it gets a separate error. A single quote ends a value
- * too: it is not JSON, but json-c accepts it around a name, and would then
- * disagree with this scanner about where strings are.
+ * message, but this way it is rejected alone, and the next line is parsed as a
+ * new value. A single quote ends a value too: it is not JSON, but json-c
+ * accepts it around a name, and would then disagree with this scanner about
+ * where strings are.
  */
 size_t json_scan(struct json_scan *s, const uint8_t *data, size_t size)
 {

@@ -14,6 +14,7 @@
 #include "server/request/heartbeat.h"
 #include "server/request/redirect.h"
 
+/* The interval of touch_idle_calls(). */
 #define TOUCH_MS 20000
 
 /* These defaults are the same as etcd's. */
@@ -21,6 +22,7 @@
 #define AUTH_TOKEN_TTL_S 300
 #define BCRYPT_COST 10
 
+/* The default of service_config.bulk_bytes. */
 #define BULK_BYTES ((size_t)4 << 10)
 /* WAT22 in docs/etcd-behaviour.md. */
 #define FRAGMENT_OVERHEAD ((size_t)512 << 10)
@@ -83,7 +85,7 @@ void api_free(struct api *api)
         return;
     }
     publisher_stop(&api->publisher, &api->service);
-    writes_stop(&api->writes);
+    canceled_writes_stop(&api->writes);
     node_on_permissions(api->service.node, NULL, NULL);
     watch_streams_free(api->watches);
     storage_calls_stop(&api->storage);

@@ -36,7 +36,7 @@ struct api {
     struct service service;
     /* server/request/ */
     struct authorizer authorizer;
-    struct writes writes;
+    struct canceled_writes writes;
     struct responses responses;
     /* server/locks/ */
     struct waiters *waiters;

@@ -37,7 +37,7 @@ void logins_release(struct logins *l)
 }
 
 static void on_renewed(struct node_proposal *p, enum status st,
-                       const struct applied *result)
+                       const struct apply_result *result)
 {
     struct logins *l = (struct logins *)p;
 
@@ -264,7 +264,7 @@ static void on_change_password(struct rpc_call *c, const void *m)
 
 /* ---- logins -------------------------------------------------------------- */
 
-static void reply_token(struct rpc_call *c, const struct applied *result)
+static void reply_token(struct rpc_call *c, const struct apply_result *result)
 {
     const struct service *s = service_of(c);
     const Etcdserverpb__AuthenticateRequest *rq =

@@ -11,7 +11,7 @@
 
 #define FIELD_GUARDS 2 /* a field number in ListGuardsResponse */
 
-static void reply(struct rpc_call *c, const struct applied *result)
+static void reply(struct rpc_call *c, const struct apply_result *result)
 {
     Pawl__V1__GuardResponse rs = PAWL__V1__GUARD_RESPONSE__INIT;
 
@@ -58,6 +58,7 @@ static void on_remove(struct rpc_call *c, const void *m)
 struct list_call {
     struct cursor_list list; /* must be first, for casts */
     const struct applier *applier;
+    /* The fields of the response other than the listed guards. */
     Pawl__V1__ListGuardsResponse head;
 };
 

@@ -14,8 +14,8 @@
 
 /*
  * The maximum number of changes in one response (a page). The changes of a page
- * are listed in a single step; only their values are read in steps. So a page
- * has fewer changes if little of the event loop iteration's work budget is
+ * are listed in a single step; only their values are read incrementally. So a
+ * page has fewer changes if little of the event loop iteration's work budget is
  * left.
  */
 #define PAGE_CHANGES_MAX 100
@@ -98,7 +98,7 @@ static void on_changes(struct rpc_call *c, const void *m)
     struct cursor *cursor;
     Pawl__V1__Change change;
     uint32_t sub;
-    size_t work = 0, work_max = response_work_at_once(s);
+    size_t work = 0, work_max = response_work_available(s);
 
     pawl__v1__changes_response__init(head);
     head->compact_revision = kv_compacted(kv) > 0 ? kv_compacted(kv) : 0;
@@ -116,8 +116,8 @@ static void on_changes(struct rpc_call *c, const void *m)
             CHANGE_WORK + (rq->key.len + strlen(change.user)) / WORK_UNIT_BYTES;
         before = change.revision;
     }
-    response_count_work(s, work);
-    response_count_parts(c);
+    response_charge_work(s, work);
+    response_charge_memory(c);
 }
 
 static enum status check_changes(struct rpc_call *c, const void *m)

@@ -46,12 +46,12 @@ static void on_range_stream(struct rpc_call *c, const void *m)
 
 /*
  * Sends rs, the response to a put or a delete, whose header is *header. Large
- * previous key-value pairs (prev_kv) are read in steps, so rs must be in the
- * call's arena.
+ * previous key-value pairs (prev_kv) are read incrementally, so rs must be in
+ * the call's arena.
  */
 static void reply_with_prev_kvs(struct rpc_call *c, const ProtobufCMessage *rs,
                                 Etcdserverpb__ResponseHeader **header,
-                                const struct applied *result)
+                                const struct apply_result *result)
 {
     if (result->prev_kvs.rq != NULL) {
         cursor_add_range(response_start(c, rs, header, result->revision, true),
@@ -62,7 +62,7 @@ static void reply_with_prev_kvs(struct rpc_call *c, const ProtobufCMessage *rs,
     }
 }
 
-static void reply_put(struct rpc_call *c, const struct applied *result)
+static void reply_put(struct rpc_call *c, const struct apply_result *result)
 {
     Etcdserverpb__PutResponse *rs =
         arena_copy(rpc_call_arena(c), &result->put, sizeof(*rs));
@@ -84,7 +84,8 @@ static void on_put(struct rpc_call *c, const void *m)
     write_keys(c, COMMAND_WITH(PUT, put, (void *)m), reply_put);
 }
 
-static void reply_delete_range(struct rpc_call *c, const struct applied *result)
+static void reply_delete_range(struct rpc_call *c,
+                               const struct apply_result *result)
 {
     Etcdserverpb__DeleteRangeResponse *rs =
         arena_copy(rpc_call_arena(c), &result->delete_range, sizeof(*rs));

@@ -19,7 +19,7 @@
 
 /* ---- grant, revoke ------------------------------------------------------- */
 
-static void reply_grant(struct rpc_call *c, const struct applied *result)
+static void reply_grant(struct rpc_call *c, const struct apply_result *result)
 {
     Etcdserverpb__LeaseGrantResponse rs =
         ETCDSERVERPB__LEASE_GRANT_RESPONSE__INIT;
@@ -31,7 +31,7 @@ static void reply_grant(struct rpc_call *c, const struct applied *result)
     rpc_call_reply(c, &rs.base);
 }
 
-static void reply_open(struct rpc_call *c, const struct applied *result)
+static void reply_open(struct rpc_call *c, const struct apply_result *result)
 {
     Pawl__V1__OpenResponse rs = PAWL__V1__OPEN_RESPONSE__INIT;
 
@@ -85,6 +85,7 @@ static void on_revoke(struct rpc_call *c, const void *m)
 
 /* ---- LeaseKeepAlive: a stream; responses are in the order of requests ---- */
 
+/* One request of a LeaseKeepAlive stream. */
 struct keep_alive {
     struct node_lease_query query;
     TAILQ_ENTRY(keep_alive) link;
@@ -101,8 +102,10 @@ struct keep_alive_stream {
     LIST_ENTRY(keep_alive_stream) link;
     bool requires_leader;
     struct service *service;
+    /* The state that all keepalive streams of this member share. */
     struct keep_alives *all;
     struct rpc_call *call;
+    /* The unanswered keepalives, in the order of their arrival. */
     struct keep_alive_list list;
     /* The number of keepalives in the list, and how many of them the node is
      * serving. */
@@ -111,9 +114,14 @@ struct keep_alive_stream {
      * either. */
     struct keep_alive *first_waiting;
     struct task starter; /* starts the waiting keepalives */
+    /* The client has finished sending. */
     bool half_closed;
 };
 
+/*
+ * Returns true if a keepalive waits, and the concurrency limit allows it to
+ * start. A stream may always have one in progress.
+ */
 static bool can_start(const struct keep_alive_stream *ks)
 {
     return ks->first_waiting != NULL &&
@@ -205,6 +213,10 @@ static void send_keep_alive(struct keep_alive_stream *ks,
     rpc_call_send(ks->call, &rs.base);
 }
 
+/*
+ * Sends the responses that are ready, in request order. Finishes a half-closed
+ * stream after the last one.
+ */
 static void send_in_order(struct keep_alive_stream *ks)
 {
     struct keep_alive *k;
@@ -321,8 +333,8 @@ void keep_alives_fail_stale(struct keep_alives *all, enum status st)
 
 /*
  * There may be a million leases, or a million keys of one lease, so a cursor
- * lists them in steps. A lease that is granted or revoked in the meantime may
- * or may not be listed.
+ * lists them incrementally. A lease that is granted or revoked in the meantime
+ * may or may not be listed.
  */
 #define STEP_ITEMS 128
 #define FIELD_LEASES 2 /* a field number in LeaseLeasesResponse */
@@ -337,6 +349,7 @@ struct ttl_call {
     struct call_context context;
     struct node_lease_query query;
     struct rpc_call *call;
+    /* The fields of the response other than the keys. */
     Etcdserverpb__LeaseTimeToLiveResponse head;
     struct cursor_list keys;
 };
@@ -431,6 +444,7 @@ static void on_time_to_live(struct rpc_call *c, const void *m)
 struct leases_call {
     struct cursor_list leases; /* must be first, for casts */
     struct rpc_call *call;
+    /* The fields of the response other than the leases. */
     Etcdserverpb__LeaseLeasesResponse head;
     uint64_t start_ms;
     int64_t next_id; /* the next lease to add to the sorter */

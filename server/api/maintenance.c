@@ -75,7 +75,7 @@ static void list_alarms(const struct service *s, struct rpc_call *c,
     }
 }
 
-static void reply_alarm(struct rpc_call *c, const struct applied *result)
+static void reply_alarm(struct rpc_call *c, const struct apply_result *result)
 {
     const Etcdserverpb__AlarmRequest *rq =
         (const Etcdserverpb__AlarmRequest *)rpc_call_request(c);
@@ -162,7 +162,7 @@ static void on_status(struct rpc_call *c, const void *m)
     rs.errors = arena_alloc(arena, (4 + alarms.n_alarms) * sizeof(char *));
     add_error(&rs, rs.leader == 0 ? status_text(ST_NO_LEADER) : NULL);
     add_error(&rs, problem);
-    add_error(&rs, stats_waits_for(s, arena));
+    add_error(&rs, stats_catch_up_message(s, arena));
     for (size_t i = 0; i < alarms.n_alarms; i++) {
         const Etcdserverpb__AlarmMember *a = alarms.alarms[i];
         bool is_corrupt = a->alarm == ETCDSERVERPB__ALARM_TYPE__CORRUPT;
@@ -171,7 +171,7 @@ static void on_status(struct rpc_call *c, const void *m)
                                     a->memberid,
                                     is_corrupt ? "CORRUPT" : "NOSPACE"));
     }
-    add_error(&rs, node_memory_problem(s->node, arena));
+    add_error(&rs, node_memory_full_message(s->node, arena));
     rpc_call_reply(c, &rs.base);
 }
 

@@ -112,6 +112,10 @@ static bool may_respond_in_part(const struct renew_call *rc)
     return rc->has_result && node_is_in_sync(service_of(rc->call)->node);
 }
 
+/*
+ * Sends a partial response, if that is allowed and no renewal has completed
+ * since this timer last fired.
+ */
 static void respond_if_stalled(void *context)
 {
     struct renew_call *rc = context;
@@ -221,6 +225,7 @@ static void start_next(struct renew_call *rc)
     node_lease_query(service_of(rc->call)->node, &r->query);
 }
 
+/* The task that starts further renewals, up to work_max of them. */
 static size_t start_more(struct task *t, size_t work_max)
 {
     struct renew_call *rc = CONTAINER_OF(t, struct renew_call, starter);

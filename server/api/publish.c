@@ -66,7 +66,7 @@ static void refuse_promotion(const struct service *s)
 }
 
 static void on_published(struct node_proposal *p, enum status st,
-                         const struct applied *result)
+                         const struct apply_result *result)
 {
     struct publisher *pub = (struct publisher *)p;
 

@@ -10,10 +10,10 @@
  * written early for the call, without the usual delay. A physical compaction is
  * complete after this phase.
  *
- * Then a hash is computed in steps on the state thread, between that thread's
- * writes. Only one call at a time has a step there, so that many calls cannot
- * delay the writes. The others try again at the next tick. Defragment waits
- * until the state thread has defragmented the file.
+ * Then a hash is computed incrementally on the state thread, between that
+ * thread's writes. Only one call at a time has a step there, so that many calls
+ * cannot delay the writes. The others try again at the next tick. Defragment
+ * waits until the state thread has defragmented the file.
  */
 #include "server/api/storage.h"
 
@@ -27,6 +27,10 @@
 
 #define HASH_ROWS 5000 /* rows per step, which takes a few ms */
 
+/*
+ * A call that waits for work on state.db: a compaction, Hash, HashKV or
+ * Defragment.
+ */
 struct storage_call {
     struct call_context context;
     LIST_ENTRY(storage_call) link;
@@ -44,6 +48,7 @@ struct storage_call {
 
     struct statedb_hash hash;
     int64_t compacted; /* the compacted revision at the hash's start */
+    /* statedb_generation() when the hash was started, to detect a change. */
     uint64_t generation;
     bool of_all; /* the call is Hash, not HashKV */
 
@@ -100,6 +105,10 @@ static struct rpc_call *call_end(struct storage_call *t)
     return c;
 }
 
+/*
+ * Returns true if state.db has the call's entry, and no compaction is in
+ * progress.
+ */
 static bool is_ready(const struct storage_call *t)
 {
     const struct service *s = t->service;
@@ -135,6 +144,7 @@ static void start_step(struct storage_call *t,
     }
 }
 
+/* A step that does nothing on the state thread. */
 static void no_step(void *context, struct statedb *db)
 {
     (void)context;
@@ -202,12 +212,12 @@ static void removal_done(struct storage_call *t)
     respond_compact(call_end(t), st);
 }
 
-static void reply_compact(struct rpc_call *c, const struct applied *result)
+static void reply_compact(struct rpc_call *c, const struct apply_result *result)
 {
     respond_compact(c, result->status);
 }
 
-static void reply_removed(struct rpc_call *c, const struct applied *result)
+static void reply_removed(struct rpc_call *c, const struct apply_result *result)
 {
     call_new(c, removal_done)->result = result->status;
 }

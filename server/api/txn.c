@@ -5,7 +5,8 @@
  * executed here, after a read index like any read.
  *
  * Large ranges, old revisions and large previous key-value pairs are read
- * afterwards, in steps (response.h).
+ * afterwards, incrementally, by a cursor: a response builder that runs over
+ * several event loop iterations (response.h).
  */
 #include "server/api/services.h"
 #include "server/kv/cache.h"
@@ -15,23 +16,31 @@
 #include "server/request/write.h"
 #include "server/statedb/kvhistory.h"
 
-/* A read-only transaction that compares more keys than this goes through the
+/*
+ * A read-only transaction that compares more keys than this goes through the
  * log. The reason is that an event loop iteration serves all waiting reads, but
- * spends only a limited amount of work on entries. */
+ * applies log entries only within its work budget. Work is an estimate of CPU
+ * cost, in the units of task.h.
+ */
 #define READ_COMPARED_KEYS_MAX 1000
-/* The lower limit that applies if little of the iteration's work budget is
- * left. */
-#define LATE_COMPARED_KEYS_MAX 64
+/*
+ * This limit applies instead if little of the iteration's work budget is left.
+ */
+#define LOW_BUDGET_COMPARED_KEYS_MAX 64
 
 /*
  * A read-only transaction also goes through the log if the cache is still
- * missing some of its values after this many fetches from disk. The values of
- * an entry stay in memory even if the cache is too small for them.
+ * missing some of its values after this many fetches from disk. That helps
+ * because the values that a log entry needs are pinned in memory
+ * until it is applied, even if they exceed the size of the cache.
  */
 #define FETCHES_MAX 64
 
 #define FIELD_RESPONSES 3 /* a field number in TxnResponse */
 
+/*
+ * Returns the response inside a range, put or delete operation; otherwise NULL.
+ */
 static const ProtobufCMessage *message_of(const Etcdserverpb__ResponseOp *op)
 {
     switch (op->response_case) {
@@ -47,9 +56,9 @@ static const ProtobufCMessage *message_of(const Etcdserverpb__ResponseOp *op)
 }
 
 /*
- * Adds the responses of the operations to the cursor, in their order. *deferred
- * is the next range whose key-value pairs are not read yet, and belong in one
- * of these responses.
+ * Adds the responses of the operations, in their order, to the cursor, which
+ * builds the response incrementally. *deferred is the next range whose
+ * key-value pairs are not read yet, and belong in one of these responses.
  */
 static void add_responses(struct cursor *cursor,
                           const Etcdserverpb__TxnResponse *rs,
@@ -75,10 +84,10 @@ static void add_responses(struct cursor *cursor,
         /* The case of a oneof is the number of its field. */
         inner = cursor_begin_field(cursor, op->response_case);
         if (is_nested) {
-            Etcdserverpb__TxnResponse head = *op->response_txn;
+            Etcdserverpb__TxnResponse envelope = *op->response_txn;
 
-            head.n_responses = 0;
-            cursor_add_fields(cursor, &head.base);
+            envelope.n_responses = 0;
+            cursor_add_fields(cursor, &envelope.base);
             add_responses(cursor, op->response_txn, deferred);
         } else {
             cursor_add_fields(cursor, m);
@@ -90,31 +99,37 @@ static void add_responses(struct cursor *cursor,
     }
 }
 
+/*
+ * Sends the response: immediately if it is complete, and otherwise through a
+ * cursor that reads the missing key-value pairs. `envelope` is the TxnResponse
+ * without the responses of its operations.
+ */
 static void respond(struct rpc_call *c, const struct txn_result *result,
                     int64_t revision, bool was_applied)
 {
     const struct txn_deferred *deferred = result->deferred;
-    Etcdserverpb__TxnResponse rs = result->response, *head;
+    Etcdserverpb__TxnResponse rs = result->response, *envelope;
 
     if (deferred == NULL) {
         rs.header = service_header(c, revision);
         rpc_call_reply(c, &rs.base);
         return;
     }
-    head = arena_copy(rpc_call_arena(c), &rs, sizeof(rs));
-    head->n_responses = 0;
-    add_responses(
-        response_start(c, &head->base, &head->header, revision, was_applied),
-        &rs, &deferred);
+    envelope = arena_copy(rpc_call_arena(c), &rs, sizeof(rs));
+    envelope->n_responses = 0;
+    add_responses(response_start(c, &envelope->base, &envelope->header,
+                                 revision, was_applied),
+                  &rs, &deferred);
     ASSERT(deferred == NULL);
-    response_count_parts(c);
+    response_charge_memory(c);
 }
 
-static void reply(struct rpc_call *c, const struct applied *result)
+static void reply(struct rpc_call *c, const struct apply_result *result)
 {
     respond(c, &result->txn, result->revision, true);
 }
 
+/* Proposes the transaction, so that it is executed through the log. */
 static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
 {
     enum status st = service_check_request_size(c, rq);
@@ -127,14 +142,18 @@ static void write(struct rpc_call *c, const Etcdserverpb__TxnRequest *rq)
 }
 
 /*
- * A read-only transaction that waits until the values that it compares are
- * fetched from disk, and is then executed again. It lives in the call's arena.
+ * A read-only transaction that compares cold values: values that are not cached
+ * in memory. It waits until they are fetched from disk, and is then executed
+ * again. It lives in the call's arena.
  */
-struct cold_txn {
+struct fetching_txn {
     struct call_context context; /* must be first, for casts */
-    struct deferred_read deferred;
+    /* The task that calls execute_again() after the fetch. */
+    struct deferred_read retry;
+    /* The key-value pairs that the history thread reads from state.db. */
     struct history_batch *batch;
     int64_t revision; /* the store's revision when the batch was filled */
+    /* The number of fetches for this call so far; see FETCHES_MAX. */
     unsigned n_fetches;
 };
 
@@ -142,44 +161,51 @@ static void execute(struct rpc_call *c, unsigned n_fetches);
 
 static void cancel_fetch(struct call_context *context)
 {
-    struct cold_txn *t = (struct cold_txn *)context;
+    struct fetching_txn *t = (struct fetching_txn *)context;
 
-    task_stop(&t->deferred.task);
+    task_stop(&t->retry.task);
     history_batch_free(t->batch);
 }
 
-static void on_fetched(void *deferred)
+static void on_fetched(void *retry)
 {
-    read_defer(deferred);
+    read_defer(retry);
 }
 
-static size_t execute_again(struct deferred_read *deferred)
+/*
+ * Adds the fetched values to the cache, and retries the transaction. Returns
+ * the cost in work units (task.h).
+ */
+static size_t execute_again(struct deferred_read *retry)
 {
-    struct cold_txn *t = CONTAINER_OF(deferred, struct cold_txn, deferred);
-    struct kv *kv = applier_kv(service_of(deferred->call)->applier);
+    struct fetching_txn *t = CONTAINER_OF(retry, struct fetching_txn, retry);
+    struct kv *kv = applier_kv(service_of(retry->call)->applier);
     size_t work = batch_bytes(history_batch_pairs(t->batch)) / WORK_UNIT_BYTES;
 
     if (history_batch_is_valid(t->batch, t->revision < kv_compacted(kv))) {
-        kv_cache_fetched(kv, history_batch_pairs(t->batch));
+        kv_cache_add_fetched(kv, history_batch_pairs(t->batch));
     }
     history_batch_free(t->batch);
-    rpc_call_set_context(deferred->call, NULL);
-    execute(deferred->call, t->n_fetches);
+    rpc_call_set_context(retry->call, NULL);
+    execute(retry->call, t->n_fetches);
     return work;
 }
 
+/*
+ * Starts to read from disk the uncached values that the transaction compares.
+ */
 static void fetch(struct rpc_call *c, const struct txn_result *result,
                   unsigned n_fetches)
 {
     const struct service *s = service_of(c);
     const struct kv *kv = applier_kv(s->applier);
-    struct cold_txn *t = arena_alloc(rpc_call_arena(c), sizeof(*t));
+    struct fetching_txn *t = arena_alloc(rpc_call_arena(c), sizeof(*t));
 
-    *t = (struct cold_txn){
+    *t = (struct fetching_txn){
         .context.cancel = cancel_fetch,
-        .deferred = {.call = c, .read = execute_again},
+        .retry = {.call = c, .read = execute_again},
         .batch = history_batch_new(s->config.history, rpc_call_connection(c),
-                                   on_fetched, &t->deferred),
+                                   on_fetched, &t->retry),
         .revision = kv_revision(kv),
         .n_fetches = n_fetches + 1,
     };
@@ -190,24 +216,31 @@ static void fetch(struct rpc_call *c, const struct txn_result *result,
     history_batch_fetch(t->batch);
 }
 
+/*
+ * Executes a read-only transaction on the local store. Falls back to a fetch
+ * from disk if values are not cached, and to the log if the comparisons are too
+ * expensive.
+ */
 static void execute(struct rpc_call *c, unsigned n_fetches)
 {
     const Etcdserverpb__TxnRequest *m =
         (const Etcdserverpb__TxnRequest *)rpc_call_request(c);
     struct service *s = service_of(c);
-    size_t work_max = response_work_at_once(s);
+    size_t work_max = response_work_available(s);
     const struct txn t = {
         .kv = applier_kv(s->applier),
         .arena = rpc_call_arena(c),
-        .is_awaited = true,
-        .compared_max = work_max < KV_QUICK_WORK ? LATE_COMPARED_KEYS_MAX
-                                                 : READ_COMPARED_KEYS_MAX,
-        .read_work_max = work_max < KV_QUICK_WORK ? work_max : KV_QUICK_WORK,
+        .needs_response = true,
+        .compared_max = work_max < KV_INLINE_WORK_MAX
+                            ? LOW_BUDGET_COMPARED_KEYS_MAX
+                            : READ_COMPARED_KEYS_MAX,
+        .read_work_max =
+            work_max < KV_INLINE_WORK_MAX ? work_max : KV_INLINE_WORK_MAX,
     };
     struct txn_result result;
     enum status st = txn_execute(&t, m, &result);
 
-    response_count_work(s, txn_work(&result));
+    response_charge_work(s, txn_work(&result));
     if (result.n_cold_keys > 0 && n_fetches < FETCHES_MAX) {
         fetch(c, &result, n_fetches);
     } else if (st == ST_COMPARE_TOO_LARGE) {
@@ -227,7 +260,7 @@ static void serve(struct rpc_call *c, const void *m)
 
 enum status txn_method_check(struct rpc_call *c, const void *m)
 {
-    struct txn_excess excess = {0};
+    struct txn_limit_error excess = {0};
     enum status st = txn_check(m, service_of(c)->config.txn_ops_max, &excess);
 
     if (st == ST_TOO_MANY_OPS) {
@@ -251,6 +284,8 @@ void txn_method_handler(struct rpc_call *c, const void *m)
     } else if (!txn_is_serializable(rq)) {
         read_keys(c, READ_LINEARIZABLE, serve);
     } else {
+        /* Comparisons read the newest values, so they must not run while a
+         * revision is only partly written. */
         read_keys(
             c, rq->n_compare > 0 ? READ_SERIALIZABLE_NEWEST : READ_SERIALIZABLE,
             serve);

@@ -54,6 +54,7 @@ struct watch {
     size_t bytes;  /* bytes counted as the client's memory */
     /* The watch was canceled by a compaction, and is no longer in the hub. */
     bool is_compacted;
+    /* The options of the same names in the WatchCreateRequest. */
     bool fragment, progress_notify;
     /* The time of the watch's next progress notification. It is 0 if events
      * were sent in this interval. */
@@ -66,6 +67,7 @@ struct watch_stream {
     struct watch_streams *owner;
     struct rpc_call *call;
     struct watch *watches; /* by id */
+    /* The next candidate for an automatically assigned watch id. */
     int64_t next_id;
     size_t n_progress_requests; /* answered at the end of the iteration */
     struct heartbeat heartbeat; /* for pawl-progress-ms */
@@ -91,7 +93,7 @@ struct watch_streams {
     struct packed_header header;
     LIST_HEAD(, watch_stream) streams;
     size_t n_needing_in_sync; /* the number of streams with needs_in_sync */
-    /* A periodic pass over all streams, done in steps. */
+    /* A periodic pass over all streams, done incrementally. */
     struct task checker;
     struct watch_stream *next_to_check; /* NULL between the passes */
     uint64_t checked_ms;                /* when the last pass began */
@@ -130,6 +132,7 @@ static void send_response(struct watch_stream *st,
     rs->header = NULL;
 }
 
+/* Sends a response that has no events. */
 static void send_plain(struct watch_stream *st, Etcdserverpb__WatchResponse *rs,
                        int64_t revision)
 {

@@ -22,16 +22,16 @@ static const struct slice first_key = {(const uint8_t *)"", 1};
 
 /*
  * The range that key and range_end of a request or a permission stand for. If
- * range_end is empty, the range ends at point, which must be the key followed
- * by a zero byte.
+ * range_end is empty, the range ends at key_successor, which must be the key
+ * followed by a zero byte.
  */
 static struct auth_range range_of(struct slice key, struct slice range_end,
-                                  struct slice point)
+                                  struct slice key_successor)
 {
     struct auth_range r = {key, range_end};
 
     if (range_end.size == 0) {
-        r.end = point;
+        r.end = key_successor;
     } else if (slice_equal(range_end, first_key)) {
         r.end.data = NULL;
     }
@@ -39,7 +39,7 @@ static struct auth_range range_of(struct slice key, struct slice range_end,
 }
 
 /* Compares two range ends. Returns true if a is before b or equal to it. */
-static bool ends_within(struct slice a, struct slice b)
+static bool is_at_or_before(struct slice a, struct slice b)
 {
     return b.data == NULL || (a.data != NULL && slice_compare(a, b) <= 0);
 }
@@ -63,9 +63,9 @@ static void merge(struct auth_ranges *rs)
     for (size_t i = 1; i < rs->n; i++) {
         struct auth_range *last = &rs->list[n];
 
-        if (!ends_within(rs->list[i].begin, last->end)) {
+        if (!is_at_or_before(rs->list[i].begin, last->end)) {
             rs->list[++n] = rs->list[i];
-        } else if (!ends_within(rs->list[i].end, last->end)) {
+        } else if (!is_at_or_before(rs->list[i].end, last->end)) {
             last->end = rs->list[i].end;
         }
     }
@@ -84,8 +84,8 @@ void auth_update_ranges(const struct auth *a, struct auth_user *u)
             /*
              * The stored key is followed by a zero byte; see copy() in table.c.
              */
-            struct slice point = {p->key.data, p->key.size + 1};
-            struct auth_range r = range_of(p->key, p->range_end, point);
+            struct slice key_successor = {p->key.data, p->key.size + 1};
+            struct auth_range r = range_of(p->key, p->range_end, key_successor);
 
             if (p->access & AUTH_READ) {
                 ARRAY_APPEND(u->may_read.list, u->may_read.n, r);
@@ -132,7 +132,7 @@ static bool covers(const struct auth_ranges *rs, struct slice key,
 
     return r != NULL &&
            (range_end.size == 0 ||
-            ends_within(range_of(key, range_end, key).end, r->end));
+            is_at_or_before(range_of(key, range_end, key).end, r->end));
 }
 
 /* ---- permission checks --------------------------------------------------- */
@@ -151,7 +151,7 @@ static enum status identify(const struct auth *a, struct auth_subject who,
     if (*u == NULL) {
         return unknown;
     }
-    return who.revision < (*u)->since ? ST_AUTH_OLD_REVISION : ST_OK;
+    return who.revision < (*u)->valid_from ? ST_AUTH_OLD_REVISION : ST_OK;
 }
 
 enum status auth_check(const struct auth *a, struct auth_subject who,

@@ -96,7 +96,8 @@ struct auth_user {
     char *name;
     char *password; /* a crypt(3) hash; if "", nobody can log in as this user */
     bool no_password; /* created for client certificates only */
-    uint64_t since;   /* subjects with an older revision are invalid */
+    /* Credentials that were issued at an older auth revision are invalid. */
+    uint64_t valid_from;
     uint64_t created; /* the auth revision at creation; 0: from a backup */
     char **roles;     /* ascending */
     size_t n_roles;

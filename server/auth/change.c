@@ -66,7 +66,7 @@ static enum status add_user(struct changed *c,
     }
     u = auth_add_user(c->auth, rq->name);
     u->no_password = rq->options != NULL && rq->options->no_password;
-    u->created = u->since = c->auth->revision + 1;
+    u->created = u->valid_from = c->auth->revision + 1;
     if (!u->no_password) {
         auth_set_password(u, rq->hashedpassword);
     }
@@ -102,7 +102,7 @@ change_password(struct changed *c,
     if (!u->no_password) {
         auth_set_password(u, rq->hashedpassword);
     }
-    u->since = c->auth->revision + 1;
+    u->valid_from = c->auth->revision + 1;
     record_user(c, u);
     return ST_OK;
 }

@@ -56,7 +56,7 @@ struct slice auth_encode_user(const struct auth_user *u, struct arena *arena)
 
     m.password = u->password;
     m.no_password = u->no_password;
-    m.since = u->since;
+    m.since = u->valid_from;
     m.created = u->created;
     m.roles = u->roles;
     m.n_roles = u->n_roles;
@@ -119,7 +119,7 @@ static bool load_user(struct auth *a, const char *name,
     u = auth_add_user(a, name);
     auth_set_password(u, m->password);
     u->no_password = m->no_password;
-    u->since = m->since;
+    u->valid_from = m->since;
     u->created = m->created;
     for (size_t i = 0; i < m->n_roles; i++) {
         if (auth_user_has_role(u, m->roles[i])) {

@@ -120,7 +120,7 @@ void restore_backup(const struct options *o)
 
 /* ---- the first start after it -------------------------------------------- */
 
-static bool decode_initial_members(struct restored *r,
+static bool decode_initial_members(struct restored_cluster *r,
                                    const struct buffer *encoded)
 {
     struct arena arena;
@@ -138,7 +138,7 @@ static bool decode_initial_members(struct restored *r,
     return members_find(&r->initial_members, r->member_id) != NULL;
 }
 
-char *restored_read(struct restored *r, const char *member_dir)
+char *restored_cluster_read(struct restored_cluster *r, const char *member_dir)
 {
     char *path = mem_printf("%s/state.db", member_dir), *error = NULL;
     char why[512] = "it is missing, damaged, or another file";
@@ -162,7 +162,7 @@ char *restored_read(struct restored *r, const char *member_dir)
     return error;
 }
 
-void restored_release(struct restored *r)
+void restored_cluster_release(struct restored_cluster *r)
 {
     members_release(&r->initial_members);
     raft_store_content_release(&r->log);

@@ -16,10 +16,13 @@
  */
 void restore_backup(const struct options *o);
 
-/* The data that restore_backup() has prepared for the first start. */
-struct restored {
+/*
+ * The data that restore_backup() has prepared for the first start of the new
+ * cluster.
+ */
+struct restored_cluster {
     uint64_t member_id;
-    struct members initial_members; /* without member keys */
+    struct members initial_members; /* without their public keys */
     /*
      * The initial Raft log, which has no entries and starts after the restored
      * state.
@@ -28,10 +31,10 @@ struct restored {
 };
 
 /*
- * r must be zero-initialised. Returns NULL, or an error message that the caller
- * frees.
+ * Reads that data from member_dir into r, which must be zero-initialised.
+ * Returns NULL, or an error message that the caller frees.
  */
-char *restored_read(struct restored *r, const char *member_dir);
-void restored_release(struct restored *r);
+char *restored_cluster_read(struct restored_cluster *r, const char *member_dir);
+void restored_cluster_release(struct restored_cluster *r);
 
 #endif

@@ -60,7 +60,7 @@ void start_free(struct start *s)
     url_list_free(s->peer_urls, s->n_peer_urls);
     space_free(s->space);
     join_result_release(&s->joined);
-    restored_release(&s->restored);
+    restored_cluster_release(&s->restored);
     members_release(&s->servers_to_ask);
     if (s->dir_fd >= 0) {
         close(s->dir_fd);
@@ -314,7 +314,7 @@ static char *configure_from_restore(struct start *s, struct join_config *c)
 {
     const struct options *o = s->config.options;
     const struct members *initial_members = &s->restored.initial_members;
-    char *error = restored_read(&s->restored, o->member_dir);
+    char *error = restored_cluster_read(&s->restored, o->member_dir);
 
     if (error != NULL) {
         return error;

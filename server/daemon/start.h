@@ -90,7 +90,7 @@ struct start {
      */
     struct bootstrap_marker marker;
     /* These fields are used only in the first start of a member. */
-    struct restored restored;
+    struct restored_cluster restored;
     struct members servers_to_ask; /* after a restore */
     struct joiner *joiner;         /* while JOINING */
     struct discovery *discovery;   /* while JOINING, with --discovery-srv */

@@ -225,7 +225,8 @@ static bool is_wanted(struct http_request *r, const struct check *check)
 /* quorum is the reason why the linearizable read has failed, or NULL. */
 static void respond_checks(struct http_request *r, const char *quorum)
 {
-    const char *awaited = stats_waits_for(r->service, rpc_call_arena(r->call));
+    const char *awaited =
+        stats_catch_up_message(r->service, rpc_call_arena(r->call));
     const char *lines = "";
     bool failed = false;
 

@@ -81,7 +81,7 @@ static bool has_moved(const struct options *o, const struct member *listed,
 }
 
 static void on_updated(struct node_proposal *p, enum status st,
-                       const struct applied *result)
+                       const struct apply_result *result)
 {
     (void)result;
     if (st != ST_OK) {

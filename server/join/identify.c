@@ -122,7 +122,7 @@ static void end_wait(struct waiting *w, enum status st)
 }
 
 static void on_changed(struct node_proposal *p, enum status st,
-                       const struct applied *result)
+                       const struct apply_result *result)
 {
     /* The result is not needed, because the response lists the new members. */
     (void)result;

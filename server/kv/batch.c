@@ -3,11 +3,14 @@
  */
 #include "server/kv/batch.h"
 
+/* One fetch stops after it has read about this many bytes. */
 #define FETCH_BYTES ((size_t)256 << 10)
 
 struct batch_pair {
     Mvccpb__KeyValue pair;
+    /* The sub-revision: the position of the change within its revision. */
     uint32_t sub;
+    /* The pair has to be fetched from state.db. */
     bool is_absent;
     bool is_fetched; /* the last batch_fetch() has read this pair */
 };

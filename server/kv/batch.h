@@ -26,6 +26,10 @@
 
 struct batch {
     struct batch_pair *pairs[BATCH_PAIRS_MAX];
+    /*
+     * The number of pairs that were added, and how many of them batch_take()
+     * has returned.
+     */
     size_t n, n_taken;
     bool has_fetched; /* set by batch_fetch(), cleared by the cache */
 

@@ -47,10 +47,13 @@ struct cached {
 };
 
 struct cache {
+    /* For each state except STAYS, the list of its values. */
     TAILQ_HEAD(, cached) lists[STAYS];
+    /* The memory of each of those lists, and the size limit of the cache. */
     size_t bytes[STAYS], bytes_max;
     uint64_t hits, misses;
-    bool (*stays)(struct slice key, int64_t lease); /* may be NULL */
+    /* Returns true for a key whose value must never be evicted. May be NULL. */
+    bool (*stays)(struct slice key, int64_t lease);
     /*
      * The records with is_wanted. Their keys exist, so compaction does not free
      * them. Memory has the values of the first n_ready.
@@ -116,6 +119,10 @@ bool kv_cache_needs_write(const struct kv *kv)
 
 /* ---- values -------------------------------------------------------------- */
 
+/*
+ * Returns the size of the cache's header for a value of this size. Short values
+ * have none.
+ */
 static size_t head_bytes(size_t size)
 {
     return size > KV_SHORT_BYTES_MAX ? offsetof(struct cached, data) : 0;
@@ -139,6 +146,7 @@ void *value_block(uint8_t *value, size_t size)
     return value != NULL ? value - head_bytes(size) : NULL;
 }
 
+/* Returns the memory that the value of the record uses, with its header. */
 static size_t value_bytes(const struct record *r)
 {
     size_t size = record_value(r).size;
@@ -154,6 +162,7 @@ static struct cached *cached_of(const struct record *r)
                : NULL;
 }
 
+/* Appends the value to the list for this state. */
 static void enter(struct cache *c, struct cached *v, enum cached_state state)
 {
     v->state = state;
@@ -161,6 +170,7 @@ static void enter(struct cache *c, struct cached *v, enum cached_state state)
     TAILQ_INSERT_TAIL(&c->lists[state], v, link);
 }
 
+/* Removes the value from the list for its state. */
 static void leave(struct cache *c, struct cached *v)
 {
     c->bytes[v->state] -= value_bytes(v->record);
@@ -258,6 +268,10 @@ static bool evict_one(struct kv *kv)
     return true;
 }
 
+/*
+ * Marks the oldest UNSAVED value as SAVED, if state.db has it. Otherwise
+ * returns false.
+ */
 static bool save_one(struct kv *kv)
 {
     struct cached *v = TAILQ_FIRST(&kv->cache->lists[UNSAVED]);
@@ -294,6 +308,10 @@ bool kv_is_cold(const struct kv *kv, struct slice key)
     return find_cold(kv, key) != NULL;
 }
 
+/*
+ * Adds a key whose value is not cached to the batch, to be fetched from
+ * state.db.
+ */
 static void add_absent(const struct record *r, struct batch *b)
 {
     Mvccpb__KeyValue pair;
@@ -342,7 +360,7 @@ static void take_fetched(struct kv *kv, struct batch *b)
     }
 }
 
-void kv_cache_fetched(struct kv *kv, struct batch *b)
+void kv_cache_add_fetched(struct kv *kv, struct batch *b)
 {
     if (b->has_fetched) {
         take_fetched(kv, b);
@@ -362,6 +380,7 @@ size_t value_fetch_bytes(const struct record *r)
     return bytes > FETCH_BYTES_MIN ? bytes : FETCH_BYTES_MIN;
 }
 
+/* Advances n_ready past the wanted values that are in memory. */
 static void count_ready(struct cache *c)
 {
     while (c->n_ready < c->n_wanted && !c->wanted[c->n_ready]->is_cold) {

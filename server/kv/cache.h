@@ -46,7 +46,7 @@ void kv_add_cold(const struct kv *kv, struct slice key, struct batch *b);
  * Put the values that batch_fetch() has read into the cache, if they are still
  * cold, and evict others to make room. Nothing is added while kv_is_writing().
  */
-void kv_cache_fetched(struct kv *kv, struct batch *b);
+void kv_cache_add_fetched(struct kv *kv, struct batch *b);
 
 /* Count the watchers with prev_kv. change is 1 when such a watcher is added,
  * and -1 when it is removed. */

@@ -153,6 +153,7 @@ static size_t add_changes(struct changes *c, const struct record *r)
 
 /* ---- the walk ------------------------------------------------------------ */
 
+/* Returns true if r is not NULL, and is before the end of the key range. */
 static bool is_within(const struct changes *c, const struct record *r)
 {
     return r != NULL &&

@@ -19,6 +19,7 @@
 /* One change. kv_find_put() returns the key-value pair that it wrote. */
 struct change {
     int64_t mod_revision;
+    /* The sub-revision: the position of the change within its revision. */
     uint32_t sub;
     bool deleted;
     struct slice key; /* in the arena of the list */
@@ -26,6 +27,7 @@ struct change {
 
 struct changes {
     struct buffer key, end; /* the range of keys; end is unused if open */
+    /* The range has no upper bound. */
     bool open;
     /* The revisions to list. The walk lowers `to` if there are too many
      * changes. */

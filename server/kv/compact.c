@@ -1,6 +1,6 @@
 /*
  * compact.c - compaction: old revisions can no longer be read, and the changes
- * that only those revisions need are removed in steps.
+ * that only those revisions need are removed incrementally.
  *
  *     changes of a key    3   5   8   12        compacted at 9: 8 is kept
  *                         3   5   8x  12        8x is a delete: not kept
@@ -27,6 +27,7 @@
 #include "proto/base/array.h"
 #include "server/kv/internal.h"
 
+/* The maximum number of revisions that one compaction pass covers. */
 #define WALK_REVISIONS 32768
 
 /* The history array of a key with a capacity of at most this many changes is

@@ -302,6 +302,7 @@ struct index_item *index_next(struct index_cursor *c)
 
 /* ---- changing ------------------------------------------------------------ */
 
+/* Returns the number of live items in the subtree. */
 static uint32_t node_live(const struct index_node *n)
 {
     uint32_t live = 0;
@@ -373,6 +374,7 @@ static void slots_move(struct index_node *to, unsigned to_slot,
     }
 }
 
+/* Makes a gap at this position, by shifting the later slots up. */
 static void slot_open(struct index_node *n, unsigned slot)
 {
     ASSERT(n->n < SLOTS && slot <= n->n);
@@ -381,6 +383,7 @@ static void slot_open(struct index_node *n, unsigned slot)
     n->n++;
 }
 
+/* Removes the slot at this position, by shifting the later slots down. */
 static void slot_close(struct index_node *n, unsigned slot)
 {
     ASSERT(slot < n->n);
@@ -579,6 +582,10 @@ static void rebalance(struct inner *in, unsigned slot)
     slot_refresh(in, l + 1);
 }
 
+/*
+ * Removes the item from the subtree, and rebalances nodes that become too
+ * small.
+ */
 static void remove_below(struct index_node *n, struct index_item *item)
 {
     struct inner *in;

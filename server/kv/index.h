@@ -57,13 +57,16 @@ size_t index_memory_bytes(const struct index *ix, size_t item_bytes);
 /* A walk in key order. Any change to the index invalidates it, except
  * index_set_live(). */
 #define INDEX_HEIGHT_MAX 16
+/* A position in the B-tree: the path from the root to an item. */
 struct index_cursor {
     struct {
         const struct index_node *node;
         unsigned slot;
     } level[INDEX_HEIGHT_MAX];
     unsigned depth;
+    /* Skip the items that are not live. */
     bool live_only;
+    /* Skip the subtrees that have no change at this time or later. */
     int64_t since;
 };
 

@@ -6,13 +6,23 @@
 
 #include "server/kv/index.h"
 
+/* The maximum number of items or children in a B-tree node. */
 #define SLOTS 64u
 
 struct index_node {
+    /* The number of slots in use. */
     uint16_t n;
     bool leaf;
     uint32_t skip; /* all keys here share their first skip bytes, or more */
+    /*
+     * For each slot, the key bytes that follow the shared prefix, so that most
+     * comparisons need not load the key.
+     */
     uint32_t hint[SLOTS];
+    /*
+     * In a leaf, the items. In an inner node, the smallest item below each
+     * child.
+     */
     struct index_item *item[SLOTS];
 };
 
@@ -29,19 +39,24 @@ struct bounds {
 struct inner {
     struct index_node node; /* must be first, for casts */
     struct index_node *child[SLOTS];
+    /* The number of live items below each child. */
     uint32_t live[SLOTS];
     struct bounds bounds[SLOTS];
 };
 
 struct index {
     struct index_node *root;
+    /* The number of live items. */
     size_t live;
 
     /* Number and total key size of all items, live or not. */
     size_t n_items, key_bytes;
 
-    struct bounds bounds;                              /* of all items */
-    int64_t (*created)(const struct index_item *item); /* NULL: unused */
+    struct bounds bounds; /* of all items */
+    /*
+     * Returns the creation time of an item, for index_oldest(). NULL if unused.
+     */
+    int64_t (*created)(const struct index_item *item);
 };
 
 static inline struct inner *inner_of(struct index_node *n)

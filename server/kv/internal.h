@@ -14,6 +14,7 @@
  * replaced. */
 struct revision {
     int64_t mod_revision;
+    /* The sub-revision: the position of the change within its revision. */
     uint32_t sub;
     bool deleted;
 };
@@ -59,6 +60,7 @@ struct record {
     uint32_t value_size : 30; /* also valid if is_cold */
     uint32_t is_cold : 1;     /* only state.db has the value: see cache.h */
     uint32_t is_wanted : 1;   /* the next entry needs the value */
+    /* The sub-revision of the newest change. */
     uint32_t sub;
     uint8_t key[];
 };
@@ -167,7 +169,9 @@ struct kv {
 
     struct cache *cache;
 
-    /* replaced.c */
+    /*
+     * The overwritten pairs that state.db does not have yet (struct replaced).
+     */
     struct index *replaced;
     bool releases; /* some replaced pairs may be ready to be freed */
 

@@ -12,6 +12,10 @@
 #include "server/base/task.h"
 #include "server/kv/internal.h"
 
+/*
+ * The array kv.changes is reused between steps, unless it has grown beyond this
+ * capacity.
+ */
 #define CHANGES_KEPT 4096
 
 /* ---- new, free ----------------------------------------------------------- */
@@ -279,6 +283,7 @@ struct record *kv_load(struct kv *kv, const struct kv_change *change)
     return record_write(kv, r, change);
 }
 
+/* Fills *out with the newest key-value pair of the record. */
 static void describe(const struct record *r, struct kv_change *out)
 {
     *out = (struct kv_change){
@@ -433,8 +438,8 @@ static void copy_pairs(const struct kv *kv,
     range.key = rq->key;
     range.range_end = rq->range_end;
     if (!range_read(kv, &range, arena, &pairs, &work,
-                    rs->deleted == 1 ? SIZE_MAX : KV_QUICK_WORK)) {
-        return; /* the caller reads them in steps */
+                    rs->deleted == 1 ? SIZE_MAX : KV_INLINE_WORK_MAX)) {
+        return; /* the caller reads them incrementally */
     }
     range_keep(&pairs, arena);
     rs->prev_kvs = pairs.kvs;

@@ -9,7 +9,7 @@
  *
  * All writes are between kv_begin() and kv_end(). Together they create one
  * revision, or no revision if nothing changed (REV2, REV4). A large revision is
- * written in steps, with other work of the main thread between them. Until
+ * written incrementally, with other work of the main thread between them. Until
  * kv_end(), kv_revision() returns the previous revision, and a read at that
  * revision (scan.h) does not show the new changes. Main thread.
  */
@@ -58,8 +58,8 @@ struct kv_change {
 };
 
 /*
- * A range that is read in steps (scan.h). An operation of a transaction reads
- * the store partway through a revision: it sees only the changes of that
+ * A range that is read incrementally (scan.h). An operation of a transaction
+ * reads the store partway through a revision: it sees only the changes of that
  * revision whose sub-revision is below sub. A struct kv_pin protects the
  * changes that the read needs from compaction.
  */
@@ -158,15 +158,15 @@ bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
  * The most work that one request may spend on reading without a scan. This much
  * work takes some tens of microseconds.
  */
-#define KV_QUICK_WORK 256
+#define KV_INLINE_WORK_MAX 256
 
 /*
  * These functions write. If the status is not ST_OK, nothing has changed. rs is
  * treated as in kv_range().
  *
  * Previous pairs (prev_kv) are copied into the arena, unless they are cold or a
- * delete has many keys or bytes. The caller then reads them in steps, as of the
- * moment before the write.
+ * delete has many keys or bytes. The caller then reads them incrementally, as
+ * of the moment before the write.
  *
  * The applier checks that rq->lease exists, between kv_check_put() and kv_put()
  * (PUT1, PUT2). The value that ignore_value keeps must not be cold.

@@ -47,6 +47,10 @@ struct interval interval_of(ProtobufCBinaryData key,
     return i;
 }
 
+/*
+ * Returns true if key, which is not before the start of the interval, is inside
+ * it.
+ */
 static bool ends_after(const struct interval *i, struct slice key)
 {
     if (i->open) {

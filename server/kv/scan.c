@@ -1,7 +1,7 @@
 /*
- * scan.c - reads a range in steps. In key order, key-value pairs are encoded
- * batch by batch, so memory holds only the response and one batch. For another
- * order, they go into a sorter, and are encoded after the walk.
+ * scan.c - reads a range incrementally. In key order, key-value pairs are
+ * encoded batch by batch, so memory holds only the response and one batch. For
+ * another order, they go into a sorter, and are encoded after the walk.
  */
 #include "server/kv/scan.h"
 
@@ -36,6 +36,7 @@ struct scan {
     struct sorter sorter; /* each pair is one allocation, with its bytes */
     size_t sorter_bytes;
 
+    /* The number of pairs that are encoded so far. */
     size_t n_packed;
     bool more; /* the range has more pairs than the limit */
     bool is_done;

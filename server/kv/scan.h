@@ -1,5 +1,5 @@
 /*
- * scan.h - reads a range in steps: large ranges, and all ranges of an old
+ * scan.h - reads a range incrementally: large ranges, and all ranges of an old
  * revision. The response shows the store at one revision, even if keys are
  * written between two steps.
  *
@@ -23,9 +23,9 @@ struct scan;
 struct scan *scan_new(const struct kv *kv, const struct kv_read *read,
                       enum status *st);
 /*
- * Free the scan in steps, because a scan that sorts may hold a million pairs.
- * Returns false if only some were freed. The caller must then call it again,
- * and no other function of the scan.
+ * Free the scan incrementally, because a scan that sorts may hold a million
+ * pairs. Returns false if only some were freed. The caller must then call it
+ * again, and no other function of the scan.
  */
 bool scan_free(struct scan *s, size_t work_max);
 

@@ -1,6 +1,6 @@
 /*
- * sorter.h - a heapsort in steps: each call takes O(log n), so a million items
- * are sorted without blocking the main loop.
+ * sorter.h - a heapsort incrementally: each call takes O(log n), so a million
+ * items are sorted without blocking the main loop.
  *
  *     sorter_add() ...    with a limit, sorter_drop() after each item beyond it
  *     sorter_next() ...   while sorter_count() is above 0

@@ -89,6 +89,7 @@ static int compare_target(struct txn_execution *x,
 #undef GIVEN
 }
 
+/* Evaluates the comparison for one key. r is NULL if the key does not exist. */
 static bool holds_for(struct txn_execution *x, const Etcdserverpb__Compare *c,
                       const struct record *r)
 {
@@ -142,6 +143,7 @@ static int64_t changes_since(const Etcdserverpb__Compare *c)
     return is_mod_less && has_revision ? c->mod_revision : 0;
 }
 
+/* Returns true while the limit on compared keys is not reached. */
 static bool may_compare(const struct txn_execution *x)
 {
     return x->n_compared < x->txn.compared_max;
@@ -194,6 +196,7 @@ static bool all_hold(struct txn_execution *x, const txn_request *rq)
 
 /* ---- choosing the branches ----------------------------------------------- */
 
+/* Returns the operations of the branch that the comparisons have selected. */
 static request_op *const *chosen(const txn_request *rq,
                                  const Etcdserverpb__TxnResponse *rs, size_t *n)
 {
@@ -468,12 +471,15 @@ static struct kv_read read_now(const struct txn_execution *x,
     };
 }
 
+/*
+ * Adds a read to the list of deferred reads, if this member sends the response.
+ */
 static void read_later(struct txn_execution *x, const void *response,
                        struct kv_read read)
 {
     struct txn_deferred *u;
 
-    if (!x->txn.is_awaited) {
+    if (!x->txn.needs_response) {
         return;
     }
     u = arena_alloc(x->txn.arena, sizeof(*u));
@@ -494,7 +500,7 @@ static void execute_range(struct txn_execution *x,
     etcdserverpb__range_response__init(rs);
     part->response_case = ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE;
     part->response_range = rs;
-    if (!x->txn.is_awaited) {
+    if (!x->txn.needs_response) {
         return;
     }
     rs->header = header(x);
@@ -513,9 +519,13 @@ static void execute_range(struct txn_execution *x,
     }
 }
 
+/*
+ * Returns true if a response is needed, and the work budget still allows
+ * copying previous key-value pairs into it.
+ */
 static bool may_copy_previous(const struct txn_execution *x)
 {
-    return x->txn.is_awaited && x->read_work < x->txn.read_work_max;
+    return x->txn.needs_response && x->read_work < x->txn.read_work_max;
 }
 
 static Etcdserverpb__RangeRequest *range_of(ProtobufCBinaryData key,

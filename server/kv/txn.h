@@ -10,7 +10,7 @@
  *
  * A range that is large or of an old revision is not read here, nor are large
  * previous key-value pairs (prev_kv). The result lists these reads, to be done
- * in steps: see scan.h. Main thread.
+ * incrementally: see scan.h. Main thread.
  */
 #ifndef PAWL_TXN_H
 #define PAWL_TXN_H
@@ -45,11 +45,14 @@
  * Call it only before a transaction is proposed. The applier must execute
  * whatever is in the log, regardless of the limits of this member.
  */
-struct txn_excess {
+struct txn_limit_error {
+    /*
+     * The number of operations in the request, and the limit that it exceeds.
+     */
     size_t found, allowed;
 };
 enum status txn_check(const Etcdserverpb__TxnRequest *rq, size_t ops_max,
-                      struct txn_excess *excess);
+                      struct txn_limit_error *excess);
 /* Returns operation i, counting the success branch first and then the failure
  * branch. */
 static inline const Etcdserverpb__RequestOp *
@@ -120,7 +123,7 @@ struct txn {
     size_t read_work_max;
     /* True if this member sends the response. If not, no range and no previous
      * pair is read. */
-    bool is_awaited;
+    bool needs_response;
     /*
      * True for the transaction of a log entry, which runs after kv_begin().
      * False for a read-only transaction, which may also run while another

@@ -13,6 +13,10 @@ typedef Etcdserverpb__RequestOp request_op;
 
 /* ---- single operations --------------------------------------------------- */
 
+/*
+ * Returns the length of the longest of the three lists: compare, success and
+ * failure.
+ */
 static size_t widest(const txn_request *rq)
 {
     size_t n = rq->n_compare > rq->n_success ? rq->n_compare : rq->n_success;
@@ -26,7 +30,7 @@ struct budget {
     size_t left;  /* operations allowed at this level and below (TXN1) */
     size_t total; /* operations seen, at all levels */
     size_t total_max;
-    struct txn_excess *excess;
+    struct txn_limit_error *excess;
 };
 
 static enum status check_txn(const txn_request *rq, struct budget *b);
@@ -65,11 +69,11 @@ static enum status check_txn(const txn_request *rq, struct budget *b)
 
     b->total += rq->n_success + rq->n_failure;
     if (n > b->left) {
-        *b->excess = (struct txn_excess){n, b->left};
+        *b->excess = (struct txn_limit_error){n, b->left};
         return ST_TOO_MANY_OPS;
     }
     if (b->total > b->total_max) {
-        *b->excess = (struct txn_excess){b->total, b->total_max};
+        *b->excess = (struct txn_limit_error){b->total, b->total_max};
         return ST_TOO_MANY_OPS;
     }
     for (size_t i = 0; i < rq->n_compare; i++) {
@@ -109,6 +113,7 @@ struct written {
     struct written *next; /* the previous key that was added to this bucket */
 };
 
+/* The keys and ranges that the transaction writes, as far as it is checked. */
 struct writes {
     struct written *keys;
 
@@ -129,6 +134,10 @@ static struct written **bucket_of(const struct writes *w, struct slice key)
     return &w->buckets[(hash ^ hash >> 32) & (w->n_buckets - 1)];
 }
 
+/*
+ * Returns true if writes.keys[key] belongs to a branch that excludes the
+ * current one.
+ */
 static bool is_hidden(const struct hidden *h, size_t key)
 {
     while (h != NULL && (key < h->keys || key >= h->keys_end)) {
@@ -241,6 +250,7 @@ static bool add_list(struct writes *w, request_op *const *ops, size_t n,
     return ok;
 }
 
+/* Up to this many operations are checked in arrays on the stack. */
 #define FEW 16
 
 static bool writes_twice(const txn_request *rq, size_t n_ops)
@@ -270,7 +280,7 @@ static bool writes_twice(const txn_request *rq, size_t n_ops)
 }
 
 enum status txn_check(const txn_request *rq, size_t ops_max,
-                      struct txn_excess *excess)
+                      struct txn_limit_error *excess)
 {
     struct budget b = {.left = ops_max,
                        .total_max = ops_max * TXN_OPS_TOTAL,

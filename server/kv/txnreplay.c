@@ -16,6 +16,10 @@ typedef Etcdserverpb__ResponseOp response_op;
 
 /* ---- the summary --------------------------------------------------------- */
 
+/*
+ * The output of txn_summarize(): the numbers from which the response can be
+ * rebuilt.
+ */
 struct numbers {
     int64_t *list;
     size_t n, n_max;
@@ -55,6 +59,10 @@ size_t txn_summarize(const Etcdserverpb__TxnResponse *rs, int64_t *numbers,
 
 /* ---- the response -------------------------------------------------------- */
 
+/*
+ * The state for rebuilding the response of a transaction for a duplicate
+ * request.
+ */
 struct replay {
     const struct kv *kv;
     struct arena *arena;

@@ -114,7 +114,8 @@ static enum status check_resign(struct rpc_call *c, const void *m)
     return check_leader_key(c, rq->leader, 0);
 }
 
-static void reply_proclaim(struct rpc_call *c, const struct applied *result)
+static void reply_proclaim(struct rpc_call *c,
+                           const struct apply_result *result)
 {
     if (result->txn.response.succeeded) {
         write_reply_header(c, result);

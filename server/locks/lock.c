@@ -108,7 +108,7 @@ static void on_acquire(struct rpc_call *c, const void *m)
 
 /* ---- Release, Break ------------------------------------------------------ */
 
-static void reply_release(struct rpc_call *c, const struct applied *result)
+static void reply_release(struct rpc_call *c, const struct apply_result *result)
 {
     Pawl__V1__ReleaseResponse rs = PAWL__V1__RELEASE_RESPONSE__INIT;
 
@@ -205,7 +205,7 @@ static enum status check_check(struct rpc_call *c, const void *m)
 /* ---- Inspect, List ------------------------------------------------------- */
 
 /* An Inspect or List call. The number of items has no limit, so a cursor lists
- * them in steps. It lives in the call's arena. */
+ * them incrementally. It lives in the call's arena. */
 struct list_call {
     struct cursor_list list; /* must be first, for casts */
     struct rpc_call *call;
@@ -214,6 +214,7 @@ struct list_call {
     size_t (*add_item)(struct list_call *lc, struct buffer *out);
     struct slice name; /* the name of the lock, or the prefix of the names */
     int64_t left;      /* items that the limit still allows */
+    /* The fencing token at which the list of lock keys continues. */
     int64_t next_token;
     /*
      * The first fields of the response. An InspectResponse has the same

@@ -52,6 +52,7 @@ struct notification {
     STAILQ_ENTRY(notification) link;
     uint64_t lock_number; /* with token and lease, it identifies the key */
     int64_t token, lease;
+    /* True if the key was deleted, false if it has acquired the lock. */
     bool has_ended;
     size_t reason_size;
     uint8_t reason[]; /* see struct lock_event */
@@ -63,6 +64,7 @@ TAILQ_HEAD(subscription_queue, subscription);
 struct subscription {
     struct index_item item; /* must be first, for casts; its key is id */
     struct {
+        /* The subscribed range of lease ids: id >> LEASE_BLOCK_SHIFT. */
         int64_t block;
         uint64_t number; /* rises with each stream */
     } id;
@@ -92,6 +94,10 @@ struct subscriptions {
     /* The started streams. Those of one block are neighbours, in no useful
      * order, because the key is in the byte order of the machine. */
     struct index *started;
+    /*
+     * The streams that have something to send: now, at the next tick, and when
+     * their client has buffer space.
+     */
     struct subscription_queue ready, batching, blocked;
     uint64_t tick;        /* counts the ticks, from 1 */
     uint64_t last_number; /* the id.number of the newest stream */
@@ -107,6 +113,7 @@ static struct subscription *in_block(struct index_item *item, int64_t block)
     return sub != NULL && sub->id.block == block ? sub : NULL;
 }
 
+/* Returns the first started stream for this block of lease ids, or NULL. */
 static struct subscription *first_in_block(const struct subscriptions *subs,
                                            int64_t block,
                                            struct index_cursor *cursor)
@@ -381,6 +388,10 @@ static void send_fields(const struct subscription *sub, struct slice fields)
     }
 }
 
+/*
+ * Sends a bounded part of the stream's notifications and initial list. Returns
+ * the cost in work units (task.h).
+ */
 static size_t run_slice(struct subscription *sub)
 {
     struct buffer out = {0};

@@ -51,6 +51,9 @@
 #include "server/request/redirect.h"
 #include "server/request/write.h"
 
+/*
+ * The TTL of the lease that is granted for a request without one, as in etcd.
+ */
 #define ETCD_TTL_S 60
 /*
  * The leader's confirmation of a lease allows a grant for this time, counted
@@ -88,6 +91,10 @@
 
 enum waiter_state { PROPOSED, WAITING, CONFIRMING, LEAVING };
 
+/*
+ * A request to acquire a lock, or to campaign in an election, that this member
+ * is serving.
+ */
 struct waiter {
     enum waiter_state state; /* only set_state() changes it */
     struct waiters *owner;
@@ -113,15 +120,19 @@ struct waiter {
 
     /* The result of LockAcquire. */
     struct slice key;
+    /* As in struct waiter_outcome (waiters.h). */
     int64_t token, lease, ttl_s, queued_revision;
     bool created_lease; /* the lease is revoked when the key is removed */
     /* No other call is known to wait for the key, so the key is removed even if
      * it holds the lock. */
     bool owns_key;
 
-    /* These fields are used in the states WAITING and CONFIRMING. The times are
-     * those of node_boot_ms(). */
+    /* Notifies the waiter of changes to its lock. */
     struct lock_observer changes;
+    /*
+     * A query to the leader about the waiter's lease. It is in progress if
+     * is_querying.
+     */
     struct node_lease_query query;
     bool is_querying;
     uint64_t query_sent_ms; /* when the last lease query was sent */
@@ -294,6 +305,7 @@ bool waiters_may_read(struct rpc_call *c, struct slice name)
 
 /* ---- states -------------------------------------------------------------- */
 
+/* Stops observing the lock, and cancels the waiter's lease query. */
 static void dequeue(struct waiter *w)
 {
     if (w->is_querying) {
@@ -439,7 +451,7 @@ static void fail(struct waiter *w, enum status st, const char *text)
 static void leave(struct waiter *w);
 
 static void release_applied(struct node_proposal *p, enum status st,
-                            const struct applied *result)
+                            const struct apply_result *result)
 {
     struct waiter *w = CONTAINER_OF(p, struct waiter, proposal);
 
@@ -726,7 +738,7 @@ static void on_changes(void *context, const struct kv_change *changes, size_t n)
 }
 
 static void acquire_applied(struct node_proposal *p, enum status st,
-                            const struct applied *result)
+                            const struct apply_result *result)
 {
     struct waiter *w = CONTAINER_OF(p, struct waiter, proposal);
     bool may_wait = !w->options.try_only && !w->options.queue_only;

@@ -358,7 +358,7 @@ static bool is_current(const struct auth *a, const struct jwt_claims *claims)
 {
     const struct auth_user *u = auth_find_user(a, claims->user);
 
-    return u != NULL ? claims->revision >= u->since
+    return u != NULL ? claims->revision >= u->valid_from
                      : claims->revision > auth_revision(a);
 }
 

@@ -285,7 +285,7 @@ static const char *snapshot_progress(const struct service *s,
                : NULL;
 }
 
-const char *stats_waits_for(const struct service *s, struct arena *arena)
+const char *stats_catch_up_message(const struct service *s, struct arena *arena)
 {
     const char *snapshot = snapshot_progress(s, arena);
     bool lags = service_check_local(s) != ST_OK ||
@@ -307,7 +307,7 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
     const struct service *s = stats->service;
     const struct service_ports *ports = &s->parts->ports;
     const struct member *self = s->config.self;
-    const char *awaited = stats_waits_for(s, arena);
+    const char *awaited = stats_catch_up_message(s, arena);
 
     if (awaited != NULL) {
         /* The string is not modified. */

@@ -10,6 +10,7 @@
 #include "server/request/method.h"
 
 struct member_stats;
+/* The calls that wait for a lock on this member (server/locks/waiters.h). */
 struct waiters;
 
 extern const struct method_table stats_service;
@@ -24,10 +25,12 @@ Pawl__V1__StatsResponse *stats_of_self(const struct member_stats *stats,
                                        struct arena *arena);
 /*
  * Returns a message, in the arena, that says what this member waits for before
- * it can serve reads, and its progress. This also covers a member whose state
- * is stale. Returns NULL if it needs nothing, or only a quorum.
+ * it can serve reads, and its progress. It may be waiting for a snapshot, or
+ * for log entries because it lags behind the other members. Returns NULL if it
+ * needs nothing, or only a quorum.
  */
-const char *stats_waits_for(const struct service *s, struct arena *arena);
+const char *stats_catch_up_message(const struct service *s,
+                                   struct arena *arena);
 /*
  * On the leader: sets *entries to the number of log entries by which another
  * member lags. Returns false if that is unknown, because the member has been

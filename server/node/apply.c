@@ -1,8 +1,8 @@
 /*
  * apply.c - applies committed entries. An entry that needs more work than one
- * event loop iteration allows is applied in steps, so that heartbeats and other
- * requests do not wait for it. In this folder only this file and read.c, which
- * holds reads back between the steps, depend on these steps.
+ * event loop iteration allows is applied incrementally, so that heartbeats and
+ * other requests do not wait for it. In this folder only this file and read.c,
+ * which holds reads back between the steps, depend on these steps.
  */
 #include "server/node/apply.h"
 
@@ -25,18 +25,20 @@ struct listener {
 
 struct node_apply {
     struct node *node;
-    struct arena arena;    /* memory for the entry that is being applied */
-    struct applied result; /* the result of that entry */
-    uint64_t started_ms;   /* when the first step of that entry began */
+    struct arena arena;         /* memory for the entry that is being applied */
+    struct apply_result result; /* the result of that entry */
+    uint64_t started_ms;        /* when the first step of that entry began */
 
     /* Term of the newest entry applied by this process. */
     raft_term applied_term;
 
+    /* The background task that runs cleanup_step(). */
     struct task cleanup;
 
     struct listener listeners[NODE_LISTENERS_MAX];
     size_t n_listeners;
-    void (*on_permissions)(void *context); /* may be NULL */
+    /* Called when permissions may have changed. May be NULL. */
+    void (*on_permissions)(void *context);
     void *permissions_context;
 };
 
@@ -235,7 +237,7 @@ void node_apply_restored(struct node *n)
     notify_listeners(n->apply, NULL, 0);
 }
 
-const struct applied *node_entry_in_progress(const struct node *n)
+const struct apply_result *node_entry_in_progress(const struct node *n)
 {
     return applier_is_settled(n->applier) ? NULL : &n->apply->result;
 }

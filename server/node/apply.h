@@ -49,6 +49,6 @@ void node_run_tasks(struct node *n);
 void node_apply_restored(struct node *n);
 /* Returns the result of the entry that has begun but needs more steps, or NULL.
  * Only the fields that identify the request are complete. */
-const struct applied *node_entry_in_progress(const struct node *n);
+const struct apply_result *node_entry_in_progress(const struct node *n);
 
 #endif

@@ -29,7 +29,7 @@ struct node_observer {
     void (*proposed)(void *context, uint64_t request);
     /* The last step of e is applied. May be NULL. */
     void (*applied)(void *context, const struct raft_entry *e,
-                    const struct applied *result);
+                    const struct apply_result *result);
 };
 
 /* All side effects of a node go through these callbacks, so the simulator runs

@@ -33,6 +33,10 @@
  * of the memory quota. */
 #define CHEAP_MEMORY_SHARE 0.25
 
+/*
+ * Returns the interval of automatic compaction: a tenth of the retention time,
+ * within bounds.
+ */
 static uint64_t interval_ms(const struct node_config *c)
 {
     uint64_t ms = c->compact_keep_ms / 10;
@@ -43,6 +47,10 @@ static uint64_t interval_ms(const struct node_config *c)
     return ms > EVERY_MS_MIN ? ms : EVERY_MS_MIN;
 }
 
+/*
+ * Returns true if both retention limits are set. Then history older than
+ * compact_keep_ms is retained only while all members have space.
+ */
 static bool keeps_cheap_history(const struct node_config *c)
 {
     return c->compact_keep_ms > 0 && c->compact_keep_revisions > 0;
@@ -127,6 +135,9 @@ static void compact(struct node *n, int64_t wanted)
     }
 }
 
+/*
+ * Returns true if this member leads, and has applied an entry of its own term.
+ */
 static bool is_settled_leader(const struct node *n)
 {
     return node_leads(n) && n->settled_term == raft_current_term(n->raft);

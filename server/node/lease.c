@@ -44,6 +44,7 @@ LIST_HEAD(query_list, node_lease_query);
 /* A query that another member has forwarded. It is freed when it ends. */
 struct remote_query {
     struct node_lease_query query;
+    /* The request number that the sender has given the query. */
     uint64_t remote_request;
     struct budget *memory; /* the sender's share, which counts this struct */
 };
@@ -59,6 +60,7 @@ struct node_leases {
      * because many accumulate while there is no leader. */
     struct query_list queries;
     struct node_lease_query *by_request;
+    /* The last request number that was assigned to a query. */
     uint64_t last_request;
     raft_index lookahead_to; /* the highest index that a query has waited for */
     size_t

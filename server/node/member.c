@@ -146,6 +146,7 @@ static enum status check(const struct node *n, const member_change *change)
 
 /* ---- probes -------------------------------------------------------------- */
 
+/* Returns true if the member's log matches the leader's up to index. */
 static bool has_stored(const struct node *n, raft_id id, raft_index index)
 {
     struct raft_progress p;

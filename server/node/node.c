@@ -277,6 +277,7 @@ static void check_leader_settled(struct node *n)
 
 /* ---- one iteration ------------------------------------------------------- */
 
+/* Starts the reads, proposals and lease queries that are waiting. */
 static void start_work(struct node *n)
 {
     node_reads_start(n);

@@ -38,7 +38,9 @@ struct writer {
 
 /* Each proposal has a slot, and is in the list for its state. */
 struct node_proposals {
+    /* The proposals in progress, by slot number. */
     struct node_proposal **slots;
+    /* The slot numbers that are not in use. */
     uint32_t *free_slots;
     size_t n_slots, n_free_slots;
     uint64_t generation; /* the high bits of the last request number */
@@ -215,7 +217,7 @@ void node_detach_proposal(struct node *n, struct node_proposal *p,
 }
 
 static void end_proposal(struct node *n, struct node_proposal *p,
-                         enum status st, const struct applied *result)
+                         enum status st, const struct apply_result *result)
 {
     node_cancel_proposal(n, p);
     /* As in etcd, a refusal, such as for a quota, is not counted as a failure.
@@ -467,7 +469,7 @@ void node_on_forward_unsent(struct node *n, uint64_t request, raft_term term)
 
 /* Returns the proposal that waits for this entry in this process, or NULL. */
 static struct node_proposal *proposal_of(const struct node *n,
-                                         const struct applied *result)
+                                         const struct apply_result *result)
 {
     bool is_own = result->member == n->config.id &&
                   result->incarnation == n->config.incarnation;
@@ -475,7 +477,7 @@ static struct node_proposal *proposal_of(const struct node *n,
     return is_own ? find_proposal(n->proposals, result->request) : NULL;
 }
 
-void node_proposal_applied(struct node *n, const struct applied *result)
+void node_proposal_applied(struct node *n, const struct apply_result *result)
 {
     struct node_proposal *p = proposal_of(n, result);
 
@@ -543,6 +545,7 @@ static bool is_overdue(const struct node *n, const struct node_proposal *p,
            (awaits_redirect(n, p) && p->redirect_ms <= now_ms);
 }
 
+/* Returns the error for a proposal whose deadline has passed. */
 static enum status overdue_status(const struct node *n,
                                   const struct node_proposal *p)
 {
@@ -565,7 +568,7 @@ static enum status overdue_status(const struct node *n,
 /* End one overdue proposal of the list, and return false if there is none. The
  * caller searches again from the start, because done() may change the lists. */
 static bool expire_one(struct node *n, struct proposal_list *list,
-                       uint64_t now_ms, const struct applied *in_progress)
+                       uint64_t now_ms, const struct apply_result *in_progress)
 {
     struct node_proposal *p;
 
@@ -581,7 +584,7 @@ static bool expire_one(struct node *n, struct proposal_list *list,
 }
 
 void node_proposals_tick(struct node *n, uint64_t now_ms,
-                         const struct applied *in_progress)
+                         const struct apply_result *in_progress)
 {
     while (expire_one(n, &n->proposals->queued, now_ms, in_progress)) {
     }
@@ -590,6 +593,7 @@ void node_proposals_tick(struct node *n, uint64_t now_ms,
     }
 }
 
+/* Fails all proposals of the list, because the node is stopping. */
 static void stop_list(struct node_proposals *ps, struct proposal_list *list)
 {
     struct node_proposal *p;

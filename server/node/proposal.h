@@ -59,7 +59,7 @@ enum proposal_state {
 struct node_proposal {
     /* The caller sets these fields. */
     void (*done)(struct node_proposal *p, enum status st,
-                 const struct applied *result);
+                 const struct apply_result *result);
     /* If not 0, a proposal that has not been sent by this time fails early. */
     uint64_t give_up_ms;
     /* If not 0, the client can retry at another member. The proposal then waits
@@ -159,9 +159,9 @@ bool node_can_admit_bulk(const struct node *n);
  * is being applied, so its outcome is certain already. in_progress may be NULL.
  */
 void node_proposals_tick(struct node *n, uint64_t now_ms,
-                         const struct applied *in_progress);
+                         const struct apply_result *in_progress);
 /* Complete the proposal of an applied entry, if it came from this process. */
-void node_proposal_applied(struct node *n, const struct applied *result);
+void node_proposal_applied(struct node *n, const struct apply_result *result);
 /* An entry of a newer term was applied: propose the lost proposals again. */
 void node_proposals_requeue(struct node *n, raft_term applied_term);
 /*

@@ -36,6 +36,7 @@ struct read_batch {
     raft_id leader;        /* the leader at the time of the first request */
     bool is_slow;          /* there was more than one request */
     bool confirmed;        /* the read index is known */
+    /* The read index, if confirmed. */
     raft_index index;
     /* The batch never had reads. It is not retried, and it does not count for
      * READ_BATCHES_MAX, so it delays no read. */
@@ -127,6 +128,10 @@ bool node_has_reads(const struct node *n)
 
 /* ---- is this member in sync? --------------------------------------------- */
 
+/*
+ * Returns how long this member counts as in sync after a read index request
+ * that succeeds.
+ */
 static uint64_t in_sync_ms(const struct node *n)
 {
     return IN_SYNC_ELECTIONS * (uint64_t)n->config.election_ms;

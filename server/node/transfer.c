@@ -212,6 +212,10 @@ bool node_has_other_leader(const struct node *n)
 
 /* ---- ticks --------------------------------------------------------------- */
 
+/*
+ * Starts the period in which evaluate_trial() observes this member as the
+ * leader.
+ */
 static void begin_trial(struct node *n, raft_id id)
 {
     n->transfers->on_trial = id;

@@ -81,7 +81,7 @@ static bool is_known(const char *name)
 
 static const char *nearer(const char *name, const char *a, const char *b)
 {
-    return distance_between(name, b) < distance_between(name, a) ? b : a;
+    return edit_distance(name, b) < edit_distance(name, a) ? b : a;
 }
 
 /* Returns the most similar name among the flags of pawld and etcd. */

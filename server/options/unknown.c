@@ -11,7 +11,7 @@
 
 bool unknown_is_close(const char *name, const char *flag)
 {
-    return distance_between(name, flag) <= strlen(flag) / 3;
+    return edit_distance(name, flag) <= strlen(flag) / 3;
 }
 
 bool unknown_is_about_security(const char *name)

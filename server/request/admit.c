@@ -34,7 +34,7 @@ static bool refuse(struct rpc_call *c, enum status st, const char *detail)
 static bool check_memory_quota(struct rpc_call *c)
 {
     const char *problem =
-        node_memory_problem(service_of(c)->node, rpc_call_arena(c));
+        node_memory_full_message(service_of(c)->node, rpc_call_arena(c));
 
     return problem == NULL || refuse(c, ST_NO_SPACE, problem);
 }
@@ -266,7 +266,7 @@ bool admit_member_change(struct rpc_call *c, struct admission *a)
     return reserve_bytes(c, NULL, a);
 }
 
-void admission_end(struct admission *a, const struct applied *result)
+void admission_end(struct admission *a, const struct apply_result *result)
 {
     if (result != NULL && !result->is_replay) {
         bool has_granted = a->lease != 0 && result->status == ST_OK &&

@@ -43,6 +43,6 @@ bool admit_member_change(struct rpc_call *c, struct admission *a);
 /* Ends the reservation; a second call does nothing. The lease and the slot that
  * the command has created count for its client from now on. result is NULL if
  * the command was not applied, or if its result is unknown. */
-void admission_end(struct admission *a, const struct applied *result);
+void admission_end(struct admission *a, const struct apply_result *result);
 
 #endif

@@ -444,7 +444,7 @@ static bool is_recorded_at_end(struct rpc_call *c, enum grpc_code code)
         return false;
     }
     /* A write that is still in progress is recorded later, by write.c. */
-    return has_one_request && !write_is_sent(c);
+    return has_one_request && !write_is_in_flight(c);
 }
 
 static void on_end(void *context, struct rpc_call *c, enum grpc_code code,
@@ -473,6 +473,10 @@ void authorizer_start(struct authorizer *a, struct service *s)
 
 /* ---- changes of permissions ---------------------------------------------- */
 
+/*
+ * Returns true if the call has proposed a command, so that its permissions are
+ * checked when that is applied.
+ */
 static bool is_decided_by_the_log(const struct rpc_call *c)
 {
     const struct call_context *w = rpc_call_context(c);
@@ -481,6 +485,10 @@ static bool is_decided_by_the_log(const struct rpc_call *c)
            w->is_decided;
 }
 
+/*
+ * Rechecks an open call after permissions have changed, and refuses it if it is
+ * no longer permitted.
+ */
 static void check_again(void *context, struct rpc_call *c)
 {
     struct authorizer *a = context;

@@ -10,6 +10,7 @@
 #include "server/base/logger.h"
 #include "server/state/access.h"
 
+/* Each kind of wrong credentials is logged at most once in this interval. */
 #define REFUSED_LOG_MS 60000
 
 static enum status find_user_of_token(struct rpc_call *c, struct arena *arena,

@@ -17,6 +17,7 @@ struct caller {
      * authentication is on; otherwise credentials are ignored.
      */
     bool is_identified;
+    /* The user, and the auth revision of the credentials. */
     struct auth_subject who;
     enum status identity; /* why the token is invalid; or ST_OK */
     /* The rest belongs to authorize.c. */

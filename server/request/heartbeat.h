@@ -16,6 +16,7 @@
 /* An item in a schedule. A schedule is an index that is ordered by time. */
 struct scheduled {
     struct index_item item; /* must be first, for casts */
+    /* The sort key in the schedule; see schedule_add() in heartbeat.c. */
     uint8_t key[16];
     uint64_t due_ms; /* in node_now_ms() time */
 };

@@ -12,6 +12,7 @@
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"
 
+/* The minimum interval for the metadata pawl-progress-ms. */
 #define PROGRESS_MIN_MS 100
 
 /* libpawl sends the id of the cluster that its other endpoints belong to. */
@@ -128,7 +129,8 @@ void metadata_parse(struct call_metadata *m, struct rpc_call *c)
     parse_sequence(m, c);
 }
 
-char *metadata_session_text(struct rpc_call *c, const struct applied *grant)
+char *metadata_session_text(struct rpc_call *c,
+                            const struct apply_result *grant)
 {
     return arena_printf(rpc_call_arena(c), "%" PRIx64 ".%" PRIx64,
                         (uint64_t)grant->lease_grant.id,

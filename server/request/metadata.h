@@ -38,7 +38,8 @@ void metadata_parse(struct call_metadata *m, struct rpc_call *c);
  * at the same index again. But it has a new random cluster id, so a session of
  * the old cluster names an index that does not exist.
  */
-char *metadata_session_text(struct rpc_call *c, const struct applied *grant);
+char *metadata_session_text(struct rpc_call *c,
+                            const struct apply_result *grant);
 /* Returns pawl-progress-ms, the interval of a stream's heartbeats; or 0 if it
  * is absent or malformed. */
 uint64_t metadata_progress_ms(const struct rpc_call *c);

@@ -38,7 +38,8 @@ enum method_kind {
 struct method {
     struct rpc_method rpc; /* must be first, for casts */
     enum method_kind kind;
-    enum status (*check)(struct rpc_call *c, const void *request); /* or NULL */
+    /* Validates the request before the handler runs. May be NULL. */
+    enum status (*check)(struct rpc_call *c, const void *request);
     method_handler *handler;
     /*
      * For a client-streaming call: responds to a message that its user may not

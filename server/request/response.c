@@ -24,7 +24,9 @@ struct response {
     struct call_context context; /* must be first, for casts */
     struct rpc_call *call;
     uint64_t connection; /* see rpc_call_connection() */
+    /* Builds the body of the response incrementally. */
     struct cursor *cursor;
+    /* The first fields of the response, which precede the cursor's output. */
     const ProtobufCMessage *head;
     Etcdserverpb__ResponseHeader *header; /* its revision is 0 until known */
     /* The encoded parts. For a unary call, they follow RPC_HEAD_BYTES_MAX bytes
@@ -256,19 +258,19 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
     return r->cursor;
 }
 
-void response_count_parts(struct rpc_call *c)
+void response_charge_memory(struct rpc_call *c)
 {
     (void)hold_memory(rpc_call_context(c)); /* on failure, the call has ended */
 }
 
-size_t response_work_at_once(const struct service *s)
+size_t response_work_available(const struct service *s)
 {
     size_t left = tasks_work_left(node_tasks(s->node));
 
     return left > SMALL_WORK ? left : SMALL_WORK;
 }
 
-void response_count_work(const struct service *s, size_t work)
+void response_charge_work(const struct service *s, size_t work)
 {
     if (work > SMALL_WORK) {
         tasks_spend(node_tasks(s->node), work);
@@ -304,8 +306,8 @@ bool response_charge_or_defer(struct rpc_call *c, size_t bytes,
     struct deferred_call *t = rpc_call_context(c);
     size_t work = bytes / WORK_UNIT_BYTES;
 
-    if (t != NULL || work <= response_work_at_once(s)) {
-        response_count_work(s, work);
+    if (t != NULL || work <= response_work_available(s)) {
+        response_charge_work(s, work);
         return true;
     }
     t = arena_alloc(rpc_call_arena(c), sizeof(*t));
@@ -325,21 +327,22 @@ void response_send_range(struct rpc_call *c, const void *request)
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT, *head;
     Etcdserverpb__RangeStreamResponse piece =
         ETCDSERVERPB__RANGE_STREAM_RESPONSE__INIT;
-    size_t work = 0, work_max = response_work_at_once(s);
+    size_t work = 0, work_max = response_work_available(s);
 
-    if (rq->range_end.len > 0 && work_max > KV_QUICK_WORK) {
-        /* Limit only a range of keys: a single key cannot be read in steps. */
-        work_max = KV_QUICK_WORK;
+    if (rq->range_end.len > 0 && work_max > KV_INLINE_WORK_MAX) {
+        /* Limit only a range of keys: a single key cannot be read
+         * incrementally. */
+        work_max = KV_INLINE_WORK_MAX;
     }
     if (kv_range(kv, rq, rpc_call_arena(c), &rs, &work, work_max)) {
-        response_count_work(s, work);
+        response_charge_work(s, work);
         rs.header = service_header(c, kv_revision(kv));
         piece.range_response = &rs;
         rpc_call_reply(c, is_stream(c) ? &piece.base : &rs.base);
         return;
     }
     /* Count the work of the failed kv_range() too. */
-    response_count_work(s, work < work_max ? work : work_max);
+    response_charge_work(s, work < work_max ? work : work_max);
     head = arena_copy(rpc_call_arena(c), &rs, sizeof(rs));
     cursor_add_range(response_start(c, &head->base, &head->header, 0, false),
                      &(struct kv_read){.rq = rq});

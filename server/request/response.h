@@ -1,5 +1,5 @@
 /*
- * response.h - responses that a cursor (statedb/cursor.h) builds in steps:
+ * response.h - responses that a cursor (statedb/cursor.h) builds incrementally:
  * Range and RangeStream, a transaction or a delete that returns many key-value
  * pairs, and lists.
  *
@@ -38,7 +38,7 @@ struct cursor *response_start(struct rpc_call *c, const ProtobufCMessage *head,
                               int64_t revision, bool was_applied);
 /* Counts the memory of the parts now, and not only at the first step. Call it
  * after adding many parts. The call fails if they exceed its client's share. */
-void response_count_parts(struct rpc_call *c);
+void response_charge_memory(struct rpc_call *c);
 
 /*
  * A read that is served in a single step, without a cursor, still uses up the
@@ -47,8 +47,8 @@ void response_count_parts(struct rpc_call *c);
  * counts the work that was done. A small get is always served immediately, and
  * is not counted.
  */
-size_t response_work_at_once(const struct service *s);
-void response_count_work(const struct service *s, size_t work);
+size_t response_work_available(const struct service *s);
+void response_charge_work(const struct service *s, size_t work);
 
 /*
  * Charges a read to the work budget, or defers it. Use it in the handler of a

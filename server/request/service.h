@@ -43,9 +43,14 @@ struct service_config {
     /* The name, client URLs and key that this member publishes. */
     const struct member *self;
     struct statedb *statedb;
+    /* Reads values from state.db for requests, on another thread. */
     struct kvhistory *history;
-    struct kvhistory *entry_history; /* NULL if all values stay in memory */
-    struct audit *audit;             /* if NULL, requests are not recorded */
+    /*
+     * Reads the values that log entries need. NULL if all values stay in
+     * memory.
+     */
+    struct kvhistory *entry_history;
+    struct audit *audit; /* if NULL, requests are not recorded */
 };
 
 struct service {
@@ -58,7 +63,7 @@ struct service {
     /* The parts that any method may use, through their own headers. */
     struct tokens *tokens;            /* server/login/tokens.h */
     struct heartbeats *heartbeats;    /* heartbeat.h */
-    struct writes *writes;            /* write.h */
+    struct canceled_writes *writes;   /* write.h */
     struct responses *responses;      /* response.h */
     const struct member_parts *parts; /* server/monitor/parts.h */
 };

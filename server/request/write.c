@@ -20,6 +20,7 @@ struct write_call {
     struct call_context context; /* must be first, for casts */
     struct node_proposal proposal;
     struct rpc_call *call;
+    /* What the write has reserved in its client's limits. */
     struct admission admission;
     const char *user; /* NULL or empty without a user */
     const Pawl__Command__V1__Sequence *sequence; /* or NULL */
@@ -46,6 +47,7 @@ struct canceled_write {
 
 /* ---- writes that outlive their calls ------------------------------------- */
 
+/* Writes the audit record of a write whose call has already ended. */
 static void record_canceled(const struct canceled_write *x, enum status st)
 {
     struct audit_entry e = {
@@ -67,7 +69,7 @@ static void record_canceled(const struct canceled_write *x, enum status st)
 }
 
 static void canceled_write_done(struct node_proposal *p, enum status st,
-                                const struct applied *result)
+                                const struct apply_result *result)
 {
     struct canceled_write *x = (struct canceled_write *)p;
 
@@ -82,6 +84,10 @@ static void canceled_write_done(struct node_proposal *p, enum status st,
     free(x);
 }
 
+/*
+ * Moves an in-flight write out of its call, which is ending, into a struct
+ * canceled_write.
+ */
 static void detach_write(struct write_call *w)
 {
     struct service *s = service_of(w->call);
@@ -118,7 +124,7 @@ static void cancel_write(struct call_context *context)
     node_cancel_proposal(service_of(w->call)->node, &w->proposal);
 }
 
-void writes_stop(struct writes *ws)
+void canceled_writes_stop(struct canceled_writes *ws)
 {
     struct canceled_write *x;
 
@@ -128,7 +134,7 @@ void writes_stop(struct writes *ws)
     }
 }
 
-bool write_is_sent(const struct rpc_call *c)
+bool write_is_in_flight(const struct rpc_call *c)
 {
     const struct call_context *w = rpc_call_context(c);
 
@@ -139,7 +145,8 @@ bool write_is_sent(const struct rpc_call *c)
 
 /* ---- outcomes ------------------------------------------------------------ */
 
-static enum rpc_outcome outcome_of(enum status st, const struct applied *result)
+static enum rpc_outcome outcome_of(enum status st,
+                                   const struct apply_result *result)
 {
     /* Without a result, this member has not applied the write. Only after a
      * timeout may the write still take effect (see struct node_proposal). */
@@ -158,7 +165,7 @@ static enum rpc_outcome outcome_of(enum status st, const struct applied *result)
 }
 
 void write_set_outcome(struct rpc_call *c, enum status st,
-                       const struct applied *result)
+                       const struct apply_result *result)
 {
     rpc_call_set_outcome(c, outcome_of(st, result));
 }
@@ -171,7 +178,7 @@ void write_set_failed(struct rpc_call *c)
 }
 
 static void write_done(struct node_proposal *p, enum status st,
-                       const struct applied *result)
+                       const struct apply_result *result)
 {
     struct write_call *w = CONTAINER_OF(p, struct write_call, proposal);
 
@@ -187,7 +194,7 @@ static void write_done(struct node_proposal *p, enum status st,
     }
 }
 
-void write_reply_header(struct rpc_call *c, const struct applied *result)
+void write_reply_header(struct rpc_call *c, const struct apply_result *result)
 {
     Etcdserverpb__LeaseRevokeResponse rs =
         ETCDSERVERPB__LEASE_REVOKE_RESPONSE__INIT;

@@ -115,7 +115,7 @@ static bool apply_entry(struct replay *r, const struct raft_entry *e)
     struct kv *kv = applier_kv(r->applier);
     bool has_values = true;
     struct arena arena;
-    struct applied out;
+    struct apply_result out;
 
     arena_init(&arena);
     /*

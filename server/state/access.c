@@ -12,6 +12,10 @@
 #include "proto/base/bytes.h"
 #include "server/state/lock.h"
 
+/*
+ * An iteration over the key ranges that a request accesses. It calls fn for
+ * each one.
+ */
 struct walk {
     access_fn *fn;
     void *context;
@@ -22,6 +26,7 @@ static const ProtobufCBinaryData none = {0, NULL};
 
 /* ---- reporting one access ------------------------------------------------ */
 
+/* Reports one access to the callback, unless an earlier one has failed. */
 static void visit(struct walk *w, const struct access *a)
 {
     if (w->status == ST_OK) {
@@ -29,6 +34,7 @@ static void visit(struct walk *w, const struct access *a)
     }
 }
 
+/* Reports an access to a range of keys. */
 static void touch(struct walk *w, enum auth_access kind,
                   ProtobufCBinaryData key, ProtobufCBinaryData range_end)
 {
@@ -180,6 +186,7 @@ static void on_leases(struct walk *w, const void *m)
 
 /* ---- locks and elections ------------------------------------------------- */
 
+/* Reports an access to all keys of the lock with this name. */
 static void touch_queue(struct walk *w, enum auth_access kind,
                         ProtobufCBinaryData name)
 {
@@ -469,6 +476,7 @@ enum status access_each_of_command(const struct access_policy *policy,
 
 /* ---- permission checks --------------------------------------------------- */
 
+/* The inputs of a permission check: the state, and the user who is checked. */
 struct decision {
     const struct access_state *state;
     struct auth_subject who;
@@ -507,7 +515,7 @@ static enum status check_lease(const struct decision *d, const struct access *a)
 {
     const struct access_state *s = d->state;
     const struct auth_user *u = auth_find_user(s->auth, d->who.user);
-    struct lease_verdicts *kept = lease_verdicts(s->leases, a->lease);
+    struct lease_access_cache *kept = lease_access_cache(s->leases, a->lease);
     uint64_t user = auth_user_id(s->auth, u->name);
     bool is_read = a->kind == AUTH_READ;
     enum lease_verdict *verdict;
@@ -519,7 +527,7 @@ static enum status check_lease(const struct decision *d, const struct access *a)
         return ST_PERMISSION_DENIED;
     }
     if (kept->user != user || kept->auth_revision != auth_revision(s->auth)) {
-        *kept = (struct lease_verdicts){
+        *kept = (struct lease_access_cache){
             .user = user, .auth_revision = auth_revision(s->auth)};
     }
     verdict = is_read ? &kept->read : &kept->write;
@@ -532,6 +540,7 @@ static enum status check_lease(const struct decision *d, const struct access *a)
     return *verdict == LEASE_PERMITTED ? ST_OK : ST_PERMISSION_DENIED;
 }
 
+/* Checks that the user has the permission for one access. */
 static enum status check_one(void *context, const struct access *a)
 {
     const struct decision *d = context;

@@ -10,7 +10,7 @@
 /* ---- users and roles ----------------------------------------------------- */
 
 enum status command_auth(struct applier *a, const command *c,
-                         struct arena *arena, struct applied *out)
+                         struct arena *arena, struct apply_result *out)
 {
     const struct auth_subject who = {c->user, c->auth_revision};
     struct auth_record *records;
@@ -50,7 +50,7 @@ static struct auth_login_change login_change(struct applier *a, uint64_t ttl_s,
 }
 
 enum status command_login(struct applier *a, const command *c,
-                          struct arena *arena, struct applied *out)
+                          struct arena *arena, struct apply_result *out)
 {
     const struct auth_login_change change =
         login_change(a, c->login->ttl, arena);
@@ -63,7 +63,7 @@ enum status command_login(struct applier *a, const command *c,
 }
 
 enum status command_login_renewal(struct applier *a, const command *c,
-                                  struct arena *arena, struct applied *out)
+                                  struct arena *arena, struct apply_result *out)
 {
     const Pawl__Command__V1__LoginRenewal *rq = c->login_renewal;
     const struct auth_login_change change = login_change(a, rq->ttl, arena);
@@ -87,7 +87,7 @@ const char *command_describe_guard(enum status st, const struct guard *g,
 }
 
 enum status command_guard(struct applier *a, const command *c,
-                          struct arena *arena, struct applied *out)
+                          struct arena *arena, struct apply_result *out)
 {
     const Pawl__Command__V1__GuardChange *rq = c->guard;
     const struct guard g = {slice_of(rq->prefix), slice_of(rq->lock)};
@@ -112,13 +112,15 @@ enum status command_guard(struct applier *a, const command *c,
     return st;
 }
 
-void command_summarize_guard(const struct applied *result, struct summary *s)
+void command_summarize_guard(const struct apply_result *result,
+                             struct summary *s)
 {
     s->numbers[0] = result->guard_changed;
     s->n = 1;
 }
 
-enum status command_replay_guard(const struct replay *r, struct applied *out)
+enum status command_replay_guard(const struct replay *r,
+                                 struct apply_result *out)
 {
     ASSERT(r->n_numbers == 1);
     out->guard_changed = r->numbers[0] != 0;
@@ -159,7 +161,8 @@ static bool has_other_key(const struct applier *a, const struct member *known,
 }
 
 enum status command_member_publish(struct applier *a, const command *c,
-                                   struct arena *arena, struct applied *out)
+                                   struct arena *arena,
+                                   struct apply_result *out)
 {
     const Pawl__Command__V1__MemberPublish *rq = c->member_publish;
     struct member *known = members_find(&a->members, rq->id);
@@ -203,7 +206,7 @@ static void record_members(struct applier *a, struct arena *arena)
 }
 
 void configuration_apply(struct applier *a, const struct raft_entry *e,
-                         struct arena *arena, struct applied *out)
+                         struct arena *arena, struct apply_result *out)
 {
     const Pawl__Command__V1__MemberList *list;
     struct raft_configuration c;

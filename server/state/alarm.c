@@ -62,7 +62,7 @@ bool applier_load_alarm(struct applier *a, struct alarm alarm)
 }
 
 enum status command_alarm(struct applier *a, const command *c,
-                          struct arena *arena, struct applied *out)
+                          struct arena *arena, struct apply_result *out)
 {
     const Etcdserverpb__AlarmRequest *rq = c->alarm;
     struct alarm x = {rq->memberid, rq->alarm};

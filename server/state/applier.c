@@ -176,13 +176,13 @@ static const command *decode(const struct raft_entry *e, struct arena *arena)
  * feature level than this applier supports, or values that are only on disk. */
 static bool first_step(struct applier *a, const struct raft_entry *e,
                        size_t work_max, struct arena *arena,
-                       struct applied *out)
+                       struct apply_result *out)
 {
     const command *c = decode(e, arena);
 
     ASSERT(e->term >= a->term);
-    *out = (struct applied){.work = 1 + e->size / WORK_UNIT_BYTES,
-                            .level = c != NULL ? c->level : 0};
+    *out = (struct apply_result){.work = 1 + e->size / WORK_UNIT_BYTES,
+                                 .level = c != NULL ? c->level : 0};
     if (out->level > a->level_max) {
         return false;
     }
@@ -215,7 +215,12 @@ static bool first_step(struct applier *a, const struct raft_entry *e,
     return true;
 }
 
-static void next_step(struct applier *a, size_t work_max, struct applied *out)
+/*
+ * Continues a command that is applied incrementally, for up to work_max work
+ * units.
+ */
+static void next_step(struct applier *a, size_t work_max,
+                      struct apply_result *out)
 {
     out->work = 0;
     kv_step(a->kv, work_max);
@@ -227,8 +232,12 @@ static void next_step(struct applier *a, size_t work_max, struct applied *out)
     }
 }
 
+/*
+ * Completes the revision of the command, and stores the result of an
+ * exactly-once write in its session.
+ */
 static void end_revision(struct applier *a, struct arena *arena,
-                         struct applied *out)
+                         struct apply_result *out)
 {
     int64_t before = kv_revision(a->kv), after = kv_end(a->kv);
 
@@ -246,7 +255,8 @@ static bool has_work_left(const struct applier *a)
 }
 
 bool applier_step(struct applier *a, const struct raft_entry *e,
-                  size_t work_max, struct arena *arena, struct applied *out)
+                  size_t work_max, struct arena *arena,
+                  struct apply_result *out)
 {
     ASSERT(e->index == a->index + 1);
     a->n_recorded = 0;
@@ -268,7 +278,7 @@ bool applier_step(struct applier *a, const struct raft_entry *e,
 }
 
 void applier_apply(struct applier *a, const struct raft_entry *e,
-                   struct arena *arena, struct applied *out)
+                   struct arena *arena, struct apply_result *out)
 {
     bool is_applied = applier_step(a, e, SIZE_MAX, arena, out);
 
@@ -524,6 +534,10 @@ void applier_load_member(struct applier *a, const struct member *m)
     members_put(&a->members, m);
 }
 
+/*
+ * Adds a key that was loaded from state.db to the lease and lock indexes.
+ * Returns false if its lease does not exist.
+ */
 static bool attach_loaded(void *context, const struct kv_change *pair)
 {
     struct applier *a = context;
@@ -585,11 +599,13 @@ bool applier_loaded(struct applier *a, raft_index index, raft_term term,
 
 /* ---- invariants ---------------------------------------------------------- */
 
+/* The context of check_key(). n_attached counts the keys that have a lease. */
 struct key_check {
     const struct applier *applier;
     size_t n_attached;
 };
 
+/* Asserts that the lease and lock indexes have this key if they should. */
 static bool check_key(void *context, const struct kv_change *pair)
 {
     struct key_check *c = context;

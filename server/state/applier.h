@@ -24,7 +24,7 @@
 struct applier;
 
 /* The result of a command, for the request that waits for it. */
-struct applied {
+struct apply_result {
     /*
      * These fields are copied from the command, and identify the request.
      * request is 0 if no request waits.
@@ -53,7 +53,7 @@ struct applied {
     /*
      * If prev_kvs.rq is not NULL, put or delete_range is missing its previous
      * key-value pairs, because they are large, cold or old. The caller reads
-     * them in steps, with a struct kv_pin. rq is from the arena.
+     * them incrementally, with a struct kv_pin. rq is from the arena.
      */
     struct kv_read prev_kvs;
     /* The response, by the kind of the command. Its memory is from the arena.
@@ -246,10 +246,11 @@ bool applier_is_compacted(const struct applier *a);
  * and request as a command does.
  */
 bool applier_step(struct applier *a, const struct raft_entry *e,
-                  size_t work_max, struct arena *arena, struct applied *out);
+                  size_t work_max, struct arena *arena,
+                  struct apply_result *out);
 /* Apply a whole entry in one step. The entry must not need a cold value. */
 void applier_apply(struct applier *a, const struct raft_entry *e,
-                   struct arena *arena, struct applied *out);
+                   struct arena *arena, struct apply_result *out);
 
 /*
  * Inspect a committed entry that is not applied yet, to find which lease it may

@@ -69,7 +69,7 @@ void applier_record_keys(struct applier *a)
 }
 
 enum status command_refuse(const char *why, struct arena *arena,
-                           struct applied *out)
+                           struct apply_result *out)
 {
     out->text = arena_printf(arena, "pawl: not applied: %s", why);
     return ST_NOT_APPLIED;

@@ -12,6 +12,7 @@
 
 #include "server/kv/cache.h"
 
+/* The usual size of a page of rows. The first page is smaller. */
 #define PAGE_BYTES ((size_t)64 << 10)
 
 #define FIELD(type, member)                                                    \
@@ -168,6 +169,7 @@ uint64_t changeset_digest(const uint64_t *numbers, size_t n, raft_index entry)
     return digest;
 }
 
+/* Hashes the data into the digest, 8 bytes at a time. */
 static uint64_t mix(uint64_t digest, const uint8_t *data, size_t size)
 {
     ASSERT(size % 8 == 0);
@@ -180,6 +182,7 @@ static uint64_t mix(uint64_t digest, const uint8_t *data, size_t size)
     return digest;
 }
 
+/* Rounds size up to a multiple of 8. */
 static size_t padded(size_t size)
 {
     return (size + 7) / 8 * 8;

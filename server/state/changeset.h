@@ -50,15 +50,18 @@ enum changeset_kind {
     CHANGESET_LEVEL,        /* the cluster's feature level has risen */
 };
 
+/* A struct member (applier.h) in the form in which it is stored. */
 struct changeset_member {
     uint64_t id;
     bool is_learner, auto_promote;
+    /* The member that the promotion of this one removes, or 0. */
     uint64_t replaces;
     struct slice name;
     struct slice peer_urls, client_urls; /* separated by line feeds */
     struct slice peer_key;               /* empty until published */
 };
 
+/* One change to write to state.db. kind selects the member of the union. */
 struct changeset_row {
     enum changeset_kind kind;
     union {
@@ -73,11 +76,13 @@ struct changeset_row {
         } lease_time;
         struct changeset_member member;
         struct slice configuration;
+        /* A key-value change that compaction has removed. */
         struct kv_position removed;
         struct revmeta_record revmeta;
         struct guard guard;
         struct auth_record auth;
         struct lease_slot slot;
+        /* The feature level of the cluster. */
         unsigned level;
         struct {
             uint64_t member;
@@ -155,6 +160,7 @@ uint64_t changeset_digest(const uint64_t *numbers, size_t n, raft_index entry);
  * the end. The slices of a row point into the changeset. */
 struct changeset_iterator {
     const struct changeset_page *page;
+    /* The byte offset of the next row in the page. */
     size_t at;
 };
 bool changeset_next(const struct changeset *c, struct changeset_iterator *at,

@@ -78,6 +78,10 @@ static const char *describe_holder(const struct applier *a, const command *c,
                       : ", the lock is free";
 }
 
+/*
+ * The context for checking the writes of a command against the guarded prefixes
+ * (guard.h).
+ */
 struct guard_walk {
     const struct guards *guards;
     struct slice lock;           /* the lock of the command's token, or empty */
@@ -112,7 +116,7 @@ static enum status check_access(void *context, const struct access *access)
  * is one.
  */
 static enum status check_guards(const struct applier *a, const command *c,
-                                struct arena *arena, struct applied *out)
+                                struct arena *arena, struct apply_result *out)
 {
     struct guard_walk w = {.guards = &a->guards};
 
@@ -132,6 +136,9 @@ static enum status check_guards(const struct applier *a, const command *c,
     return ST_GUARDED;
 }
 
+/*
+ * Rejects any access other than a read, for the fencing token of a shared lock.
+ */
 static enum status refuse_write(void *context, const struct access *access)
 {
     (void)context;
@@ -146,8 +153,9 @@ static bool only_reads(const command *c)
            access_each(&c->txn->base, refuse_write, NULL) == ST_OK;
 }
 
+/* Checks the fencing token of the command against the holders of its lock. */
 static enum status check_fence(const struct applier *a, const command *c,
-                               struct arena *arena, struct applied *out)
+                               struct arena *arena, struct apply_result *out)
 {
     const Pawl__Command__V1__Fence *fence = c->fence;
     struct slice key = slice_of(fence->key), name;
@@ -181,7 +189,7 @@ static enum status check_fence(const struct applier *a, const command *c,
 /* ---- the order of the checks --------------------------------------------- */
 
 void command_apply(struct applier *a, const command *c, struct arena *arena,
-                   struct applied *out)
+                   struct apply_result *out)
 {
     const struct access_state state = {a->auth, a->kv, a->leases};
     const struct command_kind *kind;

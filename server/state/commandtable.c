@@ -92,7 +92,8 @@ static int64_t lease_of_acquire(const command *c)
 }
 
 static enum status command_unknown(struct applier *a, const command *c,
-                                   struct arena *arena, struct applied *out)
+                                   struct arena *arena,
+                                   struct apply_result *out)
 {
     (void)a;
     (void)c;

@@ -32,11 +32,12 @@ struct replay {
 };
 
 typedef enum status command_apply_fn(struct applier *a, const command *c,
-                                     struct arena *arena, struct applied *out);
-typedef void command_summarize_fn(const struct applied *result,
+                                     struct arena *arena,
+                                     struct apply_result *out);
+typedef void command_summarize_fn(const struct apply_result *result,
                                   struct summary *s);
 typedef enum status command_replay_fn(const struct replay *r,
-                                      struct applied *out);
+                                      struct apply_result *out);
 typedef size_t command_want_values_fn(struct kv *kv, const command *c);
 typedef void command_want_previous_fn(struct kv *kv, const command *c);
 typedef bool command_lookahead_fn(struct leases *leases, const command *c,

@@ -53,6 +53,7 @@ bool guard_touches(const struct guard *g, struct slice key,
            slice_compare(g->prefix, range_end) < 0;
 }
 
+/* Returns true if one prefix begins with the other. */
 static bool overlap(struct slice a, struct slice b)
 {
     return slice_begins_with(a, b) || slice_begins_with(b, a);
@@ -84,6 +85,7 @@ const struct guard *guards_find_overlap(const struct guards *gs,
                                                             : NULL;
 }
 
+/* Recomputes gs->next_lock. */
 static void find_next_locks(struct guards *gs)
 {
     for (size_t i = gs->n; i-- > 0;) {

@@ -35,11 +35,13 @@ struct applier {
     unsigned level, level_max;
 
     struct kv *kv;
-    raft_index wanted_index; /* the last entry that requested its values */
+    /* The last entry that has requested the values it needs from the cache. */
+    raft_index wanted_index;
     struct leases *leases;
     struct locks *locks;
     struct guards guards;
     struct auth *auth;
+    /* The time and user of each revision (revmeta.h). */
     struct revmeta *revmeta;
     /* The revision metadata for the changes of the entry in progress. Its user
      * is in the arena of that entry. Its uptime carries over from entry to
@@ -48,6 +50,7 @@ struct applier {
     struct members members;
     struct alarm *alarms; /* as applier_alarms() returns them */
     size_t n_alarms;
+    /* The index of the last applied entry. */
     raft_index index;
     raft_term term; /* term of the entry at index, or of the one in progress */
     uint64_t checksum; /* checksum of the same entry */
@@ -88,7 +91,7 @@ void applier_record_revision(struct applier *a, int64_t revision, size_t n);
 void applier_record_keys(struct applier *a);
 /* Set the error message of `out` from `why`, and return ST_NOT_APPLIED. */
 enum status command_refuse(const char *why, struct arena *arena,
-                           struct applied *out);
+                           struct apply_result *out);
 
 /* ---- alarm.c ------------------------------------------------------------- */
 
@@ -98,7 +101,7 @@ command_apply_fn command_alarm;
 
 /* Check and execute a command. c is NULL if the entry could not be decoded. */
 void command_apply(struct applier *a, const Pawl__Command__V1__Command *c,
-                   struct arena *arena, struct applied *out);
+                   struct arena *arena, struct apply_result *out);
 
 /* ---- keycommand.c -------------------------------------------------------- */
 
@@ -120,7 +123,7 @@ command_replay_fn command_replay_guard;
 const char *command_describe_guard(enum status st, const struct guard *g,
                                    struct arena *arena);
 void configuration_apply(struct applier *a, const struct raft_entry *e,
-                         struct arena *arena, struct applied *out);
+                         struct arena *arena, struct apply_result *out);
 
 /* ---- leasecommand.c ------------------------------------------------------ */
 
@@ -150,11 +153,11 @@ void applier_raise_level(struct applier *a, unsigned level);
 /* Check a command that has a sequence number. Returns true if it is to be
  * executed. Otherwise out has its result: an error, or a replay. */
 bool session_admit(struct applier *a, const Pawl__Command__V1__Command *c,
-                   struct arena *arena, struct applied *out);
+                   struct arena *arena, struct apply_result *out);
 /* Record the outcome of a->sequenced in its slot, after its last step.
  * revision_before is the revision of the store before the entry. */
 void session_record(struct applier *a, int64_t revision_before,
-                    struct arena *arena, struct applied *out);
+                    struct arena *arena, struct apply_result *out);
 /* Add the changed session slots to the changeset, just before it is taken. */
 void sessions_store(struct applier *a);
 /* Assert the invariants of the session of this lease. */

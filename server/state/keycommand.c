@@ -26,7 +26,7 @@ static enum status check_put(const struct applier *a,
 }
 
 enum status command_put(struct applier *a, const command *c,
-                        struct arena *arena, struct applied *out)
+                        struct arena *arena, struct apply_result *out)
 {
     const Etcdserverpb__PutRequest *rq = c->put;
     enum status st = kv_check_put(rq);
@@ -51,7 +51,7 @@ enum status command_put(struct applier *a, const command *c,
 }
 
 enum status command_delete_range(struct applier *a, const command *c,
-                                 struct arena *arena, struct applied *out)
+                                 struct arena *arena, struct apply_result *out)
 {
     const Etcdserverpb__DeleteRangeRequest *rq = c->delete_range;
     enum status st;
@@ -106,19 +106,19 @@ static enum status check_put_of_txn(void *context,
 }
 
 enum status command_txn(struct applier *a, const command *c,
-                        struct arena *arena, struct applied *out)
+                        struct arena *arena, struct apply_result *out)
 {
     struct txn_context context = {.applier = a, .arena = arena};
     const struct txn t = {
         .kv = a->kv,
         .arena = arena,
-        .is_awaited = a->self == 0 || (out->member == a->self &&
-                                       out->incarnation == a->incarnation),
+        .needs_response = a->self == 0 || (out->member == a->self &&
+                                           out->incarnation == a->incarnation),
         .writes = true,
         .context = &context,
         .check_put = check_put_of_txn,
         .compared_max = TXN_COMPARED_KEYS_MAX,
-        .read_work_max = KV_QUICK_WORK,
+        .read_work_max = KV_INLINE_WORK_MAX,
     };
     enum status st = txn_execute(&t, c->txn, &out->txn);
 
@@ -130,7 +130,7 @@ enum status command_txn(struct applier *a, const command *c,
 }
 
 enum status command_compact(struct applier *a, const command *c,
-                            struct arena *arena, struct applied *out)
+                            struct arena *arena, struct apply_result *out)
 {
     (void)arena;
     (void)out;
@@ -138,7 +138,8 @@ enum status command_compact(struct applier *a, const command *c,
 }
 
 enum status command_skip_revisions(struct applier *a, const command *c,
-                                   struct arena *arena, struct applied *out)
+                                   struct arena *arena,
+                                   struct apply_result *out)
 {
     const Pawl__Command__V1__SkipRevisions *rq = c->skip_revisions;
     int64_t least = kv_revision(a->kv) + (rq->n_min > 0 ? rq->n_min : 1);
@@ -166,6 +167,10 @@ size_t command_want_values_of_txn(struct kv *kv, const command *c)
     return txn_want_values(kv, c->txn);
 }
 
+/*
+ * For the delete of a single key, requests its current value from the cache,
+ * for watchers.
+ */
 static void want_deleted(struct kv *kv,
                          const Etcdserverpb__DeleteRangeRequest *rq)
 {
@@ -218,14 +223,15 @@ void command_want_previous_of_txn(struct kv *kv, const command *c)
 
 /* Make out read the previous key-value pairs of a replayed put or delete, from
  * the revision before it. */
-static enum status read_previous(const struct applier *a, struct applied *out)
+static enum status read_previous(const struct applier *a,
+                                 struct apply_result *out)
 {
     out->prev_kvs.revision = out->revision - 1;
     out->prev_kvs.sub = KV_WHOLE_REVISION;
     return out->prev_kvs.revision < kv_compacted(a->kv) ? ST_COMPACTED : ST_OK;
 }
 
-enum status command_replay_put(const struct replay *r, struct applied *out)
+enum status command_replay_put(const struct replay *r, struct apply_result *out)
 {
     const Etcdserverpb__PutRequest *rq = r->command->put;
 
@@ -237,13 +243,15 @@ enum status command_replay_put(const struct replay *r, struct applied *out)
     return read_previous(r->applier, out);
 }
 
-void command_summarize_delete(const struct applied *result, struct summary *s)
+void command_summarize_delete(const struct apply_result *result,
+                              struct summary *s)
 {
     s->numbers[0] = result->delete_range.deleted;
     s->n = 1;
 }
 
-enum status command_replay_delete(const struct replay *r, struct applied *out)
+enum status command_replay_delete(const struct replay *r,
+                                  struct apply_result *out)
 {
     const Etcdserverpb__DeleteRangeRequest *rq = r->command->delete_range;
 
@@ -259,14 +267,14 @@ enum status command_replay_delete(const struct replay *r, struct applied *out)
 
 /* The first number is the revision before the transaction. The others are those
  * of txn_summarize(), which begin with whether the comparisons held. */
-void command_summarize_txn(const struct applied *result, struct summary *s)
+void command_summarize_txn(const struct apply_result *result, struct summary *s)
 {
     s->numbers[0] = s->revision_before;
     s->n = 1 + txn_summarize(&result->txn.response, s->numbers + 1,
                              SUMMARY_NUMBERS_MAX - 1);
 }
 
-enum status command_replay_txn(const struct replay *r, struct applied *out)
+enum status command_replay_txn(const struct replay *r, struct apply_result *out)
 {
     ASSERT(r->n_numbers >= 2);
     out->has_failed_comparison = r->numbers[1] == 0;

@@ -17,14 +17,21 @@ struct attachment {
     uint8_t bytes[]; /* the lease's id, then the key */
 };
 
+/*
+ * A session slot: the result of the last exactly-once write whose sequence
+ * number selects it (lease.h).
+ */
 struct slot {
     struct lease_slot kept; /* it owns the bytes of its outcome */
     struct budget *share;   /* the client's share; NULL for slot 0 */
     SLIST_ENTRY(slot) link;
-    bool is_unstored; /* the slot is in leases.unstored_slots */
-    LIST_ENTRY(slot) unstored_link;
+    bool is_dirty; /* the slot is in leases.dirty_slots */
+    LIST_ENTRY(slot) dirty_link;
 };
 
+/*
+ * A reservation in a client's lease quota, for one proposed command (lease.h).
+ */
 struct lease_claim {
     LIST_ENTRY(lease_claim) link;
     struct leases *leases; /* NULL: the claim was canceled */
@@ -56,7 +63,7 @@ struct leases *leases_new(void)
 
     ls->by_id = index_new();
     ls->attachments = index_new();
-    TAILQ_INIT(&ls->to_log);
+    TAILQ_INIT(&ls->checkpoint_queue);
     return ls;
 }
 
@@ -67,8 +74,8 @@ static void free_lease(void *item)
 
     while ((s = SLIST_FIRST(&l->slots)) != NULL) {
         SLIST_REMOVE_HEAD(&l->slots, link);
-        if (s->is_unstored) {
-            LIST_REMOVE(s, unstored_link);
+        if (s->is_dirty) {
+            LIST_REMOVE(s, dirty_link);
         }
         budget_subtract(s->share, 1);
         free((void *)s->kept.outcome.data);
@@ -180,11 +187,12 @@ void leases_cancel_claims(struct leases *ls)
 
 /* ---- permissions --------------------------------------------------------- */
 
-struct lease_verdicts *lease_verdicts(const struct leases *ls, int64_t id)
+struct lease_access_cache *lease_access_cache(const struct leases *ls,
+                                              int64_t id)
 {
     struct lease *l = lease_find(ls, id);
 
-    return l != NULL ? &l->verdicts : NULL;
+    return l != NULL ? &l->access_cache : NULL;
 }
 
 /* ---- replicated ---------------------------------------------------------- */
@@ -245,7 +253,7 @@ enum status lease_revoke(struct leases *ls, int64_t id)
     if (l == NULL) {
         return ST_LEASE_NOT_FOUND;
     }
-    ls->n_recorded -= l->recorded_ms != 0;
+    ls->n_recorded -= l->checkpointed_ms != 0;
     ls->n_slots -= (size_t)__builtin_popcountll(l->used_slots);
     leasetimer_revoked(ls, l);
     index_remove(ls->by_id, &l->item);
@@ -282,9 +290,9 @@ bool lease_record_end(struct leases *ls, int64_t id, uint64_t end_ms)
     if (l == NULL) {
         return false;
     }
-    ls->n_recorded -= l->recorded_ms != 0;
+    ls->n_recorded -= l->checkpointed_ms != 0;
     ls->n_recorded += end_ms != 0;
-    l->recorded_ms = end_ms;
+    l->checkpointed_ms = end_ms;
     leasetimer_recorded(ls, l);
     return true;
 }
@@ -293,7 +301,7 @@ uint64_t lease_recorded_end(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL ? l->recorded_ms : 0;
+    return l != NULL ? l->checkpointed_ms : 0;
 }
 
 static struct attachment *attachment_new(int64_t id, struct slice key)
@@ -330,7 +338,7 @@ void lease_attach(struct leases *ls, int64_t id, struct slice key)
         return;
     }
     index_insert(ls->attachments, &at->item);
-    l->verdicts = (struct lease_verdicts){0};
+    l->access_cache = (struct lease_access_cache){0};
 }
 
 void lease_detach(struct leases *ls, int64_t id, struct slice key)
@@ -351,7 +359,7 @@ void lease_detach(struct leases *ls, int64_t id, struct slice key)
     }
     l = lease_find(ls, id);
     if (l != NULL) {
-        l->verdicts = (struct lease_verdicts){0};
+        l->access_cache = (struct lease_access_cache){0};
     }
 }
 
@@ -510,21 +518,21 @@ bool lease_set_slot(struct leases *ls, const struct lease_slot *to,
     s->kept = *to;
     s->kept.outcome.data =
         size > 0 ? memcpy(mem_alloc(size, 1), to->outcome.data, size) : NULL;
-    if (!is_stored && !s->is_unstored) {
-        s->is_unstored = true;
-        LIST_INSERT_HEAD(&ls->unstored_slots, s, unstored_link);
+    if (!is_stored && !s->is_dirty) {
+        s->is_dirty = true;
+        LIST_INSERT_HEAD(&ls->dirty_slots, s, dirty_link);
     }
     return true;
 }
 
-const struct lease_slot *leases_take_unstored_slot(struct leases *ls)
+const struct lease_slot *leases_take_dirty_slot(struct leases *ls)
 {
-    struct slot *s = LIST_FIRST(&ls->unstored_slots);
+    struct slot *s = LIST_FIRST(&ls->dirty_slots);
 
     if (s == NULL) {
         return NULL;
     }
-    LIST_REMOVE(s, unstored_link);
-    s->is_unstored = false;
+    LIST_REMOVE(s, dirty_link);
+    s->is_dirty = false;
     return &s->kept;
 }

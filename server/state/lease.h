@@ -67,7 +67,7 @@ void leases_cancel_claims(struct leases *ls);
  * keys of a lease. It is not replicated, and is reset to zero when the lease
  * gains or loses a key.
  */
-struct lease_verdicts {
+struct lease_access_cache {
     uint64_t user, auth_revision;
     enum lease_verdict {
         LEASE_UNDECIDED,
@@ -78,7 +78,8 @@ struct lease_verdicts {
 };
 /* Returns the verdicts, which the caller may change, or NULL if the lease does
  * not exist. */
-struct lease_verdicts *lease_verdicts(const struct leases *ls, int64_t id);
+struct lease_access_cache *lease_access_cache(const struct leases *ls,
+                                              int64_t id);
 
 /* ---- replicated ---------------------------------------------------------- */
 
@@ -164,10 +165,15 @@ size_t leases_ids_from(const struct leases *ls, int64_t from, int64_t *ids,
  */
 #define LEASE_SLOTS 64
 
+/* The stored result of an exactly-once write, which a retry gets again. */
 struct lease_slot {
     int64_t lease;
     int64_t slot; /* sequence % LEASE_SLOTS */
     int64_t sequence;
+    /*
+     * The hash of the request, to detect a sequence number that is reused for
+     * another request.
+     */
     uint64_t request_hash;
     enum status status;
     int64_t revision;     /* the store's revision after the write */
@@ -205,7 +211,7 @@ bool lease_set_slot(struct leases *ls, const struct lease_slot *s,
                     bool is_stored);
 /* Returns a slot that is not in state.db yet, and marks it as stored. Returns
  * NULL if there is none. */
-const struct lease_slot *leases_take_unstored_slot(struct leases *ls);
+const struct lease_slot *leases_take_dirty_slot(struct leases *ls);
 
 /* ---- timers: the leader's lease clock ------------------------------------ */
 
@@ -220,11 +226,11 @@ int64_t lease_usual_min_s(uint64_t election_ms);
  * of a lease that is granted meanwhile starts with the next call that takes the
  * current time as an argument, because applying an entry reads no clock.
  *
- * previous_ms is how long the previous leader led. If leaders change often,
- * remaining TTLs are recorded early.
+ * previous_leader_ms is how long the previous leader led. If leaders change
+ * often, remaining TTLs are recorded early.
  */
 void leases_start_clock(struct leases *ls, uint64_t now_ms,
-                        uint64_t election_ms, uint64_t previous_ms);
+                        uint64_t election_ms, uint64_t previous_leader_ms);
 void leases_stop_clock(struct leases *ls);
 /*
  * Handle a keepalive: the lease gets its full TTL from now on. Returns the

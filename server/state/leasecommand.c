@@ -52,6 +52,10 @@ static void record_lease_time(struct applier *a, int64_t id, uint64_t ms)
     applier_record(a, &row);
 }
 
+/*
+ * Applies the checkpointed expiry time of one lease, and adds it to the
+ * changeset. An end_ms of 0 clears it.
+ */
 static void record_end(struct applier *a, int64_t id, uint64_t end_ms)
 {
     bool had_record = lease_recorded_end(a->leases, id) != 0;
@@ -113,7 +117,7 @@ static void revoke(struct applier *a, int64_t id)
 }
 
 enum status command_lease_grant(struct applier *a, const command *c,
-                                struct arena *arena, struct applied *out)
+                                struct arena *arena, struct apply_result *out)
 {
     const Pawl__Command__V1__LeaseGrant *rq = c->lease_grant;
     const struct lease_owner owner = {auth_user_id(a->auth, c->user),
@@ -138,7 +142,7 @@ enum status command_lease_grant(struct applier *a, const command *c,
  * that got the same id after the leader found the old one expired.
  */
 enum status command_lease_revoke(struct applier *a, const command *c,
-                                 struct arena *arena, struct applied *out)
+                                 struct arena *arena, struct apply_result *out)
 {
     const Pawl__Command__V1__LeaseRevoke *rq = c->lease_revoke;
 
@@ -172,7 +176,8 @@ enum status command_lease_revoke(struct applier *a, const command *c,
 /* Apply a checkpoint. It skips leases that were revoked, or granted again,
  * after the leader proposed it. */
 enum status command_lease_checkpoint(struct applier *a, const command *c,
-                                     struct arena *arena, struct applied *out)
+                                     struct arena *arena,
+                                     struct apply_result *out)
 {
     const Pawl__Command__V1__LeaseCheckpoint *rq = c->lease_checkpoint;
     uint64_t time_ms = leases_time(a->leases);
@@ -300,9 +305,13 @@ static bool enqueue(struct applier *a,
     return !exists;
 }
 
+/*
+ * Fills in the result of LockAcquire: the holder, and whether this key holds
+ * the lock or waits.
+ */
 static void answer_acquire(const struct applier *a, struct slice name,
                            struct slice key, struct arena *arena,
-                           struct applied *out)
+                           struct apply_result *out)
 {
     struct lock_state state;
     struct kv_change mine;
@@ -321,7 +330,7 @@ static void answer_acquire(const struct applier *a, struct slice name,
 }
 
 enum status command_lock_acquire(struct applier *a, const command *c,
-                                 struct arena *arena, struct applied *out)
+                                 struct arena *arena, struct apply_result *out)
 {
     const Pawl__Command__V1__LockAcquire *rq = c->lock_acquire;
     struct slice name = slice_of(rq->name);
@@ -396,7 +405,7 @@ static void write_reason(struct applier *a,
 }
 
 enum status command_lock_release(struct applier *a, const command *c,
-                                 struct arena *arena, struct applied *out)
+                                 struct arena *arena, struct apply_result *out)
 {
     const Pawl__Command__V1__LockRelease *rq = c->lock_release;
     struct slice key = slice_of(rq->key);
@@ -431,7 +440,8 @@ enum status command_lock_release(struct applier *a, const command *c,
 
 /* ---- duplicate requests -------------------------------------------------- */
 
-void command_summarize_grant(const struct applied *result, struct summary *s)
+void command_summarize_grant(const struct apply_result *result,
+                             struct summary *s)
 {
     s->numbers[0] = result->lease_grant.id;
     s->numbers[1] = result->lease_grant.ttl;
@@ -439,7 +449,8 @@ void command_summarize_grant(const struct applied *result, struct summary *s)
     s->n = 3;
 }
 
-enum status command_replay_grant(const struct replay *r, struct applied *out)
+enum status command_replay_grant(const struct replay *r,
+                                 struct apply_result *out)
 {
     ASSERT(r->n_numbers == 3);
     out->lease_grant.id = r->numbers[0];
@@ -448,13 +459,15 @@ enum status command_replay_grant(const struct replay *r, struct applied *out)
     return ST_OK;
 }
 
-void command_summarize_release(const struct applied *result, struct summary *s)
+void command_summarize_release(const struct apply_result *result,
+                               struct summary *s)
 {
     s->numbers[0] = result->lock_release.released;
     s->n = 1;
 }
 
-enum status command_replay_release(const struct replay *r, struct applied *out)
+enum status command_replay_release(const struct replay *r,
+                                   struct apply_result *out)
 {
     ASSERT(r->n_numbers == 1);
     out->lock_release.released = r->numbers[0] != 0;

@@ -7,7 +7,7 @@
  * fresh     0                 it is granted, or its record is removed: applying
  *                             reads no clock, so its end is not known yet
  * running   keepalive overdue a timed call finds it fresh, or it is renewed
- * overdue   end_ms            no keepalive came; a checkpoint records end_ms
+ * overdue   expiry_ms         no keepalive came; a checkpoint records expiry_ms
  * renewing  NEVER             it is renewed while its expiry is recorded
  * expired   NEVER, or a retry leases_expired() has reported it
  *
@@ -17,10 +17,11 @@
  *
  * Invariants, which leases_check_timer() asserts: While the clock runs, the
  * heap has every lease once, ordered by (due_ms, id); otherwise it is empty. A
- * fresh lease is due immediately. A lease with a recorded expiry time is
- * in_log, so a keepalive cannot extend it without a checkpoint. A renewing
- * lease is in_log and never due, so it cannot expire while its keepalive waits.
- * The list to_log has exactly the leases with that flag.
+ * fresh lease is due immediately. A lease with a recorded expiry time has
+ * has_checkpoint set, so a keepalive cannot extend it without a checkpoint. A
+ * renewing lease has has_checkpoint set and is never due, so it cannot expire
+ * while its keepalive waits. checkpoint_queue holds exactly the leases with
+ * is_queued.
  */
 #include "server/state/leasetimer.h"
 
@@ -36,6 +37,7 @@
 /* A checkpoint advances the lease time at least this often, while any expiry
  * time is recorded. */
 #define TIME_STEP_MS 10000
+/* The lower bound of recording_ms(). */
 #define RECORDING_MS_MIN 500
 
 /* The maximum number of overdue leases that one call of leases_expired()
@@ -104,22 +106,22 @@ static void set_due(struct leases *ls, struct lease *l, uint64_t due_ms)
 
 /* ---- the list of leases for the next checkpoint -------------------------- */
 
-static void leave_to_log(struct leases *ls, struct lease *l)
+static void dequeue_checkpoint(struct leases *ls, struct lease *l)
 {
-    if (l->to_log) {
-        TAILQ_REMOVE(&ls->to_log, l, link);
-        l->to_log = false;
+    if (l->is_queued) {
+        TAILQ_REMOVE(&ls->checkpoint_queue, l, link);
+        l->is_queued = false;
     }
 }
 
-static void enter_to_log(struct leases *ls, struct lease *l)
+static void enqueue_checkpoint(struct leases *ls, struct lease *l)
 {
-    leave_to_log(ls, l);
-    l->to_log = true;
+    dequeue_checkpoint(ls, l);
+    l->is_queued = true;
     if (l->renewing) {
-        TAILQ_INSERT_HEAD(&ls->to_log, l, link);
+        TAILQ_INSERT_HEAD(&ls->checkpoint_queue, l, link);
     } else {
-        TAILQ_INSERT_TAIL(&ls->to_log, l, link);
+        TAILQ_INSERT_TAIL(&ls->checkpoint_queue, l, link);
     }
 }
 
@@ -139,13 +141,13 @@ void leasetimer_recorded(struct leases *ls, struct lease *l)
     if (!ls->clock_runs) {
         return;
     }
-    l->in_log = l->recorded_ms != 0;
+    l->has_checkpoint = l->checkpointed_ms != 0;
     /*
      * The record was removed. The full TTL starts with the next call that takes
      * the current time as an argument.
      */
-    if (!l->in_log) {
-        leave_to_log(ls, l);
+    if (!l->has_checkpoint) {
+        dequeue_checkpoint(ls, l);
         l->renewing = false;
         l->fresh = true;
         set_due(ls, l, 0);
@@ -155,7 +157,7 @@ void leasetimer_recorded(struct leases *ls, struct lease *l)
 void leasetimer_revoked(struct leases *ls, struct lease *l)
 {
     if (ls->clock_runs) {
-        leave_to_log(ls, l);
+        dequeue_checkpoint(ls, l);
         heap_remove(ls, l);
     }
 }
@@ -174,7 +176,7 @@ static uint64_t ttl_ms(const struct lease *l)
  */
 static uint64_t recording_ms(const struct leases *ls, uint64_t now_ms)
 {
-    return MAX(MAX(now_ms - ls->started_ms, ls->previous_ms) / 4,
+    return MAX(MAX(now_ms - ls->started_ms, ls->previous_leader_ms) / 4,
                RECORDING_MS_MIN);
 }
 
@@ -192,11 +194,12 @@ static uint64_t keepalive_wait_ms(const struct leases *ls,
     return l->was_renewed ? ms : MIN(ms, FIRST_KEEPALIVE_MS);
 }
 
+/* Restarts the full TTL of the lease at now_ms. */
 static void run_from(struct leases *ls, struct lease *l, uint64_t now_ms)
 {
-    leave_to_log(ls, l);
+    dequeue_checkpoint(ls, l);
     l->fresh = false;
-    l->end_ms = now_ms + ttl_ms(l);
+    l->expiry_ms = now_ms + ttl_ms(l);
     set_due(ls, l, now_ms + keepalive_wait_ms(ls, l, now_ms));
 }
 
@@ -213,6 +216,7 @@ int64_t lease_usual_min_s(uint64_t election_ms)
     return (int64_t)((3 * election_ms / 2 + 999) / 1000);
 }
 
+/* Starts the timer of an existing lease on a new leader. */
 static void start_lease(struct leases *ls, struct lease *l, uint64_t now_ms,
                         uint64_t election_ms)
 {
@@ -225,31 +229,33 @@ static void start_lease(struct leases *ls, struct lease *l, uint64_t now_ms,
     uint64_t extra_ms =
         l->ttl_s >= lease_usual_min_s(election_ms) ? election_ms : 0;
 
-    l->fresh = l->to_log = l->renewing = false;
+    l->fresh = l->is_queued = l->renewing = false;
     l->was_renewed = true;
-    l->in_log = l->recorded_ms != 0;
-    if (l->in_log) {
-        left_ms =
-            l->recorded_ms > ls->time_ms ? l->recorded_ms - ls->time_ms : 0;
+    l->has_checkpoint = l->checkpointed_ms != 0;
+    if (l->has_checkpoint) {
+        left_ms = l->checkpointed_ms > ls->time_ms
+                      ? l->checkpointed_ms - ls->time_ms
+                      : 0;
     }
-    l->end_ms = now_ms + left_ms + extra_ms;
-    l->due_ms = l->in_log
-                    ? l->end_ms
-                    : MIN(l->end_ms, now_ms + keepalive_wait_ms(ls, l, now_ms));
+    l->expiry_ms = now_ms + left_ms + extra_ms;
+    l->due_ms =
+        l->has_checkpoint
+            ? l->expiry_ms
+            : MIN(l->expiry_ms, now_ms + keepalive_wait_ms(ls, l, now_ms));
     heap_add(ls, l);
 }
 
 void leases_start_clock(struct leases *ls, uint64_t now_ms,
-                        uint64_t election_ms, uint64_t previous_ms)
+                        uint64_t election_ms, uint64_t previous_leader_ms)
 {
     struct index_cursor cursor;
 
     ls->n_heap = 0;
-    TAILQ_INIT(&ls->to_log);
+    TAILQ_INIT(&ls->checkpoint_queue);
     ls->clock_runs = true;
     ls->started_ms = now_ms;
     ls->started_time_ms = ls->time_ms;
-    ls->previous_ms = previous_ms;
+    ls->previous_leader_ms = previous_leader_ms;
     for (struct index_item *item =
              index_seek(ls->by_id, (struct slice){NULL, 0}, true, &cursor);
          item != NULL; item = index_next(&cursor)) {
@@ -261,7 +267,7 @@ void leases_stop_clock(struct leases *ls)
 {
     ls->clock_runs = false;
     ls->n_heap = 0;
-    TAILQ_INIT(&ls->to_log);
+    TAILQ_INIT(&ls->checkpoint_queue);
 }
 
 int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms)
@@ -275,14 +281,14 @@ int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms)
     if (l->renewing) {
         return LEASE_RENEWS_LATER;
     }
-    if (now_ms >= l->end_ms) {
+    if (now_ms >= l->expiry_ms) {
         return 0;
     }
     l->was_renewed = true;
     l->number = ++ls->last_number;
-    if (l->in_log) {
+    if (l->has_checkpoint) {
         l->renewing = true;
-        enter_to_log(ls, l);
+        enqueue_checkpoint(ls, l);
         set_due(ls, l, NEVER);
         return LEASE_RENEWS_LATER;
     }
@@ -299,7 +305,7 @@ bool lease_is_renewing(const struct leases *ls, int64_t id)
 
 bool lease_renewal_is_logged(const struct leases *ls, int64_t id)
 {
-    return lease_is_renewing(ls, id) && !lease_find(ls, id)->to_log;
+    return lease_is_renewing(ls, id) && !lease_find(ls, id)->is_queued;
 }
 
 void lease_expect_revoke(struct leases *ls, int64_t id, uint64_t index)
@@ -323,7 +329,7 @@ bool lease_has_expired(const struct leases *ls, int64_t id, uint64_t now_ms)
     const struct lease *l = lease_find(ls, id);
     bool is_aging = l != NULL && ls->clock_runs && !l->fresh && !l->renewing;
 
-    return is_aging && now_ms >= l->end_ms;
+    return is_aging && now_ms >= l->expiry_ms;
 }
 
 int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms)
@@ -336,7 +342,8 @@ int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms)
     if (l->fresh) {
         return l->ttl_s;
     }
-    return now_ms < l->end_ms ? (int64_t)((l->end_ms - now_ms) / 1000) : 0;
+    return now_ms < l->expiry_ms ? (int64_t)((l->expiry_ms - now_ms) / 1000)
+                                 : 0;
 }
 
 struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
@@ -347,8 +354,8 @@ struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,
 
     ASSERT(l != NULL);
     has_end = ls->clock_runs && !l->fresh;
-    return (struct lease_expiry){id, has_end ? l->end_ms : now_ms + ttl_ms(l),
-                                 l->number};
+    return (struct lease_expiry){
+        id, has_end ? l->expiry_ms : now_ms + ttl_ms(l), l->number};
 }
 
 size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
@@ -363,15 +370,15 @@ size_t leases_expired(struct leases *ls, uint64_t now_ms, int64_t *ids,
 
         /* The keepalive is overdue, so the next checkpoint records the expiry
          * time. */
-        if (l->due_ms < l->end_ms) {
-            enter_to_log(ls, l);
-            set_due(ls, l, l->end_ms);
+        if (l->due_ms < l->expiry_ms) {
+            enqueue_checkpoint(ls, l);
+            set_due(ls, l, l->expiry_ms);
             n_overdue++;
             continue;
         }
         ids[n++] = l->id;
         n_keys += lease_key_count(ls, l->id);
-        leave_to_log(ls, l);
+        dequeue_checkpoint(ls, l);
         set_due(ls, l, NEVER);
     }
     return n;
@@ -382,7 +389,7 @@ void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms)
     struct lease *l = lease_find(ls, id);
 
     if (l != NULL && ls->clock_runs && l->due_ms == NEVER) {
-        set_due(ls, l, MAX(due_ms, l->end_ms));
+        set_due(ls, l, MAX(due_ms, l->expiry_ms));
     }
 }
 
@@ -394,16 +401,16 @@ size_t leases_to_log(const struct leases *ls, uint64_t now_ms, int64_t *ids,
     const struct lease *l;
     size_t n = 0;
 
-    TAILQ_FOREACH(l, &ls->to_log, link)
+    TAILQ_FOREACH(l, &ls->checkpoint_queue, link)
     {
         if (n == n_max) {
             break;
         }
         /* Skip a lease that is past its expiry time, because it is about to be
          * revoked. */
-        if (l->renewing || now_ms < l->end_ms) {
+        if (l->renewing || now_ms < l->expiry_ms) {
             ids[n] = l->id;
-            remaining_ms[n++] = l->renewing ? 0 : l->end_ms - now_ms;
+            remaining_ms[n++] = l->renewing ? 0 : l->expiry_ms - now_ms;
         }
     }
     return n;
@@ -413,14 +420,15 @@ void lease_mark_logged(struct leases *ls, int64_t id)
 {
     struct lease *l = lease_find(ls, id);
 
-    ASSERT(l != NULL && l->to_log);
-    leave_to_log(ls, l);
-    l->in_log = true;
+    ASSERT(l != NULL && l->is_queued);
+    dequeue_checkpoint(ls, l);
+    l->has_checkpoint = true;
 }
 
 bool leases_have_renewals(const struct leases *ls)
 {
-    return !TAILQ_EMPTY(&ls->to_log) && TAILQ_FIRST(&ls->to_log)->renewing;
+    return !TAILQ_EMPTY(&ls->checkpoint_queue) &&
+           TAILQ_FIRST(&ls->checkpoint_queue)->renewing;
 }
 
 uint64_t leases_time_now(const struct leases *ls, uint64_t now_ms)
@@ -440,7 +448,7 @@ bool leases_time_is_old(const struct leases *ls, uint64_t now_ms)
 void leases_check_timer(const struct leases *ls)
 {
     const struct lease *l;
-    size_t n_to_log = 0;
+    size_t n_queued = 0;
 
     ASSERT(ls->n_heap == (ls->clock_runs ? leases_count(ls) : 0));
     for (size_t i = 0; i < ls->n_heap; i++) {
@@ -448,14 +456,14 @@ void leases_check_timer(const struct leases *ls)
         ASSERT(l->heap_index == i &&
                (i == 0 || is_before(ls->heap[(i - 1) / 2], l)));
         ASSERT(!l->fresh || l->due_ms == 0);
-        ASSERT(l->recorded_ms == 0 || l->in_log);
-        ASSERT(!l->renewing || (l->in_log && l->due_ms == NEVER));
-        n_to_log += l->to_log;
+        ASSERT(l->checkpointed_ms == 0 || l->has_checkpoint);
+        ASSERT(!l->renewing || (l->has_checkpoint && l->due_ms == NEVER));
+        n_queued += l->is_queued;
     }
-    TAILQ_FOREACH(l, &ls->to_log, link)
+    TAILQ_FOREACH(l, &ls->checkpoint_queue, link)
     {
-        ASSERT(l->to_log);
-        n_to_log--;
+        ASSERT(l->is_queued);
+        n_queued--;
     }
-    ASSERT(n_to_log == 0);
+    ASSERT(n_queued == 0);
 }

@@ -25,6 +25,7 @@ struct lock {
     uint8_t name[];
 };
 
+/* A lock key in the queue of its lock: a holder or a waiter. */
 struct queued_key {
     struct index_item item; /* its key is sort_key */
     /*
@@ -35,6 +36,7 @@ struct queued_key {
     const struct lock *lock;
     /* The links in locks.waiting. prev is NULL in a holder. */
     struct queued_key *prev, *next;
+    /* As in struct lock_key (lock.h). */
     int64_t token, lease, since_s;
     uint32_t mode;
     size_t key_size;
@@ -42,9 +44,11 @@ struct queued_key {
 };
 
 struct locks {
+    /* All struct lock by name, and all struct queued_key by sort_key. */
     struct index *locks, *keys;
     struct queued_key *waiting; /* the waiters of all locks, the oldest first */
     struct lock_listener listener;
+    /* The last lock.number that was assigned. */
     uint64_t last_number;
     size_t n_holders; /* total over all locks */
     size_t key_bytes; /* total size of all lock keys */
@@ -351,6 +355,7 @@ static void notify_grant(const struct locks *l, const struct queued_key *k)
     notify(l, &(struct lock_event){.key = describe_key(k, true)});
 }
 
+/* Tells the listener that a lock key was deleted. */
 static void notify_end(const struct locks *l, const struct queued_key *k,
                        const struct kv_change *deletion)
 {
@@ -406,6 +411,7 @@ static void admit(struct locks *l, struct lock *lock, int64_t token,
     ASSERT((k == NULL) == (lock->n_holders == lock->n_keys));
 }
 
+/* Returns the lock with this name, and creates it if necessary. */
 static struct lock *get_lock(struct locks *l, struct slice name)
 {
     struct lock *lock = find_lock(l, name);

@@ -139,8 +139,13 @@ struct lock_state {
 struct lock_key {
     struct slice key;
     uint64_t lock_number; /* identifies its queue in this struct locks */
+    /*
+     * The fencing token, which is the key's create_revision, and the key's
+     * lease.
+     */
     int64_t token, lease;
     uint32_t mode;
+    /* True for a holder, false for a waiter. */
     bool holds;
     /*
      * When the key began to hold the lock, or to wait, as time_s in struct
@@ -180,6 +185,7 @@ size_t locks_memory_bytes(const struct locks *l);
 /* A lock key was deleted, or has acquired its lock after waiting. */
 struct lock_event {
     struct lock_key key;
+    /* True if the key was deleted, false if it has acquired the lock. */
     bool has_ended;
     /* If the lock was broken: "broken by ..."; else empty. */
     struct slice reason;

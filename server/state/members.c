@@ -173,6 +173,7 @@ void members_put_removed(struct members *ms, uint64_t id)
     }
 }
 
+/* Returns the member of the list that has this id, or NULL. */
 static const Pawl__Command__V1__Member *
 listed(const Pawl__Command__V1__MemberList *list, uint64_t id)
 {

@@ -42,6 +42,10 @@ static size_t quorum(size_t n_voters)
     return n_voters / 2 + 1;
 }
 
+/*
+ * The number of voters, how many of them have ever started, and how many have
+ * responded recently.
+ */
 struct tally {
     size_t voters, started, active;
 };
@@ -324,6 +328,7 @@ static void draft_add(struct draft *d, const struct member *m)
     d->leaves[i] = false;
 }
 
+/* Marks a member as removed. */
 static void draft_drop(struct draft *d, uint64_t id)
 {
     for (size_t i = 0; i < d->n; i++) {
@@ -359,6 +364,7 @@ static void replace(struct draft *d, const member_change *change)
     draft_add(d, &m);
 }
 
+/* Applies the membership change to the new member list. */
 static void change_draft(struct draft *d, const member_change *change)
 {
     struct member m = new_member(change);

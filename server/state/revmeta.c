@@ -2,8 +2,8 @@
  * revmeta.c - an array of revision metadata records, ascending by revision. A
  * record says when and by which user a run of revisions was written.
  *
- * After a compaction, one pass removes the unused records, in steps. Between
- * two steps the array has a gap, which moves towards its end:
+ * After a compaction, one pass removes the unused records, incrementally.
+ * Between two steps the array has a gap, which moves towards its end:
  *
  *     | kept ... | gap | not visited yet ... |
  *     0       n_kept                      n_items
@@ -17,6 +17,7 @@
 #include "proto/base/bytes.h"
 #include "server/kv/index.h"
 
+/* Moving this many records costs one work unit (task.h). */
 #define MOVES_PER_UNIT 16
 /* Two clocks that differ by at most this number of seconds both count as
  * correct. */
@@ -67,11 +68,13 @@ void revmeta_free(struct revmeta *s)
 
 /* ---- reading ------------------------------------------------------------- */
 
+/* Returns the number of records, without the gap. */
 static size_t length(const struct revmeta *s)
 {
     return s->n_items - s->n_gap;
 }
 
+/* Returns record i, skipping the gap. */
 static struct item *item_at(const struct revmeta *s, size_t i)
 {
     ASSERT(i < length(s));
@@ -137,6 +140,9 @@ struct revmeta_record revmeta_find(const struct revmeta *s, int64_t revision)
     return record;
 }
 
+/*
+ * Returns the last revision before record i, or INT64_MAX if i is past the end.
+ */
 static int64_t revision_before(const struct revmeta *s, size_t i)
 {
     return i < length(s) ? item_at(s, i)->revision - 1 : INT64_MAX;
@@ -292,6 +298,10 @@ static bool is_unused(const struct revmeta *s, size_t i)
            !shows_wrong_clock(s, i);
 }
 
+/*
+ * Ends a compaction pass: drops the gap, and shrinks the array if it is mostly
+ * empty.
+ */
 static void end_pass(struct revmeta *s)
 {
     s->n_items -= s->n_gap;

@@ -37,7 +37,7 @@ static uint64_t hash_of(const command *c)
 
 /* Returns the status for a duplicate of a command that succeeded, if its
  * response cannot be rebuilt. */
-static enum status without_response(const struct applied *result)
+static enum status without_response(const struct apply_result *result)
 {
     return result->has_failed_comparison ? ST_COMPARISON_FAILED
                                          : ST_RESPONSE_LOST;
@@ -68,7 +68,7 @@ static void add_to_digest(struct applier *a, const struct lease_slot *s)
 }
 
 void session_record(struct applier *a, int64_t revision_before,
-                    struct arena *arena, struct applied *out)
+                    struct arena *arena, struct apply_result *out)
 {
     const command *c = a->sequenced;
     const struct command_kind *kind = command_kind_of(c);
@@ -108,7 +108,7 @@ void sessions_store(struct applier *a)
 {
     const struct lease_slot *s;
 
-    while ((s = leases_take_unstored_slot(a->leases)) != NULL) {
+    while ((s = leases_take_dirty_slot(a->leases)) != NULL) {
         const struct changeset_row row = {.kind = CHANGESET_SLOT, .slot = *s};
 
         (void)changeset_append(a->changes, &row, 0);
@@ -117,9 +117,10 @@ void sessions_store(struct applier *a)
 
 /* ---- replaying ----------------------------------------------------------- */
 
+/* Gives a duplicate request the stored result of its first attempt. */
 static enum status replay(const struct applier *a, const command *c,
                           const struct lease_slot *last, struct arena *arena,
-                          struct applied *out)
+                          struct apply_result *out)
 {
     const Pawl__Command__V1__Outcome *m = pawl__command__v1__outcome__unpack(
         &arena->allocator, last->outcome.size, last->outcome.data);
@@ -181,7 +182,7 @@ static enum status check(const struct applier *a, const command *c,
 }
 
 bool session_admit(struct applier *a, const command *c, struct arena *arena,
-                   struct applied *out)
+                   struct apply_result *out)
 {
     const struct lease_slot *last = lease_find_slot(
         a->leases, c->sequence->lease, c->sequence->number % LEASE_SLOTS);

@@ -178,7 +178,7 @@ static bool step_range(struct cursor *c, struct cursor_part *p, size_t *work,
     if (c->status != ST_OK) {
         return false;
     }
-    kv_cache_fetched(kv, history_batch_pairs(c->batch));
+    kv_cache_add_fetched(kv, history_batch_pairs(c->batch));
     *work +=
         scan_step(c->scan, kv, history_batch_pairs(c->batch), c->out, work_max);
     return scan_is_done(c->scan) && end_range(c, work_max);

@@ -19,6 +19,7 @@
 struct catchup {
     struct catchup_config config;
     bool finding; /* found is not complete */
+    /* The changes that the watcher has missed. */
     struct changes found;
     /* Positions in found.list. The changes before `at` are encoded. The batch
      * has the key-value pairs of the changes from `at` up to `collected`. */
@@ -36,12 +37,14 @@ struct catchup {
      * them instead of `packed`.
      */
     struct shared *shared;
+    /* The number of events that are encoded. */
     size_t n_packed;
     bool returned; /* the caller has received the events */
 };
 
 /* ---- new, free ----------------------------------------------------------- */
 
+/* Starts a search for the changes from revision `first` on. */
 static void find_from(struct catchup *cu, int64_t first)
 {
     const struct catchup_config *c = &cu->config;
@@ -183,6 +186,7 @@ static bool pack(struct catchup *cu)
 
 /* ---- steps --------------------------------------------------------------- */
 
+/* Hands the encoded events to the caller. */
 static void return_batch(struct catchup *cu, struct event_batch *batch)
 {
     batch->revision = cu->at == cu->found.n

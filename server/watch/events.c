@@ -6,6 +6,7 @@
 #include "proto/base/bytes.h"
 #include "server/kv/pack.h"
 
+/* Events are serialized in groups of this many. */
 #define PACK_AT_ONCE 128
 
 unsigned event_options_number(struct event_options o)

@@ -44,7 +44,7 @@
 /*
  * The maximum number of matches (a change that falls into a range) that are
  * handled in one step. If a revision has more, all watchers become unsynced,
- * and read it in steps.
+ * and read it incrementally.
  */
 #define MATCHED_MAX 250000
 /* Comparing a long key with the ends of ranges takes longer, so every
@@ -111,9 +111,10 @@ struct match {
 
 struct hub {
     struct hub_config config;
+    /* The watched ranges (struct watch_range), in an interval tree. */
     struct intervals intervals;
     int64_t seen; /* kv_revision() at the end of the last on_changes() */
-    /* This is seen + 1 while a revision is written in steps, and otherwise
+    /* This is seen + 1 while a revision is written incrementally, and otherwise
      * equal to seen. */
     int64_t newest;
     /* Used only during on_changes(). */
@@ -121,7 +122,9 @@ struct hub {
     struct match *matches;
     size_t n_matched;    /* matches so far: see MATCHED_MAX */
     size_t packed_bytes; /* size of the events that were encoded so far */
+    /* The change that is being matched against the ranges. */
     const struct kv_change *change;
+    /* Scratch space for encoding events. */
     struct buffer buffer;
 };
 
@@ -460,6 +463,7 @@ static void send_matches(struct hub *h, int64_t revision)
     tasks_spend(node_tasks(h->config.node), n_visits / VISITS_PER_ENTRY);
 }
 
+/* Records that a key of this range has changed in the newest revision. */
 static void mark_changed(void *context, struct interval_node *node)
 {
     const struct hub *h = context;
@@ -609,6 +613,10 @@ static size_t build_batch(const struct hub *h, struct reader *r)
     return work;
 }
 
+/*
+ * Returns true if the range of the watcher has not changed since its last
+ * event.
+ */
 static bool has_all_events(const struct hub *h, const struct watcher *w)
 {
     return w->next > kv_revision(the_kv(h)) || w->next > w->range->changed;

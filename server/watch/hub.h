@@ -14,7 +14,7 @@
  *            UNSYNCED --------------------------------------> SYNCED
  *                    <--------------------------------------
  *                      no space to send; large events; a revision that was
- *                      written in steps; a snapshot was installed
+ *                      written incrementally; a snapshot was installed
  *
  * So nothing is queued for a slow client. Main thread.
  */
@@ -94,7 +94,7 @@ struct hub_config {
     /*
      * The maximum size of the events that are encoded in one step for synced
      * watchers. Watchers beyond that become unsynced, and their events are
-     * encoded in steps. 0 means 4 MiB.
+     * encoded incrementally. 0 means 4 MiB.
      */
     size_t packed_bytes_max;
     /* Returns true if the stream can queue a batch that needs size bytes of

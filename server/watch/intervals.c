@@ -62,6 +62,7 @@ static void split(struct interval_node *tree, const struct interval_node *node,
     update(tree);
 }
 
+/* Merges two treaps. All ranges of left are ordered before those of right. */
 static struct interval_node *join(struct interval_node *left,
                                   struct interval_node *right)
 {

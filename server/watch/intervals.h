@@ -19,8 +19,12 @@
 /* The first member of the caller's struct. Borrowed while it is in the set. */
 struct interval_node {
     struct slice from, to; /* [from, to); to.data == NULL: no end */
-    /* Private to the set. */
+    /*
+     * This field and the following ones are private to the set. end is the
+     * greatest `to` in the subtree.
+     */
     struct slice end;
+    /* The treap priority: no child has a higher one. */
     uint64_t priority;
     struct interval_node *left, *right;
 };

@@ -23,7 +23,7 @@ static void put_entry(struct applier *a, raft_term term, const uint8_t *data,
         .size = size,
         .data = size > 0 ? data : NULL,
     };
-    struct applied out;
+    struct apply_result out;
     struct arena arena;
 
     arena_init(&arena);

@@ -353,7 +353,7 @@ static void run_until_quiet(size_t n_iterations, size_t n_readers)
 }
 
 static void on_put(struct node_proposal *p, enum status st,
-                   const struct applied *result)
+                   const struct apply_result *result)
 {
     (void)result;
     ck_assert_int_eq(st, ST_OK);

@@ -567,7 +567,7 @@ const char *ctl_nearest(const char *word, const char *const *words, size_t n)
     size_t best = strlen(word) > 3 ? 3 : strlen(word);
 
     for (size_t i = 0; i < n; i++) {
-        size_t d = distance_between(word, words[i]);
+        size_t d = edit_distance(word, words[i]);
 
         if (d < best) {
             best = d;

@@ -14,6 +14,10 @@
  * digest of an older entry is not compared. */
 #define KEPT 16384
 
+/*
+ * The state digests (hashes) of this member after its most recent entries, for
+ * comparison with those of other members.
+ */
 struct digests {
     uint64_t kept[KEPT];    /* by index modulo KEPT */
     raft_index first, last; /* the indexes in kept; both 0 if it is empty */

@@ -19,7 +19,7 @@ enum node_shortage node_learner_shortage(const struct node *n, raft_id id)
     if (node_is_voter(n, id)) {
         return NODE_LACKS_NOTHING;
     }
-    if (node_exceeds_lower_quota(n, id)) {
+    if (node_learner_exceeds_quota(n, id)) {
         return NODE_LACKS_MEMORY;
     }
     return node_reports_full(n, id) && node_majority_has_space(n)

@@ -53,7 +53,7 @@ static struct memory_quota lowest_quota(const struct node *n)
     return lowest;
 }
 
-bool node_exceeds_lower_quota(const struct node *n, raft_id id)
+bool node_learner_exceeds_quota(const struct node *n, raft_id id)
 {
     uint64_t quota = quota_of(n, id), lowest = lowest_quota(n).bytes;
 
@@ -80,7 +80,7 @@ struct node_memory node_memory(const struct node *n)
     };
 }
 
-const char *node_memory_problem(const struct node *n, struct arena *arena)
+const char *node_memory_full_message(const struct node *n, struct arena *arena)
 {
     struct node_memory m = node_memory(n);
 
@@ -98,13 +98,14 @@ const char *node_memory_problem(const struct node *n, struct arena *arena)
         m.quota_bytes);
 }
 
+/* Logs that the memory quota was reached, or that usage is below it again. */
 static void log_change(const struct node *n)
 {
     struct arena arena;
     const char *problem;
 
     arena_init(&arena);
-    problem = node_memory_problem(n, &arena);
+    problem = node_memory_full_message(n, &arena);
     if (problem != NULL) {
         log_line(LOG_ERROR, "new puts, leases and locks are refused: %s",
                  problem);

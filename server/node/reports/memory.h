@@ -24,13 +24,15 @@ struct node_memory {
 struct node_memory node_memory(const struct node *n);
 /* If the memory is full, returns a message, allocated in the arena, with the
  * numbers and the remedy. Otherwise returns NULL. */
-const char *node_memory_problem(const struct node *n, struct arena *arena);
+const char *node_memory_full_message(const struct node *n, struct arena *arena);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
-/* Returns true if the data has reached the quota of the given member, and that
- * quota is lower than the quotas of all voters. */
-bool node_exceeds_lower_quota(const struct node *n, raft_id id);
+/*
+ * Returns true if the data has reached the quota of the given member, and that
+ * quota is lower than the quotas of all voters, as only a learner's can be.
+ */
+bool node_learner_exceeds_quota(const struct node *n, raft_id id);
 void node_memory_tick(struct node *n);
 
 #endif

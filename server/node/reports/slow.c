@@ -9,6 +9,7 @@
 #include "server/node/internal.h"
 
 struct node_slow {
+    /* The state of the warnings about slow applies and late heartbeats. */
     struct slowlog applies, heartbeats;
     bool sends_heartbeats; /* this member leads, and has sent a heartbeat */
     uint64_t heartbeat_sent_ms; /* the time of the last heartbeat */

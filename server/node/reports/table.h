@@ -7,6 +7,7 @@
 
 #include "server/node/base.h"
 
+/* The interval of the status reports that a member sends to the others. */
 #define REPORT_INTERVAL_MS 1000
 
 /* A row of the table. A pointer to it is valid until the next report arrives,

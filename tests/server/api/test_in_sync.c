@@ -219,7 +219,8 @@ TEST(health_watch_reports_a_lag)
     pass_ms(STALE_MS);
     one_node_until(c.n_messages == 2);
     ck_assert_int_eq(c.health->status, STATUS(NOT_SERVING));
-    ck_assert_ptr_nonnull(stats_waits_for(one_node.service, &one_node.arena));
+    ck_assert_ptr_nonnull(
+        stats_catch_up_message(one_node.service, &one_node.arena));
     rpc_call_cancel(c.call);
 }
 

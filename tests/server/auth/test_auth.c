@@ -516,8 +516,8 @@ TEST(records_restore_the_same_state)
     ck_assert_uint_eq(auth_revision(a), auth_revision(was));
     ck_assert(slice_equal(auth_token_key(a), slice_of("key")));
     ck_assert_str_eq(auth_find_user(a, "u")->password, "secret hash");
-    ck_assert_uint_eq(auth_find_user(a, "u")->since,
-                      auth_find_user(was, "u")->since);
+    ck_assert_uint_eq(auth_find_user(a, "u")->valid_from,
+                      auth_find_user(was, "u")->valid_from);
     OK(check("u", "b", "d", AUTH_READ));
     FAILS(check("u", "b", "e", AUTH_READ), ST_PERMISSION_DENIED);
     OK(auth_check_root(a, user(AUTH_ROOT)));

@@ -178,7 +178,7 @@ static bool fetch(void *context, int64_t mod_revision, int64_t sub,
 
 static enum status range_any(const range_request *rq, range_response *rs)
 {
-    return kv_range(kv, rq, &arena, rs, &(size_t){0}, KV_QUICK_WORK)
+    return kv_range(kv, rq, &arena, rs, &(size_t){0}, KV_INLINE_WORK_MAX)
                ? ST_OK
                : scan_all(kv, rq, fetch, NULL, &arena, rs);
 }

@@ -227,7 +227,7 @@ static bool is_quick(const Etcdserverpb__RangeRequest *rq)
 {
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
 
-    return kv_range(kv, rq, &arena, &rs, &(size_t){0}, KV_QUICK_WORK);
+    return kv_range(kv, rq, &arena, &rs, &(size_t){0}, KV_INLINE_WORK_MAX);
 }
 
 static void check_equal(struct buffer *got, const struct buffer *expected)

@@ -286,7 +286,7 @@ static void check_refused(txn *t, enum status wanted)
 
 static enum status check(const txn *t)
 {
-    struct txn_excess excess;
+    struct txn_limit_error excess;
 
     return txn_check(t, TXN_OPS_MAX, &excess);
 }
@@ -312,7 +312,7 @@ static txn *wide(size_t n)
 
 TEST(TXN1_width_and_depth_share_one_limit)
 {
-    struct txn_excess excess;
+    struct txn_limit_error excess;
     txn *t = wide(TXN_OPS_MAX);
 
     ck_assert_int_eq(check(t), ST_OK);

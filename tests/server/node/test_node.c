@@ -111,7 +111,7 @@ struct chain {
 /* This callback proposes the next write while the node is applying entries.
  * That write must wait for its turn. */
 static void chain_done(struct node_proposal *p, enum status st,
-                       const struct applied *result)
+                       const struct apply_result *result)
 {
     struct chain *c = (struct chain *)p;
 

@@ -179,7 +179,7 @@ TEST(D6_snapshot_replaces_the_changes_that_waited_for_the_log)
     struct applier *loaded = applier_new();
     raft_index before = slow->persisted;
     struct raft_snapshot s;
-    struct applied result;
+    struct apply_result result;
 
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
     node_flush_state(slow->node);

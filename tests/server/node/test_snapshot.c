@@ -14,7 +14,7 @@ static struct applier *state_of(const struct three_nodes *w, raft_id at)
     struct raft *r = node_raft(w->members[at - 1].node);
     struct applier *a = applier_new();
     struct arena arena;
-    struct applied out;
+    struct apply_result out;
 
     arena_init(&arena);
     for (raft_index i = 1; i <= raft_last_applied(r); i++) {

@@ -1120,7 +1120,7 @@ TEST(revision_of_the_clock_has_14_digits_in_2088)
  */
 TEST(interrupted_restore_is_refused_until_it_is_retried)
 {
-    struct restored r = {0};
+    struct restored_cluster r = {0};
 
     make_backup();
     restore();
@@ -1130,9 +1130,9 @@ TEST(interrupted_restore_is_refused_until_it_is_retried)
     ck_assert_ptr_nonnull(strstr(dir.error, "restoring.db"));
     datadir_release(&dir);
     restore();
-    ck_assert_pstr_eq(restored_read(&r, suite_directory()), NULL);
+    ck_assert_pstr_eq(restored_cluster_read(&r, suite_directory()), NULL);
     ck_assert_uint_eq(r.member_id, 9);
-    restored_release(&r);
+    restored_cluster_release(&r);
 }
 
 /*

@@ -28,7 +28,7 @@ static int catch_up(struct applier *a, const struct raft_store_content *log,
                     const struct applier *with)
 {
     uint64_t kinds = 0;
-    struct applied result;
+    struct apply_result result;
     struct arena arena;
 
     ck_assert_uint_eq(log->first_prev_index, 0);

@@ -301,7 +301,7 @@ static void write_state(raft_id id, size_t applied, bool has_crashed)
     const char *path = TEXT("%d/state.db", (int)id);
     struct applier *a = applier_new();
     struct statedb *db;
-    struct applied out;
+    struct apply_result out;
     struct changeset *c;
 
     files_remove_unsynced(path);
@@ -515,7 +515,7 @@ static size_t reported(const char *text)
 static struct applier *model_at(size_t index)
 {
     struct applier *a = applier_new();
-    struct applied out;
+    struct apply_result out;
 
     ck_assert_uint_le(index, n_entries);
     for (size_t i = 0; i < index; i++) {

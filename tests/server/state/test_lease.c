@@ -373,7 +373,7 @@ TEST(I3_keepalive_of_a_recorded_lease_waits_for_the_log)
  */
 TEST(I2_elections_do_not_make_a_lease_immortal)
 {
-    uint64_t now_ms = 1000, previous_ms = HOUR_MS;
+    uint64_t now_ms = 1000, previous_leader_ms = HOUR_MS;
     int64_t id;
     int terms = 0;
 
@@ -381,7 +381,7 @@ TEST(I2_elections_do_not_make_a_lease_immortal)
     do {
         uint64_t end_ms = now_ms + 6000;
 
-        leases_start_clock(ls, now_ms, 1000, previous_ms);
+        leases_start_clock(ls, now_ms, 1000, previous_leader_ms);
         for (; now_ms < end_ms && lease_exists(ls, 1); now_ms += 50) {
             if (expired(now_ms, &id) > 0) {
                 ck_assert_int_eq(lease_revoke(ls, 1), ST_OK);
@@ -390,7 +390,7 @@ TEST(I2_elections_do_not_make_a_lease_immortal)
             }
         }
         leases_stop_clock(ls);
-        previous_ms = 6000;
+        previous_leader_ms = 6000;
         terms++;
     } while (lease_exists(ls, 1) && terms < 100);
     ck_assert_int_ge(terms, 10);

@@ -100,7 +100,7 @@ static void compare_read_only_txn(void)
     const struct txn t = {.kv = state_machine_kv(&slow),
                           .arena = &quick.arena,
                           .compared_max = 1,
-                          .is_awaited = true};
+                          .needs_response = true};
     Etcdserverpb__RangeResponse rs;
     struct txn_result result;
 

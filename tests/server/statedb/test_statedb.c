@@ -221,7 +221,7 @@ static void same_users(const struct auth *x, const struct auth *y)
 
         ck_assert_ptr_nonnull(other);
         ck_assert_str_eq(users[i].password, other->password);
-        ck_assert_uint_eq(users[i].since, other->since);
+        ck_assert_uint_eq(users[i].valid_from, other->valid_from);
         ck_assert_uint_eq(users[i].may_write.n, other->may_write.n);
     }
 }

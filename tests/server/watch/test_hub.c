@@ -677,7 +677,7 @@ static void install(struct three_nodes *w, raft_id from, raft_id to)
     struct raft *r = node_raft(w->members[from - 1].node);
     struct applier *loaded = applier_new();
     struct arena arena;
-    struct applied out;
+    struct apply_result out;
     struct raft_snapshot s;
 
     arena_init(&arena);

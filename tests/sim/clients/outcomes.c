@@ -28,7 +28,7 @@ void outcomes_add_metadata(const struct op *op, uint64_t cluster_id,
 }
 
 void outcomes_record(struct cluster *c, uint64_t attempt,
-                     const struct applied *result)
+                     const struct apply_result *result)
 {
     const struct attempt *a = &c->attempts[attempt];
     struct op *op = &c->ops[a->op];

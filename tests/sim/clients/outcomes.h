@@ -21,7 +21,7 @@ void outcomes_add_metadata(const struct op *op, uint64_t cluster_id,
  * entry that was reported as not applied must not succeed.
  */
 void outcomes_record(struct cluster *c, uint64_t attempt,
-                     const struct applied *result);
+                     const struct apply_result *result);
 /* The call of this attempt has failed with that outcome, which must be true. */
 void outcomes_check(struct process *p, uint64_t attempt,
                     enum rpc_outcome outcome);

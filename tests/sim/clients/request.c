@@ -88,7 +88,7 @@ static uint64_t value_of(const Mvccpb__KeyValue *kv)
 }
 
 static void check_outcome(const struct request *rq, enum status st,
-                          const struct applied *r)
+                          const struct apply_result *r)
 {
     struct process *p = rq->process;
     struct cluster *c = p->cluster;
@@ -124,7 +124,7 @@ static void check_outcome(const struct request *rq, enum status st,
  * value from the model.
  */
 static uint64_t previous_value(const struct request *rq,
-                               const struct applied *r,
+                               const struct apply_result *r,
                                const Mvccpb__KeyValue *pair)
 {
     const struct model_pair *m;
@@ -137,7 +137,7 @@ static uint64_t previous_value(const struct request *rq,
     return m != NULL ? m->value : 0;
 }
 
-static void take_outcome(const struct request *rq, const struct applied *r,
+static void take_outcome(const struct request *rq, const struct apply_result *r,
                          struct op_answer *a)
 {
     const struct op *op = op_of(rq);
@@ -167,7 +167,7 @@ static void take_outcome(const struct request *rq, const struct applied *r,
 }
 
 static struct op_answer answer_of(const struct request *rq, enum status st,
-                                  const struct applied *result)
+                                  const struct apply_result *result)
 {
     struct op_answer a = {.status = st};
 
@@ -186,7 +186,7 @@ static struct op_answer answer_of(const struct request *rq, enum status st,
 /* ---- writes -------------------------------------------------------------- */
 
 static void write_done(struct node_proposal *proposal, enum status st,
-                       const struct applied *result)
+                       const struct apply_result *result)
 {
     struct request *rq = (struct request *)proposal;
 

@@ -277,7 +277,7 @@ static bool save(struct state *s, raft_index index)
         struct raft_entry e = {.index = applier_index(s->applier) + 1,
                                .term = 1,
                                .type = RAFT_ENTRY_NOOP};
-        struct applied result;
+        struct apply_result result;
 
         applier_apply(s->applier, &e, &arena, &result);
     }

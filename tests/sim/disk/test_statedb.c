@@ -50,7 +50,7 @@ static raft_index end(struct life *l, struct disk *d, bool power_failure)
 static enum statedb_status write_entry(struct life *l, struct raft_entry e)
 {
     struct changeset *c;
-    struct applied result;
+    struct apply_result result;
     struct arena arena;
     enum statedb_status st;
 

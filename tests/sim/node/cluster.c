@@ -170,7 +170,7 @@ void cluster_answer(struct cluster *c, struct process *p, uint64_t attempt,
 /* Returns the operation that the entry belongs to, or NULL. */
 static const struct op *record_effect(struct cluster *c,
                                       const struct model_outcome *m,
-                                      const struct applied *result)
+                                      const struct apply_result *result)
 {
     const struct request_key *key =
         c->request_keys_capacity == 0 ? NULL
@@ -230,7 +230,7 @@ static uint64_t reference_content(struct cluster *c)
 
 /* Check that the production applier and the model agree on every entry. */
 static void compare(struct cluster *c, const struct raft_entry *e,
-                    const struct model_outcome *m, const struct applied *r)
+                    const struct model_outcome *m, const struct apply_result *r)
 {
     const char *what = m->status != r->status ? "status"
                        : m->revision != r->revision && !r->is_replay
@@ -270,7 +270,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
 {
     const struct model_outcome *m;
     const struct op *op = NULL;
-    struct applied result;
+    struct apply_result result;
 
     if (e == NULL) {
         oracle_fail(&c->oracle, "entry %" PRIu64 " is committed and gone",

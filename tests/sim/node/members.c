@@ -478,7 +478,7 @@ static void on_call_done(struct client_call *a, enum grpc_code code,
 }
 
 static void changed(struct node_proposal *p, enum status st,
-                    const struct applied *result)
+                    const struct apply_result *result)
 {
     struct change_request *o =
         (struct change_request *)((char *)p -

@@ -251,7 +251,7 @@ static void log_append(void *context, const struct raft_ready *rd)
 
 /* After a rollback, the real cluster may have two histories. */
 static void applied(void *context, const struct raft_entry *e,
-                    const struct applied *result)
+                    const struct apply_result *result)
 {
     struct machine *m = machine_of(context);
     struct scenario *s = m->scenario;

@@ -276,7 +276,7 @@ static struct request *request_of(struct locks_validator *v, const command *c)
 
 /* The revision in a result stands for the outcome of its request. */
 static void validate_session(struct locks_validator *v, const command *c,
-                             const struct applied *result)
+                             const struct apply_result *result)
 {
     if (result->is_replay) {
         STEP(v, replay(&v->spec, request_of(v, c), result->revision));
@@ -382,7 +382,7 @@ static void validate_skip(struct locks_validator *v, const struct raft_entry *e,
 /* Take the actions of a command that has succeeded. is_write: it has made a new
  * revision. */
 static void validate_change(struct locks_validator *v, const command *c,
-                            const struct applied *result, bool is_write)
+                            const struct apply_result *result, bool is_write)
 {
     if (c->fence != NULL) {
         validate_fence(v, c->fence, is_write);
@@ -422,7 +422,8 @@ static void validate_change(struct locks_validator *v, const command *c,
 /* A command that has failed, or is replayed, must change nothing. */
 static void validate_command(struct locks_validator *v,
                              const struct raft_entry *e,
-                             const struct applied *result, int64_t revision)
+                             const struct apply_result *result,
+                             int64_t revision)
 {
     const command *c = pawl__command__v1__command__unpack(&v->arena.allocator,
                                                           e->size, e->data);
@@ -495,7 +496,7 @@ void validate_locks_free(struct locks_validator *v)
 
 void validate_locks_applied(struct locks_validator *v, struct applier *a,
                             const struct raft_entry *e,
-                            const struct applied *result)
+                            const struct apply_result *result)
 {
     if (e->index <= v->index || v->config.oracle->failed) {
         return;

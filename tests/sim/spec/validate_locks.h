@@ -37,7 +37,7 @@ void validate_locks_free(struct locks_validator *v);
  * cluster has applied before is ignored. */
 void validate_locks_applied(struct locks_validator *v, struct applier *a,
                             const struct raft_entry *e,
-                            const struct applied *result);
+                            const struct apply_result *result);
 /* A client has received a grant of the lock `name`. */
 void validate_locks_granted(struct locks_validator *v, const char *name,
                             int64_t token);
