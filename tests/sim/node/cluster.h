@@ -4,10 +4,10 @@
  * same run.
  *
  * Each machine has a slot, which is its fixed index in the cluster's arrays. A
- * member id is not fixed: a wiped machine gets a new one. A production applier
- * applies every committed entry once (reference, digests), and so does a model
- * of the expected behaviour (model.h). Each response is compared with the
- * model, and at the end the checker examines the history of each key
+ * member id is not fixed: a wiped machine can get a new one. A production
+ * applier applies every committed entry once (reference, digests), and so does
+ * a model of the expected behaviour (model.h). Each response is compared with
+ * the model, and at the end the checker examines the history of each key
  * (checker.h).
  */
 #ifndef TESTS_SIM_CLUSTER_H
