@@ -35,7 +35,7 @@ restore.file=a.db,backup.claim=b            is only for
 END
 
 render
-check "a plain render asks for no cluster" objects Job 'map(.metadata.name) == ["pawl-scale"]'
+check "rendered manifests ask for no cluster" objects Job 'map(.metadata.name) == ["pawl-scale"]'
 check "it has no claim that a tool could prune" objects PersistentVolumeClaim '. == []'
 
 render --set 'tls.issuerRef.name=ca,users.app.read={/a}'

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_gitops.sh - only plain renders are applied, with the hook that Argo CD runs before them.
+# test_gitops.sh - only rendered manifests are applied, with the hook that Argo CD runs before them.
 # At the end, a backup is restored without a release of Helm.
 . tests/kubernetes/chart/release.bash
 
