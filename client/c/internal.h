@@ -14,8 +14,11 @@
 
 #define RESOURCES_ERROR "the process has no descriptors or threads left"
 
-/* Returns a handle for another thread, with the same endpoints, options, token
- * and struct common; or NULL if the process has no descriptors left. */
+/*
+ * Returns a handle for another thread, or NULL if the process has no
+ * descriptors left. The clone has the same endpoints, options and auth token as
+ * p, and shares its struct shared_state (call/handle.h).
+ */
 struct pawl *pawl_clone(const struct pawl *p);
 void pawl_close_clone(struct pawl *p);
 
@@ -24,25 +27,31 @@ void options_copy(void *to, size_t size, const void *from);
 
 /* ---- kv.c, for txn.c and watch.c ---------------------------------------- */
 
-/* These build the messages of requests, which borrow the bytes of the
- * arguments. */
-Etcdserverpb__RangeRequest get_message(const struct range *range,
-                                       const struct pawl_get_options *o);
-Etcdserverpb__PutRequest put_message(struct pawl_bytes key,
-                                     struct pawl_bytes value,
-                                     const struct pawl_put_options *o);
-Etcdserverpb__DeleteRangeRequest
-delete_message(const struct range *range, const struct pawl_delete_options *o);
 /*
- * These convert a response. They allocate it inside result, or as a new result
- * if that is NULL.
+ * These functions build request messages. A message points to the bytes of the
+ * arguments, so these must outlive it.
  */
-struct pawl_get_result *get_result(void *result,
-                                   const Etcdserverpb__RangeResponse *from);
-struct pawl_put_result *put_result(void *result,
-                                   const Etcdserverpb__PutResponse *from);
+Etcdserverpb__RangeRequest build_get_request(const struct range *range,
+                                             const struct pawl_get_options *o);
+Etcdserverpb__PutRequest build_put_request(struct pawl_bytes key,
+                                           struct pawl_bytes value,
+                                           const struct pawl_put_options *o);
+Etcdserverpb__DeleteRangeRequest
+build_delete_request(const struct range *range,
+                     const struct pawl_delete_options *o);
+/*
+ * These functions convert a response message to a struct of pawl.h. If result
+ * is NULL, they return a new result, which the caller frees with pawl_free().
+ * Otherwise result is an existing result, such as that of a transaction; the
+ * struct is then allocated in its arena, and is freed with it.
+ */
+struct pawl_get_result *
+convert_get_response(void *result, const Etcdserverpb__RangeResponse *from);
+struct pawl_put_result *
+convert_put_response(void *result, const Etcdserverpb__PutResponse *from);
 struct pawl_delete_result *
-delete_result(void *result, const Etcdserverpb__DeleteRangeResponse *from);
+convert_delete_response(void *result,
+                        const Etcdserverpb__DeleteRangeResponse *from);
 /*
  * Like call_run_into(), for a write or a transaction. The request is fenced if
  * fence is not NULL, and gets a sequence number unless it is idempotent.
@@ -54,14 +63,19 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
 
 /* ---- txn.c --------------------------------------------------------------- */
 
-/* The message borrows its lists from t. */
-Etcdserverpb__TxnRequest txn_message(const struct pawl_txn *t);
+/*
+ * Builds the request message, which points to the comparisons and operations in
+ * t.
+ */
+Etcdserverpb__TxnRequest build_txn_request(const struct pawl_txn *t);
 /* Converts a response to a struct pawl_txn_result. */
 void *txn_convert(const void *m);
-/* Adds the comparison that no key of the range has a mod_revision above
- * revision. */
-void txn_if_not_put_after(struct pawl_txn *t, const struct range *range,
-                          int64_t revision);
+/*
+ * Adds a comparison to t that is true if every key in the range has a
+ * mod_revision of at most revision. It detects later puts, but not deletes.
+ */
+void txn_add_range_compare(struct pawl_txn *t, const struct range *range,
+                           int64_t revision);
 
 /* ---- history.c ----------------------------------------------------------- */
 

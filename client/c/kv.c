@@ -10,8 +10,8 @@
 
 /* ---- get ----------------------------------------------------------------- */
 
-struct pawl_get_result *get_result(void *result,
-                                   const Etcdserverpb__RangeResponse *from)
+struct pawl_get_result *
+convert_get_response(void *result, const Etcdserverpb__RangeResponse *from)
 {
     struct pawl_get_result *to = result_part(&result, from, sizeof(*to));
 
@@ -24,11 +24,11 @@ struct pawl_get_result *get_result(void *result,
 
 static void *get_convert(const void *m)
 {
-    return get_result(NULL, m);
+    return convert_get_response(NULL, m);
 }
 
-Etcdserverpb__RangeRequest get_message(const struct range *range,
-                                       const struct pawl_get_options *o)
+Etcdserverpb__RangeRequest build_get_request(const struct range *range,
+                                             const struct pawl_get_options *o)
 {
     Etcdserverpb__RangeRequest m = ETCDSERVERPB__RANGE_REQUEST__INIT;
 
@@ -63,7 +63,7 @@ static void set_min_revision(const struct pawl *p,
                              const struct pawl_get_options *o,
                              struct min_revision *m, struct request *r)
 {
-    int64_t revision = o->monotonic ? p->common->revision : 0;
+    int64_t revision = o->monotonic ? p->shared->revision : 0;
 
     if (o->monotonic || o->min_revision != 0) {
         snprintf(m->text, sizeof(m->text), "%" PRId64,
@@ -95,7 +95,7 @@ enum pawl_status pawl_get(struct pawl *p, struct pawl_bytes key,
     if (!range_init(&range, key, o.end, o.prefix, o.from_key)) {
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }
-    m = get_message(&range, &o);
+    m = build_get_request(&range, &o);
     set_min_revision(p, &o, &metadata, &r);
     st = call_run_into(p, &r, result);
     free(range.own);
@@ -148,7 +148,7 @@ enum pawl_status pawl_get_stream(
     if (!range_init(&range, key, o.end, o.prefix, o.from_key)) {
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }
-    m = get_message(&range, &o);
+    m = build_get_request(&range, &o);
     s.request = (struct request){
         ETCD_REQUEST("KV/RangeStream", &m, range_stream),
         .retry = RETRY_IDEMPOTENT,
@@ -203,8 +203,8 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
 
 /* ---- put ----------------------------------------------------------------- */
 
-struct pawl_put_result *put_result(void *result,
-                                   const Etcdserverpb__PutResponse *from)
+struct pawl_put_result *
+convert_put_response(void *result, const Etcdserverpb__PutResponse *from)
 {
     struct pawl_put_result *to = result_part(&result, from, sizeof(*to));
 
@@ -214,12 +214,12 @@ struct pawl_put_result *put_result(void *result,
 
 static void *put_convert(const void *m)
 {
-    return put_result(NULL, m);
+    return convert_put_response(NULL, m);
 }
 
-Etcdserverpb__PutRequest put_message(struct pawl_bytes key,
-                                     struct pawl_bytes value,
-                                     const struct pawl_put_options *o)
+Etcdserverpb__PutRequest build_put_request(struct pawl_bytes key,
+                                           struct pawl_bytes value,
+                                           const struct pawl_put_options *o)
 {
     Etcdserverpb__PutRequest m = ETCDSERVERPB__PUT_REQUEST__INIT;
 
@@ -246,14 +246,15 @@ enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
     };
 
     options_copy(&o, sizeof(o), options);
-    m = put_message(key, value, &o);
+    m = build_put_request(key, value, &o);
     return write_run(p, &r, o.fence, "/pawl.v1.KV/Put", result);
 }
 
 /* ---- delete -------------------------------------------------------------- */
 
 struct pawl_delete_result *
-delete_result(void *result, const Etcdserverpb__DeleteRangeResponse *from)
+convert_delete_response(void *result,
+                        const Etcdserverpb__DeleteRangeResponse *from)
 {
     struct pawl_delete_result *to = result_part(&result, from, sizeof(*to));
 
@@ -265,11 +266,12 @@ delete_result(void *result, const Etcdserverpb__DeleteRangeResponse *from)
 
 static void *delete_convert(const void *m)
 {
-    return delete_result(NULL, m);
+    return convert_delete_response(NULL, m);
 }
 
 Etcdserverpb__DeleteRangeRequest
-delete_message(const struct range *range, const struct pawl_delete_options *o)
+build_delete_request(const struct range *range,
+                     const struct pawl_delete_options *o)
 {
     Etcdserverpb__DeleteRangeRequest m =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
@@ -299,7 +301,7 @@ enum pawl_status pawl_delete(struct pawl *p, struct pawl_bytes key,
     if (!range_init(&range, key, o.end, o.prefix, o.from_key)) {
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }
-    m = delete_message(&range, &o);
+    m = build_delete_request(&range, &o);
     st = write_run(p, &r, o.fence, "/pawl.v1.KV/DeleteRange", result);
     free(range.own);
     return st;

@@ -121,7 +121,7 @@ static bool load_tls(struct pawl *p, const struct pawl_options *o, char *error)
         return false;
     }
     arena_init(&arena);
-    p->common->tls = tls_new(
+    p->shared->tls = tls_new(
         &(struct tls_config){
             .check = o->tls_skip_verify ? TLS_CHECK_NONE : TLS_CHECK_CA,
             .ca_file = absolute(&arena, o->ca_file),
@@ -129,12 +129,12 @@ static bool load_tls(struct pawl *p, const struct pawl_options *o, char *error)
             .key_file = absolute(&arena, o->key_file),
         },
         &text);
-    if (p->common->tls == NULL) {
+    if (p->shared->tls == NULL) {
         snprintf(error, PAWL_ERROR_BYTES, "%s", text);
     }
     arena_release(&arena);
     free(text);
-    return p->common->tls != NULL;
+    return p->shared->tls != NULL;
 }
 
 /*
@@ -278,12 +278,12 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
     p->connect_timeout_ms =
         o.connect_timeout_ms > 0 ? o.connect_timeout_ms : CONNECT_TIMEOUT_MS;
     pawl_set_call_timeout(p, o.call_timeout_ms);
-    p->common = mem_alloc(1, sizeof(*p->common));
-    p->common->n_handles = 1;
-    p->common->listeners = listeners_new();
+    p->shared = mem_alloc(1, sizeof(*p->shared));
+    p->shared->n_handles = 1;
+    p->shared->listeners = listeners_new();
     if (o.user != NULL) {
-        p->common->user = mem_strdup(o.user);
-        p->common->password = mem_strdup(o.password != NULL ? o.password : "");
+        p->shared->user = mem_strdup(o.user);
+        p->shared->password = mem_strdup(o.password != NULL ? o.password : "");
     }
     if (!load_tls(p, &o, error)) {
         pawl_close(p);
@@ -306,8 +306,8 @@ struct pawl *pawl_clone(const struct pawl *p)
     if (clone == NULL) {
         return NULL;
     }
-    clone->common = p->common;
-    clone->common->n_handles++;
+    clone->shared = p->shared;
+    clone->shared->n_handles++;
     clone->connect_timeout_ms = p->connect_timeout_ms;
     clone->call_timeout_ms = p->call_timeout_ms;
     memcpy(clone->breakers, p->breakers, endpoints.n * sizeof(*p->breakers));
@@ -336,12 +336,12 @@ void pawl_close_clone(struct pawl *p)
     rpc_loop_free(p->loop);
     event_base_free(p->base);
     endpoints_release(&p->endpoints);
-    if (--p->common->n_handles == 0) {
-        listeners_free(p->common->listeners);
-        tls_free(p->common->tls);
-        free(p->common->user);
-        mem_free_secret(p->common->password);
-        free(p->common);
+    if (--p->shared->n_handles == 0) {
+        listeners_free(p->shared->listeners);
+        tls_free(p->shared->tls);
+        free(p->shared->user);
+        mem_free_secret(p->shared->password);
+        free(p->shared);
     }
     free(p->connections);
     free(p->liveness);
@@ -364,7 +364,7 @@ void pawl_close(struct pawl *p)
 enum pawl_status pawl_on_connection(struct pawl *p, pawl_listener *listener,
                                     void *context)
 {
-    if (!listener_attach(p->common->listeners, &p->common->reachable, listener,
+    if (!listener_attach(p->shared->listeners, &p->shared->reachable, listener,
                          context)) {
         return pawl_fail(p, PAWL_LIMIT, RESOURCES_ERROR);
     }

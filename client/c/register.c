@@ -62,7 +62,7 @@ static bool is_active(const struct pawl_registration *r)
 
 static struct listeners *listeners_of(const struct pawl_registration *r)
 {
-    return r->job.engine->p->common->listeners;
+    return r->job.engine->p->shared->listeners;
 }
 
 /* kv is NULL if the key does not exist at that revision. */
@@ -213,7 +213,7 @@ static void put_key(struct pawl_registration *r)
     pawl_txn_get(r->txn, r->key, NULL);
     pawl_txn_else(r->txn);
     pawl_txn_get(r->txn, r->key, NULL);
-    r->message = txn_message(r->txn);
+    r->message = build_txn_request(r->txn);
     r->is_outdated = false;
     job_call(&r->job,
              &(struct request){ETCD_REQUEST("KV/Txn", &r->message, txn),

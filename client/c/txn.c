@@ -98,8 +98,8 @@ void pawl_txn_if_value(struct pawl_txn *t, struct pawl_bytes key,
     c->value = keep(t, bytes_to(value));
 }
 
-void txn_if_not_put_after(struct pawl_txn *t, const struct range *range,
-                          int64_t revision)
+void txn_add_range_compare(struct pawl_txn *t, const struct range *range,
+                           int64_t revision)
 {
     pawl_txn_if(t, PAWL_KEY_MOD_REVISION, range->key, PAWL_LESS, revision + 1);
     t->compares[t->n_compares - 1]->range_end = keep(t, bytes_to(range->end));
@@ -148,7 +148,7 @@ void pawl_txn_get(struct pawl_txn *t, struct pawl_bytes key,
 
     options_copy(&o, sizeof(o), options);
     if (keep_range(t, &range, key, o.end, o.prefix, o.from_key)) {
-        m = get_message(&range, &o);
+        m = build_get_request(&range, &o);
         add_op(t, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_RANGE,
                arena_copy(&t->arena, &m, sizeof(m)));
     }
@@ -167,7 +167,7 @@ void pawl_txn_put(struct pawl_txn *t, struct pawl_bytes key,
         t->error = FENCE_ERROR;
         return;
     }
-    m = put_message(key, value, &o);
+    m = build_put_request(key, value, &o);
     m.key = keep(t, m.key);
     m.value = keep(t, m.value);
     add_op(t, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT,
@@ -186,13 +186,13 @@ void pawl_txn_delete(struct pawl_txn *t, struct pawl_bytes key,
     if (o.fence != NULL) {
         t->error = FENCE_ERROR;
     } else if (keep_range(t, &range, key, o.end, o.prefix, o.from_key)) {
-        m = delete_message(&range, &o);
+        m = build_delete_request(&range, &o);
         add_op(t, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE,
                arena_copy(&t->arena, &m, sizeof(m)));
     }
 }
 
-Etcdserverpb__TxnRequest txn_message(const struct pawl_txn *t)
+Etcdserverpb__TxnRequest build_txn_request(const struct pawl_txn *t)
 {
     Etcdserverpb__TxnRequest m = ETCDSERVERPB__TXN_REQUEST__INIT;
 
@@ -207,7 +207,7 @@ Etcdserverpb__TxnRequest txn_message(const struct pawl_txn *t)
 
 void pawl_txn_nest(struct pawl_txn *t, const struct pawl_txn *nested)
 {
-    Etcdserverpb__TxnRequest m = txn_message(nested), *copy;
+    Etcdserverpb__TxnRequest m = build_txn_request(nested), *copy;
     size_t size = protobuf_c_message_get_packed_size(&m.base);
     uint8_t *packed = mem_alloc(size + 1, 1);
 
@@ -242,14 +242,14 @@ static struct pawl_txn_result *txn_result(void *result,
 
         switch (op->response_case) {
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_RANGE:
-            responses[i].get = get_result(result, op->response_range);
+            responses[i].get = convert_get_response(result, op->response_range);
             break;
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_PUT:
-            responses[i].put = put_result(result, op->response_put);
+            responses[i].put = convert_put_response(result, op->response_put);
             break;
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_DELETE_RANGE:
             responses[i].deleted =
-                delete_result(result, op->response_delete_range);
+                convert_delete_response(result, op->response_delete_range);
             break;
         case ETCDSERVERPB__RESPONSE_OP__RESPONSE_RESPONSE_TXN:
             responses[i].nested = txn_result(result, op->response_txn);
@@ -270,7 +270,7 @@ enum pawl_status pawl_txn_commit(struct pawl *p, const struct pawl_txn *t,
                                  const struct pawl_fence *fence,
                                  struct pawl_txn_result **result)
 {
-    Etcdserverpb__TxnRequest m = txn_message(t);
+    Etcdserverpb__TxnRequest m = build_txn_request(t);
     struct request r = {
         ETCD_REQUEST("KV/Txn", &m, txn),
         .retry = t->writes ? RETRY_IF_NOT_APPLIED : RETRY_IDEMPOTENT,

@@ -155,7 +155,7 @@ result_from(const Etcdserverpb__WatchResponse *from)
  */
 static void end_as_denied(struct pawl_watch *w, const char *reason)
 {
-    const char *user = w->job.engine->p->common->user;
+    const char *user = w->job.engine->p->shared->user;
     struct arena arena;
 
     arena_init(&arena);
@@ -179,7 +179,7 @@ static void take_cancel(struct pawl_watch *w,
     char text[PAWL_ERROR_BYTES];
 
     if (cause == CAUSE_TOKEN) {
-        bool is_transient = w->has_begun && p->common->has_logged_in;
+        bool is_transient = w->has_begun && p->shared->has_logged_in;
 
         if (!login_again(p, w->n_tokens, &w->token_refusals) && !is_transient) {
             end(w, PAWL_DENIED, m->cancel_reason);
@@ -394,7 +394,7 @@ static void ask_for_progress(struct pawl_watch *w)
 
 static void read_keys(struct pawl_watch *w)
 {
-    w->read = get_message(&w->range, &(struct pawl_get_options){0});
+    w->read = build_get_request(&w->range, &(struct pawl_get_options){0});
     job_call(&w->job,
              &(struct request){ETCD_REQUEST("KV/Range", &w->read, range),
                                .retries_refusals = true, .is_bulk = true,
@@ -534,7 +534,7 @@ enum pawl_status pawl_watch_next(struct pawl_watch *w, int64_t wait_ms,
 
 void pawl_watch_request_progress(struct pawl_watch *w)
 {
-    int64_t known = w->job.engine->p->common->revision;
+    int64_t known = w->job.engine->p->shared->revision;
 
     job_lock(&w->job);
     w->wanted_revision = MAX(MAX(known, w->options.revision), 1);

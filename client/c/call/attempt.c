@@ -104,7 +104,7 @@ static void record_response(struct attempt *a)
     liveness_end(a, is_first);
     a->has_response = true;
     if (request_needs_pawl(r)) {
-        a->p->common->is_pawl = true;
+        a->p->shared->is_pawl = true;
     }
     if (r->is_stream || r->may_block) {
         pawl_record_served(a->p);
@@ -126,7 +126,7 @@ static void on_message(struct rpc_call *rpc, const ProtobufCMessage *m)
     record_response(a);
     if (r->session != NULL &&
         rpc_call_metadata(rpc, "pawl-session", &session)) {
-        a->p->common->is_pawl = true;
+        a->p->shared->is_pawl = true;
         r->session->size = 0;
         buffer_append(r->session, session.data, session.size);
     }

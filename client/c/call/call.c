@@ -152,9 +152,9 @@ static void set_metadata(struct call *c, enum step step, struct attempt *a)
     if (text_is_set(c->p->token)) {
         md[n++] = (struct rpc_metadata){"token", slice_of_text(c->p->token)};
     }
-    if (c->p->common->cluster_id != 0) {
+    if (c->p->shared->cluster_id != 0) {
         snprintf(c->cluster_id, sizeof(c->cluster_id), "%" PRIx64,
-                 c->p->common->cluster_id);
+                 c->p->shared->cluster_id);
         md[n++] = (struct rpc_metadata){"pawl-cluster-id",
                                         slice_of_text(c->cluster_id)};
     }
@@ -273,10 +273,10 @@ static struct retry_decision classify_attempt(struct call *c, enum step step,
 static bool is_transient(const struct call *c, const struct attempt *a,
                          const struct retry_decision *v)
 {
-    const struct common *common = c->p->common;
+    const struct shared_state *shared = c->p->shared;
     const struct outcome *o = &a->outcome;
     bool has_name = o->retry != RPC_RETRY_NONE || outcome_error(o) != ST_OK;
-    bool may_be_etcd = v->status == PAWL_UNSUPPORTED && !common->is_pawl &&
+    bool may_be_etcd = v->status == PAWL_UNSUPPORTED && !shared->is_pawl &&
                        request_needs_pawl(a->request);
     bool is_about_login = v->cause == CAUSE_TOKEN ||
                           (c->step == STEP_LOGIN && v->status == PAWL_DENIED);
@@ -286,9 +286,9 @@ static bool is_transient(const struct call *c, const struct attempt *a,
         return true;
     }
     if (has_name) {
-        return is_about_login && (common->has_logged_in || a->has_response);
+        return is_about_login && (shared->has_logged_in || a->has_response);
     }
-    return common->cluster_id != 0 && !may_be_etcd &&
+    return shared->cluster_id != 0 && !may_be_etcd &&
            !text_begins_with(o->text, TOO_LARGE_TEXT);
 }
 

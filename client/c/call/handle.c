@@ -51,7 +51,7 @@ uint64_t pawl_scaled_ms(const struct pawl *p, uint64_t ms)
 
 bool pawl_record_header(struct pawl *p, struct pawl_header h)
 {
-    struct common *c = p->common;
+    struct shared_state *c = p->shared;
     int64_t known = c->revision;
     uint64_t no_id = 0;
 
@@ -71,7 +71,7 @@ bool pawl_record_header(struct pawl *p, struct pawl_header h)
 
 void pawl_record_served(struct pawl *p)
 {
-    struct common *c = p->common;
+    struct shared_state *c = p->shared;
 
     c->served_ms = clock_ms();
     c->failing_ms = 0;
@@ -80,7 +80,7 @@ void pawl_record_served(struct pawl *p)
 
 void pawl_record_unserved(struct pawl *p, uint64_t start_ms)
 {
-    struct common *c = p->common;
+    struct shared_state *c = p->shared;
     uint64_t none = 0, since_ms;
     /* A call ends this long before its timeout: see retry_attempt_min_ms(). */
     uint64_t early_ms = retry_attempt_min_ms(true, p->call_timeout_ms);
@@ -111,7 +111,7 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk)
     const char *url = p->endpoints.addresses[endpoint];
     struct rpc_channel_config config = {
         .address = endpoint_address(url),
-        .tls = url_uses_tls(url) ? p->common->tls : NULL,
+        .tls = url_uses_tls(url) ? p->shared->tls : NULL,
         .connect_timeout_ms = p->connect_timeout_ms,
         .on_state = liveness_on_state,
         .context = &p->liveness[endpoint],
@@ -123,7 +123,7 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk)
         config.limits.has_large_window = true;
         config.limits.ping_interval_ms = PING_INTERVAL_MS;
         config.limits.ping_timeout_ms = pawl_scaled_ms(p, PING_TIMEOUT_MS);
-        ASSERT(!url_uses_tls(url) || p->common->tls != NULL);
+        ASSERT(!url_uses_tls(url) || p->shared->tls != NULL);
         c->channel = rpc_channel_new(p->loop, &config);
     }
     return c->channel;

@@ -35,7 +35,7 @@ struct session {
  * The state that an application's handle shares with the clone in its engine.
  * Thread-safe.
  */
-struct common {
+struct shared_state {
     _Atomic unsigned n_handles;
     struct tls *tls;             /* NULL: no endpoint uses TLS */
     char *user, *password;       /* NULL: none */
@@ -77,7 +77,7 @@ struct liveness {
 #define CONNECTIONS_PER_ENDPOINT 2
 
 struct pawl {
-    struct common *common;
+    struct shared_state *shared;
     struct engine *engine; /* NULL until it is needed */
     /*
      * Called when a call has failed over from an unresponsive endpoint; may be

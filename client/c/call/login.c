@@ -22,19 +22,19 @@ static bool take_token(void *context, const ProtobufCMessage *m)
 {
     struct pawl *p = context;
 
-    p->common->has_logged_in = true;
+    p->shared->has_logged_in = true;
     set_token(p, ((const Etcdserverpb__AuthenticateResponse *)m)->token);
     return true;
 }
 
 bool login_step(struct pawl *p, union step_message *m, struct request *r)
 {
-    if (p->common->user == NULL || p->token != NULL) {
+    if (p->shared->user == NULL || p->token != NULL) {
         return false;
     }
     etcdserverpb__authenticate_request__init(&m->login);
-    m->login.name = p->common->user;
-    m->login.password = p->common->password;
+    m->login.name = p->shared->user;
+    m->login.password = p->shared->password;
     *r = (struct request){
         ETCD_REQUEST("Auth/Authenticate", &m->login, authenticate),
         .retry = RETRY_IDEMPOTENT,
@@ -59,6 +59,6 @@ bool login_again(struct pawl *p, unsigned n_tokens, unsigned *refusals)
         return true; /* another call has logged in meanwhile */
     }
     set_token(p, NULL);
-    return p->common->user != NULL &&
+    return p->shared->user != NULL &&
            retry_may_replace(refusals, clock_boot_ms() - p->login_ms);
 }

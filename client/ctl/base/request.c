@@ -172,10 +172,10 @@ enum pawl_status ctl_check_health(struct pawl *p)
 
 uint64_t ctl_cluster(const struct pawl *p)
 {
-    return p->common->cluster_id;
+    return p->shared->cluster_id;
 }
 
 void ctl_set_cluster(struct pawl *p, uint64_t cluster_id)
 {
-    p->common->cluster_id = cluster_id;
+    p->shared->cluster_id = cluster_id;
 }

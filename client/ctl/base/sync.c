@@ -305,7 +305,7 @@ static enum pawl_status commit(struct pawl *p, struct plan *plan, size_t n,
         }
     }
     if (checks_range) {
-        txn_if_not_put_after(t, &plan->range, plan->result.from);
+        txn_add_range_compare(t, &plan->range, plan->result.from);
     }
     st = pawl_txn_commit(p, t, plan->options.fence, &r);
     if (st == PAWL_OK) {

@@ -147,7 +147,7 @@ TEST(copy_of_a_handle_has_its_certificates_even_if_the_files_are_gone)
     ck_assert_msg(p != NULL, "%s", error);
     unlink(name);
     copy = pawl_clone(p);
-    ck_assert_ptr_eq(copy->common->tls, p->common->tls);
+    ck_assert_ptr_eq(copy->shared->tls, p->shared->tls);
     pawl_close_clone(copy);
     pawl_close(p);
     cert_release(&ca);
