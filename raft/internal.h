@@ -417,6 +417,7 @@ struct election {
     uint8_t *not_rejected;
     /* For each server: 1 if it granted or rejected the vote request. */
     uint8_t *responded;
+    /* This candidate's vote for itself is stable, and has been counted. */
     bool own_vote_counted;
     uint64_t own_vote_batch; /* our own vote counts once this batch is stable */
     raft_id transferee;      /* leader: 0 if no transfer is under way */
@@ -432,6 +433,7 @@ struct election {
 };
 
 struct read_request {
+    /* The id that the requester has chosen; it is returned with the result. */
     uint64_t context;
     raft_id from;          /* the member that waits for the response */
     uint64_t requested_at; /* tick of its arrival */
@@ -442,7 +444,7 @@ struct read_request {
 struct read_queue {
     struct read_request *items;
     size_t capacity;
-    size_t start;
+    size_t start; /* items[start] is the oldest of the n requests */
     size_t n;
 };
 
@@ -538,9 +540,10 @@ struct raft {
     size_t n_removed;
     uint64_t *scratch;           /* 2 * n_progress values, for quorums */
     raft_index term_first_index; /* index of this term's no-op entry */
+    /* The size of the uncommitted entries; see uncommitted_bytes_max. */
     size_t uncommitted_bytes;
-    unsigned heartbeat_elapsed;
-    bool heartbeat_due;       /* send heartbeats to all members */
+    unsigned heartbeat_elapsed; /* ticks since heartbeats were last due */
+    bool heartbeat_due;         /* send heartbeats to all members */
     bool round_due;           /* send heartbeats to voters, for a read round */
     raft_index commit_then;   /* commit_index 1 to 2 election timeouts ago */
     raft_index commit_sample; /* commit_index at tick sampled_at */
@@ -556,9 +559,14 @@ struct raft {
 
     struct outbox outbox;
     bool ready_pending; /* between raft_get_ready() and raft_advance() */
+    /* The messages that raft_get_ready() returns to the driver. */
     struct raft_message *out;
     size_t n_out;
     size_t out_capacity;
+    /*
+     * How many committed entries the driver is applying; raft_advance() adds
+     * this to last_applied.
+     */
     size_t n_committed_out;
     raft_id *need_snapshot; /* members that need a snapshot */
     size_t n_need_snapshot;

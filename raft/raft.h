@@ -282,6 +282,10 @@ struct raft_message {
     enum raft_message_type type;
     raft_id from, to;
     raft_term term;
+    /*
+     * The meaning of this and the following fields depends on the type; see the
+     * table above enum raft_message_type.
+     */
     raft_index log_index;
     raft_term log_term;
     raft_index commit;
@@ -611,6 +615,7 @@ void raft_restore_end(struct raft *r, bool ok);
 /* ---- output -------------------------------------------------------------- */
 
 struct raft_read_result {
+    /* The id that the driver has passed with the read request. */
     uint64_t context;
     raft_index index; /* serve the read when this entry is applied */
     bool ok;          /* false: not confirmed; retry with a new context */

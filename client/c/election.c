@@ -58,8 +58,12 @@ struct observer {
     void *context;
     /* The revisions of the newest reported pair. */
     int64_t create_revision, mod_revision;
+    /*
+     * The option report_vacancy: also call on_leader() if there is no leader.
+     */
     bool reports_vacancy;
     bool is_vacant; /* the last call of on_leader() reported no leader */
+    /* on_leader() has returned false, which ends the observation. */
     bool is_over;
 };
 

@@ -50,6 +50,7 @@
 struct report {
     struct pawl_header header;
     int64_t token, holder_token;
+    /* holds: the key holds the lock. ended: the key was deleted. */
     bool holds, ended;
     const char *reason; /* in the arena of the waiter */
 };

@@ -42,6 +42,7 @@ struct pawl_registration {
     struct pawl_txn *txn;
     Etcdserverpb__TxnRequest message;
     struct rpc_metadata metadata[2];
+    /* The sequence number of that transaction in the lease's session. */
     uint64_t sequence;
     char sequence_text[24];
     /* The last transaction has an earlier value, or an unknown outcome. Another
@@ -50,7 +51,7 @@ struct pawl_registration {
     /* The revision of the newest known state of the key. */
     int64_t revision;
     int64_t mod_revision; /* 0: the key does not exist */
-    int64_t key_lease;
+    int64_t key_lease;    /* the lease that the key is attached to; 0: none */
     /* The key has the application's value, or that value was refused. */
     bool has_value;
 };

@@ -323,6 +323,7 @@ static void on_watch_reply(struct job *j, struct reply *reply)
  */
 struct detector {
     struct job job;
+    /* The kind of server is known, and is stored in the handle's is_etcd. */
     bool has_decided;
 };
 

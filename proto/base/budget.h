@@ -54,6 +54,10 @@ struct budget {
     /* This level's item in parent->parts; NULL: it has no name. */
     struct budget_name *name;
     bool is_allocated; /* budget_open() has allocated this struct */
+    /*
+     * Reference count of a level from budget_open(). The level is freed once
+     * this is 0 and it is no longer in use.
+     */
     size_t n_open;
 };
 

@@ -19,6 +19,7 @@ struct entry {
 struct dns_cache {
     TAILQ_HEAD(entry_list, entry) entries;
     size_t n_entries;
+    /* Incremented whenever a name is added or its addresses change. */
     uint64_t version;
 };
 

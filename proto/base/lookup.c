@@ -17,6 +17,10 @@
 #include "proto/base/net.h"
 
 struct lookup {
+    /*
+     * Reference count: one for the event loop, and one for the resolving
+     * thread.
+     */
     atomic_int references;
     int event_fd; /* an eventfd */
     char *address;

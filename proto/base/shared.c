@@ -10,6 +10,7 @@
 struct shared {
     struct buffer bytes; /* counted in the budget of the oldest reference */
     TAILQ_HEAD(, shared_reference) references;
+    /* The caller of shared_new() has not released the bytes yet. */
     bool has_creator;
 };
 

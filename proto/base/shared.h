@@ -22,6 +22,7 @@ struct shared;
 /* A reference is embedded in its owner's struct. The fields are private. */
 struct shared_reference {
     struct shared *shared;
+    /* The budget that is charged while this is the oldest reference. */
     struct budget *memory;
     TAILQ_ENTRY(shared_reference) link;
 };

@@ -58,6 +58,7 @@ extern const char *const etcdfile_buckets[BUCKET_COUNT];
 
 /* A row of the bucket key. */
 struct etcdfile_change {
+    /* sub is the position of the change within its revision. */
     int64_t revision, sub;
     bool deleted;
     const Mvccpb__KeyValue *pair; /* for a delete, only the key is set */

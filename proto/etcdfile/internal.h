@@ -26,6 +26,7 @@ struct page_header {
 struct meta_page {
     struct page_header header;
     uint32_t magic, version, page_bytes, flags;
+    /* The bucket_header of the tree of buckets. */
     uint64_t root, sequence;
     uint64_t freelist; /* a page id; all ones: none is stored */
     uint64_t n_pages;

@@ -36,18 +36,20 @@ struct http1 {
     /* The stream of the request in progress, or NULL. */
     struct h2_stream *stream;
     struct buffer target; /* the path, with its query */
+    /* The header that is being parsed. */
     struct buffer name, value;
     /* Status line and headers of the response, still to be sent. */
     struct buffer head;
-    bool in_value;    /* the parser is in the value of a header */
-    bool has_headers; /* all headers were received */
-    bool has_length;  /* the request has a Content-Length */
-    bool continues;   /* the client waits for "100 Continue" */
-    bool last;        /* close after this response */
-    bool is_chunked;
+    bool in_value;      /* the parser is in the value of a header */
+    bool has_headers;   /* all headers were received */
+    bool has_length;    /* the request has a Content-Length */
+    bool continues;     /* the client waits for "100 Continue" */
+    bool last;          /* close after this response */
+    bool is_chunked;    /* the response uses chunked transfer encoding */
     size_t chunk_left;  /* bytes left in the chunk that has begun */
     bool has_started;   /* the head was sent */
     bool is_unmodified; /* status 304, which must not get Content-Length: 0 */
+    /* The client has shut down its sending side of the connection. */
     bool is_half_closed;
 };
 

@@ -33,10 +33,11 @@ enum h2_state {
 
 /* The frame that is being received; see h2_feed_session(). */
 struct h2_input {
+    /* The frame header, of which head_size bytes have arrived. */
     uint8_t head[FRAME_HEAD_BYTES];
     size_t head_size;
-    size_t left; /* payload bytes still to come */
-    bool is_dropped;
+    size_t left;     /* payload bytes still to come */
+    bool is_dropped; /* the frame is not passed to nghttp2; see is_ignored() */
     uint32_t last_opened; /* the highest stream that had HEADERS */
 };
 
@@ -87,6 +88,7 @@ struct h2 {
     nghttp2_session *session; /* NULL: not yet, or HTTP/1 */
     struct http1 *http1;      /* NULL: HTTP/2 */
     bool closing;             /* HTTP/1: close after the output is written */
+    /* How many bytes of the HTTP/2 connection preface have arrived. */
     size_t preface_seen;
     size_t session_bytes;    /* allocated by nghttp2 */
     size_t counted;          /* bytes that h2_count_memory() has counted */
@@ -105,7 +107,7 @@ struct h2 {
     size_t kept;
     struct buffer rest; /* output that the socket did not accept; with TLS it is
                            encrypted */
-    size_t rest_start;
+    size_t rest_start;  /* how many bytes of rest have been written since */
     /* For the handshake's timeout, then for keepalive pings. */
     struct timer timer;
     uint64_t active_ms; /* when the peer was last active, on clock_ms() */

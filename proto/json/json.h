@@ -24,8 +24,9 @@
 struct json_scan {
     size_t depth;    /* open brackets */
     size_t n_values; /* values so far; each needs memory when it is parsed */
-    bool in_string, is_escaped;
-    bool has_begun; /* a character other than white space was read */
+    bool in_string;
+    bool is_escaped; /* the previous character was a backslash in a string */
+    bool has_begun;  /* a character other than white space was read */
     bool is_complete;
 };
 
@@ -53,11 +54,12 @@ struct json_writer {
     struct json_level {
         const ProtobufCMessageDescriptor *type;
         const ProtobufCFieldDescriptor *array; /* the open array; or NULL */
-        size_t end;
+        size_t end; /* the offset at which this nested message ends */
+        /* A field was written, so the next one needs a comma. */
         bool has_fields;
     } levels[JSON_DEPTH_MAX];
-    size_t depth;
-    size_t at;
+    size_t depth;     /* the number of elements of levels that are in use */
+    size_t at;        /* the read offset in the encoded message */
     size_t bytes_end; /* the end of the bytes field being written; or 0 */
     /*
      * Further fields of the message, which are stored separately. The caller
@@ -65,6 +67,7 @@ struct json_writer {
      * complete.
      */
     struct slice tail;
+    /* The message itself is done, and the offsets refer to tail. */
     bool is_in_tail;
 };
 

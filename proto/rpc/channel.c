@@ -50,12 +50,20 @@ struct rpc_channel {
     bool resolving;  /* this attempt has no addresses yet */
     char *addresses; /* numeric, see dns_cache.h */
     char *next;      /* the next address to try; NULL: none */
+    /* The calls that wait for the connection to come up. */
     struct call_list waiting;
     uint64_t attempt; /* the number of the current attempt to connect */
     bool up;          /* the current connection can take calls */
+    /*
+     * The last connection failed because one side does not know the other's CA.
+     */
     bool has_unknown_ca;
     bool has_peer_key;
     uint8_t peer_key[32]; /* see rpc_channel_peer_key() */
+    /*
+     * The channel is being freed, so its calls are cancelled and no connection
+     * is opened.
+     */
     bool freeing;
     /*
      * The timeout of the lookup. It is also set to 0 ms, to report a failure

@@ -22,7 +22,7 @@ struct client {
     UT_hash_handle hh;
     struct in6_addr address; /* an IPv4 address is mapped: ::ffff:127.0.0.1 */
     char name[INET6_ADDRSTRLEN]; /* the address as text */
-    size_t n;
+    size_t n; /* the number of connections from this address */
     struct budget *memory;
     struct link_list idle; /* idle connections, the longest idle first */
     struct link_list busy; /* connections with open calls; the newest is last */
@@ -31,7 +31,7 @@ struct client {
 struct user {
     UT_hash_handle hh;
     char *name;
-    size_t n;
+    size_t n; /* the number of this user's connections */
     struct budget *memory;
     struct user_address *addresses; /* never empty */
 };
@@ -40,7 +40,7 @@ struct user_address {
     UT_hash_handle hh;
     const struct client *client; /* the key in the hash table */
     struct user *user;
-    size_t n;
+    size_t n; /* the number of the user's connections from this address */
     struct budget *memory;
     struct link_list links; /* the connections; the newest is last */
 };

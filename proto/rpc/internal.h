@@ -80,6 +80,7 @@ struct rpc_call {
     /* In the channel's waiting calls, or in the loop's spare calls. */
     TAILQ_ENTRY(rpc_call) link;
     bool over; /* ended, by the owner or by on_close */
+    /* The type of the messages that the call receives. */
     const ProtobufCMessageDescriptor *receives;
     /* The largest message that the call may receive. */
     size_t message_bytes_max;
@@ -114,7 +115,7 @@ struct rpc_call {
      */
     unsigned n_sweeps;
     bool started; /* a handler was called */
-    bool is_post;
+    bool is_post; /* the request's HTTP method is POST, as gRPC requires */
     enum rpc_outcome outcome; /* see rpc_call_set_outcome() */
     struct slice path; /* the requested path, if it names no known method */
     /* to echo in the response; empty: not acceptable */
@@ -128,6 +129,7 @@ struct rpc_call {
     void *caller;         /* the interceptor's data about the caller */
     const struct rpc_http *http; /* NULL: gRPC */
     bool http_passed;            /* on_request() was called */
+    /* The state that the handlers in http keep for this request. */
     void *http_state;
     const char *http_method, *http_target;
     /* See rpc_call_set_metadata(); NULL: none. */

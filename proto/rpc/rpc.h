@@ -307,6 +307,7 @@ void rpc_server_set_detail(struct rpc_server *s,
                            const char *(*detail)(void *context), void *context);
 
 struct rpc_stats {
+    /* The fields with _now count what is open now; the other two are totals. */
     uint64_t connections, connections_now, calls, calls_now;
     uint64_t refused; /* new connections closed for lack of capacity */
     uint64_t evicted; /* connections that were closed for a new one */

@@ -50,9 +50,10 @@ struct server_connection {
     uint64_t next_search_ms;
     struct rpc_server *server;
     struct h2 *h2;
+    /* Identifies the connection: the server numbers its connections from 1. */
     uint64_t number;
     size_t n_calls;
-    char peer[NET_NAME_BYTES];
+    char peer[NET_NAME_BYTES]; /* the client's address, as text */
 };
 
 struct rpc_server {
@@ -80,8 +81,9 @@ struct rpc_server {
     uint64_t measured_ms; /* when the sockets were last measured */
     /* The least memory in use since the last search for large clients. */
     size_t lowest_bytes;
-    struct timer sweep;
+    struct timer sweep; /* the timer for the periodic checks of on_sweep() */
     struct rpc_stats stats;
+    /* The timer that ends a pause in accepting connections. */
     struct timer accept_pause;
     struct tls *tls; /* for listeners that are added from now on */
     void (*on_rejected)(void *context, const char *client, const char *reason);
@@ -95,12 +97,17 @@ struct rpc_server {
     void (*on_slow)(void *context, const struct rpc_call *c,
                     enum grpc_code code, uint64_t took_ms); /* may be NULL */
     void *slow_context;
+    /* on_slow is called for calls that take longer than this. */
     uint64_t slow_ms;
     /* See rpc_server_set_starting(); NULL once the process is ready. */
     const char *(*starting)(struct rpc_call *c);
     rpc_unavailable_text *unavailable_text; /* NULL: not set */
     const char *(*detail)(void *context);   /* NULL: not set */
     void *detail_context;
+    /*
+     * The server is shutting down gracefully, and calls on_drained when it has
+     * finished.
+     */
     bool draining;
     void (*on_drained)(void *context);
     void *drain_context;

@@ -41,6 +41,7 @@ struct tls {
     enum tls_check check;
     char *files[N_FILES];  /* NULL: none */
     char *cert, *key, *ca; /* PEM texts, instead of files */
+    /* These and the next three fields are as in struct tls_config. */
     bool any_host, only_servers;
     char *names, *hosts;
     char *unknown_ca_error;
@@ -48,6 +49,7 @@ struct tls {
     char *cipher_suites;          /* with OpenSSL's names; NULL: all */
     void (*on_reload)(void *context, const char *error);
     void *context;
+    /* Connects OpenSSL to the buffers of a session, instead of to a socket. */
     BIO_METHOD *bio;
     /* Held while a session reads the files, or the field `used`. */
     pthread_mutex_t *mutex;

@@ -28,9 +28,11 @@ struct tls_session {
     struct slice in;
     struct buffer out; /* bytes to be written to the socket */
     bool has_begun;    /* something was received */
-    bool is_open;
-    bool is_ended;
+    bool is_open;      /* the handshake is complete */
+    bool is_ended;     /* the other side has sent close_notify */
+    /* The handshake failed because one side does not know the other's CA. */
     bool has_unknown_ca;
+    /* The common name in the other side's certificate, or NULL. */
     char *peer_name;
     char *error;
     /*

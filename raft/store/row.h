@@ -71,7 +71,7 @@ struct store_row {
      * read.
      */
     struct raft_entry one;
-    uint64_t one_checksum;
+    uint64_t one_checksum; /* the stored checksum of that entry */
 };
 
 /* Returns false if the columns are damaged. */

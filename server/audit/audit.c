@@ -41,23 +41,29 @@ struct batch {
     struct buffer text;
     uint64_t n_lines;
     uint64_t missing; /* number of lost lines reported in text */
+    /* The worker thread must reopen the file, because it was rotated. */
     bool reopen;
     int error, reopen_error; /* values of errno, or 0 */
 };
 
 struct line {
+    /* The share of audit->waiting that this line is charged to. */
     struct budget *client;
     size_t size;
 };
 
 struct audit {
     struct worker *worker;
-    char *path; /* NULL for standard error */
-    int fd;     /* only the worker thread uses it */
-    struct buffer text;
+    char *path;            /* NULL for standard error */
+    int fd;                /* only the worker thread uses it */
+    struct buffer text;    /* the lines that wait for the next batch */
     struct budget waiting; /* the bytes in text, per client */
     struct line *lines;    /* one element for each line in text */
     size_t n_lines, lines_capacity;
+    /*
+     * is_writing: the worker thread has a batch. reopen: the next batch must
+     * reopen the file.
+     */
     bool is_writing, is_stopping, reopen;
     uint64_t missing;  /* lost lines that are not reported yet */
     uint64_t reported; /* number of lost lines reported in text */
@@ -300,6 +306,9 @@ struct list {
     /* The bytes in text for read keys, and for written keys. */
     size_t read_bytes, write_bytes;
     size_t write_bytes_max;
+    /*
+     * How many keys were listed, and how many were left out because of a limit.
+     */
     size_t n, n_omitted;
 };
 

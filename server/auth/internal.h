@@ -14,7 +14,7 @@ struct auth_login {
 
 struct auth {
     bool enabled;
-    uint64_t revision;
+    uint64_t revision;       /* the auth revision; see struct auth_subject */
     struct slice token_key;  /* owned */
     struct auth_user *users; /* users and roles are both ascending by name */
     size_t n_users;

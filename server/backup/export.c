@@ -18,6 +18,7 @@
 
 struct exporter {
     char *path;
+    /* The backup is saved without a quorum, and is marked as such. */
     bool is_stale;
     struct statedb_dump *dump; /* NULL: not open yet */
     struct changeset state;

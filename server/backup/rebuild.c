@@ -44,11 +44,11 @@ struct rebuild {
     const struct options *options;
     const char *source; /* the name of the source in messages */
     const char *file;   /* the source, or its unpacked copy */
-    const char *target;
+    const char *target; /* the path of the database that is being written */
     struct statedb *db;
     struct changeset *rows; /* rows that are not written yet */
     int64_t revision, compacted;
-    uint64_t digest;
+    uint64_t digest; /* the digest of the rows so far; see struct rebuilt */
     struct leases *leases; /* the leases that were copied */
     struct leased_key *leased_keys;
     uint64_t bytes, source_bytes, reported_ms; /* for progress messages */

@@ -33,6 +33,7 @@ struct notifier {
     int fd;
     struct sockaddr_un address;
     socklen_t address_size;
+    /* The time between two reports to the service manager. */
     uint64_t interval_ms;
     atomic_bool is_ready;
     /* The time and the readiness of the last report. */

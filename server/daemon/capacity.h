@@ -17,7 +17,7 @@ struct capacity {
     struct statedb *statedb;
     struct space *space;
     uint64_t quota_bytes; /* --quota-backend-bytes; 0: no limit */
-    bool is_over_quota;
+    bool is_over_quota;   /* the result of the previous quota check */
     /* Consecutive ticks in which this learner was short of space. */
     uint64_t too_small_ticks;
     uint64_t packing_end_ms; /* packing is requested until this time */

@@ -62,7 +62,7 @@ struct rejections {
         char reason[160];
         /* When the line was last logged; 0: this element is unused. */
         uint64_t reported_ms;
-        uint64_t unreported;
+        uint64_t unreported; /* how often the line was suppressed since then */
     } lines[REJECTIONS_MAX];
 };
 

@@ -109,11 +109,18 @@ struct pawld {
     unsigned tls_job_ticks; /* intervals since tls_job began */
     /* The last log line about client connections. */
     struct connections_report reported;
+    /*
+     * The last log lines about the stream limit, and about the connections of
+     * the peer port.
+     */
     struct connections_report reported_streams, reported_members;
     uint64_t connections_checked_ms;
     /* The recent log lines about failed TLS handshakes. */
     struct rejections rejected;
     struct budget memory; /* for clients: --client-memory-bytes */
+    /*
+     * The recent log lines about clients that have used up their memory share.
+     */
     struct rejections memory_reports;
     struct slowlog slow_requests;
     struct ram_plan bounds;

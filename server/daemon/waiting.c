@@ -33,6 +33,7 @@ struct waiting {
     struct worker *worker;
     /* The servers of the main loop, which take the ports back after startup. */
     struct rpc_server *successors[WAITING_PORTS];
+    /* The main thread sets this when startup is over, to stop the thread. */
     atomic_bool has_started;
 
     /* While the thread runs, only it may use the fields below. */
@@ -42,9 +43,11 @@ struct waiting {
     struct gateway *gateways[WAITING_PORTS];
     struct budget memory;
     struct rejections rejected;
+    /* How many of the servers have finished draining their connections. */
     size_t n_drained;
     uint64_t ram_bytes;
     struct notifier *notifier;
+    /* When the startup progress was last logged; `logged` has that text. */
     uint64_t logged_ms;
     struct startup_text logged;
 };

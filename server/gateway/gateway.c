@@ -41,6 +41,7 @@ static void serve_metrics(struct http_request *r)
 static const struct route {
     const char *path;
     void (*serve)(struct http_request *r);
+    /* The route cannot be served until the member has started. */
     bool needs_service;
 } routes[] = {
     {"/version", serve_version, false}, {"/health", serve_health, false},

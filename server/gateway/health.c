@@ -195,7 +195,7 @@ static const char *check_voter(const struct service *s)
 
 static const struct check {
     const char *name;
-    bool of_livez;
+    bool of_livez; /* the check is part of /livez, and not only of /readyz */
     /* The function of the check. If it is NULL, probe_quorum() decides. */
     const char *(*run)(const struct service *s);
 } checks[] = {

@@ -147,6 +147,7 @@ struct json_call {
     size_t measured_bytes;
     struct json_writer writer;
     struct buffer text; /* JSON that is not sent yet */
+    /* How many bytes of text have been sent since it was filled. */
     size_t text_start;
     /* The bytes of value that are counted as the client's memory. */
     size_t held_bytes;

@@ -36,6 +36,10 @@ EMBED(ui_icon, "icon.svg");
 #define JAVASCRIPT "text/javascript; charset=utf-8"
 
 static const struct file {
+    /*
+     * An embedded file: its URL path, its content type, and the bounds of its
+     * content.
+     */
     const char *path, *type, *begin, *end;
 } files[] = {
     {"/ui/", "text/html; charset=utf-8", ui_index_begin, ui_index_end},

@@ -106,6 +106,7 @@ static void respond_without_data(struct identify *s, struct rpc_call *c,
 struct waiting {
     struct node_proposal change; /* must be first: see on_changed() */
     struct node_read read;
+    /* The request waits for `change`; otherwise it waits for `read`. */
     bool is_change;
     struct rpc_call *call;
     const request *request;

@@ -34,6 +34,7 @@ struct joiner {
     size_t n_rejoins;
     /* The time since which no member has had this server's URLs, or 0. */
     uint64_t unlisted_ms;
+    /* When the reason for waiting was last logged; `logged` has that text. */
     uint64_t logged_ms;
     char logged[512];
 };
@@ -426,6 +427,11 @@ struct round_summary {
     const struct identify_call *with_data;
     /* A response that lists this member with this server's key; or NULL. */
     const response *own;
+    /*
+     * has_lost_log: this member has run before, so it has lost its data.
+     * is_removed: it was removed from the cluster. has_successor: a member with
+     * another id has its URLs.
+     */
     bool has_lost_log, is_removed, has_successor;
 };
 

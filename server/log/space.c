@@ -41,7 +41,7 @@ struct space {
      * free space.
      */
     bool is_limited;
-    atomic_bool low;
+    atomic_bool low;                   /* the member is out of disk space */
     atomic_uint_fast64_t free_bytes;   /* as last measured */
     atomic_uint_fast64_t usable_bytes; /* free_bytes + held_bytes */
     atomic_uint_fast64_t delete_bytes, unwritten_bytes; /* see space_expect() */

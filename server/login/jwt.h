@@ -16,6 +16,7 @@ struct jwt_key;
 
 struct jwt_claims {
     const char *user;
+    /* The auth revision at the login; see struct auth_subject. */
     uint64_t revision;
     /* The login's index in the Raft log; 0: the token has no index. */
     uint64_t index;

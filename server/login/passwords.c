@@ -25,6 +25,10 @@ struct password_task {
      * with the same user.
      */
     size_t n_rivals;
+    /*
+     * setting is the argument of crypt(3): a stored hash, or a new salt with
+     * its cost.
+     */
     char *password, *setting;
     char hash[CRYPT_OUTPUT_SIZE];
     void (*done)(void *context, const char *hash);
@@ -34,11 +38,12 @@ struct password_task {
 
 struct passwords {
     struct worker *worker;
-    unsigned cost;
+    unsigned cost;                 /* the bcrypt cost of new hashes */
     struct password_task *running; /* the task on the worker thread, or NULL */
     TAILQ_HEAD(task_queue, password_task) queue; /* the oldest is first */
     size_t n_logins;                             /* the logins in the queue */
     struct crypt_data scratch; /* used only by the worker thread */
+    /* The hash that is used for unknown users; see passwords_decoy(). */
     char decoy[CRYPT_OUTPUT_SIZE];
 };
 

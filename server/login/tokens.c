@@ -30,6 +30,7 @@
 #define KEY_BYTES_MAX 16384
 
 struct known {
+    /* The hash of text, which selects the token's set in the table. */
     uint64_t hash;
     char *text; /* the token; NULL: this slot is free */
     size_t size;
@@ -39,7 +40,7 @@ struct known {
 };
 
 struct tokens {
-    bool is_simple;
+    bool is_simple; /* --auth-token is "simple", the default, and not "jwt" */
     uint64_t ttl_s, cluster_id;
     /* For simple tokens, NULL until there is a state_key. */
     struct jwt_key *key;

@@ -46,7 +46,7 @@
 struct link_state {
     raft_id id;
     bool is_broken;
-    uint64_t since_ms;
+    uint64_t since_ms; /* when is_broken last changed */
 };
 
 struct member_stats {

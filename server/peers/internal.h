@@ -29,6 +29,7 @@ struct batch_buffer {
 struct peer_stream {
     struct link *link;
     const char *path;
+    /* The type of the messages that the other member sends on this stream. */
     const ProtobufCMessageDescriptor *answer;
     struct rpc_channel *channel;
     struct rpc_call *call; /* NULL while the stream is closed */

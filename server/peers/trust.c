@@ -11,12 +11,14 @@
 
 struct seen {
     char *address;
+    /* The key that the server at this address has presented. */
     uint8_t key[PEER_KEY_BYTES];
 };
 
 struct trust {
     struct tls *tls;
     const struct peer_key *key;
+    /* Peer certificates are signed by a CA, so member keys are not compared. */
     bool has_ca;
     struct seen *seen; /* one for each address of a member */
     size_t n;

@@ -63,7 +63,11 @@ struct repair {
     struct looptimer *timer;
     uint64_t progress_ms; /* when an entry was last verified */
     uint64_t accepted_ms; /* when a running member last replied */
+    /* When to log the next warning about the unfinished repair. */
     uint64_t warning_due_ms;
+    /*
+     * Another member has replied that this member was removed from the cluster.
+     */
     bool is_removed;
 };
 

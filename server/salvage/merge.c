@@ -138,8 +138,8 @@ struct filling {
     const struct statefile *donor; /* NULL: any file */
     enum found_by found_by; /* the least reliable method that is accepted */
     bool omits_obsolete;    /* the base has finished its compaction */
-    bool is_only_for_gaps;
-    uint64_t sum; /* the sum of the checksums of the selected rows */
+    bool is_only_for_gaps;  /* select rows only for groups with is_in_gap */
+    uint64_t sum;           /* the sum of the checksums of the selected rows */
 };
 
 struct search {
@@ -148,6 +148,7 @@ struct search {
     /* For each table, the fillings that select a row. Their sums differ. */
     struct filling *fillings[T_COUNT];
     size_t n_fillings[T_COUNT];
+    /* The combinations of fillings that were tried, up to TRIES_MAX. */
     int n_tries;
 };
 

@@ -85,7 +85,7 @@ struct page_info {
     uint32_t parent; /* according to the pointer map */
     uint32_t chain;  /* the last chain that has used this page */
     uint8_t use;     /* enum page_use */
-    bool is_reached;
+    bool is_reached; /* a walk through a B-tree has visited this page */
 };
 
 struct pages {

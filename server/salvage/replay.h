@@ -15,6 +15,10 @@ struct replayed {
     bool is_auth_enabled;
     bool may_lack_writes;  /* a later entry may have been acknowledged */
     struct slice *dropped; /* the caller frees the array, but not the keys */
+    /*
+     * The number of keys in dropped, which were deleted because their values
+     * are lost.
+     */
     size_t n_dropped;
 };
 

@@ -32,6 +32,7 @@ struct view {
 
 struct salvage {
     struct arena arena;
+    /* The path for temporary data, which is removed afterwards. */
     const char *scratch;
     uint64_t cluster_id; /* 0 until a file has shown it */
     int *fds;            /* the descriptors of all open files */

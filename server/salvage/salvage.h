@@ -16,7 +16,7 @@ struct salvage_options {
     char *const *sources;
     size_t n_sources;
     const char *output; /* a directory that is empty or does not exist */
-    bool accepts_loss;
+    bool accepts_loss;  /* --accept-loss: write a backup even if data is lost */
 };
 
 /* These are the exit statuses of the program. */

@@ -60,6 +60,10 @@ struct part {
 struct decoded {
     struct changeset_row row;
     uint64_t checksum;
+    /*
+     * The row has a long value, which is stored in the rows that `parts`
+     * identifies.
+     */
     bool has_parts;
     struct parts parts;
 };

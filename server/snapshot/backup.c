@@ -50,9 +50,11 @@ struct backup {
      * counts as 1.
      */
     struct budget *share;
-    const char *version;
+    const char *version; /* the version string that the responses carry */
+    /* The client has asked for a backup without a quorum (--stale). */
     bool is_stale;
     struct node_read read;
+    /* `read` is pending: the backup waits until a read index is applied. */
     bool is_reading_index;
     raft_index wanted; /* the entry that the copy must have; 0: not known yet */
     struct copy *copy; /* NULL until a copy is ready */

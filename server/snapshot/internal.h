@@ -51,8 +51,8 @@ struct snapshots {
      * responded, and the failure is not reported yet.
      */
     bool request_failed;
-    uint64_t tokens; /* rate limit: bytes that may be sent now */
-    uint64_t refilled_us;
+    uint64_t tokens;      /* rate limit: bytes that may be sent now */
+    uint64_t refilled_us; /* when the token bucket was last refilled */
 
     /* receiver.c */
     struct incoming *incoming; /* NULL: none */
@@ -134,6 +134,10 @@ struct copy {
     char error[SNAPSHOT_ERROR_BYTES];
     /* Used by the state thread while COPYING. */
     struct statedb_copy *steps;
+    /*
+     * step_ok: the last step has succeeded. all_done: it has completed the
+     * copy.
+     */
     bool step_ok, all_done;
     /*
      * True if the member's database files had been deleted or moved when this

@@ -79,6 +79,7 @@ struct incoming {
      */
     struct buffer writing;
     struct applier *loaded; /* the new state; after the exchange, the old one */
+    /* When the last acknowledgement was sent to the sender. */
     uint64_t acked_ms;
     char error[SNAPSHOT_ERROR_BYTES];
 };

@@ -93,16 +93,17 @@ struct transfer {
     struct file_job job; /* reads one chunk */
     uint8_t *chunk;
     size_t chunk_size;
-    ssize_t n_read;
-    bool is_slow; /* the job also compresses the chunk */
+    ssize_t n_read; /* the result of the job's read */
+    bool is_slow;   /* the job also compresses the chunk */
     ZSTD_CCtx *compressor;
     uint8_t *compressed;
     size_t compressed_size; /* 0 if the chunk is sent as it is */
 
     /* These fields are used while DELEGATED. */
-    raft_id source;
+    raft_id source; /* the member that was asked to send the snapshot */
+    /* Consecutive requests to source without a response. */
     unsigned n_unanswered;
-    uint64_t request_due_ms;
+    uint64_t request_due_ms; /* when the next request to source is due */
 };
 
 static bool has_ended(const struct transfer *t)

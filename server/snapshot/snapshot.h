@@ -108,6 +108,11 @@ bool snapshots_want_space(const struct snapshots *s);
 const char *snapshots_progress(const struct snapshots *s, struct arena *arena);
 
 struct snapshots_stats {
+    /*
+     * The numbers of copies of state.db that were made, and of snapshots that
+     * were sent, that were installed here, and that were rejected or failed
+     * here.
+     */
     uint64_t copies, sent, installed, refused;
     uint64_t resumed;   /* snapshots received from an offset above 0 */
     uint64_t backups;   /* complete backups sent to clients */

@@ -41,6 +41,10 @@ struct cursor {
     void *context;
     STAILQ_HEAD(, cursor_part) parts; /* the parts left to encode */
     struct cursor_list *list;         /* NULL: the cursor has no list */
+    /*
+     * A part of the response was sent (cursor_sent()), so a range can no longer
+     * be restarted.
+     */
     bool has_sent;
     int64_t revision;
     enum status status;

@@ -182,6 +182,7 @@ struct pack {
     bool is_running; /* a pass has begun; the other fields describe it */
     enum table_id table;
     struct kv_position at; /* the next step continues after this row */
+    /* The store's revision when the pass began; later rows are not visited. */
     int64_t last_revision;
 };
 
@@ -191,7 +192,7 @@ struct statedb {
     const char *vfs;
     uint64_t cluster_id, member_id;
     sqlite3 *writer;
-    sqlite3_stmt *q[Q_COUNT];
+    sqlite3_stmt *q[Q_COUNT]; /* the prepared statements of the writer */
     struct fetcher fetchers[STATEDB_FETCHERS];
     uint64_t generation;   /* see statedb_generation(); main thread only */
     bool gone;             /* closed, because an installation failed halfway */
@@ -199,6 +200,7 @@ struct statedb {
     int wal_pages;         /* the WAL is checkpointed at this size */
     int transaction_pages; /* the approximate limit for one transaction */
     raft_index written_index; /* the applied index of the last commit */
+    /* The value of written_index at the last complete checkpoint. */
     _Atomic raft_index checkpointed_index;
     _Atomic uint64_t pinned_wal_bytes; /* see statedb_pinned_wal_bytes() */
     /*
@@ -210,6 +212,7 @@ struct statedb {
     uint64_t page_bytes;
     struct statedb_hash scrub; /* the position of the current scrub pass */
     uint64_t scrub_step_bytes; /* each step of that pass reads more than this */
+    /* When the last scrub pass was completed, by clock_ms(). */
     _Atomic uint64_t scrubbed_ms;
     /* clock_ms() minus the time for which the pass has run; it may wrap. */
     _Atomic uint64_t scrub_began_ms;
@@ -234,6 +237,7 @@ struct statedb {
     struct buffer value;          /* holds the result of statedb_read_value() */
     struct statedb_origin origin; /* the origin that is stored in the file */
     int64_t origin_sum; /* the checksum of origin and Raft's configuration */
+    /* The size of all pages of the file, and of those that are not free. */
     _Atomic uint64_t bytes, bytes_in_use;
     char error[512]; /* the last error of the writer */
     struct pack pack;

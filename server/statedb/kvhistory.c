@@ -94,9 +94,14 @@ struct kvhistory {
     int64_t key_revision; /* the store's revision when for_key was filled */
     bool is_key_used;     /* for_key was fetched, and a caller has used it */
     struct tasks *tasks;
+    /* The task that hands waiting batches to the threads. */
     struct task starter;
     void (*on_damage)(void *context); /* may be NULL */
     void *damage_context;
+    /*
+     * Batches with more than SMALL_PAIRS_MAX pairs wait in `large` if there is
+     * a separate thread for them.
+     */
     struct queue small, large;
     struct thread threads[STATEDB_READERS];
     size_t n_threads;

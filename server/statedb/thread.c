@@ -52,7 +52,7 @@ struct state_job {
      */
     struct changeset *changes;
     raft_index index; /* the applied index after the changes */
-    bool written;
+    bool written;     /* the changes were written, and not abandoned */
     void (*call)(void *context, struct statedb *db);
     void (*done)(void *context);
     void *context;

@@ -55,16 +55,20 @@ struct call {
     struct reply reply;
     /* NULL: a blocking call */
     void (*on_reply)(void *context, struct reply *reply);
-    bool is_parked;    /* it is queued: see must_wait() */
-    bool is_cancelled; /* by call_interrupt() */
-    bool has_ended;
+    bool is_parked;         /* it is queued: see must_wait() */
+    bool is_cancelled;      /* by call_interrupt() */
+    bool has_ended;         /* the call is over, and reply has its result */
     TAILQ_ENTRY(call) link; /* in p->parked */
     /* These fields describe the current attempt or backoff. */
     struct attempt attempt;
+    /*
+     * What the attempt does: a login, a session request, or the request itself.
+     */
     enum step step;
     struct request step_request;
     union step_message step_message;
     unsigned n_tokens; /* for login_again() */
+    /* The text of two metadata values that the attempt sends. */
     char cluster_id[17], heartbeat_ms[24];
     uint64_t backoff_ms; /* the delay that follows the attempt */
 };

@@ -36,6 +36,7 @@ struct session {
  * Thread-safe.
  */
 struct shared_state {
+    /* Reference count: the handles that use this struct. */
     _Atomic unsigned n_handles;
     struct tls *tls;             /* NULL: no endpoint uses TLS */
     char *user, *password;       /* NULL: none */

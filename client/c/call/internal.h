@@ -38,7 +38,8 @@ struct attempt {
     bool is_waiting; /* it is in liveness->waiting */
     TAILQ_ENTRY(attempt) link;
     /* These fields describe how the attempt has ended. */
-    bool has_ended, has_response;
+    bool has_ended;
+    bool has_response;    /* at least one response message was received */
     bool has_failed_over; /* it failed over from an unresponsive member */
     bool is_cancelled;    /* by attempt_stop() or take() */
     struct outcome outcome;

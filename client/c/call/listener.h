@@ -13,6 +13,9 @@
 struct listener {
     pawl_listener *function;
     void *context;
+    /*
+     * The current state, negated so that a zeroed listener has the state true.
+     */
     bool is_false;
 };
 

@@ -22,6 +22,7 @@ enum retry_class {
 struct outcome {
     enum grpc_code code;
     const char *text;
+    /* False if the server has certainly not processed the request. */
     bool maybe_processed;
     enum rpc_outcome claim; /* the trailer pawl-outcome */
     enum status error;      /* the trailer pawl-error */
@@ -88,6 +89,7 @@ uint64_t retry_attempt_timeout_ms(enum retry_class class, uint64_t remaining_ms,
 /* The circuit breaker of an endpoint. It is all zero if the endpoint has served
  * its last request. */
 struct breaker {
+    /* Other endpoints are preferred until this time, by clock_ms(). */
     uint64_t open_until_ms;
 };
 
