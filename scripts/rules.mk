@@ -45,7 +45,8 @@ CTL_LIBS := $(call pkg_config,--libs $(CTL_PKGS))
 CFLAGS := $(CFLAGS)
 WARN := -Wall -Wextra -Wconversion -Wshadow -Wstrict-prototypes \
 	-Wmissing-prototypes -Wvla
-CPPFLAGS_ALL := -D_GNU_SOURCE -DPAWL_VERSION=\"$(VERSION)\" \
+# Since version 1.2.4, musl declares off64_t only with _LARGEFILE64_SOURCE.
+CPPFLAGS_ALL := -D_GNU_SOURCE -D_LARGEFILE64_SOURCE -DPAWL_VERSION=\"$(VERSION)\" \
 	-I. -isystem $(B)/gen $(PKG_CFLAGS) $(CPPFLAGS)
 CFLAGS_ALL := -std=c11 -fno-plt $(WARN) $(CFLAGS) $(SAN)
 LDFLAGS_ALL := -Wl,--as-needed $(LDFLAGS) $(SAN)

@@ -392,15 +392,15 @@ static void *time_out(void *context)
     return NULL;
 }
 
-int pthread_cond_clockwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
-                           clockid_t id, const struct timespec *end)
+/* Every condition with a timed wait uses CLOCK_MONOTONIC. */
+int pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
+                           const struct timespec *end)
 {
     int64_t ms = ms_of(*end) - shared->now_ms;
     struct timed_wait w = {
         cond, mutex, MAX(ms, 0), {eventfd(0, EFD_CLOEXEC), POLLIN, 0}};
     pthread_t thread;
 
-    ASSERT(id == CLOCK_MONOTONIC);
     ASSERT(pthread_create(&thread, NULL, time_out, &w) == 0);
     pthread_cond_wait(cond, mutex);
     pthread_mutex_unlock(mutex);
@@ -409,12 +409,6 @@ int pthread_cond_clockwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
     close(w.done.fd);
     pthread_mutex_lock(mutex);
     return is_due(ms_of(*end)) ? ETIMEDOUT : 0;
-}
-
-int pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
-                           const struct timespec *end)
-{
-    return pthread_cond_clockwait(cond, mutex, CLOCK_MONOTONIC, end);
 }
 
 /* NOLINTEND(readability-inconsistent-declaration-parameter-name) */

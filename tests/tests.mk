@@ -254,6 +254,17 @@ check-headers: ## check that each header compiles on its own
 check-syntax: $(B)/examples/tinylock.c.ok
 check-syntax: $(patsubst %,$(B)/%.ok,$(call sources,raft proto server client,c)) ## compile without generating code; CC=clang B=build/clang
 
+# Debian has no libraries for musl, so this check cannot link. It takes the libraries' headers
+# from the system, and finds those of musl first. The macros replace glibc's <sys/cdefs.h>,
+# which Debian's <crypt.h> includes. musl's ioctl() takes a signed request, so its constants
+# would cause warnings.
+MUSL_CPPFLAGS = -idirafter /usr/include -idirafter /usr/include/$(shell $(CC) -print-multiarch) \
+	-D_SYS_CDEFS_H -D__BEGIN_DECLS= -D__END_DECLS= -D__THROW=
+check-musl: ## check-syntax with the headers of musl instead of glibc
+	@scripts/deps musl-tools
+	+@$(MAKE) --no-print-directory check-syntax CC=musl-gcc B=$(OUT_PREFIX)build/musl WERROR=-Werror \
+		CPPFLAGS='$(MUSL_CPPFLAGS)' CFLAGS=-Wno-sign-conversion
+
 $(B)/%.c.ok: %.c $(B)/flags | $(GEN_H)
 	@mkdir -p $(@D)
 	@$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(WERROR) -MD -MP -MT $@ -MF $@.d -fsyntax-only $<
@@ -449,5 +460,5 @@ bench-chart: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## measure 
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
-	check-findings search test-programs unit-programs \
+	check-findings check-musl search test-programs unit-programs \
 	$(addprefix build-search-,containers differential hostile parsers sim stress)

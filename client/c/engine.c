@@ -244,6 +244,16 @@ static void on_due(struct timer *t)
     job_unlock(j);
 }
 
+static void init_monotonic_condition(pthread_cond_t *condition)
+{
+    pthread_condattr_t attributes;
+
+    pthread_condattr_init(&attributes);
+    pthread_condattr_setclock(&attributes, CLOCK_MONOTONIC);
+    pthread_cond_init(condition, &attributes);
+    pthread_condattr_destroy(&attributes);
+}
+
 void *job_new(struct engine *g, struct job *owner, const struct job_kind *kind)
 {
     struct job *j = result_new(kind->size);
@@ -258,7 +268,7 @@ void *job_new(struct engine *g, struct job *owner, const struct job_kind *kind)
         .ready_ms = READY_NEVER,
         .fd = -1,
     };
-    pthread_cond_init(&j->changed, NULL);
+    init_monotonic_condition(&j->changed);
     job_wake(j);
     return j;
 }
@@ -335,8 +345,7 @@ bool job_await(struct job *j, int64_t ms)
 
     while (!job_is_ready(j) && has_time) {
         int error = ms < 0 ? pthread_cond_wait(&j->changed, mutex)
-                           : pthread_cond_clockwait(&j->changed, mutex,
-                                                    CLOCK_MONOTONIC, &end);
+                           : pthread_cond_timedwait(&j->changed, mutex, &end);
 
         has_time = error == 0;
     }

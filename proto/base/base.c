@@ -3,6 +3,7 @@
  */
 #include "proto/base/base.h"
 
+#include <malloc.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -60,6 +61,13 @@ void mem_free_secret(char *text)
         explicit_bzero(text, strlen(text));
     }
     free(text);
+}
+
+void mem_trim(void)
+{
+#ifdef __GLIBC__
+    (void)malloc_trim(0);
+#endif
 }
 
 int slice_compare(struct slice a, struct slice b)

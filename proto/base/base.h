@@ -41,6 +41,8 @@ char *mem_strdup(const char *s);
 char *mem_printf(const char *format, ...) __attribute__((format(printf, 1, 2)));
 /* Overwrite a password or key with zeros, and free it. text may be NULL. */
 void mem_free_secret(char *text);
+/* Return the heap's free pages to the system. Only glibc needs this call. */
+void mem_trim(void);
 
 /* Borrowed bytes. */
 struct slice {

@@ -70,24 +70,17 @@ static bool add_urls(const unsigned char *response, int size,
 /* Returns an error message, or NULL. A name without records is not an error. */
 static char *look_up(const char *name, const char *scheme, struct buffer *urls)
 {
-    struct __res_state resolver = {0};
-    unsigned char *response;
+    unsigned char *response = mem_alloc(NS_MAXMSG, 1);
     char *error = NULL;
-    int size;
+    /* res_search() and h_errno are thread-safe in glibc and in musl. */
+    int size = res_search(name, ns_c_in, ns_t_srv, response, NS_MAXMSG);
 
-    if (res_ninit(&resolver) != 0) {
-        return mem_strdup("cannot read the configuration of the resolver");
-    }
-    response = mem_alloc(NS_MAXMSG, 1);
-    size = res_nsearch(&resolver, name, ns_c_in, ns_t_srv, response, NS_MAXMSG);
     if (size >= 0 && !add_urls(response, size, scheme, urls)) {
         error = mem_printf("the SRV records of %s are malformed", name);
-    } else if (size < 0 && resolver.res_h_errno != HOST_NOT_FOUND &&
-               resolver.res_h_errno != NO_DATA) {
+    } else if (size < 0 && h_errno != HOST_NOT_FOUND && h_errno != NO_DATA) {
         error = mem_printf("the DNS lookup of %s has failed", name);
     }
     free(response);
-    res_nclose(&resolver);
     return error;
 }
 

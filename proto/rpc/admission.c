@@ -20,7 +20,6 @@
  *        only their reserved part;
  *     2. large clients, which are those that use more than RESERVED_BYTES.
  */
-#include <malloc.h>
 #include <stdlib.h>
 
 #include "proto/rpc/server.h"
@@ -176,7 +175,7 @@ void server_return_memory(struct rpc_server *s, struct budget *b, size_t bytes)
         b->peak = b->used;
         /* Cached blocks are scattered, and would keep many pages in use. */
         call_free_spares(s->loop);
-        (void)malloc_trim(0);
+        mem_trim();
     }
 }
 

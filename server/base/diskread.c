@@ -30,7 +30,9 @@ ssize_t diskread_at(int fd, void *bytes, size_t size, off64_t offset)
 {
     ssize_t n;
 
-    n = TEMP_FAILURE_RETRY(pread(fd, bytes, size, offset));
+    do {
+        n = pread(fd, bytes, size, offset);
+    } while (n < 0 && errno == EINTR);
     last_error = n < 0 ? errno : 0;
     stall_timer_restart();
     if (n < 0) {

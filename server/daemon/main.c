@@ -1050,6 +1050,7 @@ int main(int argc, char **argv)
              ETCD_VERSION);
     signal(SIGPIPE, SIG_IGN);
     raise_file_limit();
+#ifdef __GLIBC__
     /*
      * Large blocks are allocated with mmap(), so they return to the system when
      * they are freed. By default glibc soon keeps such blocks in its heap,
@@ -1057,6 +1058,7 @@ int main(int argc, char **argv)
      * counts.
      */
     (void)mallopt(M_MMAP_THRESHOLD, 256 << 10);
+#endif
     divide_memory(&p);
     configure_sqlite();
     p.base = new_event_base();

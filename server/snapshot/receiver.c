@@ -22,7 +22,6 @@
  */
 #include <inttypes.h>
 #include <libgen.h>
-#include <malloc.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -145,7 +144,7 @@ static void clean_up(struct file_job *j)
      * memory of the old state. Unless that memory returns to the system, the
      * process would need space for three states. */
     if (is_large) {
-        (void)malloc_trim(0);
+        mem_trim();
     }
     stall_timer_restart();
     if (in->is_useless) {

@@ -225,19 +225,20 @@ static void exec_command(const struct ctl_command *c, pid_t parent, int gate)
 }
 
 /* Closes all descriptors except a and b. The supervisor must not keep the
- * terminal, pipes and connections of pawlctl open. */
+ * terminal, pipes and connections of pawlctl open. It uses syscall() because
+ * musl has no close_range(). */
 static void close_all_but(int a, int b)
 {
     unsigned low = (unsigned)(a < b ? a : b);
     unsigned high = (unsigned)(a < b ? b : a);
 
     if (low > 0) {
-        close_range(0, low - 1, 0);
+        syscall(SYS_close_range, 0, low - 1, 0);
     }
     if (high - low > 1) {
-        close_range(low + 1, high - 1, 0);
+        syscall(SYS_close_range, low + 1, high - 1, 0);
     }
-    close_range(high + 1, ~0U, 0);
+    syscall(SYS_close_range, high + 1, ~0U, 0);
 }
 
 /* Sends the signal once to each process that is not in the process group
