@@ -109,6 +109,7 @@ PROGRAMS := $(B)/pawld $(B)/pawlctl $(B)/pawl-salvage
 LIBRARIES := $(PAWL_A) $(PAWL_SO) $(PAWL_RAFT_A) $(PAWL_RAFT_SO)
 
 all: $(PROGRAMS) $(LIBRARIES) ## build pawld, pawlctl, pawl-salvage, libpawl and libpawl-raft; the same as `make`
+libraries: $(LIBRARIES) # for tests/packaging/test_flags.sh
 
 include scripts/rules.mk
 
@@ -269,5 +270,5 @@ help: ## print this list
 	@$(HELP)
 
 .PHONY: all clean compile_commands.json demo deps dist distcheck distclean format help \
-	install lines lint print-cppflags reference site surface tinylock uninstall FORCE
+	install libraries lines lint print-cppflags reference site surface tinylock uninstall FORCE
 .SECONDARY:

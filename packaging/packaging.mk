@@ -42,9 +42,12 @@ check-deb: ## test docs/install.md with the packages, under systemd on minimal D
 check-image: $(PROGRAMS) ## test the contents of the container image with the compose file (needs root)
 	@B=$(B) tests/packaging/test_image.sh
 
+check-flags: ## build and link both libraries with the packaging flags of Ubuntu and Fedora
+	+@B=$(B) tests/packaging/test_flags.sh
+
 check-publish: ## set different public names in a copy of the sources, and build its packages
 	@scripts/deps --publish
 	@tests/packaging/test_publish.sh
 
-.PHONY: check-deb check-image check-publish deb install-completion install-units \
-	kubernetes-manifest uninstall-packaging
+.PHONY: check-deb check-flags check-image check-publish deb install-completion \
+	install-units kubernetes-manifest uninstall-packaging

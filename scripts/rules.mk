@@ -52,8 +52,9 @@ CFLAGS_ALL := -std=c11 -fno-plt $(WARN) $(CFLAGS) $(SAN)
 LDFLAGS_ALL := -Wl,--as-needed $(LDFLAGS) $(SAN)
 LDFLAGS_SHARED := -shared $(filter-out -pie,$(LDFLAGS_ALL))
 # These flags are for the objects of the installed libraries, which export only the
-# functions of their public headers.
-PIC := -fPIC -fvisibility=hidden
+# functions of their public headers. objcopy makes all other symbols local, and would
+# corrupt an object that was compiled for link-time optimisation.
+PIC := -fPIC -fvisibility=hidden -fno-lto
 
 # ---- rules ------------------------------------------------------------------
 # Each command prints one short line. V=1 shows the commands instead.
