@@ -34,10 +34,11 @@ PKG_LIBS += $(call pkg_config,--libs libllhttp)
 else
 PKG_LIBS += -lhttp_parser
 endif
+PKG_LIBS += $(LIBS)
 CHECK_CFLAGS := $(call pkg_config,--cflags check)
 CHECK_LIBS := $(call pkg_config,--libs check)
-LIBPAWL_LIBS := $(call pkg_config,--libs $(LIBPAWL_PKGS)) -lresolv
-RAFT_LIBS := $(call pkg_config,--libs $(RAFT_PKGS))
+LIBPAWL_LIBS := $(call pkg_config,--libs $(LIBPAWL_PKGS)) -lresolv $(LIBS)
+RAFT_LIBS := $(call pkg_config,--libs $(RAFT_PKGS)) $(LIBS)
 CTL_LIBS := $(call pkg_config,--libs $(CTL_PKGS))
 
 # ---- flags ------------------------------------------------------------------
@@ -72,7 +73,7 @@ $(B)/flags $(B)/lto/flags $(B)/commit: FORCE
 	@printf '%s\n' '$(HELD)' | cmp -s - $@ || printf '%s\n' '$(HELD)' >$@
 
 # protoc-c does the same as protoc, but is deprecated since protobuf-c 1.5.1.
-PROTOC ?= $(if $(shell command -v protoc),protoc,protoc-c)
+PROTOC := $(or $(PROTOC),$(if $(shell command -v protoc),protoc,protoc-c))
 $(B)/gen/%.pb-c.c $(B)/gen/%.pb-c.h: proto/%.proto
 	@mkdir -p $(B)/gen
 	$(call say,PROTOC)$(PROTOC) -Iproto --c_out=$(B)/gen $<
