@@ -10,7 +10,7 @@ SELF_SUFFICIENT := bench check-deb check-platforms check-release clean coverage 
 ifneq ($(filter-out $(SELF_SUFFICIENT),$(GOALS)),)
 TESTS_WANTED := $(if $(filter check% test-programs,$(GOALS)),--test)
 CHECK_LIBRARIES := CC='$(CC)' CPPFLAGS='$(CPPFLAGS)' PKG_CONFIG='$(PKG_CONFIG)' \
-	HTTP_PARSER='$(HTTP_PARSER)' scripts/check-libraries $(TESTS_WANTED)
+	PROTOC='$(PROTOC)' HTTP_PARSER='$(HTTP_PARSER)' scripts/check-libraries $(TESTS_WANTED)
 are_missing = $(shell $(CHECK_LIBRARIES) $(1) || echo yes)
 # The installation runs while make reads this file, so -n, -q and -t must be checked here.
 DRY_RUN := $(strip $(foreach f,n q t,$(findstring $(f),$(firstword -$(MAKEFLAGS)))))
@@ -20,7 +20,7 @@ $(shell ! command -v apt-get >/dev/null || scripts/deps --test >&2)
 endif
 endif
 ifneq ($(call are_missing,>&2),)
-$(error libraries are missing or too old; on Debian, run scripts/deps $(TESTS_WANTED))
+$(error libraries or tools are missing or too old; on Debian, run scripts/deps $(TESTS_WANTED))
 endif
 endif
 

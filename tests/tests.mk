@@ -44,8 +44,8 @@ folders_of = $(sort $(patsubst tests/%/,%,$(dir $(1:$(B)/%=%))))
 require_tests = $(strip $(foreach d,$(ONLY),$(if $(call tests_in,$(d),$(1)),,\
 	$(error make $@ has no tests in tests/$(d). DIR can be: $(call folders_of,$(1))))))
 
-# A run fails if more tests than this are skipped. The limit is higher where the tests
-# cannot install the tools that they need.
+# A run fails if more tests than this are skipped. The limit is higher without root, and
+# where the tests cannot install the tools that they need.
 ifndef SKIPS_MAX
 SKIPS_MAX := $(shell [ '$(INSTALL_PACKAGES)' != no ] && [ "$$(id -u)" = 0 ] && \
 	command -v apt-get >/dev/null && echo 3 || echo 10)
