@@ -26,12 +26,14 @@ artefacts=build/artefacts
 first_names='home = https://example.com/pawl
 go-module = example.com/pawl
 maven-group = example.com
+python-name = example
 maintainer = A & B <pawl@example.com>
 security = pawl@example.com
 registry = example.com'
 second_names="home = https://git.second.test/Team/pawl
 go-module = git.second.test/Team/pawl/client/go
 maven-group = test.second.pawl-team
+python-name = second-pawl
 maintainer = Zoë O'Neill <packages@second.test>
 security = security+pawl@second.test
 registry = registry.second.test:5000/team"
@@ -62,6 +64,7 @@ go-module = example.com/pawl/
 go-module = example.com/../pawl
 go-module = example.com/pawl/v2
 maven-group = com.example</groupId>
+python-name = pawl
 maintainer = pawl@example.com
 maintainer = A, B <pawl@example.com>
 security =
@@ -135,6 +138,7 @@ done
 check "the jar has the group" test -f jar/META-INF/maven/test.second.pawl-team/pawl/pom.xml
 check "the jar has the library" test -f jar/pawl/Client.class
 check "the wheel has the library" test -f whl/pawl/__init__.py
+check "the wheel has the name" grep -qx 'Name: second-pawl' whl/second_pawl-*.dist-info/METADATA
 check "no package has a placeholder" has_no_placeholder
 check "the documents of the Debian packages have no dead link" \
     capture "$sources/tests/packaging/check-links" usr/share/doc/pawl

@@ -75,7 +75,7 @@ def test_licence_is_the_projects() -> None:
 
 
 def test_installed_wheel_has_the_licence() -> None:
-    assert importlib.metadata.distribution("pawl").read_text("licenses/COPYING")
+    assert importlib.metadata.distribution("pawl-client").read_text("licenses/COPYING")
 
 
 @pytest.mark.usefixtures("pawl_server")
