@@ -14,14 +14,14 @@ jobs:
     container:
       image: debian:12
     steps:
-      - name: Install git
+      - name: Install git and autoconf
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends ca-certificates git
+          apt-get install -y --no-install-recommends autoconf ca-certificates git
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v4
       - run: apt-get build-dep -y ./packaging
-      - run: packaging/make-artefacts deb
+      - run: packaging/make-artefacts source deb
       - uses: actions/upload-artifact@v4
         with:
           name: debian

@@ -116,7 +116,7 @@ build_artefacts() {
     DEB_BUILD_OPTIONS="noopt noautodbgsym parallel=$(nproc)" LTO='' packaging/make-artefacts "$@" \
         >"$dir/artefacts.log" 2>&1
 }
-require "the packages are built" build_artefacts deb chart wheel jar
+require "the packages are built" build_artefacts source deb chart wheel jar
 check "publish lacks only the image" prints_exactly \
     "publish: build/artefacts/ lacks: pawl-image-$version.tar.gz" packaging/publish "v$version"
 
@@ -131,10 +131,12 @@ cd "$dir/unpacked" || exit
 for file in "$dir/copy/$artefacts"/*; do
     case $file in
     *.deb) dpkg-deb --extract "$file" . ;;
+    *.tar.gz) tar -xf "$file" ;;
     *.tgz) tar -xf "$file" --one-top-level=chart ;;
     *) python3 -m zipfile --extract "$file" "${file##*.}" ;;
     esac || exit
 done
+check "the source tarball has configure" prints "pawl configure $version" "pawl-$version/configure" --version
 check "the jar has the group" test -f jar/META-INF/maven/test.second.pawl-team/pawl/pom.xml
 check "the jar has the library" test -f jar/pawl/Client.class
 check "the wheel has the library" test -f whl/pawl/__init__.py
@@ -142,3 +144,18 @@ check "the wheel has the name" grep -qx 'Name: second-pawl' whl/second_pawl-*.di
 check "no package has a placeholder" has_no_placeholder
 check "the documents of the Debian packages have no dead link" \
     capture "$sources/tests/packaging/check-links" usr/share/doc/pawl
+
+# ---- the files of the release ---------------------------------------------------
+# Scripts that only print their arguments take the place of the programs that would upload.
+mkdir "$dir/fakes"
+for program in docker gh helm; do
+    printf '#!/bin/sh\necho %s "$@"\n' "$program" >"$dir/fakes/$program"
+    chmod +x "$dir/fakes/$program"
+done
+cd "$dir/copy/$artefacts" || exit
+touch "pawl-image-$version.tar.gz"
+checksums=$(sha256sum -- *)
+check "the release has the checksums" prints_line '^gh release create .* \./SHA256SUMS' \
+    env PATH="$dir/fakes:$PATH" GH_TOKEN=a REGISTRY_USER=b REGISTRY_PASSWORD=c \
+    ../../packaging/publish "v$version"
+check "they cover all of its files" prints_exactly "$checksums" cat SHA256SUMS
