@@ -186,7 +186,7 @@ $(MKDOCS)/installed: docs/site/requirements.txt
 format: ## format the sources with clang-format
 	@scripts/format
 
-lint: ## run clang-tidy, cppcheck and shellcheck
+lint: ## run clang-tidy, cppcheck, shellcheck and actionlint
 	@B=$(B) scripts/lint
 
 lines: ## count the lines of code in each folder
