@@ -61,6 +61,7 @@ nav:
   - Contribute:
       - tinylock and libpawl-raft: docs/tinylock.md
       - Architecture: ARCHITECTURE.md
+      - Contributing: CONTRIBUTING.md
       - Hacking on pawl: HACKING.md
       - Build from source: docs/building.md
       - Raft core: raft/README.md
