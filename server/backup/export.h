@@ -6,7 +6,7 @@
  *     export_measure()   until export_size() is not 0
  *     export_read()      until that many bytes are read
  *
- * The file begins with its size, so the rows are read twice. Long values are
+ * The file begins with its size, so the rows are read twice. Large values are
  * read and checked only the second time. Only one thread may use an exporter at
  * a time, and the calls block on disk I/O.
  */

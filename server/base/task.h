@@ -1,6 +1,6 @@
 /*
- * task.h - long work on the main thread is done in steps, and each event loop
- * iteration has one work budget for all work.
+ * task.h - long work on the main thread is done incrementally, in steps. Each
+ * event loop iteration has one work budget for all work.
  *
  * Work is counted, not timed, so the simulator and the tests see the same
  * iterations as pawld. One unit is a key or an entry that is visited, or a KiB

@@ -898,7 +898,7 @@ static void divide_memory(struct pawld *p)
              "the machine or cgroup has %" PRIu64
              " MiB of memory; the data may use %" PRIu64
              " MiB (--quota-memory-bytes), twice that while a snapshot is "
-             "installed, long values %zu MiB (--value-cache-bytes), and "
+             "installed, large values %zu MiB (--value-cache-bytes), and "
              "clients %zu MiB (--client-memory-bytes)",
              o->ram_bytes >> 20, o->memory_quota_bytes >> 20,
              p->bounds.cache >> 20, o->memory_bytes_max >> 20);

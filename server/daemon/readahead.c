@@ -1,5 +1,5 @@
 /*
- * readahead.c - reads a file in steps, as the background work of a worker.
+ * readahead.c - reads a file incrementally, as the background work of a worker.
  */
 #include "server/daemon/readahead.h"
 

@@ -1,6 +1,6 @@
 /*
- * cache.c - allocates the newest values, and decides which long values (above
- * KV_SHORT_BYTES_MAX) are evicted. A long value has one of these states:
+ * cache.c - allocates the newest values, and decides which large values (above
+ * KV_SHORT_BYTES_MAX) are evicted. A large value has one of these states:
  *
  *        put              state.db has it              the cache is full
  *     --------> UNSAVED -------------------> SAVED ----------------------> cold
@@ -38,7 +38,7 @@
  */
 #define PREVIOUS_BYTES_MAX ((size_t)512 << 10)
 
-/* A long value, with the header that the cache needs. */
+/* A large value, with the header that the cache needs. */
 struct cached {
     TAILQ_ENTRY(cached) link;
     struct record *record;

@@ -30,7 +30,7 @@ void kv_set_stays(struct kv *kv,
 
 struct kv_cache_stats {
     size_t bytes, bytes_max;
-    uint64_t hits;   /* reads of a long value that the cache had */
+    uint64_t hits;   /* reads of a large value that the cache had */
     uint64_t misses; /* cold values that were read from state.db */
 };
 struct kv_cache_stats kv_cache_stats(const struct kv *kv);

@@ -321,7 +321,7 @@ bool cache_shrink(struct kv *kv, size_t n_max);
  * NULL.
  */
 size_t value_fetch_bytes(const struct record *r);
-/* Keep the long value of r in memory for the next Raft entry. If the value is
+/* Keep the large value of r in memory for the next Raft entry. If the value is
  * cold, the entry waits for it. */
 void cache_want(struct kv *kv, struct record *r);
 /* Undo all calls of cache_want(). */

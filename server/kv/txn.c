@@ -242,7 +242,7 @@ static void choose(struct txn_execution *x, const txn_request *rq,
 /* ---- stored values that a transaction may need --------------------------- */
 
 /*
- * A search for the long values that a transaction may compare or keep. It
+ * A search for the large values that a transaction may compare or keep. It
  * evaluates no comparison and uses only sizes, so its result is the same
  * whatever the cache holds.
  */

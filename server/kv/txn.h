@@ -28,8 +28,8 @@
  */
 #define TXN_COMPARED_KEYS_MAX 50000
 /*
- * The limit on the long values that a transaction may have to fetch: those that
- * it compares or keeps with ignore_value, in any branch. Each use counts,
+ * The limit on the large values that a transaction may have to fetch: those
+ * that it compares or keeps with ignore_value, in any branch. Each use counts,
  * except for the largest one, so a single value may have any size. The values
  * are in memory together, and the limit is the default cache of the smallest
  * member. It must be the same on all members. The message of

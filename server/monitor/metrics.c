@@ -249,7 +249,7 @@ static void print_cache(struct buffer *out, struct kv_cache_stats f)
     counter(out, "pawl_value_cache_hits_total",
             "Reads of a newest long value that the cache had.", f.hits);
     counter(out, "pawl_value_cache_misses_total",
-            "Newest long values that ranges and writes read from state.db.",
+            "Newest large values that ranges and writes read from state.db.",
             f.misses);
 }
 

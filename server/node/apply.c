@@ -42,7 +42,7 @@ struct node_apply {
     void *permissions_context;
 };
 
-/* Free old values, evict long values from the cache, and remove compacted
+/* Free old values, evict large values from the cache, and remove compacted
  * revisions. */
 static size_t cleanup_step(struct task *t, size_t work_max)
 {

@@ -1,5 +1,5 @@
 /*
- * recovery.c - a running member that has lost its state or the end of its log.
+ * recovery.c - a running member that has lost its state or the tail of its log.
  * See server/recovery/README.md.
  *
  * A member without a state requests a snapshot from the other members one after
@@ -237,7 +237,7 @@ static void warn(const struct node *n)
         log_line(
             LOG_ERROR,
             "waiting for the other members to elect a leader: this member "
-            "does not vote, because its log lost its end. Start all "
+            "does not vote, because its log lost its tail. Start all "
             "members. If the intact members are not a quorum, as in a cluster "
             "of two, continue with one of them and --force-new-cluster, "
             "as docs/recovery.md describes");

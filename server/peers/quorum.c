@@ -114,7 +114,7 @@ static void describe(const struct quorum *q, FILE *out)
               out);
     }
     if (raft_abstains(node_raft(q->node))) {
-        fputs("; this member does not vote, because its log has lost its end",
+        fputs("; this member does not vote, because its log has lost its tail",
               out);
     }
     for (size_t i = 0; peers_state_at(q->peers, i, &s); i++) {

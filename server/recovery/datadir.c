@@ -397,7 +397,7 @@ static struct diagnosis replace_log(struct datadir *d)
                  inspect_last_index(log));
     } else {
         log_line(LOG_WARN,
-                 "raft.db has lost its end, and is replaced by a log up to "
+                 "raft.db has lost its tail, and is replaced by a log up to "
                  "entry %" PRIu64 "; this member does not vote until an entry "
                  "of term %" PRIu64 " or later is committed in it",
                  inspect_last_index(log), log->abstain_term);

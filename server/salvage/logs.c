@@ -69,7 +69,7 @@ static raft_term last_term(const struct member_log *log)
 static void distrust_end(struct member_log *log, const char *reason)
 {
     if (log->has_all_entries) {
-        log_line(LOG_WARN, "%s: the Raft log may have lost its end: %s",
+        log_line(LOG_WARN, "%s: the Raft log may have lost its tail: %s",
                  log->directory, reason);
     }
     log->has_all_entries = false;

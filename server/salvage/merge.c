@@ -65,7 +65,7 @@ static void group_rows(struct merge *m)
 }
 
 /*
- * A revision is the same on all members. So if r does not have its long value,
+ * A revision is the same on all members. So if r does not have its large value,
  * this returns a copy that has it, if there is one.
  */
 static const struct row *with_value(const struct group *g, const struct row *r)

@@ -43,7 +43,7 @@ void merge_init(struct merge *m, struct statefile *const *files, size_t n);
 void merge_release(struct merge *m);
 
 /* Returns true if the chosen rows are exactly those that the base had. Their
- * long values may still be lost. After false, the choice has no meaning. */
+ * large values may still be lost. After false, the choice has no meaning. */
 bool merge_prove(struct merge *m, const struct statefile *base);
 
 #endif

@@ -21,7 +21,7 @@ struct replay {
     struct statedb *db;
     struct applier *applier;
     struct changeset *rows;  /* rows that are not written yet */
-    const struct row **lost; /* the revisions whose long values are lost */
+    const struct row **lost; /* the revisions whose large values are lost */
     size_t n_lost, lost_capacity;
 };
 
@@ -50,8 +50,8 @@ static void write_rows(struct replay *r)
 
 /*
  * A lost value is replaced by a placeholder, which has the minimum size of a
- * long value. A long value is not loaded into memory (kv/cache.h), so an entry
- * cannot use it without fetch(), which refuses.
+ * large value. A large value is not loaded into memory (kv/cache.h), so an
+ * entry cannot use it without fetch(), which refuses.
  *
  * The wrong size cannot change the outcome of an entry either. A transaction
  * whose values exceed their limit with this size has also exceeded it with the
@@ -91,8 +91,8 @@ static bool fetch(void *context, int64_t sub, struct arena *arena,
     return true;
 }
 
-/* Give the store the next long values that an entry waits for. Returns false if
- * one of them is lost. */
+/* Give the store the next large values that an entry waits for. Returns false
+ * if one of them is lost. */
 static bool supply_values(struct replay *r, struct kv *kv)
 {
     struct batch b;

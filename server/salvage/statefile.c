@@ -2,7 +2,7 @@
  * statefile.c - turns the records of pages.h into rows, and checks each row.
  *
  * statefile_open() walks the tree of each table, and then scans the pages that
- * no tree leads to. Last it checks the long values, which are not in the rows
+ * no tree leads to. Last it checks the large values, which are not in the rows
  * of their revisions, but in consecutive "parts" (statedb/parts.c).
  */
 #include "server/salvage/statefile.h"
@@ -56,12 +56,12 @@ struct part {
     enum found_by found_by;
 };
 
-/* A row with all of its columns, but without a long value. */
+/* A row with all of its columns, but without a large value. */
 struct decoded {
     struct changeset_row row;
     uint64_t checksum;
     /*
-     * The row has a long value, which is stored in the rows that `parts`
+     * The row has a large value, which is stored in the rows that `parts`
      * identifies.
      */
     bool has_parts;
@@ -109,7 +109,7 @@ static void set_fields(const struct pages_record *r, enum table_id t,
 }
 
 /* Returns true if the cell is a row of this table, with a valid checksum. A
- * long value is not checked here. */
+ * large value is not checked here. */
 static bool read_row(struct statefile *f, struct cell cell, enum table_id t,
                      struct decoded *d)
 {
@@ -136,7 +136,8 @@ static bool read_row(struct statefile *f, struct cell cell, enum table_id t,
            statedb_head_checksum(&d->row, d->parts);
 }
 
-/* ---- long values --------------------------------------------------------- */
+/* ---- large values ---------------------------------------------------------
+ */
 
 /* Read a cell into f->part_record. Returns false unless it has the shape of a
  * part. A part has no checksum of its own. */
@@ -202,7 +203,7 @@ static bool join_parts(struct statefile *f, struct parts parts,
     return has_further;
 }
 
-/* Set the long value of d. Returns false if it is damaged. An id may have
+/* Set the large value of d. Returns false if it is damaged. An id may have
  * several parts, because damage can change the id of an unrelated part. */
 static bool read_value(struct statefile *f, struct decoded *d)
 {

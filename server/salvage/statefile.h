@@ -24,7 +24,7 @@ struct row {
     /* For FOUND_BY_TREE: rows may be missing directly before this one. */
     bool follows_gap;
     bool is_delete;   /* it is a revision that deletes its key */
-    bool lacks_value; /* it is a revision whose long value is damaged */
+    bool lacks_value; /* it is a revision whose large value is damaged */
 };
 
 /* Orders rows by table, and then as SQLite does. */

@@ -8,7 +8,7 @@
  *            stale, the applied index of this member is enough
  * COPY       wait until state.db has that entry. Then use the existing copy if
  *            it has the entry too, or make a new one
- * MEASURING  the snapshot thread reads the copy in steps (export.h)
+ * MEASURING  the snapshot thread reads the copy incrementally (export.h)
  * SENDING    the thread produces the chunks, at the client's pace; the last
  *            message is the SHA-256 of all of them
  */

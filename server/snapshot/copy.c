@@ -7,7 +7,7 @@
  *              failed, not leader, stopping         unused for COPY_LINGER_MS
  *                                └────────► REMOVING ◄────────┘
  *
- * COPYING     the state thread copies in steps, between its writes
+ * COPYING     the state thread copies incrementally, between its writes
  * DESCRIBING  the snapshot thread reads its index. For members it also syncs,
  *             hashes and verifies the file. The log is not compacted meanwhile,
  *             or the copy would be useless.

@@ -286,7 +286,7 @@ bool applier_has_changes(const struct applier *a);
 size_t applier_changes_bytes(const struct applier *a);
 
 /* The memory for keys, leases, locks and revision metadata; it does not include
- * the changes that wait to be taken, or the cache of long values. */
+ * the changes that wait to be taken, or the cache of large values. */
 size_t applier_memory_bytes(const struct applier *a);
 /* The maximum disk space that is needed to delete all keys and leases. */
 size_t applier_delete_bytes(const struct applier *a);

@@ -225,7 +225,7 @@ static uint8_t *allocate_row(struct changeset *c, size_t size)
     return page->data + page->size - size;
 }
 
-/* The maximum space that a revision of a key uses in state.db. A long value is
+/* The maximum space that a revision of a key uses in state.db. A large value is
  * not in its row. */
 static size_t disk_bytes(const struct kv_change *c)
 {

@@ -52,7 +52,7 @@ struct cursor {
     /*
      * Both are set while the first element of `parts` is a RANGE that is being
      * encoded. If only `scan` is set, the scan was abandoned and is being freed
-     * in steps.
+     * incrementally.
      */
     struct scan *scan;
     struct history_batch *batch;
@@ -136,7 +136,7 @@ static void begin_range(struct cursor *c, struct cursor_part *p)
     }
 }
 
-/* Free the scan in steps. Returns false while it still holds memory. */
+/* Free the scan incrementally. Returns false while it still holds memory. */
 static bool end_range(struct cursor *c, size_t work_max)
 {
     history_batch_free(c->batch);

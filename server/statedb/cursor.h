@@ -1,6 +1,6 @@
 /*
- * cursor.h - builds a response of many items in steps, so that no other request
- * waits for it: a large range, an old revision, the ranges and previous
+ * cursor.h - builds a response of many items incrementally, so that no other
+ * request waits for it: a large range, an old revision, the ranges and previous
  * key-value pairs of a transaction, a list of leases or of their keys.
  *
  * A cursor is a list of parts and a task (task.h). The owner adds the parts in

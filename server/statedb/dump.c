@@ -14,7 +14,7 @@ struct statedb_dump {
     struct statedb *db; /* db->writer is the read-only connection */
     enum table_id table;
     uint64_t sum; /* sum of the checksums of the rows so far */
-    /* Long values are not read, but replaced by zeros of the same size. */
+    /* Large values are not read, but replaced by zeros of the same size. */
     bool skips_values;
 };
 

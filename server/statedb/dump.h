@@ -33,7 +33,7 @@ void statedb_dump_close(struct statedb_dump *d); /* NULL is fine */
  */
 enum statedb_status statedb_dump_next(struct statedb_dump *d,
                                       struct changeset_row *row, bool *done);
-/* Until the next *done, long values are not read. Their rows get zeros of the
+/* Until the next *done, large values are not read. Their rows get zeros of the
  * right size, which is checked. */
 void statedb_dump_skip_values(struct statedb_dump *d);
 

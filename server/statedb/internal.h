@@ -3,7 +3,7 @@
  *
  *     statedb.c   errors and sizes
  *     rows.c      conversion between rows and columns; checksums
- *     parts.c     long values, in a separate table
+ *     parts.c     large values, in a separate table
  *     write.c     writes changesets; checkpoints
  *     pack.c      turns the free space within pages into free pages
  *     shrink.c    returns free pages to the file system
@@ -268,16 +268,16 @@ bool statedb_bind_row(sqlite3_stmt *q, int param,
 /*
  * Read the current row of q, which selects all columns of the table. The
  * strings are valid until q is stepped or reset. Returns false if the checksum
- * is wrong. A long value is left empty, and is not checked yet.
+ * is wrong. A large value is left empty, and is not checked yet.
  */
 bool statedb_read_row(sqlite3_stmt *q, enum table_id id,
                       struct changeset_row *row);
 int64_t statedb_row_checksum(enum table_id t, const struct changeset_row *row);
-/* The ids of the rows that hold one long value, and its size in bytes. */
+/* The ids of the rows that hold one large value, and its size in bytes. */
 struct parts {
     int64_t first, last, size;
 };
-/* The checksum of a revision without its long value, and of struct parts. */
+/* The checksum of a revision without its large value, and of struct parts. */
 int64_t statedb_head_checksum(const struct changeset_row *head,
                               struct parts parts);
 /* The checksum of the origin and of Raft's configuration. */
@@ -290,11 +290,12 @@ int64_t statedb_origin_checksum(const struct statedb_origin *o,
 int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
                                int64_t origin);
 
-/* ---- long values: parts.c ------------------------------------------------ */
+/* ---- large values: parts.c ------------------------------------------------
+ */
 
 /*
  * Bind the value columns of q, which inserts row; the fields of row are bound
- * from index param on. A long value is inserted into value_parts here.
+ * from index param on. A large value is inserted into value_parts here.
  */
 bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int param,
                         const struct changeset_row *row);
@@ -304,7 +305,7 @@ bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int param,
  */
 bool statedb_has_parts(sqlite3_stmt *revision);
 struct parts statedb_parts_of(sqlite3_stmt *revision);
-/* What is needed to read a long value later, and to check it. */
+/* What is needed to read a large value later, and to check it. */
 struct long_value {
     struct parts parts;
     int64_t checksum; /* checksum of the revision, including its value */

@@ -1,8 +1,8 @@
 /*
  * load.c - loads state.db into an applier at startup.
  *
- * All rows are read once, without their long values, which stay cold
- * (kv/cache.h). Only the long values of live lock keys are read afterwards.
+ * All rows are read once, without their large values, which stay cold
+ * (kv/cache.h). Only the large values of live lock keys are read afterwards.
  * When the file is only checked, without an applier, each value is read with
  * its row.
  */
@@ -20,7 +20,7 @@
 #define REPORT_ROWS 256
 #define LONG_ROWS_MIN 64
 
-/* A revision of a lock key that was loaded without its long value. */
+/* A revision of a lock key that was loaded without its large value. */
 struct long_row {
     struct record *key;
     struct kv_position position;
@@ -167,7 +167,7 @@ static void drop_replaced(struct load *l)
     l->longs = mem_realloc(l->longs, l->longs_capacity, sizeof(l->longs[0]));
 }
 
-/* Remember the current row of q, a revision with a long value. */
+/* Remember the current row of q, a revision with a large value. */
 static void add_long_row(struct load *l, sqlite3_stmt *q, struct record *key,
                          const struct kv_change *change)
 {
@@ -242,7 +242,7 @@ static enum statedb_status load_tables(struct load *l)
     return st;
 }
 
-/* Read the long values of the live lock keys. */
+/* Read the large values of the live lock keys. */
 static enum statedb_status load_long_values(struct load *l)
 {
     struct kv *kv = applier_kv(l->applier);

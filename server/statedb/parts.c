@@ -1,10 +1,10 @@
 /*
- * parts.c - long values, which are not in the row of their revision.
+ * parts.c - large values, which are not in the row of their revision.
  *
  *     revisions     ... key, value NULL, first_part 7, last_part 9
  *     value_parts   7: whole pages | 8: 652 bytes | 9: the rest
  *
- * So a start can read all revisions without reading their long values. And
+ * So a start can read all revisions without reading their large values. And
  * pages are nearly full for values of any size: SQLite would give a whole page
  * to a row of a little more than half a page.
  *

@@ -17,7 +17,7 @@
 #include "server/kv/kv.h"
 
 /* Larger pages need fewer system calls for large data sets. With smaller ones,
- * a transaction with few changes writes less, and more of a long value is in
+ * a transaction with few changes writes less, and more of a large value is in
  * overflow pages (parts.c). kv_row_bytes() depends on this size. */
 #define STATEDB_PAGE_BYTES 4096
 #define STATEDB_PAGES_PER_MIB ((1 << 20) / STATEDB_PAGE_BYTES)
@@ -57,7 +57,7 @@ void statedb_close(struct statedb *db);
 enum statedb_status statedb_set_wal_pages(struct statedb *db, unsigned pages);
 
 /*
- * Fill a fresh applier from the file, and check all data that is loaded. Long
+ * Fill a fresh applier from the file, and check all data that is loaded. Large
  * values are not read, except those of live lock keys: statedb_fetch() and
  * statedb_scrub() check them later. Main thread, before the state thread
  * starts.
@@ -200,10 +200,10 @@ enum statedb_status statedb_get_log_start(struct statedb *db,
                                           struct statedb_log_start *out);
 
 /*
- * A copy of the file, made in steps on the state thread. It uses the writing
- * connection, so writes between two steps go into the copy too, and the copy
- * never has to restart. No read transaction stays open between steps, which
- * would keep the WAL from restarting (G3).
+ * A copy of the file, made incrementally on the state thread. It uses the
+ * writing connection, so writes between two steps go into the copy too, and the
+ * copy never has to restart. No read transaction stays open between steps,
+ * which would keep the WAL from restarting (G3).
  *
  * A step copies the given number of pages, plus as many as the file has grown
  * since the last step. The finished copy has the state at the time of the last

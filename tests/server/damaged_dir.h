@@ -45,7 +45,7 @@ enum datadir_status damaged_dir_start_with(struct datadir *d,
 struct raft_entry damaged_dir_entry(raft_index i);
 
 /* After DATADIR_DAMAGED. Another member offers the original entries from first
- * on; if that is not enough, the log loses its end. */
+ * on; if that is not enough, the log loses its tail. */
 enum datadir_status damaged_dir_repair(struct datadir *d, raft_index first);
 
 #endif

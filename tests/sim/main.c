@@ -279,7 +279,7 @@ static void show_node_storage(const struct cluster_stats *f)
                  " found by scrubbing, %" PRIu64 " by digests\n",
                  f->bit_flips, f->misdirected, f->lost_writes, f->disjoint,
                  f->diverged, f->repairs, f->exact_repairs, f->states_given,
-                 f->lost_ends, f->states_anew, f->scrub_finds, f->divergences);
+                 f->lost_tails, f->states_anew, f->scrub_finds, f->divergences);
     (void)printf("cache: %" PRIu64 " cold values fetched, %" PRIu64
                  " iterations in which an entry waited for one\n",
                  f->cache_misses, f->cold_iterations);

@@ -38,7 +38,7 @@ struct run_options {
     unsigned write_percent;
     size_t data_size_max;
     /*
-     * The cache for long values; 0 selects the default, which holds them all.
+     * The cache for large values; 0 selects the default, which holds them all.
      */
     size_t cache_bytes;
     raft_index compact_every; /* entries; 0: never */

@@ -138,7 +138,7 @@ TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage, .tags = "slow")
     struct cluster_stats sum = {0};
     const struct wanted wanted[] = {
         {&sum.bit_flips, 50},    {&sum.misdirected, 10}, {&sum.lost_writes, 10},
-        {&sum.repairs, 10},      {&sum.lost_ends, 5},    {&sum.states_anew, 5},
+        {&sum.repairs, 10},      {&sum.lost_tails, 5},   {&sum.states_anew, 5},
         {&sum.scrub_finds, 2},   {&sum.diverged, 2},     {&sum.divergences, 1},
         {&sum.disjoint, 2},      {&sum.lost_votes, 1},   {&sum.changed_too, 2},
         {&sum.exact_repairs, 2}, {&sum.states_given, 2},

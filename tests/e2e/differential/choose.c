@@ -111,7 +111,7 @@ static Etcdserverpb__RangeRequest *some_range(struct choice *c)
     return rq;
 }
 
-/* If the sequence has long values, most are above 512 bytes, and so can be
+/* If the sequence has large values, most are above 512 bytes, and so can be
  * cold. */
 static const char *value_of(struct choice *c, size_t number)
 {

@@ -32,7 +32,7 @@ check "an entry compares the same cold value" returns '"succeeded":true' kv/txn 
 check "a lease is renewed" returns '"TTL":"6000"' lease/keepalive '{"ID":1}'
 check "a lock is acquired" returns "$(encode l/1)" lock/lock '{"name":"'"$lock"'","lease":1}'
 check "the lock is released" returns header lock/unlock '{"key":"'"$(encode l/1)"'"}'
-check "Leader returns a long value" returns "$value" election/leader '{"name":"'"$election"'"}'
+check "Leader returns a large value" returns "$value" election/leader '{"name":"'"$election"'"}'
 check "the leader resigns" returns header election/resign '{"leader":'"$leader"'}'
 check "a campaign wins" returns leader election/campaign '{"name":"'"$election"'","lease":1}'
 check "the range still waits" read_waits one

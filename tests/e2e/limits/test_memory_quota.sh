@@ -18,7 +18,7 @@ cluster_up pawld n1 n2 n3
 use_endpoints n1
 check "the lowest quota counts" restart_n3 1000000
 
-# Long values do not count for the quota, but long keys do.
+# Large values do not count for the quota, but long keys do.
 name=$(printf '%025000d' 0)
 for i in {1..40}; do
     check "put $i fits" until_true quietly ctl put "big/$i/$name" 1

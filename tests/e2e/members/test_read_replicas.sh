@@ -66,7 +66,7 @@ ends_and_leaves_voters_healthy() { # REPLICA
     false
 }
 
-for n in 1 2 3 4 5; do # keys count for both quotas; long values need no memory
+for n in 1 2 3 4 5; do # keys count for both quotas; large values need no memory
     ctl put "$(printf '%030000d' "$n")" v >/dev/null
 done
 for quota in memory backend; do

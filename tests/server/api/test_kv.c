@@ -634,7 +634,7 @@ TEST(RST2_slow_client_limits_what_is_queued)
     free(value);
 }
 
-/* In the second run the range is so large that it is read in steps. */
+/* In the second run the range is so large that it is read incrementally. */
 TEST(RST1_sort_target_without_an_order_sorts_the_range, .runs = 2)
 {
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;

@@ -411,7 +411,7 @@ TEST(WAT15_H8_a_delete_of_many_keys_is_one_response)
     close_stream(&s);
 }
 
-/* The delete is written in steps, after the put that follows it. */
+/* The delete is written incrementally, after the put that follows it. */
 TEST(WAT15_H8_a_pending_delete_is_one_response_and_comes_first)
 {
     struct fake_write writes[3];

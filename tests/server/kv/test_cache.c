@@ -17,7 +17,7 @@
 #define KEYS 12
 #define OP(name) ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_##name
 
-/* all has every value; m has its long values in db. */
+/* all has every value; m has its large values in db. */
 static struct state_machine all, m;
 static struct statedb *db;
 static struct rng rng;

@@ -1,6 +1,6 @@
 /*
- * test_scan.c - a range read in steps has the same bytes as one read at once,
- * whatever is written, persisted and deleted between two steps.
+ * test_scan.c - a range read incrementally has the same bytes as one read at
+ * once, whatever is written, persisted and deleted between two steps.
  */
 #include <stdio.h>
 #include <stdlib.h>

@@ -123,7 +123,7 @@ static void put_some(struct state_machine *machine, unsigned n)
     }
 }
 
-/* Copy the database in steps, with some more writes before each step. */
+/* Copy the database incrementally, with some more writes before each step. */
 static unsigned copy_all(struct statedb *db, int pages, unsigned writes)
 {
     struct statedb_copy *c =

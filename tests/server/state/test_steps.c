@@ -1,7 +1,7 @@
 /*
- * test_steps.c - entries that are applied in steps. The result does not depend
- * on the size of the steps (H1), and between them a read shows the state before
- * the entry.
+ * test_steps.c - entries that are applied incrementally. The result does not
+ * depend on the size of the steps (H1), and between them a read shows the state
+ * before the entry.
  */
 #include <stdio.h>
 #include <stdlib.h>

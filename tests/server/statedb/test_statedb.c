@@ -1344,7 +1344,8 @@ TEST(scrub_of_many_rows_ends_within_43200_steps, .tags = "slow")
     statedb_close(db);
 }
 
-/* ---- long values --------------------------------------------------------- */
+/* ---- large values ---------------------------------------------------------
+ */
 
 /* No two parts of the value are equal. */
 static void put_long(const char *key, size_t size)

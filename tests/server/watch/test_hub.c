@@ -403,7 +403,8 @@ TEST(H5_each_watcher_receives_its_events_once_and_in_order)
     run(1, 2000);
 }
 
-/* Every delete of a range is applied in steps, while watchers come and go. */
+/* Every delete of a range is applied incrementally, while watchers come and go.
+ */
 TEST(H5_H8_events_are_complete_if_deletes_take_several_steps)
 {
     run(2, 2);
@@ -766,7 +767,7 @@ TEST(events_for_very_many_watchers_take_several_iterations)
     one_node_until(n == MANY * PUTS);
 }
 
-/* An unsynced watcher reads in steps. */
+/* An unsynced watcher reads incrementally. */
 static void count_missed_events(void *n, struct watcher *w,
                                 const struct event_batch *batch)
 {

@@ -476,7 +476,7 @@ static void serve_locally(struct process *p, uint64_t attempt)
     rq->range = range_of(op_of(rq), &rq->arena);
     /*
      * Ranges are small here, so half of the reads that could be served
-     * immediately are served in steps instead.
+     * immediately are served incrementally instead.
      */
     if (rq->range.revision == 0 && !kv_is_writing(applier_kv(p->applier)) &&
         cluster_chance(p->cluster, 500000) && serve_at_once(rq)) {

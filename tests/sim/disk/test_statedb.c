@@ -227,7 +227,8 @@ static void write_command(struct life *l, const Pawl__Command__V1__Command *c)
     free(data);
 }
 
-/* A file with short and long values, of which every second one is compacted. */
+/* A file with short and large values, of which every second one is compacted.
+ */
 static struct disk *new_sparse_disk(void)
 {
     static uint8_t value[10000];

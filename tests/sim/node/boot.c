@@ -73,8 +73,8 @@ static void check_next_term(struct process *p, const struct history *h)
     p->damaged.abstain_term = h->hard_state.term;
 }
 
-static void accept_lost_end(struct process *p,
-                            const struct raft_store_content *c)
+static void accept_lost_tail(struct process *p,
+                             const struct raft_store_content *c)
 {
     struct history h;
 
@@ -87,7 +87,7 @@ static void accept_lost_end(struct process *p,
                     p->id, c->first_prev_index);
     } else {
         check_next_term(p, &h);
-        p->cluster->stats.lost_ends++;
+        p->cluster->stats.lost_tails++;
         if (committed_part(&p->cluster->oracle, &p->durable) >=
             committed_part(&p->cluster->oracle, &p->damaged.lost)) {
             history_copy(&p->damaged.lost, &p->durable);
@@ -119,7 +119,7 @@ static void check_log(struct process *p)
                 c->hard_state.term, p->durable.hard_state.term);
             return;
         }
-        accept_lost_end(p, c);
+        accept_lost_tail(p, c);
     }
     p->damaged.begins_anew = p->damaged.metadata =
         false; /* it is written again */

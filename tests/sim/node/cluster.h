@@ -78,7 +78,7 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
         joint, retired, lost_data_detected, entered, wipes, rejoined,
         bootstrapped_again;
     uint64_t applied, saves, compactions, messages, forwards;
-    uint64_t repairs, exact_repairs, states_given, lost_ends, states_anew,
+    uint64_t repairs, exact_repairs, states_given, lost_tails, states_anew,
         scrub_finds, bit_flips, misdirected, lost_writes, disjoint, diverged,
         divergences;
     uint64_t lost_votes;

@@ -116,7 +116,7 @@ static void on_put(struct query *q)
 }
 
 /* The value of a write: its number, and in runs with a small cache enough
- * spaces to make it a long value. */
+ * spaces to make it a large value. */
 #define VALUE_BYTES 600
 static struct slice value_of(const struct scenario *s, size_t number,
                              char text[VALUE_BYTES])
