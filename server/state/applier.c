@@ -509,7 +509,7 @@ bool applier_load_lease_time(struct applier *a, int64_t id, int64_t ms)
         leases_set_time(a->leases, (uint64_t)ms);
         return true;
     }
-    return lease_record_end(a->leases, id, (uint64_t)ms);
+    return lease_checkpoint_expiry(a->leases, id, (uint64_t)ms);
 }
 
 bool applier_load_slot(struct applier *a, const struct lease_slot *slot)

@@ -253,7 +253,7 @@ enum status lease_revoke(struct leases *ls, int64_t id)
     if (l == NULL) {
         return ST_LEASE_NOT_FOUND;
     }
-    ls->n_recorded -= l->checkpointed_ms != 0;
+    ls->n_checkpointed -= l->checkpointed_ms != 0;
     ls->n_slots -= (size_t)__builtin_popcountll(l->used_slots);
     leasetimer_revoked(ls, l);
     index_remove(ls->by_id, &l->item);
@@ -283,21 +283,21 @@ uint64_t leases_time(const struct leases *ls)
     return ls->time_ms;
 }
 
-bool lease_record_end(struct leases *ls, int64_t id, uint64_t end_ms)
+bool lease_checkpoint_expiry(struct leases *ls, int64_t id, uint64_t end_ms)
 {
     struct lease *l = lease_find(ls, id);
 
     if (l == NULL) {
         return false;
     }
-    ls->n_recorded -= l->checkpointed_ms != 0;
-    ls->n_recorded += end_ms != 0;
+    ls->n_checkpointed -= l->checkpointed_ms != 0;
+    ls->n_checkpointed += end_ms != 0;
     l->checkpointed_ms = end_ms;
-    leasetimer_recorded(ls, l);
+    leasetimer_checkpointed(ls, l);
     return true;
 }
 
-uint64_t lease_recorded_end(const struct leases *ls, int64_t id)
+uint64_t lease_checkpointed_expiry(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 

@@ -2,12 +2,13 @@
  * lease.h - leases: which exist, which keys are attached to them, and when they
  * expire.
  *
- * It has two parts. The replicated part (grant, revoke, attach, detach, record)
- * changes only when commands are applied, and is the same on every member. The
- * timer part (renew, expired) is used only by the leader. The caller passes the
- * monotonic time. The timer part changes no replicated state. It only causes
- * proposals: a revoke when a lease expires, and a checkpoint, which is a log
- * entry that records remaining TTLs for the next leader. Main thread.
+ * It has two parts. The replicated part (grant, revoke, attach, detach,
+ * checkpoint) changes only when commands are applied, and is the same on every
+ * member. The timer part (renew, expired) is used only by the leader. The
+ * caller passes the monotonic time. The timer part changes no replicated state.
+ * It only causes proposals: a revoke when a lease expires, and a checkpoint,
+ * which is a log entry that records remaining TTLs for the next leader. Main
+ * thread.
  */
 #ifndef PAWL_LEASE_H
 #define PAWL_LEASE_H
@@ -127,15 +128,16 @@ size_t lease_key_count(const struct leases *ls, int64_t id);
 void leases_set_time(struct leases *ls, uint64_t time_ms);
 uint64_t leases_time(const struct leases *ls);
 /*
- * Record that a lease expires at end_ms of the lease time. A new leader lets it
- * expire then; a lease without a record gets its full TTL. An end_ms of 0 means
- * that the lease was renewed: its record is removed, and its full TTL starts
- * again. Returns false if there is no such lease.
+ * Checkpoint the expiry time of a lease: end_ms, in the lease time. A new
+ * leader lets it expire then; a lease that is not checkpointed gets its full
+ * TTL. An end_ms of 0 means that the lease was renewed: its checkpointed expiry
+ * time is cleared, and its full TTL starts again. Returns false if there is no
+ * such lease.
  */
-bool lease_record_end(struct leases *ls, int64_t id, uint64_t end_ms);
+bool lease_checkpoint_expiry(struct leases *ls, int64_t id, uint64_t end_ms);
 
-/* Returns the recorded expiry time of a lease, or 0 if it has no record. */
-uint64_t lease_recorded_end(const struct leases *ls, int64_t id);
+/* Returns the checkpointed expiry time of a lease, or 0 if it has none. */
+uint64_t lease_checkpointed_expiry(const struct leases *ls, int64_t id);
 
 size_t leases_count(const struct leases *ls);
 
@@ -220,14 +222,15 @@ const struct lease_slot *leases_take_dirty_slot(struct leases *ls);
 int64_t lease_usual_min_s(uint64_t election_ms);
 /*
  * Start the lease clock. Call it when this member has become leader and has
- * applied all entries of earlier terms. Each lease gets its recorded remaining
- * TTL, or else its full TTL. It gets election_ms more (LEA9), unless its TTL is
- * below the usual minimum. Leases expire only between start and stop. The TTL
- * of a lease that is granted meanwhile starts with the next call that takes the
- * current time as an argument, because applying an entry reads no clock.
+ * applied all entries of earlier terms. Each lease gets its checkpointed
+ * remaining TTL, or else its full TTL. It gets election_ms more (LEA9), unless
+ * its TTL is below the usual minimum. Leases expire only between start and
+ * stop. The TTL of a lease that is granted meanwhile starts with the next call
+ * that takes the current time as an argument, because applying an entry reads
+ * no clock.
  *
  * previous_leader_ms is how long the previous leader led. If leaders change
- * often, remaining TTLs are recorded early.
+ * often, remaining TTLs are checkpointed early.
  */
 void leases_start_clock(struct leases *ls, uint64_t now_ms,
                         uint64_t election_ms, uint64_t previous_leader_ms);
@@ -237,10 +240,10 @@ void leases_stop_clock(struct leases *ls);
  * granted TTL in seconds; 0 if the lease does not exist, is orphaned, or has
  * expired and waits for its revoke (LEA5).
  *
- * It returns LEASE_RENEWS_LATER if the log has a record of the lease's expiry
- * time, which the next leader would obey. The next checkpoint removes the
- * record. Until that is applied, lease_is_renewing() is true, and the lease
- * does not expire. Call lease_renew() again afterwards.
+ * It returns LEASE_RENEWS_LATER if the lease has a checkpointed expiry time,
+ * which the next leader would obey. The next checkpoint clears it. Until that
+ * is applied, lease_is_renewing() is true, and the lease does not expire. Call
+ * lease_renew() again afterwards.
  */
 #define LEASE_RENEWS_LATER INT64_C(-1)
 int64_t lease_renew(struct leases *ls, int64_t id, uint64_t now_ms);
@@ -291,9 +294,9 @@ void lease_expire_again(struct leases *ls, int64_t id, uint64_t due_ms);
 
 /*
  * Get up to n_max leases for the next checkpoint: renewals of leases with a
- * recorded expiry time, for which remaining_ms is 0, and leases whose keepalive
- * is overdue, which leases_expired() finds. Returns how many. A lease is
- * returned again until lease_mark_logged() is called for it.
+ * checkpointed expiry time, for which remaining_ms is 0, and leases whose
+ * keepalive is overdue, which leases_expired() finds. Returns how many. A lease
+ * is returned again until lease_mark_logged() is called for it.
  */
 size_t leases_to_log(const struct leases *ls, uint64_t now_ms, int64_t *ids,
                      uint64_t *remaining_ms, size_t n_max);
@@ -305,7 +308,7 @@ uint64_t leases_time_now(const struct leases *ls, uint64_t now_ms);
 /*
  * Returns true if the lease time in the log is so far behind that a checkpoint
  * is needed only to advance it. Otherwise a new leader would give leases with a
- * recorded expiry time too much time.
+ * checkpointed expiry time too much time.
  */
 bool leases_time_is_old(const struct leases *ls, uint64_t now_ms);
 

@@ -56,12 +56,12 @@ static void record_lease_time(struct applier *a, int64_t id, uint64_t ms)
  * Applies the checkpointed expiry time of one lease, and adds it to the
  * changeset. An end_ms of 0 clears it.
  */
-static void record_end(struct applier *a, int64_t id, uint64_t end_ms)
+static void checkpoint_expiry(struct applier *a, int64_t id, uint64_t end_ms)
 {
-    bool had_record = lease_recorded_end(a->leases, id) != 0;
+    bool was_checkpointed = lease_checkpointed_expiry(a->leases, id) != 0;
 
-    if (lease_record_end(a->leases, id, end_ms) &&
-        (had_record || end_ms != 0)) {
+    if (lease_checkpoint_expiry(a->leases, id, end_ms) &&
+        (was_checkpointed || end_ms != 0)) {
         record_lease_time(a, id, end_ms);
     }
 }
@@ -99,7 +99,7 @@ void command_continue_revoke(struct applier *a)
         }
     } while (n > REVOKED_KEYS);
     applier_record_keys(a); /* detaches the keys from the lease */
-    record_end(a, a->revoking, 0);
+    checkpoint_expiry(a, a->revoking, 0);
     record_removed_slots(a, a->revoking);
     st = lease_revoke(a->leases, a->revoking);
     ASSERT(st == ST_OK);
@@ -194,7 +194,8 @@ enum status command_lease_checkpoint(struct applier *a, const command *c,
         uint64_t left_ms = MIN(rq->remaining[i], LEASE_TIME_MAX_MS);
 
         if (lease_granted_index(a->leases, rq->ids[i]) <= rq->applied_index) {
-            record_end(a, rq->ids[i], left_ms != 0 ? time_ms + left_ms : 0);
+            checkpoint_expiry(a, rq->ids[i],
+                              left_ms != 0 ? time_ms + left_ms : 0);
         }
     }
     return ST_OK;
@@ -208,7 +209,7 @@ void command_orphan_leases(struct applier *a)
     int64_t *ids = leases_ids(a->leases, &n);
 
     for (size_t i = 0; i < n; i++) {
-        record_end(a, ids[i], 0);
+        checkpoint_expiry(a, ids[i], 0);
         lease_orphan(a->leases, ids[i]);
         /*
          * Replace the lease's row in state.db: delete it, and insert it again.

@@ -4,20 +4,21 @@
  * ordered by due_ms: the next time at which the timer must look at it.
  *
  * state     due_ms            reached when
- * fresh     0                 it is granted, or its record is removed: applying
- *                             reads no clock, so its end is not known yet
+ * fresh     0                 it is granted, or its checkpoint is cleared:
+ *                             applying reads no clock, so its expiry time is
+ *                             not known yet
  * running   keepalive overdue a timed call finds it fresh, or it is renewed
  * overdue   expiry_ms         no keepalive came; a checkpoint records expiry_ms
- * renewing  NEVER             it is renewed while its expiry is recorded
+ * renewing  NEVER             it is renewed while its expiry is checkpointed
  * expired   NEVER, or a retry leases_expired() has reported it
  *
  * A lease with regular keepalives needs nothing in the log. A lease without
- * keepalives needs a single record, however long it lives, because then the
+ * keepalives needs a single checkpoint, however long it lives, because then the
  * lease time alone advances.
  *
  * Invariants, which leases_check_timer() asserts: While the clock runs, the
  * heap has every lease once, ordered by (due_ms, id); otherwise it is empty. A
- * fresh lease is due immediately. A lease with a recorded expiry time has
+ * fresh lease is due immediately. A lease with a checkpointed expiry time has
  * has_checkpoint set, so a keepalive cannot extend it without a checkpoint. A
  * renewing lease has has_checkpoint set and is never due, so it cannot expire
  * while its keepalive waits. checkpoint_queue holds exactly the leases with
@@ -31,14 +32,14 @@
 
 #define NEVER UINT64_MAX
 
-/* The expiry time of a new lease is recorded if it has no keepalive within this
- * time. Clients that renew a lease at all usually begin immediately. */
+/* The expiry time of a new lease is checkpointed if it has no keepalive within
+ * this time. Clients that renew a lease at all usually begin immediately. */
 #define FIRST_KEEPALIVE_MS 5000
 /* A checkpoint advances the lease time at least this often, while any expiry
- * time is recorded. */
+ * time is checkpointed. */
 #define TIME_STEP_MS 10000
-/* The lower bound of recording_ms(). */
-#define RECORDING_MS_MIN 500
+/* The lower bound of checkpoint_delay_ms(). */
+#define CHECKPOINT_DELAY_MS_MIN 500
 
 /* The maximum number of overdue leases that one call of leases_expired()
  * handles. */
@@ -136,15 +137,15 @@ void leasetimer_granted(struct leases *ls, struct lease *l)
     }
 }
 
-void leasetimer_recorded(struct leases *ls, struct lease *l)
+void leasetimer_checkpointed(struct leases *ls, struct lease *l)
 {
     if (!ls->clock_runs) {
         return;
     }
     l->has_checkpoint = l->checkpointed_ms != 0;
     /*
-     * The record was removed. The full TTL starts with the next call that takes
-     * the current time as an argument.
+     * The checkpointed expiry time was cleared. The full TTL starts with the
+     * next call that takes the current time as an argument.
      */
     if (!l->has_checkpoint) {
         dequeue_checkpoint(ls, l);
@@ -170,26 +171,26 @@ static uint64_t ttl_ms(const struct lease *l)
 }
 
 /*
- * Returns how soon remaining TTLs must be recorded: within a quarter of the
+ * Returns how soon remaining TTLs must be checkpointed: within a quarter of the
  * current duration of a leadership term. Then each term reduces the remaining
  * TTLs, and repeated elections cannot keep a lease alive (I2).
  */
-static uint64_t recording_ms(const struct leases *ls, uint64_t now_ms)
+static uint64_t checkpoint_delay_ms(const struct leases *ls, uint64_t now_ms)
 {
     return MAX(MAX(now_ms - ls->started_ms, ls->previous_leader_ms) / 4,
-               RECORDING_MS_MIN);
+               CHECKPOINT_DELAY_MS_MIN);
 }
 
 /*
  * Returns how long to wait for a keepalive before the expiry time of the lease
- * is recorded in the log. Most clients renew when a third of the TTL has
- * passed, some at half of it. If it were recorded by then, their keepalives
+ * is checkpointed. Most clients renew when a third of the TTL has
+ * passed, some at half of it. If it were checkpointed by then, their keepalives
  * would have to wait for the log.
  */
 static uint64_t keepalive_wait_ms(const struct leases *ls,
                                   const struct lease *l, uint64_t now_ms)
 {
-    uint64_t ms = MIN(ttl_ms(l) / 3 * 2, recording_ms(ls, now_ms));
+    uint64_t ms = MIN(ttl_ms(l) / 3 * 2, checkpoint_delay_ms(ls, now_ms));
 
     return l->was_renewed ? ms : MIN(ms, FIRST_KEEPALIVE_MS);
 }
@@ -438,9 +439,9 @@ uint64_t leases_time_now(const struct leases *ls, uint64_t now_ms)
 
 bool leases_time_is_old(const struct leases *ls, uint64_t now_ms)
 {
-    return ls->n_recorded > 0 &&
+    return ls->n_checkpointed > 0 &&
            leases_time_now(ls, now_ms) - ls->time_ms >=
-               MIN(TIME_STEP_MS, recording_ms(ls, now_ms));
+               MIN(TIME_STEP_MS, checkpoint_delay_ms(ls, now_ms));
 }
 
 /* ---- invariants ---------------------------------------------------------- */

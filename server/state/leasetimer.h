@@ -114,7 +114,7 @@ struct leases {
     /* The lease time as of the last applied checkpoint. */
     uint64_t time_ms;
     /* The number of leases whose checkpointed_ms is not 0. */
-    size_t n_recorded;
+    size_t n_checkpointed;
     uint64_t last_number; /* the last lease.number that was assigned */
     /*
      * True while this member is the leader and counts down the TTLs: between
@@ -140,7 +140,7 @@ struct lease *lease_find(const struct leases *ls, int64_t id);
  * applied. Timers exist only while leases.clock_runs. They are defined in
  * leasetimer.c. */
 void leasetimer_granted(struct leases *ls, struct lease *l);
-void leasetimer_recorded(struct leases *ls, struct lease *l);
+void leasetimer_checkpointed(struct leases *ls, struct lease *l);
 void leasetimer_revoked(struct leases *ls, struct lease *l);
 
 #endif

@@ -332,9 +332,9 @@ TEST(I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader)
     follower = three_nodes_follower_of(leader);
     three_nodes_start_grant(w, 1, &grant, 77, 60);
     three_nodes_pass_ms(w, 58000);
-    ck_assert_uint_ne(
-        lease_recorded_end(applier_leases(w->members[leader - 1].applier), 77),
-        0);
+    ck_assert_uint_ne(lease_checkpointed_expiry(
+                          applier_leases(w->members[leader - 1].applier), 77),
+                      0);
     three_nodes_start_renew(w, follower, &renew, 77);
     while (renew.done == 0) {
         if (!three_nodes_step(w)) {

@@ -172,20 +172,20 @@ TEST(I2_checkpoint_records_the_ends_of_leases_that_exist)
 
     state_machine_grant(&m, 1, 10);
     ck_assert_int_eq(state_machine_checkpoint(&m, 5000, 1, 7000), ST_OK);
-    ck_assert_uint_eq(lease_recorded_end(ls, 1), 12000);
+    ck_assert_uint_eq(lease_checkpointed_expiry(ls, 1), 12000);
     ck_assert_int_eq(state_machine_checkpoint(&m, 4000, 2, 7000), ST_OK);
     ck_assert_uint_eq(leases_time(ls), 5000);
     ck_assert(!lease_exists(ls, 2));
     ck_assert_int_eq(state_machine_checkpoint(&m, 6000, 1, 0), ST_OK);
-    ck_assert_uint_eq(lease_recorded_end(ls, 1), 0);
+    ck_assert_uint_eq(lease_checkpointed_expiry(ls, 1), 0);
     ck_assert_int_eq(state_machine_checkpoint(&m, UINT64_MAX, 1, 1),
                      ST_NOT_APPLIED);
     ck_assert_int_eq(state_machine_checkpoint(&m, 6000, 1, UINT64_MAX), ST_OK);
-    ck_assert_uint_gt(lease_recorded_end(ls, 1), 6000);
-    ck_assert_uint_le(lease_recorded_end(ls, 1), INT64_MAX);
+    ck_assert_uint_gt(lease_checkpointed_expiry(ls, 1), 6000);
+    ck_assert_uint_le(lease_checkpointed_expiry(ls, 1), INT64_MAX);
     state_machine_revoke(&m, 1, 0);
     state_machine_grant(&m, 1, 10);
-    ck_assert_uint_eq(lease_recorded_end(ls, 1), 0);
+    ck_assert_uint_eq(lease_checkpointed_expiry(ls, 1), 0);
 }
 
 /* ---- all or nothing ------------------------------------------------------ */

@@ -306,8 +306,8 @@ static size_t apply_checkpoint(uint64_t now_ms)
         uint64_t left_ms = remaining_ms[i];
 
         lease_mark_logged(ls, ids[i]);
-        ck_assert(
-            lease_record_end(ls, ids[i], left_ms > 0 ? time_ms + left_ms : 0));
+        ck_assert(lease_checkpoint_expiry(ls, ids[i],
+                                          left_ms > 0 ? time_ms + left_ms : 0));
     }
     return n;
 }

@@ -171,8 +171,8 @@ static void same_leases(struct leases *a, struct leases *b)
         ck_assert_int_eq(lease_ttl_s(a, ids[i]), lease_ttl_s(b, ids[i]));
         ck_assert_uint_eq(lease_granted_index(a, ids[i]),
                           lease_granted_index(b, ids[i]));
-        ck_assert_uint_eq(lease_recorded_end(a, ids[i]),
-                          lease_recorded_end(b, ids[i]));
+        ck_assert_uint_eq(lease_checkpointed_expiry(a, ids[i]),
+                          lease_checkpointed_expiry(b, ids[i]));
         ck_assert_uint_eq(n_keys, n_keys_b);
         for (size_t k = 0; k < n_keys; k++) {
             ck_assert(slice_equal(keys[k], keys_b[k]));
