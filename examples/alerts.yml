@@ -65,7 +65,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.file }} of {{ $labels.instance }} expires within 3 days, or has expired"
-          description: "New connections fail after its end. Renew it with `pawlctl cert renew`, and copy the file."
+          description: "New connections fail once it expires. Renew it with `pawlctl cert renew`, and copy the file."
       - alert: PawlSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl"}[5m])) > 0.5
         for: 10m

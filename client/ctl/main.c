@@ -268,8 +268,8 @@ static int complete(struct ctl *ctl, char **argv)
  * member list request has already made the check. */
 static bool needs_comparison(const struct ctl *ctl)
 {
-    return !ctl->subcommand->is_local && !ctl->subcommand->compares_endpoints &&
-           !ctl->options.cluster;
+    return !ctl->subcommand->is_local &&
+           !ctl->subcommand->checks_cluster_ids_itself && !ctl->options.cluster;
 }
 
 /* argv[0] is the last word of the subcommand. */

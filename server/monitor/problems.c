@@ -423,7 +423,7 @@ static void check_certificates(struct health_check *c, raft_id id,
                          : "The certificate %s of %s expires in %s",
                  f->certificate_file, name_of(c, id),
                  duration_text(c, llabs(expires - c->now_s))),
-            "New connections fail after its end. Run 'pawlctl cert renew' in "
+            "New connections fail once it expires. Run 'pawlctl cert renew' in "
             "the "
             "directory of the CA, also for the certificates of clients, and "
             "copy the files. No restart is needed.");

@@ -263,7 +263,7 @@ static void *run_query(void *context)
     }
     a->end_ms = clock_ms();
     if (a->code != PAWL_OK && a->error == NULL) {
-        ctl_store_error(a, p);
+        ctl_record_error(a, p);
     }
     pawl_close(p);
     free(url);
@@ -329,7 +329,7 @@ enum pawl_status ctl_query_stats(const struct ctl *ctl, struct pawl *p,
     return st;
 }
 
-void ctl_store_error(struct ctl_answer *a, const struct pawl *p)
+void ctl_record_error(struct ctl_answer *a, const struct pawl *p)
 {
     a->error = mem_strdup(pawl_error(p));
     a->symptoms = ctl_last_symptoms(p);
@@ -349,7 +349,7 @@ struct ctl_status_error ctl_parse_status_error(const char *text)
     return e;
 }
 
-bool ctl_store_leaderless(struct ctl_answer *a)
+bool ctl_record_if_no_leader(struct ctl_answer *a)
 {
     struct buffer text = {0};
 
@@ -404,7 +404,7 @@ enum pawl_status ctl_query_health(const struct ctl *ctl, struct pawl *p,
     pawl_set_call_timeout(p, ctl_scaled_ms(ctl, EXPLAIN_TIMEOUT_MS));
     (void)ctl_query_status(ctl, p, a); /* a->status is NULL if it fails */
     /* If the endpoint has a leader, the read's error is kept. */
-    (void)ctl_store_leaderless(a);
+    (void)ctl_record_if_no_leader(a);
     return st;
 }
 
@@ -433,7 +433,7 @@ void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p)
     all =
         ctl_query_all(ctl, ctl_scaled_ms(ctl, (uint32_t)ms), ctl_query_status);
     for (size_t i = 0; i < all.n; i++) {
-        if (ctl_store_leaderless(&all.list[i])) {
+        if (ctl_record_if_no_leader(&all.list[i])) {
             fprintf(ctl->err, "%s: %s\n", all.list[i].endpoint,
                     all.list[i].error);
         }

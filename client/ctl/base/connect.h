@@ -25,17 +25,17 @@ struct pawl_options ctl_pawl_options(const struct ctl *ctl,
 
 /* Sends requests to the only endpoint of p, and stores the results in a. If the
  * function fails and has not set a->error, ctl_query_all() calls
- * ctl_store_error(). */
+ * ctl_record_error(). */
 typedef enum pawl_status ctl_query(const struct ctl *ctl, struct pawl *p,
                                    struct ctl_answer *a);
 ctl_query ctl_query_status, ctl_query_health;
 ctl_query
     ctl_query_stats; /* the status, and the stats if the server is pawld */
 /* Sets a->error and a->symptoms from the last call of p. */
-void ctl_store_error(struct ctl_answer *a, const struct pawl *p);
+void ctl_record_error(struct ctl_answer *a, const struct pawl *p);
 /* If a->status shows no leader, replaces a->error by "no leader; ..." with the
  * errors of that status, and returns true. */
-bool ctl_store_leaderless(struct ctl_answer *a);
+bool ctl_record_if_no_leader(struct ctl_answer *a);
 /* Calls query for all endpoints of ctl->pawl at the same time, each in a
  * thread. A pawld refuses the requests unless it is in the cluster of
  * ctl->pawl, if that is known. The names of the endpoints are borrowed from

@@ -38,7 +38,7 @@ struct ctl {
     struct ctl_options options;
     const struct ctl_subcommand *subcommand;
     char **arguments;
-    int n;
+    int n;          /* the number of positional arguments */
     char **command; /* the words after the arguments; ends with NULL */
     /* The subcommand's prepare() sets these for its run(). */
     int64_t number; /* an argument: an id, a TTL, a revision or a token */
@@ -93,7 +93,7 @@ struct ctl_subcommand {
     /* run() itself checks that the endpoints belong to one cluster, after it
      * has printed their status. Other subcommands do not run if the endpoints
      * belong to different clusters. */
-    bool compares_endpoints;
+    bool checks_cluster_ids_itself;
     bool names_member; /* the first argument is a member: ctl->number */
     size_t flags[CTL_FLAGS_MAX + 1]; /* its own flags: CTL_FLAG() */
     int (*prepare)(struct ctl *ctl); /* checks, reads input; may be NULL */

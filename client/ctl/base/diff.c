@@ -258,7 +258,7 @@ void ctl_sync_record(struct ctl_printer *p, const struct ctl_sync_result *r,
 {
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
-        {"from", NULL, CTL_NUMBER(r->from)},
+        {"from", NULL, CTL_NUMBER(r->read_revision)},
         {"to", NULL, CTL_NUMBER(p->options->to.revision)},
         {"put", NULL, CTL_NUMBER(r->put), .json = CTL_ALWAYS},
         {"deleted", NULL, CTL_NUMBER(r->deleted), .json = CTL_ALWAYS},

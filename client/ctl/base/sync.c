@@ -241,7 +241,7 @@ static enum pawl_status make_plan(struct pawl *p, struct plan *plan,
     st = compare(p, &now, wanted, add_step, plan);
     if (st == PAWL_OK) {
         plan->result.header = now.page->header;
-        plan->result.from = now.options.revision;
+        plan->result.read_revision = now.options.revision;
     }
     pages_release(&now);
     return st;
@@ -305,7 +305,7 @@ static enum pawl_status commit(struct pawl *p, struct plan *plan, size_t n,
         }
     }
     if (checks_range) {
-        txn_add_range_compare(t, &plan->range, plan->result.from);
+        txn_add_range_compare(t, &plan->range, plan->result.read_revision);
     }
     st = pawl_txn_commit(p, t, plan->options.fence, &r);
     if (st == PAWL_OK) {
@@ -385,7 +385,8 @@ static enum pawl_status explain_failure(struct pawl *p, struct plan *plan,
     return pawl_fail(p, st,
                      "stopped after %zu of %zu keys; retry it, or revert to "
                      "revision %" PRId64 ": %s",
-                     plan->n_done, plan->n_steps, plan->result.from, why);
+                     plan->n_done, plan->n_steps, plan->result.read_revision,
+                     why);
 }
 
 static enum pawl_status write_plan(struct pawl *p, struct plan *plan)

@@ -9,9 +9,9 @@
 
 #include "client/c/pawl.h"
 
-/* The pairs are borrowed for the call. A pair is NULL if the key does not exist
- * at that revision. If the function returns false, ctl_diff() stops and returns
- * PAWL_OK. */
+/* The key-values before and after are borrowed for the call. Either is NULL if
+ * the key does not exist at that revision. If the function returns false,
+ * ctl_diff() stops and returns PAWL_OK. */
 typedef bool ctl_on_difference(void *context, const struct pawl_kv *before,
                                const struct pawl_kv *after);
 
@@ -26,17 +26,18 @@ enum pawl_status ctl_diff(struct pawl *p, struct pawl_bytes prefix,
                           ctl_on_difference *on_difference, void *context);
 
 struct ctl_revert_options {
-    bool prefix; /* all keys that begin with key */
-    const struct pawl_fence *fence;
+    bool prefix;                    /* all keys that begin with key */
+    const struct pawl_fence *fence; /* fencing token for the writes, or NULL */
 };
 
-/* The result of ctl_revert() and of ctl_sync(). */
+/* The result of ctl_sync(), and also of ctl_revert(): both make the stored keys
+ * match a desired state. */
 struct ctl_sync_result {
     struct pawl_header header;
-    int64_t from;         /* the revision at which the keys were read */
-    int64_t put, deleted; /* numbers of keys */
-    int64_t leased;       /* differing keys skipped because of a lease */
-    int64_t transactions; /* how many were needed; 0: nothing was written */
+    int64_t read_revision; /* the revision at which the keys were read */
+    int64_t put, deleted;  /* numbers of keys */
+    int64_t leased;        /* differing keys skipped because of a lease */
+    int64_t transactions;  /* how many were needed; 0: nothing was written */
 };
 
 /*
@@ -65,17 +66,18 @@ struct ctl_sync_options {
     bool delete_others;       /* delete all other keys with that prefix */
     bool dry_run;             /* find the differences, but write nothing */
     /* If not NULL, this function gets each difference before the first write.
-     * It must not use the handle. Its return value is ignored. */
+     * It must not use the client p. Its return value is ignored. */
     ctl_on_difference *on_difference;
     void *context;
-    const struct pawl_fence *fence;
+    const struct pawl_fence *fence; /* fencing token for the writes, or NULL */
 };
 
 /*
- * Store the keys and values of n pairs, which may be in any order. Only keys
- * that differ are written, as by ctl_revert() with a prefix: a key is skipped
- * if it has a lease in the store or in kvs. The function reads all keys from
- * the lowest to the highest given key, or the whole prefix with delete_others.
+ * Store the keys and values of the n key-values in kvs, which may be in any
+ * order. Only keys that differ are written, as by ctl_revert() with a prefix: a
+ * key is skipped if it has a lease in the store or in kvs. The function reads
+ * all keys from the lowest to the highest given key, or the whole prefix with
+ * delete_others.
  *
  * PAWL_INVALID  a key is empty, occurs twice, or does not have the prefix
  * PAWL_REFUSED  a key was changed between the read and the write

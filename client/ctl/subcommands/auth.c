@@ -69,8 +69,8 @@ static int prepare_user_add(struct ctl *ctl)
     char *colon = strchr(ctl->arguments[0], ':');
 
     if (has_none && password != NULL) {
-        return ctl_usage(ctl, NULL,
-                         "--no-password excludes --new-user-password");
+        return ctl_usage(
+            ctl, NULL, "--no-password cannot be used with --new-user-password");
     }
     if (!has_none && password == NULL && colon != NULL) {
         *colon = '\0';

@@ -20,10 +20,12 @@
 
 struct doctor {
     struct ctl *ctl;
-    struct arena arena;          /* for strings */
-    struct ctl_answer **answers; /* the answers of --endpoints come first */
-    size_t n_answers, n_given;
-    bool is_served; /* a linearizable read has succeeded */
+    struct arena arena; /* for strings */
+    /* The result of each endpoint, which may be a failure. The first n_explicit
+     * are those of --endpoints. */
+    struct ctl_answer **answers;
+    size_t n_answers, n_explicit;
+    bool read_succeeded; /* a linearizable read has succeeded */
     /* The answer from which the cluster's problems are taken; or NULL. */
     const struct ctl_answer *source;
     int64_t oldest_revision, oldest_time_s; /* in the source's history, or 0 */
@@ -45,10 +47,10 @@ static enum pawl_status query(const struct ctl *ctl, struct pawl *p,
     if (st != PAWL_OK) {
         return st;
     }
-    if (ctl_store_leaderless(a)) {
+    if (ctl_record_if_no_leader(a)) {
         st = PAWL_UNAVAILABLE;
     } else if (!a->status->islearner && (st = ctl_check_health(p)) != PAWL_OK) {
-        ctl_store_error(a, p);
+        ctl_record_error(a, p);
     }
     /* Each result stays NULL if its request fails. etcd does not report
      * problems. */
@@ -124,7 +126,7 @@ static struct ctl_answers query_other_members(struct doctor *d)
  * has the most serious problems first. */
 static void add(struct doctor *d, Pawl__V1__Problem p)
 {
-    size_t place = 0;
+    size_t index = 0;
 
     /* A later version of pawld may have more severities. */
     if ((unsigned)p.severity > SEVERITY(ERROR)) {
@@ -134,9 +136,9 @@ static void add(struct doctor *d, Pawl__V1__Problem p)
         if (strcmp(d->problems[i].title, p.title) == 0) {
             return;
         }
-        place += d->problems[i].severity >= p.severity;
+        index += d->problems[i].severity >= p.severity;
     }
-    ARRAY_INSERT(d->problems, d->n_problems, place, p);
+    ARRAY_INSERT(d->problems, d->n_problems, index, p);
     d->counts[p.severity]++;
 }
 
@@ -169,8 +171,8 @@ static bool has(const struct doctor *d, const char *check, uint64_t member)
 /*
  * Ranks an answer as a source of the cluster's problems. A partitioned member
  * reports all other members as down, so it ranks lowest. The leader ranks
- * highest: it is connected to a majority, and has the newest stats of their
- * lag.
+ * highest: it is connected to a majority, and has the latest replication lag of
+ * the followers.
  */
 static int rank(const struct ctl_answer *a)
 {
@@ -200,7 +202,7 @@ static void add_cluster_problems(struct doctor *d)
     for (size_t i = 0; i < d->n_answers; i++) {
         const struct ctl_answer *a = d->answers[i];
 
-        d->is_served |= a->code == PAWL_OK;
+        d->read_succeeded |= a->code == PAWL_OK;
         d->source = rank(a) > rank(d->source) ? a : d->source;
     }
     if (d->source != NULL) {
@@ -221,21 +223,22 @@ static void add_cluster_problems(struct doctor *d)
     "those that are down, and check the network between them."
 
 #define UNREACHABLE_ADVICE                                                     \
-    "The member runs, and the cluster reaches it. This is normal through a "   \
-    "tunnel, such as 'kubectl port-forward'. It matters only if clients on "   \
-    "this machine use the URL that the member advertises."
+    "The member is running, and its peers can reach it. This is normal "       \
+    "through a tunnel, such as 'kubectl port-forward'. It matters only if "    \
+    "clients on this machine use the URL that the member advertises."
 
 /* What each symptom means to the user. The last row is for an error without a
  * known symptom. */
 static const struct diagnosis {
     const char *check, *what, *advice;
 } diagnoses[N_SYMPTOMS + 1] = {
-    [SYMPTOM_STARTING] = {"start", "is starting",
-                          "Wait while it makes progress. If it waits for other "
-                          "members, start them. If they run, check that all "
-                          "have the same --initial-cluster and secret."},
+    [SYMPTOM_STARTING] =
+        {"start", "is starting",
+         "Wait while it makes progress. If it waits for other "
+         "members, start them. If they run, check that all "
+         "have the same --initial-cluster and cluster secret."},
     [SYMPTOM_NO_LEADER] = {"quorum", "has no leader", QUORUM_ADVICE},
-    [SYMPTOM_NO_USER] = {"access", "needs a user",
+    [SYMPTOM_NO_USER] = {"access", "requires authentication",
                          "Set --user, or use a client certificate that names a "
                          "user. Any user will do."},
     [SYMPTOM_BAD_LOGIN] = {"access", "refuses the login",
@@ -249,11 +252,11 @@ static const struct diagnosis {
     [SYMPTOM_UNKNOWN_CA] = {"tls", "is not trusted",
                             "Set --cacert to the file with the certificate of "
                             "the server's CA. Check that the endpoint has the "
-                            "port for clients, not the one for members."},
+                            "client port, not the peer port."},
     [SYMPTOM_BAD_CERTIFICATE] =
         {"tls", "cannot be used with these certificates",
          "Check --cacert, --cert and --key. 'pawlctl cert show FILE' prints "
-         "the issuer, the hosts and the end of a certificate."},
+         "the issuer, the hosts and the expiry date of a certificate."},
     [SYMPTOM_TLS] =
         {"tls", "cannot be used with this URL",
          "Check whether the endpoint begins with http:// or https://."},
@@ -264,7 +267,7 @@ static const struct diagnosis {
 
 /* Returns the length of error without libpawl's " (2 attempts in 38 ms)", for
  * printing. */
-static int reason_size(const char *error)
+static int message_length(const char *error)
 {
     const char *last = strrchr(error, '(');
     bool has_attempts =
@@ -284,9 +287,9 @@ static const char *title_of(struct doctor *d, const char *name, enum symptom s,
     if (found != NULL) {
         const char *rest = found + strlen(words);
 
-        return TEXT("%s %s%.*s", name, what, reason_size(rest), rest);
+        return TEXT("%s %s%.*s", name, what, message_length(rest), rest);
     }
-    return TEXT("%s %s: %.*s", name, what, reason_size(error), error);
+    return TEXT("%s %s: %.*s", name, what, message_length(error), error);
 }
 
 /* Returns the member that an endpoint belongs to, or NULL if that is
@@ -307,7 +310,7 @@ static const Etcdserverpb__Member *member_of(const struct doctor *d,
 /* Adds the problem of an endpoint that has failed, unless the cluster has
  * reported the same problem already. */
 static void add_failure(struct doctor *d, const struct ctl_answer *a,
-                        bool is_given)
+                        bool is_explicit)
 {
     const Etcdserverpb__Member *m = member_of(d, a);
     /* The lowest bit is the most specific symptom. */
@@ -318,7 +321,7 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
                   : title_of(d, a->endpoint, s,
                              ctl_without_endpoint(a->error, a->endpoint));
     Pawl__V1__Problem p =
-        problem(d->is_served ? SEVERITY(WARNING) : SEVERITY(ERROR),
+        problem(d->read_succeeded ? SEVERITY(WARNING) : SEVERITY(ERROR),
                 diagnoses[s].check, title, diagnoses[s].advice);
     bool is_down = m != NULL && has(d, "member", m->id);
 
@@ -331,7 +334,7 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
      * running. It was not among --endpoints, so this machine may not be meant
      * to reach it.
      */
-    if (!is_given && a->status == NULL && d->source != NULL && !is_down) {
+    if (!is_explicit && a->status == NULL && d->source != NULL && !is_down) {
         p.severity = SEVERITY(NOTE);
         if (s == N_SYMPTOMS) {
             p.advice = (char *)UNREACHABLE_ADVICE;
@@ -355,7 +358,7 @@ static void add_status_errors(struct doctor *d, const struct ctl_answer *a)
     }
     add(d, problem(
                SEVERITY(NOTE), "server",
-               TEXT("The server, of version %s, does not check itself",
+               TEXT("The server, of version %s, has no self-diagnostics",
                     a->status->version),
                "It may be an etcd. Only its members, its quorum and its alarms "
                "were checked."));
@@ -369,7 +372,7 @@ static void add_endpoint_problems(struct doctor *d)
         const struct ctl_answer *a = d->answers[i];
 
         if (a->code != PAWL_OK) {
-            add_failure(d, a, i < d->n_given);
+            add_failure(d, a, i < d->n_explicit);
         }
         if (a->status == NULL) {
             continue;
@@ -430,7 +433,7 @@ static void print_text(struct doctor *d)
         ctl_print_history_start(out, d->oldest_revision, d->oldest_time_s);
     }
     fprintf(out, "%s: %zu error%s, %zu warning%s.\n",
-            !d->is_served           ? "No endpoint serves reads"
+            !d->read_succeeded      ? "No endpoint serves reads"
             : errors + warnings > 0 ? "The cluster needs attention"
                                     : "The cluster is healthy",
             errors, errors == 1 ? "" : "s", warnings, warnings == 1 ? "" : "s");
@@ -472,7 +475,7 @@ static int run_doctor(struct ctl *ctl)
     struct pawl *first_handle = ctl->pawl;
 
     arena_init(&d.arena);
-    d.n_given = given.n;
+    d.n_explicit = given.n;
     ctl->pawl = NULL;
     others = query_other_members(&d);
     add_cluster_problems(&d);
@@ -499,6 +502,6 @@ const struct ctl_subcommand ctl_doctor_subcommands[] = {
      "certificates, open ports, clocks, versions and backups. It needs only\n"
      "one endpoint, works without a quorum, and changes nothing. Exits with\n"
      "4 if there are warnings, and with 9 if there are errors.\n",
-     .compares_endpoints = true, .run = run_doctor},
+     .checks_cluster_ids_itself = true, .run = run_doctor},
     {0},
 };

@@ -452,7 +452,8 @@ static int read_source(struct ctl *ctl, const char *name, const char *prefix)
         return ctl_usage(ctl, ctl->subcommand,
                          "a directory needs a PREFIX for its keys");
     } else if (ctl->options.source != CTL_FROM_UNKNOWN) {
-        return ctl_usage(ctl, ctl->subcommand, "--format excludes a directory");
+        return ctl_usage(ctl, ctl->subcommand,
+                         "--format cannot be used with a directory");
     } else {
         code = check_separator(ctl, prefix);
         return code == CTL_OK ? read_directory(ctl) : code;

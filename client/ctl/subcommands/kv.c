@@ -25,8 +25,9 @@ int ctl_prepare_fence(struct ctl *ctl)
         const char *text = getenv("PAWL_FENCING_TOKEN");
 
         if (key != NULL || token != 0) {
-            return ctl_usage(ctl, ctl->subcommand,
-                             "--fenced excludes --fence-key and --fence-token");
+            return ctl_usage(
+                ctl, ctl->subcommand,
+                "--fenced cannot be used with --fence-key or --fence-token");
         }
         key = getenv("PAWL_LOCK_KEY");
         if (key == NULL || text == NULL ||
@@ -98,7 +99,7 @@ static int prepare_put(struct ctl *ctl)
 
     if (ctl->options.ignore_value && ctl->n == 2) {
         return ctl_usage(ctl, ctl->subcommand,
-                         "--ignore-value excludes a value");
+                         "--ignore-value cannot be used with a value");
     }
     if (ctl_prepare_fence(ctl) != CTL_OK) {
         return CTL_USAGE;
@@ -184,6 +185,7 @@ struct pawl_get_options ctl_get_options(const struct ctl *ctl)
         .max_mod_revision = o->max_mod_revision,
         .min_create_revision = o->min_create_revision,
         .max_create_revision = o->max_create_revision,
+        /* Not a filter: read locally, at this revision or a later one. */
         .min_revision = o->min_revision,
     };
 }
@@ -195,20 +197,21 @@ static int prepare_get(struct ctl *ctl)
     }
     if (ctl->options.revision != 0 &&
         (ctl->options.at.revision != 0 || ctl->options.at.time_s != 0)) {
-        return ctl_usage(ctl, ctl->subcommand, "--at excludes --rev");
+        return ctl_usage(ctl, ctl->subcommand,
+                         "--at cannot be used with --rev");
     }
     if (ctl->options.keys_only && ctl->options.print_value_only) {
         return ctl_usage(ctl, ctl->subcommand,
-                         "--keys-only excludes --print-value-only");
+                         "--keys-only cannot be used with --print-value-only");
     }
     return CTL_OK;
 }
 
-static bool print_piece(void *context, const struct pawl_get_result *piece)
+static bool print_chunk(void *context, const struct pawl_get_result *chunk)
 {
     struct ctl *ctl = context;
 
-    ctl_print(ctl->out, &ctl->options, ctl_get_result, piece);
+    ctl_print(ctl->out, &ctl->options, ctl_get_result, chunk);
     return !ferror(ctl->out);
 }
 
@@ -224,7 +227,7 @@ static int run_get(struct ctl *ctl)
         return ctl_report(ctl, st, ctl_get_result, r);
     }
     if (st == PAWL_OK) {
-        st = pawl_get_stream(ctl->pawl, key, &options, print_piece, ctl);
+        st = pawl_get_stream(ctl->pawl, key, &options, print_chunk, ctl);
     }
     return ctl_finish(ctl, st);
 }
@@ -291,7 +294,7 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
      "With END, deletes all keys from KEY up to, but not including, END.\n",
      .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_del,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(prev_kv),
-               CTL_FLAG(ignored_switch), CTL_FENCE_FLAGS},
+               CTL_FLAG(ignored_switch) /* --range */, CTL_FENCE_FLAGS},
      .run = run_del},
     {0},
 };

@@ -296,8 +296,9 @@ static int prepare_lock(struct ctl *ctl)
         return ctl_usage(ctl, ctl->subcommand, "--once-per needs a COMMAND");
     }
     if (has_period && (ctl->options.shared || ctl->options.permits != 0)) {
-        return ctl_usage(ctl, ctl->subcommand,
-                         "--once-per excludes --shared and --permits");
+        return ctl_usage(
+            ctl, ctl->subcommand,
+            "--once-per cannot be used with --shared or --permits");
     }
     if (ctl->options.period_s > CTL_PERIOD_MAX_S) {
         return ctl_usage(ctl, ctl->subcommand,
@@ -305,10 +306,12 @@ static int prepare_lock(struct ctl *ctl)
                          "length; for a job that cron starts monthly, use 1d");
     }
     if (ctl->options.try_only && ctl->options.wait_ms >= 0) {
-        return ctl_usage(ctl, ctl->subcommand, "--try excludes --timeout");
+        return ctl_usage(ctl, ctl->subcommand,
+                         "--try cannot be used with --timeout");
     }
     if (ctl->options.shared && ctl->options.permits != 0) {
-        return ctl_usage(ctl, ctl->subcommand, "--shared excludes --permits");
+        return ctl_usage(ctl, ctl->subcommand,
+                         "--shared cannot be used with --permits");
     }
     ctl_export_options(&ctl->options);
     return CTL_OK;
@@ -477,7 +480,7 @@ static int prepare_elect(struct ctl *ctl)
         (o->wait_ms >= 0 || o->try_only || o->ttl_s > 0 || o->delay_s > 0)) {
         return ctl_usage(
             ctl, ctl->subcommand,
-            "--listen excludes --timeout, --try, --ttl and --delay");
+            "--listen cannot be used with --timeout, --try, --ttl or --delay");
     }
     if (!o->listen && o->print_value_only) {
         return ctl_usage(ctl, ctl->subcommand,

@@ -234,14 +234,14 @@ const struct ctl_subcommand ctl_endpoint_subcommands[] = {
     {"endpoint", "status", "", "print the status of each endpoint",
      "Queries all of --endpoints in parallel. Exits with 5 if any of them\n"
      "did not respond.\n",
-     .flags = {CTL_FLAG(cluster)}, .compares_endpoints = true,
+     .flags = {CTL_FLAG(cluster)}, .checks_cluster_ids_itself = true,
      .run = run_status},
     {"endpoint", "health", "", "check the health of each endpoint",
      "Sends a linearizable read to each of --endpoints. To serve it, a\n"
      "member needs a leader and a quorum. While 'alarm list' shows an\n"
      "alarm, all endpoints are unhealthy. Exits with 5 if any endpoint is\n"
      "unhealthy.\n",
-     .flags = {CTL_FLAG(cluster)}, .compares_endpoints = true,
+     .flags = {CTL_FLAG(cluster)}, .checks_cluster_ids_itself = true,
      .run = run_health},
     {0},
 };

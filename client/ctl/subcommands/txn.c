@@ -256,11 +256,11 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
             ctl, "a transaction is fenced as a whole: pawlctl txn --fenced");
     }
     if (line.options.at.time_s != 0) {
-        return reject(ctl, "a transaction excludes --at with a time");
+        return reject(ctl, "a transaction cannot use --at with a time");
     }
     if (line.options.stream || line.options.print_value_only) {
-        return reject(ctl,
-                      "a transaction excludes --stream and --print-value-only");
+        return reject(
+            ctl, "a transaction cannot use --stream or --print-value-only");
     }
     return add_operation(&line, t);
 }

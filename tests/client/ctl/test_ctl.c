@@ -234,7 +234,7 @@ static const struct {
     {"\nput a \"\\q\"\n\n\n", "a quoted word does not end, or"},
     {"\nput a b --fence-key=x\n\n\n", "fenced as a whole"},
     {"\nput a b --endpoints=other\n\n\n", "unknown flag --endpoints"},
-    {"\nget a --print-value-only\n\n\n", "a transaction excludes"},
+    {"\nget a --print-value-only\n\n\n", "a transaction cannot use"},
     {"\nput a b\n\n", "an empty line must follow"},
 };
 

@@ -118,7 +118,7 @@ tests:
           - exp_labels: {job: pawl, instance: a, port: peer, file: peer.crt, severity: critical}
             exp_annotations:
               summary: "peer.crt of a expires within 3 days, or has expired"
-              description: "New connections fail after its end. Renew it with `pawlctl cert renew`, and copy the file."
+              description: "New connections fail once it expires. Renew it with `pawlctl cert renew`, and copy the file."
   # a is near its memory quota, b near the limit of state.db. Only b gets this alert.
   - interval: 1m
     input_series:

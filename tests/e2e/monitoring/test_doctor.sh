@@ -125,10 +125,10 @@ restart_only_with n3 "--listen-client-urls=http://0.0.0.0:${ports[3]}" "--listen
 finds warning ports 'without authentication, at the client port of n3$'
 finds note ports 'peer port of n3 needs no secret'
 finds note endpoint 'n3 does not serve this client' # at the URL that it advertises
-check "the note advises no repair" grep -q 'The member runs' "$dir/doctor.log"
+check "the note advises no repair" grep -q 'The member is running' "$dir/doctor.log"
 cluster_enable_auth || exit
 finds warning ports 'in clear text, at the client port of n3$'
-finds error access 'needs a user' --user ''
+finds error access 'requires authentication' --user ''
 finds error access 'refuses the login' --user app:wrong
 export ETCDCTL_USER=app:app
 

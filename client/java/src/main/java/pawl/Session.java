@@ -18,14 +18,14 @@ final class Session {
    */
   private static final int SLOTS = 64;
 
-  private record Opened(String name, Lease lease) {}
+  private record OpenSession(String name, Lease lease) {}
 
   private final Transport transport;
   private final Leases leases;
   private final Semaphore freeSlots = new Semaphore(SLOTS, true);
   private final BitSet busySlots = new BitSet(SLOTS);
   private final ReentrantLock openLock = new ReentrantLock();
-  private Opened opened; // may be null; guarded by openLock
+  private OpenSession opened; // may be null; guarded by openLock
   private long writes; // This field and busySlots are guarded by the monitor.
 
   Session(Leases leases) {
@@ -39,8 +39,8 @@ final class Session {
     long sequence = takeSequence(deadline);
     try {
       while (true) {
-        Opened session = open(deadline);
-        // pawl's own methods reject a request whose metadata was dropped in transit.
+        OpenSession session = open(deadline);
+        // Unlike etcd's RPCs, pawl/kv rejects a request whose metadata was dropped in transit.
         boolean hasMetadata = session != null || !fence.isEmpty();
         String service = hasMetadata ? "pawl/kv/" : "kv/";
         Call call = transport.newCall(service + method, request).until(deadline);
@@ -90,11 +90,11 @@ final class Session {
   }
 
   /**
-   * Returns the session, or null if the cluster is too full to grant one. A full cluster still
-   * accepts deletes.
+   * Returns the session, or null if the cluster has no capacity for one (RESOURCE_EXHAUSTED). Such
+   * a cluster still accepts deletes.
    */
-  private Opened open(Deadline deadline) {
-    deadline.lock(openLock, "no member has opened a session");
+  private OpenSession open(Deadline deadline) {
+    deadline.lock(openLock, "a session could not be opened");
     try {
       if (opened == null || opened.lease().isGone) {
         opened = openNew(deadline);
@@ -105,12 +105,12 @@ final class Session {
     }
   }
 
-  private Opened openNew(Deadline deadline) {
+  private OpenSession openNew(Deadline deadline) {
     Duration ttl = Duration.ofSeconds(2 * transport.timeout.toSeconds() + 10);
     Call call = transport.newCall("pawl/session/open", new Json().with("TTL", ttl.toSeconds()));
     try {
       Json response = transport.call(call.until(deadline));
-      return new Opened(
+      return new OpenSession(
           response.text("session"), leases.add(response.number("lease"), ttl, call.sentAt));
     } catch (NotAppliedException e) {
       if (call.failedWithCode(Failure.RESOURCE_EXHAUSTED)) {
