@@ -27,23 +27,24 @@
  * Insert an item at the given index of a short array, which has no spare
  * capacity.
  */
-#define ARRAY_INSERT(items, n, place, ...)                                     \
+#define ARRAY_INSERT(items, n, index, ...)                                     \
     do {                                                                       \
         (items) = mem_realloc((items), (n) + 1, sizeof((items)[0]));           \
-        memmove((items) + (place) + 1, (items) + (place),                      \
-                ((n) - (place)) * sizeof((items)[0]));                         \
-        (items)[place] = (__VA_ARGS__);                                        \
+        memmove((items) + (index) + 1, (items) + (index),                      \
+                ((n) - (index)) * sizeof((items)[0]));                         \
+        (items)[index] = (__VA_ARGS__);                                        \
         (n)++;                                                                 \
     } while (0)
 
+/* Append to a short array. Unlike ARRAY_PUSH, this reallocates every time. */
 #define ARRAY_APPEND(items, n, ...) ARRAY_INSERT(items, n, n, __VA_ARGS__)
 
 /* Remove the item at the given index. The other items keep their order. */
-#define ARRAY_REMOVE(items, n, place)                                          \
+#define ARRAY_REMOVE(items, n, index)                                          \
     do {                                                                       \
         (n)--;                                                                 \
-        memmove((items) + (place), (items) + (place) + 1,                      \
-                ((n) - (place)) * sizeof((items)[0]));                         \
+        memmove((items) + (index), (items) + (index) + 1,                      \
+                ((n) - (index)) * sizeof((items)[0]));                         \
     } while (0)
 
 #endif

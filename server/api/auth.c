@@ -21,6 +21,12 @@
 
 /* ---- the renewal of logins ----------------------------------------------- */
 
+/*
+ * A login is the replicated record of a successful Authenticate call, and is
+ * identified by the Raft index of its entry. It expires unless a member renews
+ * it because its token was used.
+ */
+
 void logins_init(struct logins *l, struct service *s, unsigned bcrypt_cost)
 {
     *l = (struct logins){.service = s};
@@ -42,7 +48,8 @@ static void on_renewed(struct node_proposal *p, enum status st,
     struct logins *l = (struct logins *)p;
 
     (void)result;
-    /* Retry with the next renewal, because a client may call only rarely. */
+    /* Retry with the next renewal, because the client might not use its token
+     * again soon. */
     for (size_t i = 0; st != ST_OK && i < l->n_indexes; i++) {
         tokens_record_use(l->service->tokens, l->indexes[i]);
     }
@@ -62,7 +69,7 @@ static void renew_logins(struct logins *l)
     if (auth_login_count(applier_auth(s->applier)) == 0) {
         return;
     }
-    cmd->by_member = true;
+    cmd->by_member = true; /* not for a client, so it needs no permission */
     m.ttl = tokens_login_ttl_s(s->tokens);
     m.indexes = tokens_take_used(s->tokens, &m.n_indexes);
     if (m.n_indexes > 0 ||
@@ -87,7 +94,8 @@ void logins_tick(struct logins *l)
         now_ms < l->renewal_due_ms) {
         return;
     }
-    /* A member can check new tokens only if it was in sync within the TTL. */
+    /* A member can check new tokens only if it was in sync with the leader
+     * within the TTL, so confirm that with a read index. */
     node_stay_in_sync(s->node);
     if (raft_leader(node_raft(s->node)) != 0 && !l->is_renewing) {
         l->renewal_due_ms = now_ms + tokens_renewal_interval_ms(s->tokens);
@@ -175,7 +183,7 @@ struct password_call {
     /*
      * If this is not ST_OK, the login fails with it, whatever the password is.
      */
-    enum status refusal;
+    enum status deferred_error;
 };
 
 static void cancel_hashing(struct call_context *w)
@@ -272,14 +280,15 @@ static void reply_token(struct rpc_call *c, const struct apply_result *result)
     Etcdserverpb__AuthenticateResponse rs =
         ETCDSERVERPB__AUTHENTICATE_RESPONSE__INIT;
     struct auth_subject who = {rq->name, result->login_revision};
-    char *token = tokens_issue(s->tokens, applier_auth(s->applier), who,
-                               applier_index(s->applier), caller_token_time(s));
+    char *token =
+        tokens_issue(s->tokens, applier_auth(s->applier), who,
+                     applier_index(s->applier), caller_clock_for_tokens(s));
 
     if (token == NULL) {
         rpc_call_fail(c, ST_CANNOT_SIGN);
         return;
     }
-    rpc_call_admit(c);
+    rpc_call_admit(c); /* the connection now counts as authenticated */
     rs.header = service_header_now(c);
     rs.token = token;
     rpc_call_reply(c, &rs.base);
@@ -300,7 +309,7 @@ static void propose_login(struct rpc_call *c, uint64_t revision)
 static void log_wrong_password(const struct password_call *p)
 {
     struct logins *l = service_state(p->call);
-    const char *reason = "it logs in as an unknown user";
+    const char *reason = "login attempt for an unknown user";
 
     if (auth_find_user(service_auth(p->call), p->who.user) != NULL) {
         reason = arena_printf(rpc_call_arena(p->call),
@@ -313,7 +322,7 @@ static void check_password(void *context, const char *hash)
 {
     const struct password_call *p = context;
     const struct auth *a = service_auth(p->call);
-    enum status st = p->refusal;
+    enum status st = p->deferred_error;
 
     rpc_call_set_context(p->call, NULL);
     if (hash == NULL) {
@@ -359,8 +368,10 @@ static void serve_authenticate(struct rpc_call *c, const void *m)
     p->call = c;
     p->who = (struct auth_subject){rq->name, auth_revision(a)};
     if (u == NULL || u->password[0] == '\0') {
-        p->refusal =
+        p->deferred_error =
             u != NULL && u->no_password ? ST_NO_PASSWORD_USER : ST_AUTH_FAILED;
+        /* Check against a dummy hash, so that the failure takes as long as a
+         * wrong password. */
         p->expected = passwords_decoy(l->passwords);
     } else {
         p->expected = arena_printf(rpc_call_arena(c), "%s", u->password);
@@ -488,8 +499,9 @@ static void serve_role_list(struct rpc_call *c, const void *m)
     rpc_call_reply(c, &rs.base);
 }
 
-/* Changes have the kind METHOD_VOTER, so they refuse a fencing token and a
- * sequence number. All reads are linearizable, as in etcd. */
+/* Changes have the kind METHOD_VOTER rather than METHOD_WRITE, so they reject a
+ * request with a fencing token or a sequence number. All reads are
+ * linearizable, as in etcd. */
 #define CHANGE(name, type, handler)                                            \
     ETCD_METHOD("Auth/" name, auth_##type##_request, METHOD_VOTER,             \
                 service_check_request_size, handler)

@@ -184,7 +184,7 @@ static void keep_alive_free(struct keep_alive_stream *ks, struct keep_alive *k)
 /* This function is called for every way in which a stream can end. */
 static void release_stream(struct keep_alive_stream *ks)
 {
-    task_stop(&ks->starter);
+    task_dequeue(&ks->starter);
     while (!TAILQ_EMPTY(&ks->list)) {
         keep_alive_free(ks, TAILQ_FIRST(&ks->list));
     }

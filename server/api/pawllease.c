@@ -89,7 +89,7 @@ static void cancel(struct call_context *context)
         renewal_free(r);
     }
     ASSERT(rc->n_started == 0);
-    task_stop(&rc->starter);
+    task_dequeue(&rc->starter);
     looptimer_free(rc->stall_timer);
     rpc_call_set_context(rc->call, NULL);
 }

@@ -163,7 +163,7 @@ static void cancel_fetch(struct call_context *context)
 {
     struct fetching_txn *t = (struct fetching_txn *)context;
 
-    task_stop(&t->retry.task);
+    task_dequeue(&t->retry.task);
     history_batch_free(t->batch);
 }
 

@@ -872,7 +872,7 @@ void watch_streams_free(struct watch_streams *ws)
     if (ws->awaits_in_sync) {
         node_read_cancel(&ws->until_in_sync);
     }
-    task_stop(&ws->checker);
+    task_dequeue(&ws->checker);
     looptimer_free(ws->progress);
     hub_free(ws->hub);
     free(ws);

@@ -94,7 +94,8 @@ char *force_prepare(struct datadir *d, struct member self)
 
 /* Each step can be retried after a crash. The file "metadata" keeps the old
  * cluster id, so the next load ignores and replaces it. */
-char *force_finish(const char *member_dir, struct bootstrap_marker *marker)
+char *force_new_cluster_finish(const char *member_dir,
+                               struct bootstrap_marker *marker)
 {
     char *error = markers_read_bootstrap(member_dir, marker), *log;
 

@@ -2,9 +2,9 @@
  * force.h - --force-new-cluster: before the member runs, its data becomes that
  * of a new cluster, with a new cluster id and this member as the only voter.
  *
- *     force_finish()    at each start, before datadir_probe()
+ *     force_new_cluster_finish()    at each start, before datadir_probe()
  *     force_prepare()   with the loaded data, whose files it does not change
- *     force_finish()    after datadir_release()
+ *     force_new_cluster_finish()    after datadir_release()
  *
  * The last step of force_prepare() writes the bootstrap marker with the step
  * BOOTSTRAP_FORCING. A crash before it has changed nothing; after it, the next
@@ -25,6 +25,7 @@
 char *force_prepare(struct datadir *d, struct member self);
 /* Finish the change if one was prepared. In any case, *marker gets the
  * bootstrap marker of the data directory. */
-char *force_finish(const char *member_dir, struct bootstrap_marker *marker);
+char *force_new_cluster_finish(const char *member_dir,
+                               struct bootstrap_marker *marker);
 
 #endif

@@ -1,5 +1,6 @@
 /*
- * task.c - see task.h.
+ * task.c - see task.h. A unit of work is one key or entry visited, or one KiB
+ * copied.
  */
 #include "server/base/task.h"
 
@@ -15,18 +16,18 @@ void tasks_init(struct tasks *ts, size_t work_budget)
 void task_wake(struct tasks *ts, struct task *t)
 {
     ASSERT(t->step != NULL);
-    ASSERT(t->ready_in == NULL || t->ready_in == ts);
-    if (t->ready_in == NULL) {
-        t->ready_in = ts;
+    ASSERT(t->run_queue == NULL || t->run_queue == ts);
+    if (t->run_queue == NULL) {
+        t->run_queue = ts;
         TAILQ_INSERT_TAIL(&ts->ready, t, link);
     }
 }
 
-void task_stop(struct task *t)
+void task_dequeue(struct task *t)
 {
-    if (t->ready_in != NULL) {
-        TAILQ_REMOVE(&t->ready_in->ready, t, link);
-        t->ready_in = NULL;
+    if (t->run_queue != NULL) {
+        TAILQ_REMOVE(&t->run_queue->ready, t, link);
+        t->run_queue = NULL;
     }
 }
 
@@ -48,14 +49,16 @@ size_t tasks_work_left(const struct tasks *ts)
 
 void tasks_run(struct tasks *ts)
 {
-    size_t applied = ts->work_budget - tasks_work_left(ts);
-    size_t end = ts->spent + 1 + ts->work_budget / 16 + applied;
+    /* Tasks get a sixteenth of the budget, plus as much as applying entries has
+     * cost in this iteration, so that they keep up with a high write rate. */
+    size_t spent_on_apply = ts->work_budget - tasks_work_left(ts);
+    size_t end = ts->spent + 1 + ts->work_budget / 16 + spent_on_apply;
     struct task *t;
 
     while (ts->spent < end && (t = TAILQ_FIRST(&ts->ready)) != NULL) {
         size_t work;
 
-        task_stop(t);
+        task_dequeue(t);
         work = t->step(t, end - ts->spent);
         /* Count at least one unit, so that this loop ends. */
         tasks_spend(ts, work > 0 ? work : 1);

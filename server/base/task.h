@@ -15,7 +15,7 @@
  *
  *      task_wake()          it is run
  *   idle -------> ready -----------------> idle, and step() runs
- *     ^-------------' task_stop()
+ *     ^-------------' task_dequeue()
  *
  * A step that has more to do wakes its task again. A task that waits for a
  * thread, a client or memory stays idle, and that event wakes it. Main thread.
@@ -39,7 +39,7 @@ struct task {
      * item that is larger than that may be done whole. It may free the task.
      */
     size_t (*step)(struct task *t, size_t work_max);
-    struct tasks *ready_in; /* NULL: idle */
+    struct tasks *run_queue; /* NULL: idle */
     TAILQ_ENTRY(task) link;
 };
 
@@ -56,7 +56,7 @@ void tasks_init(struct tasks *ts, size_t work_budget);
 /* Does nothing if t is ready already. t is borrowed while it is ready. */
 void task_wake(struct tasks *ts, struct task *t);
 /* Call this before t is freed. Does nothing if t is idle. */
-void task_stop(struct task *t);
+void task_dequeue(struct task *t);
 
 void tasks_begin_iteration(struct tasks *ts);
 /* Count work of this iteration that is not a step of a task. */

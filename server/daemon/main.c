@@ -534,9 +534,9 @@ static void exit_unstarted(struct pawld *p, enum start_status status)
     if (status == START_FAILED) {
         log_die("%s", start_error(p->start));
     }
-    ASSERT(status == START_TOO_OLD || status == START_BEYOND_REPAIR);
+    ASSERT(status == START_BINARY_TOO_OLD || status == START_BEYOND_REPAIR);
     log_line(LOG_ERROR, "%s", start_error(p->start));
-    exit(status == START_TOO_OLD ? EXIT_TOO_OLD : EXIT_BEYOND_REPAIR);
+    exit(status == START_BINARY_TOO_OLD ? EXIT_TOO_OLD : EXIT_BEYOND_REPAIR);
 }
 
 /* Ends the process if the member cannot start. */

@@ -1,5 +1,5 @@
 /*
- * start.c - starts a member. The sections follow the order of a start:
+ * start.c - starts a member. The sections follow the order of startup:
  *
  * 1. Inspect the data directory. If it has data, continue with step 3.
  * 2. At the first start, ask the other servers whether to join their cluster or
@@ -44,6 +44,8 @@ struct start *start_new(const struct start_config *config)
     s->identify = (struct identify){.loop = config->loop,
                                     .trust = config->trust,
                                     .options = config->options};
+    /* Serve the Identify RPC, which tells other servers the cluster of this
+     * one, on the peer port (config->members). */
     identify_serve(&s->identify, config->members);
     return s;
 }
@@ -93,7 +95,8 @@ void start_record_removal(struct start *s)
 
 /* ---- shared by all steps ------------------------------------------------- */
 
-/* start.h has the diagram of the states. */
+/* start.h has the diagram of the states. STATE_IDENTIFIED means that the
+ * cluster id and the member id are known. */
 static void set_state(struct start *s, enum start_state next)
 {
     static const unsigned allowed_from[] = {
@@ -124,7 +127,8 @@ static enum start_status fail(struct start *s, char *error)
     return START_FAILED;
 }
 
-/* Is this the first start after --restore-from? */
+/* Is this the first start after --restore-from? s->marker holds the contents of
+ * the marker file "bootstrap". */
 static bool was_restored(const struct start *s)
 {
     return s->marker.revision != 0;
@@ -143,8 +147,9 @@ static char *lock_directory(struct start *s, bool create)
     return error != NULL ? error : claim_check_writable(path, s->dir_fd);
 }
 
-/* Find out which files the data directory has now. This closes them. */
-static char *list_files(struct start *s)
+/* Close any open databases, and find out which files the data directory has
+ * now. */
+static char *reprobe_directory(struct start *s)
 {
     datadir_release(&s->dir);
     if (datadir_probe(&s->dir, s->config.options->member_dir, NULL) !=
@@ -208,7 +213,7 @@ static bool has_run_before(const struct start *s)
 static enum start_status inspect_directory(struct start *s)
 {
     const struct options *o = s->config.options;
-    unsigned level = s->config.release->level;
+    unsigned feature_level = s->config.release->level;
     char *error = claim_check_data_dir(o->data_dir, o->member_dir);
 
     if (error == NULL && files_exist(o->member_dir)) {
@@ -219,19 +224,22 @@ static enum start_status inspect_directory(struct start *s)
     }
 
     /* The marker files are checked before any step that may change a file. */
-    if (markers_have_level(o->member_dir, level + 1)) {
-        set_error(s, mem_printf(DATADIR_TOO_NEW_FORMAT, o->member_dir, level));
-        return START_TOO_OLD;
+    if (markers_have_level(o->member_dir, feature_level + 1)) {
+        set_error(s, mem_printf(DATADIR_TOO_NEW_FORMAT, o->member_dir,
+                                feature_level));
+        return START_BINARY_TOO_OLD;
     }
+    /* An earlier run found that this data must not be used, for example because
+     * it was rolled back; see splitbrain.h. */
     if (markers_have(o->member_dir, MARKER_REJECTED)) {
         return START_REJECTED;
     }
 
     /* This reads the marker "bootstrap", and completes a --force-new-cluster
      * that a crash has interrupted. */
-    error = force_finish(o->member_dir, &s->marker);
+    error = force_new_cluster_finish(o->member_dir, &s->marker);
     if (error == NULL) {
-        error = list_files(s);
+        error = reprobe_directory(s);
     }
     if (error != NULL) {
         return fail(s, error);
@@ -286,7 +294,8 @@ static bool lists_server(const struct members *ms, const struct member *server)
     return false;
 }
 
-/* A restored member asks the members of its restore, and all other servers of
+/* A restored member asks the members that were listed at restore time, and all
+ * other servers of
  * --initial-cluster: they may still run the cluster that the backup is from.
  * With --force-new-cluster, the operator has declared them lost. */
 static void list_servers_to_ask(struct start *s)
@@ -341,8 +350,9 @@ static char *configure_from_restore(struct start *s, struct join_config *c)
     return NULL;
 }
 
-/* Make the data directory that of a member in its first start. The member key
- * is saved before any other server can learn it. */
+/* Initialise the data directory for the first start. The member key, which
+ * identifies this member to its peers, is saved before any other server can
+ * learn it. */
 static char *prepare_directory(struct start *s)
 {
     char *error = lock_directory(s, true);
@@ -384,9 +394,10 @@ static enum start_status begin_join(struct start *s)
 static bool is_bootstrap_requested(const struct start *s)
 {
     const struct options *o = s->config.options;
-    bool has_state_new = !o->join_existing && !o->waits_for_init;
+    bool cluster_state_is_new = !o->join_existing && !o->waits_for_init;
 
-    return has_state_new || was_restored(s) || markers_have_init(o->member_dir);
+    return cluster_state_is_new || was_restored(s) ||
+           markers_have_init(o->member_dir);
 }
 
 static enum start_status continue_join(struct start *s)
@@ -394,6 +405,7 @@ static enum start_status continue_join(struct start *s)
     enum join_outcome outcome;
     char *error;
 
+    /* Identify responses report whether a bootstrap was requested. */
     s->identify.is_requested = is_bootstrap_requested(s);
     outcome = joiner_step(s->joiner, &s->joined);
     if (outcome == JOIN_WAITING) {
@@ -419,8 +431,8 @@ static enum start_status continue_join(struct start *s)
     return START_IDENTIFIED;
 }
 
-/* The SRV records have changed, so the start begins again with the new list of
- * members. cluster is from malloc, and is given to the options. */
+/* The SRV records have changed, so startup begins again with the new list of
+ * members. cluster is from malloc, and its ownership passes to the options. */
 static enum start_status restart_join(struct start *s, char *cluster)
 {
     log_line(LOG_INFO, "the SRV records have changed; the members are now %s",
@@ -446,7 +458,7 @@ static char *create_log(struct start *s)
     bool has_restored_state = s->dir.has_state;
     /* The wait for the other members may have taken hours, so the files may
      * have changed. */
-    char *error = list_files(s);
+    char *error = reprobe_directory(s);
 
     if (error != NULL) {
         return error;
@@ -464,7 +476,7 @@ static char *create_log(struct start *s)
         error = bootstrap_create_log(options, &s->restored.log,
                                      &s->joined.bootstrap);
     }
-    return error != NULL ? error : list_files(s);
+    return error != NULL ? error : reprobe_directory(s);
 }
 
 /*
@@ -575,15 +587,15 @@ static char *force_new_cluster(struct start *s)
     }
     o->force = false;
     datadir_release(&s->dir);
-    error = force_finish(o->member_dir, &s->marker);
-    return error != NULL ? error : list_files(s);
+    error = force_new_cluster_finish(o->member_dir, &s->marker);
+    return error != NULL ? error : reprobe_directory(s);
 }
 
 static enum start_status fail_directory(struct start *s,
                                         enum datadir_status status)
 {
     set_error(s, mem_strdup(s->dir.error));
-    return status == DATADIR_TOO_NEW         ? START_TOO_OLD
+    return status == DATADIR_TOO_NEW         ? START_BINARY_TOO_OLD
            : status == DATADIR_BEYOND_REPAIR ? START_BEYOND_REPAIR
                                              : START_FAILED;
 }
@@ -608,11 +620,12 @@ static enum start_status finish_load(struct start *s,
         }
         status = load_directory(s);
     }
+    /* Log the end of any wait for a file that another process had locked. */
     lockwait_end();
     switch (status) {
     case DATADIR_OK:
         break;
-    case DATADIR_DAMAGED:
+    case DATADIR_DAMAGED: /* the log is corrupt */
         return begin_repair(s);
     case DATADIR_REMOVED:
         return START_REMOVED;
@@ -634,12 +647,14 @@ static enum start_status open_directory(struct start *s)
     char *error;
 
     ASSERT(s->space == NULL);
-    /* The Identify service must no longer report "no data". */
+    /* The Identify service reports "no data" while initial_member is set, and
+     * must no longer do so. */
     ASSERT(s->identify.initial_member == NULL);
     error = is_first_start ? create_log(s) : NULL;
     if (error != NULL) {
         return fail(s, error);
     }
+    /* Start to monitor free disk space, and to manage the disk reserve. */
     s->space = space_new(o->member_dir, o->disk_reserve_bytes);
     snapshots_clean(o->member_dir, space_is_low(s->space));
     error = remove_markers(s);

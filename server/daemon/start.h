@@ -39,10 +39,10 @@ enum start_status {
     START_IDENTIFIED,
     START_READY,
     START_FAILED,
-    START_REMOVED,       /* the member was removed from its cluster */
-    START_REJECTED,      /* see MARKER_REJECTED */
-    START_BEYOND_REPAIR, /* see DATADIR_BEYOND_REPAIR */
-    START_TOO_OLD,       /* the data needs a newer version of pawl */
+    START_REMOVED,        /* the member was removed from its cluster */
+    START_REJECTED,       /* see MARKER_REJECTED */
+    START_BEYOND_REPAIR,  /* see DATADIR_BEYOND_REPAIR */
+    START_BINARY_TOO_OLD, /* the data needs a newer version of pawl */
 };
 
 struct start_config {

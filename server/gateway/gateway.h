@@ -1,9 +1,11 @@
 /*
- * gateway.h - what the client port serves in addition to gRPC: health checks,
- * metrics, the JSON API and the web UI, over HTTP/1.1.
+ * gateway.h - the HTTP server of the client port (not a proxy, unlike `etcd
+ * gateway`). It serves health checks, metrics, the JSON API and the web UI,
+ * over HTTP/1.1.
  *
  * A path is served by the function in its row of routes[] (gateway.c), which
- * responds through http_request.h, immediately or later. Main thread.
+ * responds through http_request.h, immediately or later. Call these functions
+ * only from the main thread.
  */
 #ifndef PAWL_GATEWAY_H
 #define PAWL_GATEWAY_H
@@ -16,10 +18,10 @@ struct tls;
 
 /* Pointers are borrowed until gateway_free(), and may be NULL. */
 struct gateway_config {
-    const struct tls *tls; /* the client port's TLS, for the metrics */
+    const struct tls *tls; /* only for certificate metrics */
     const char *origins;   /* --cors; NULL allows none */
     const char *hosts;     /* --host-whitelist; NULL allows all */
-    /* The JSON API is served, and the web UI, which needs it. */
+    /* Enables the JSON API, and the web UI, which depends on it. */
     bool serves_json;
     bool ui_can_write;  /* the web UI may change keys */
     int64_t start_time; /* when the process started, in seconds since 1970 */

@@ -233,10 +233,10 @@ static void handle_role_change(struct node *n)
     }
     if (role == RAFT_LEADER && (r->role != RAFT_LEADER || term != r->term)) {
         log_line(LOG_INFO, "became leader in term %" PRIu64, term);
-        node_count_inherited(n, true);
+        node_set_has_inherited_entries(n, true);
     } else if (role != RAFT_LEADER && r->role == RAFT_LEADER) {
         log_line(LOG_WARN, "no longer leader in term %" PRIu64, term);
-        node_count_inherited(n, false);
+        node_set_has_inherited_entries(n, false);
         leases_stop_clock(applier_leases(n->applier));
     }
     if (leader != r->leader && leader != 0 && leader != n->config.id) {
@@ -268,7 +268,7 @@ static void check_leader_settled(struct node *n)
 {
     if (n->settled_term != n->loop->term && node_leads_and_has_applied(n)) {
         n->settled_term = n->loop->term;
-        node_count_inherited(n, false);
+        node_set_has_inherited_entries(n, false);
         leases_start_clock(applier_leases(n->applier), node_lease_now_ms(n),
                            n->config.election_ms, n->loop->led_ms);
         node_leases_resend(n); /* some queries have waited for the clock */
@@ -373,7 +373,7 @@ bool node_iteration(struct node *n)
     node_run_tasks(n);
     node_digests_iteration(n);
     node_lags_iteration(n);
-    node_state_iteration(n);
+    node_maybe_flush_state(n);
     return limit_log(n, more) || tasks_are_ready(&n->tasks) ||
            node_can_admit_bulk(n) || (more && !node_apply_is_blocked(n));
 }

@@ -43,7 +43,7 @@ struct node_state {
     raft_index retained_after;  /* see node_retain_log() */
     raft_index checkpointed;    /* see node_persisted() */
     raft_index stored_after;    /* raft.db is compacted at least up to here */
-    size_t inherited_bytes;     /* see node_count_inherited() */
+    size_t inherited_bytes;     /* see node_set_has_inherited_entries() */
     bool disk_is_low;           /* see node_set_disk_low() */
 };
 
@@ -142,7 +142,7 @@ void node_flush_state(struct node *n)
 /* state.db is written even if the entries have changed nothing. Otherwise it
  * would not get their index, and a log of rejected commands would never be
  * compacted. */
-void node_state_iteration(struct node *n)
+void node_maybe_flush_state(struct node *n)
 {
     const struct node_state *s = n->state;
     size_t bytes = node_unwritten_bytes(n);
@@ -344,7 +344,7 @@ size_t node_unwritten_bytes(const struct node *n)
 
 /* ---- disk space ---------------------------------------------------------- */
 
-void node_count_inherited(struct node *n, bool has_inherited)
+void node_set_has_inherited_entries(struct node *n, bool has_inherited)
 {
     raft_index i = has_inherited ? raft_last_index(n->raft) : 0;
 

@@ -3,9 +3,13 @@
  * entries that they request.
  *
  * The member repeatedly asks each other member for the newest entry that is not
- * verified, and for the entries before it. salvage.h accepts an entry if its
- * checksum matches. A member that is being repaired serves the entries that it
- * could read, so logs that are damaged in different places repair each other.
+ * verified, and for the entries before it. Checksums are chained: each one
+ * covers the checksum of the previous entry, so the log is verified backwards.
+ * The readable part of the damaged log is a struct raft_store_salvage
+ * (raft/store/salvage.h, unrelated to pawl-salvage), which accepts an entry if
+ * it matches the chain. A member that is being repaired serves the entries that
+ * it could read, so logs that are damaged in different places repair each
+ * other.
  *
  * An entry may exist on no other member, because it was compacted or never
  * committed. Then the tail of the log is dropped, and the member does not vote
@@ -45,10 +49,10 @@ struct source {
     const struct member *member;
     char *address;
     struct rpc_channel *channel;
-    struct rpc_call *call; /* NULL: no request is open */
-    bool has_helped;       /* its last reply had a needed entry */
+    struct rpc_call *call; /* NULL: no request is in flight */
+    bool made_progress;    /* its last reply had a needed entry */
     bool is_damaged;       /* it is being repaired too */
-    char state[200];       /* why it cannot help, for log lines */
+    char last_error[200];  /* why it cannot help, for log lines */
 };
 
 struct repair {
@@ -61,8 +65,8 @@ struct repair {
     struct source *sources;
     size_t n_sources;
     struct looptimer *timer;
-    uint64_t progress_ms; /* when an entry was last verified */
-    uint64_t accepted_ms; /* when a running member last replied */
+    uint64_t progress_ms;   /* when an entry was last verified */
+    uint64_t last_reply_ms; /* when a running member last replied */
     /* When to log the next warning about the unfinished repair. */
     uint64_t warning_due_ms;
     /*
@@ -88,7 +92,7 @@ static struct raft_entry own_entry(const struct repair *r, raft_index index)
         return e != NULL ? *e : (struct raft_entry){.checksum = checksum};
     }
     log = &r->config.salvage->log;
-    if (index == log->first_prev_index) {
+    if (index == log->first_prev_index) { /* just before the first entry */
         return (struct raft_entry){.checksum = log->first_prev_checksum};
     }
     return index - log->first_prev_index <= log->n_entries
@@ -173,7 +177,7 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
         rpc_call_fail(c, why);
         return;
     }
-    rpc_call_admit(c);
+    rpc_call_admit(c); /* the connection now counts as authenticated */
     reply.is_running = r->raft != NULL;
     reply.has_leader = r->raft != NULL && raft_has_active_leader(r->raft);
     add_entries(r, rq->index, rpc_call_arena(c), &reply);
@@ -189,7 +193,7 @@ static const struct rpc_method methods[] = {{
 void repair_serve_node(struct repair *r, const struct raft *raft,
                        struct peers *peers)
 {
-    ASSERT(r->config.salvage == NULL); /* no core runs on a damaged log */
+    ASSERT(r->config.salvage == NULL); /* Raft never runs on a damaged log */
     r->raft = raft;
     r->peers = peers;
 }
@@ -202,13 +206,13 @@ static bool has_waited_since(const struct repair *r, uint64_t since_ms)
            WAIT_ELECTIONS * (uint64_t)r->config.election_ms;
 }
 
-/* Pass the entries of a reply to the salvage. Returns true if it has verified
- * one. */
-static bool offer(struct raft_store_salvage *salvage,
-                  const Pawl__Peer__V1__FetchReply *reply)
+/* Pass the entries of a reply to the damaged log. Returns true if at least one
+ * was verified. */
+static bool verify_entries(struct raft_store_salvage *salvage,
+                           const Pawl__Peer__V1__FetchReply *reply)
 {
     struct raft_entry *list = mem_alloc(reply->n_entries + 1, sizeof(*list));
-    bool has_helped;
+    bool made_progress;
 
     for (size_t i = 0; i < reply->n_entries; i++) {
         const Pawl__Peer__V1__Entry *e = reply->entries[i];
@@ -222,9 +226,9 @@ static bool offer(struct raft_store_salvage *salvage,
             .checksum = e->checksum,
         };
     }
-    has_helped = raft_store_salvage_offer(salvage, list, reply->n_entries);
+    made_progress = raft_store_salvage_offer(salvage, list, reply->n_entries);
     free(list);
-    return has_helped;
+    return made_progress;
 }
 
 static void on_reply(struct rpc_call *c, const ProtobufCMessage *m)
@@ -237,18 +241,19 @@ static void on_reply(struct rpc_call *c, const ProtobufCMessage *m)
 
     if (!trust_check_server(r->config.trust, member_key(s->member),
                             s->channel)) {
-        (void)snprintf(s->state, sizeof(s->state), "%s",
+        (void)snprintf(s->last_error, sizeof(s->last_error), "%s",
                        status_text(ST_OTHER_KEY));
         return;
     }
-    (void)snprintf(s->state, sizeof(s->state), "it does not have the entry%s",
+    (void)snprintf(s->last_error, sizeof(s->last_error),
+                   "it does not have the entry%s",
                    reply->is_running ? "" : ", and is being repaired itself");
     s->is_damaged = !reply->is_running;
     if (reply->is_running) {
-        r->accepted_ms = clock_ms();
+        r->last_reply_ms = clock_ms();
     }
-    s->has_helped = offer(salvage, reply);
-    if (s->has_helped) {
+    s->made_progress = verify_entries(salvage, reply);
+    if (s->made_progress) {
         r->progress_ms = clock_ms();
     } else if (salvage->wanted != 0 && reply->has_leader &&
                has_waited_since(r, r->progress_ms)) {
@@ -269,20 +274,21 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     /* This does not matter, because a request changes nothing. */
     (void)maybe_processed;
     s->call = NULL;
+    /* Remember the key that the server at this address presented. */
     trust_record_server(r->config.trust, s->address, s->channel);
     if (code != GRPC_OK) {
         s->is_damaged = false;
-        (void)snprintf(s->state, sizeof(s->state), "%s",
+        (void)snprintf(s->last_error, sizeof(s->last_error), "%s",
                        text != NULL ? text : grpc_code_name((int)code));
     }
     /* Any server at a member's address could report that this member was
      * removed. So the report is trusted only if no running member has accepted
      * a request for a while. */
     if (rpc_call_status(c) == ST_REMOVED &&
-        has_waited_since(r, r->accepted_ms)) {
+        has_waited_since(r, r->last_reply_ms)) {
         r->is_removed = true;
     }
-    if (s->has_helped) {
+    if (s->made_progress) {
         fetch(s);
     }
 }
@@ -304,7 +310,7 @@ static void fetch(struct source *s)
     hello.to = s->member->id;
     rq.hello = &hello;
     rq.index = r->config.salvage->wanted;
-    s->has_helped = false;
+    s->made_progress = false;
     /* The call has no deadline, since a reply may be large and the network
      * slow. Pings find a dead connection. */
     s->call = rpc_call_start(s->channel, METHOD,
@@ -329,7 +335,7 @@ static void warn(const struct repair *r)
                  "repairing entry %" PRIu64
                  " of raft.db: waiting for member %" PRIx64 " (%s): %s",
                  r->config.salvage->wanted, s->member->id, s->address,
-                 s->state[0] != '\0' ? s->state : "no response");
+                 s->last_error[0] != '\0' ? s->last_error : "no response");
     }
     if (n - n_damaged <= n / 2) {
         log_line(
@@ -381,7 +387,7 @@ void repair_begin(struct repair *r, const struct repair_config *config)
 {
     ASSERT(r->raft == NULL && r->config.salvage == NULL);
     r->config = *config;
-    r->progress_ms = r->accepted_ms = clock_ms();
+    r->progress_ms = r->last_reply_ms = clock_ms();
     r->warning_due_ms = clock_ms() + FIRST_WARNING_MS;
     r->sources = mem_alloc(config->others->n + 1, sizeof(*r->sources));
     for (size_t i = 0; i < config->others->n; i++) {
@@ -405,7 +411,7 @@ void repair_end(struct repair *r)
     looptimer_free(r->timer);
     for (size_t i = 0; i < r->n_sources; i++) {
         /* Keep on_close() from sending another request. */
-        r->sources[i].has_helped = false;
+        r->sources[i].made_progress = false;
         rpc_channel_free(r->sources[i].channel);
         free(r->sources[i].address);
     }

@@ -19,8 +19,8 @@ static enum status find_user_of_token(struct rpc_call *c, struct arena *arena,
     const struct service *s = service_of(c);
 
     return tokens_identify(s->tokens, service_auth(c),
-                           caller_of(c)->metadata.token, caller_token_time(s),
-                           arena, who);
+                           caller_of(c)->metadata.token,
+                           caller_clock_for_tokens(s), arena, who);
 }
 
 struct caller *caller_of(struct rpc_call *c)
@@ -111,7 +111,7 @@ enum status caller_check_token(struct rpc_call *c)
     return st;
 }
 
-struct tokens_time caller_token_time(const struct service *s)
+struct tokens_time caller_clock_for_tokens(const struct service *s)
 {
     return (struct tokens_time){
         .ms = node_now_ms(s->node),

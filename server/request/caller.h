@@ -45,7 +45,7 @@ enum status caller_may_read(struct rpc_call *c, struct slice key,
  * in either case. */
 enum status caller_check_token(struct rpc_call *c);
 /* Returns the current time, for the functions of tokens.h. */
-struct tokens_time caller_token_time(const struct service *s);
+struct tokens_time caller_clock_for_tokens(const struct service *s);
 
 /* Counts the requests with one kind of wrong credentials. */
 struct refusals {

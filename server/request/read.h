@@ -41,7 +41,7 @@ enum read_mode {
  */
 void read_keys(struct rpc_call *c, enum read_mode mode, method_handler *serve);
 
-/* A read that is deferred and runs later, as a task (task.h). task_stop()
+/* A read that is deferred and runs later, as a task (task.h). task_dequeue()
  * cancels it. */
 struct deferred_read {
     struct task task; /* must be first, for casts */

@@ -287,7 +287,7 @@ struct deferred_call {
 
 static void cancel_deferred(struct call_context *context)
 {
-    task_stop(&((struct deferred_call *)context)->deferred.task);
+    task_dequeue(&((struct deferred_call *)context)->deferred.task);
 }
 
 static size_t serve_deferred(struct deferred_read *deferred)

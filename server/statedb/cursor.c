@@ -246,7 +246,7 @@ static void release(struct cursor *c, size_t work_max)
         task_wake(c->cursors->tasks, &c->task);
         return;
     }
-    task_stop(&c->task);
+    task_dequeue(&c->task);
     LIST_REMOVE(c, link);
     free(c);
 }
@@ -313,7 +313,7 @@ void cursors_release(struct cursors *cs)
 
 void cursor_continue(struct cursor *c)
 {
-    ASSERT(c->status == ST_OK && c->task.ready_in == NULL);
+    ASSERT(c->status == ST_OK && c->task.run_queue == NULL);
     if (c->batch != NULL && batch_count(history_batch_pairs(c->batch)) > 0) {
         history_batch_fetch(c->batch);
     } else {

@@ -354,7 +354,7 @@ void kvhistory_free(struct kvhistory *h)
         ASSERT(h->threads[i].n_lent == 0);
     }
     ASSERT(h->small.n_batches == 0 && h->large.n_batches == 0);
-    task_stop(&h->starter);
+    task_dequeue(&h->starter);
     free(h);
 }
 

@@ -251,7 +251,7 @@ static void set_state(struct watcher *w, enum watcher_state state)
         leave_reader(s);
     }
     if (TAILQ_EMPTY(&s->unsynced)) {
-        task_stop(&s->task);
+        task_dequeue(&s->task);
     }
 }
 
@@ -830,7 +830,7 @@ static void check_range(void *context, struct interval_node *node)
         ASSERT(w->range == range);
         ASSERT(w->state == WATCHER_UNSYNCED ? first != NULL : !w->is_pinned);
         ASSERT(first != NULL ? first->state == WATCHER_UNSYNCED
-                             : s->task.ready_in == NULL);
+                             : s->task.run_queue == NULL);
         ASSERT(s->reader == NULL || is_reader_for(s->reader, first));
         ASSERT(s->counted == 0 || (s->reader != NULL && s->reader->payer == s));
     }

@@ -77,7 +77,7 @@ TEST(task_runs_one_step_for_several_wakes_and_no_step_after_a_stop)
     start(&woken, 0);
     start(&stopped, 5);
     task_wake(&tasks, &woken.task);
-    task_stop(&stopped.task);
+    task_dequeue(&stopped.task);
     iterate_after(0);
     ck_assert_uint_eq(woken.steps, 1);
     ck_assert_uint_eq(stopped.steps, 0);

@@ -106,8 +106,9 @@ static char *prepare_force(void)
 static void finish_force(void)
 {
     datadir_release(&dir);
-    ck_assert_pstr_eq(
-        force_finish(suite_directory(), &(struct bootstrap_marker){0}), NULL);
+    ck_assert_pstr_eq(force_new_cluster_finish(suite_directory(),
+                                               &(struct bootstrap_marker){0}),
+                      NULL);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_ne(dir.cluster_id, DAMAGED_DIR_CLUSTER);
     ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);

@@ -34,7 +34,7 @@ static bool load(struct datadir *d)
     const struct datadir_config config = {.level = LEVEL_MAX, .wal_pages = 16};
 
     datadir_release(d);
-    return succeeds(force_finish(root, &marker)) &&
+    return succeeds(force_new_cluster_finish(root, &marker)) &&
            datadir_probe(d, root, NULL) == DATADIR_OK &&
            datadir_load(d, &config) == DATADIR_OK;
 }

@@ -455,7 +455,7 @@ static void check_start_status(struct process *p, enum start_status status)
         disk_cancel_stop(p->disk);
         finish(p);
         break;
-    case START_TOO_OLD:
+    case START_BINARY_TOO_OLD:
         upgrades_record_too_old(p);
         fail(p, true);
         break;
