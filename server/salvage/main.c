@@ -27,7 +27,7 @@ static const char help[] =
     "  1  an error occurred\n"
     "  2  the command line is invalid\n"
     "  3  data is lost, and --accept-loss is not set; nothing was written\n"
-    "  4  the state cannot be proven; only DIR/" SALVAGE_KEYS "\n"
+    "  4  the state cannot be verified; only DIR/" SALVAGE_KEYS "\n"
     "     was written\n";
 
 static void print_line(enum log_level level, const char *text)

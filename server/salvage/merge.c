@@ -258,16 +258,16 @@ static bool try_fillings(struct search *s, enum table_id t, uint64_t missing)
 
 static bool fill(struct search s, uint64_t missing, bool is_only_for_gaps)
 {
-    bool is_proven;
+    bool is_verified;
 
     for (enum table_id t = 0; t < T_COUNT; t++) {
         list_fillings(&s, t, is_only_for_gaps);
     }
-    is_proven = try_fillings(&s, 0, missing);
+    is_verified = try_fillings(&s, 0, missing);
     for (enum table_id t = 0; t < T_COUNT; t++) {
         free(s.fillings[t]);
     }
-    return is_proven;
+    return is_verified;
 }
 
 /* Forget the choice for an earlier base, and set is_in_gap in table t. */

@@ -1,7 +1,8 @@
 /*
  * merge.h - rule 2 of README.md: fills the gaps of one state file, the "base",
- * with rows of the other files. The result is "proven" if the checksums of its
- * rows add up to the sum that the base has recorded. This module does no I/O.
+ * with rows of the other files. The result is "verified" if the checksums of
+ * its rows add up to the sum that the base has recorded. This module does no
+ * I/O.
  */
 #ifndef PAWL_SALVAGE_MERGE_H
 #define PAWL_SALVAGE_MERGE_H

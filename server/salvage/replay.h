@@ -1,7 +1,7 @@
 /*
- * replay.h - rules 3 and 4 of README.md: writes proven rows to a new state.db,
- * applies the committed entries that follow them, and drops the keys whose
- * values are lost.
+ * replay.h - rules 3 and 4 of README.md: writes verified rows to a new
+ * state.db, applies the committed entries that follow them, and drops the keys
+ * whose values are lost.
  */
 #ifndef PAWL_SALVAGE_REPLAY_H
 #define PAWL_SALVAGE_REPLAY_H
@@ -23,7 +23,7 @@ struct replayed {
 };
 
 /*
- * merge_prove() must have proven the base. The file at path is created or
+ * merge_prove() must have verified the base. The file at path is created or
  * overwritten. The process exits if that fails.
  */
 struct replayed replay_to(const char *path, const struct merge *m,

@@ -1,6 +1,6 @@
 /*
- * salvage.c - reads the sources, finds a state that can be proven, and reports
- * the result.
+ * salvage.c - reads the sources, finds a state that can be verified, and
+ * reports the result.
  */
 #include "server/salvage/salvage.h"
 
@@ -136,7 +136,8 @@ static void add_source(struct salvage *s, const char *source)
     free(member_dir);
 }
 
-/* Each file shows how far the cluster had come, even if it cannot be proven. */
+/* Each file shows how far the cluster had come, even if it cannot be verified.
+ */
 static void examine_view(struct salvage *s, const struct view *v)
 {
     struct position *p = &v->file->position;
@@ -193,7 +194,7 @@ static bool lacks_values(const struct merge *m)
 }
 
 /*
- * Write the first state that can be proven and brought up to date to the
+ * Write the first state that can be verified and brought up to date to the
  * scratch file. Returns false if there is none.
  *
  * A result is not used if any file shows that a member had applied more. It
@@ -213,7 +214,8 @@ static bool rebuild(struct salvage *s, bool may_lack_values,
             return true;
         }
         log_line(LOG_WARN,
-                 "a state of revision %" PRId64 " is proven, but the Raft logs "
+                 "a state of revision %" PRId64
+                 " is verified, but the Raft logs "
                  "cannot bring it up to date",
                  out->revision);
         free(out->dropped);
@@ -234,12 +236,12 @@ static void report_lost_key(struct slice key)
     puts("\"");
 }
 
-static enum salvage_status finish_proven(const struct salvage *s,
-                                         const struct replayed *r,
-                                         const char *path, bool accepts_loss)
+static enum salvage_status finish_verified(const struct salvage *s,
+                                           const struct replayed *r,
+                                           const char *path, bool accepts_loss)
 {
     printf("The state at entry %" PRIu64 " and revision %" PRId64
-           " is proven. Authentication is %s in it.\n",
+           " is verified. Authentication is %s in it.\n",
            r->index, r->revision, r->is_auth_enabled ? "on" : "off");
     for (size_t i = 0; i < r->n_dropped; i++) {
         report_lost_key(r->dropped[i]);
@@ -262,12 +264,12 @@ static enum salvage_status finish_proven(const struct salvage *s,
     return SALVAGE_OK;
 }
 
-static enum salvage_status finish_unproven(const struct salvage *s,
-                                           const char *path)
+static enum salvage_status finish_unverified(const struct salvage *s,
+                                             const char *path)
 {
     struct exported e = output_keys(path, &s->merge);
 
-    puts("The state cannot be proven, so no backup was written.");
+    puts("The state cannot be verified, so no backup was written.");
     for (size_t i = 0; i < s->merge.n_newest; i++) {
         if (s->merge.newest[i]->lacks_value) {
             report_lost_key(s->merge.newest[i]->name);
@@ -281,7 +283,7 @@ static enum salvage_status finish_unproven(const struct salvage *s,
            "Import them into a restored cluster: a new one would repeat "
            "fencing tokens.\n",
            e.n_written, path, e.n_leased);
-    return SALVAGE_UNPROVEN;
+    return SALVAGE_UNVERIFIED;
 }
 
 /* An empty directory cannot be a source, and has no result of an earlier run.
@@ -335,13 +337,13 @@ enum salvage_status salvage_run(const struct salvage_options *o)
     /* A state with all values is tried first, even if it is older: the logs may
      * still have a value that a newer state has lost. */
     if (rebuild(&s, false, &result) || rebuild(&s, true, &result)) {
-        st = finish_proven(
+        st = finish_verified(
             &s, &result,
             arena_printf(&s.arena, "%s/" SALVAGE_BACKUP, o->output),
             o->accepts_loss);
         free(result.dropped);
     } else {
-        st = finish_unproven(
+        st = finish_unverified(
             &s, arena_printf(&s.arena, "%s/" SALVAGE_KEYS, o->output));
     }
     release(&s);

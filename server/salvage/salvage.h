@@ -25,7 +25,7 @@ enum salvage_status {
     SALVAGE_FAILED = 1, /* log_die() has terminated the process */
     SALVAGE_USAGE = 2,
     SALVAGE_NEEDS_CONSENT = 3, /* nothing is written without accepts_loss */
-    SALVAGE_UNPROVEN = 4,      /* only the keys are written */
+    SALVAGE_UNVERIFIED = 4,    /* only the keys are written */
 };
 
 /* The report goes to standard output. The sources are never changed. */

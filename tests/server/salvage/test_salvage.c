@@ -489,7 +489,7 @@ static enum salvage_status salvage(const char *members, bool accepts_loss)
     REQUIRE(hash_of_sources() == hash, "the sources");
     REQUIRE(files_exist("out/" SALVAGE_BACKUP) == (status == SALVAGE_OK),
             "the backup");
-    REQUIRE(files_exist("out/" SALVAGE_KEYS) == (status == SALVAGE_UNPROVEN),
+    REQUIRE(files_exist("out/" SALVAGE_KEYS) == (status == SALVAGE_UNVERIFIED),
             "the keys");
     return (enum salvage_status)status;
 }
@@ -693,7 +693,7 @@ static size_t assert_unproven(const char *members)
     struct kv_change now;
     size_t n_missing = 0;
 
-    REQUIRE(salvage(members, true) == SALVAGE_UNPROVEN, members);
+    REQUIRE(salvage(members, true) == SALVAGE_UNVERIFIED, members);
     is_exported = check_keys();
     for (const struct kv_change *p = puts_made; p < puts_made + n_puts; p++) {
         n_missing += p->lease == 0 && kv_get(applier_kv(a), p->key, &now) &&
@@ -1279,8 +1279,8 @@ TEST(F2_entries_are_applied_up_to_the_commit_index)
     assert_ends_at("1", n_entries - 2);
 }
 
-/* Member 1 cannot be proven, but it shows that the entries before its position
- * are committed. */
+/* Member 1 cannot be verified, but it shows that the entries before its
+ * position are committed. */
 TEST(F2_entries_are_applied_as_far_as_another_state_has_applied_them)
 {
     make_cluster(three);
@@ -1590,7 +1590,7 @@ static bool is_untouched(const struct kv_change *put, const struct buffer *was,
 static void check_intact_keys(enum salvage_status st, size_t n_members,
                               bool compares_bytes)
 {
-    const bool *is_exported = st == SALVAGE_UNPROVEN ? check_keys() : NULL;
+    const bool *is_exported = st == SALVAGE_UNVERIFIED ? check_keys() : NULL;
     struct applier *a = model_at(n_entries - ONLY_IN_LOG);
     struct buffer was = load("intact1/state.db"), is = load("1/state.db");
     struct kv_change now;
@@ -1785,7 +1785,7 @@ TEST(F2_random_damage_gives_a_true_report_and_all_intact_keys,
         begin_trial(i, (struct shape){n, .lag = 10, has_crashed});
         damage_each(n, kinds[kind].apply);
         st = salvage(n == 1 ? "1" : "123", true);
-        REQUIRE(st == SALVAGE_OK || st == SALVAGE_UNPROVEN, kinds[kind].name);
+        REQUIRE(st == SALVAGE_OK || st == SALVAGE_UNVERIFIED, kinds[kind].name);
         if (st == SALVAGE_OK) {
             (void)check_backup();
             n_backups++;
