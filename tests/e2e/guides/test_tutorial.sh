@@ -16,11 +16,13 @@ clean_up() {
     kill -9 $(jobs -p) 2>/dev/null
 }
 
-# IDs, durations and times differ from run to run, and so does the token of the election. Bash
-# reports a killed job at an arbitrary moment.
+# IDs, durations and times differ from run to run, and so does the token of the election. A
+# resumed holder may first notice either its expired TTL or its deleted key. Bash reports a killed
+# job at an arbitrary moment.
 normalize() {
     sed -E '/: line [0-9]+: +[0-9]+ Killed /d
         s/127\.[0-9.]+:/HOST:/g; s/\b[0-9a-f]{12,16}\b/ID/g; s/took = .*/took/
+        s/(the lock is lost):.*/\1/
         s/[0-9-]{10}T[0-9:]{8}Z/TIME/g; s/election +[0-9]+/election TOKEN/; s/ +/ /g; s/ $//'
 }
 
@@ -58,8 +60,8 @@ cd "$dir/tutorial" || exit
 for block in "$dir"/blocks/*.sh; do
     name="tutorial.md: $(head -n 1 "$block")" expected=${block%.sh}.text
     if [ ! -e "$expected" ]; then
-        run "$block"
-        require "$name" prints_no_line Error cat "$dir/output"
+        require "$name" run "$block"
+        require "$name: no error" prints_no_line 'Error|not found|^pawlctl:' cat "$dir/output"
     elif only_reads "$block"; then
         require "$name" until_true runs_and_prints "$block" "$expected"
     else
