@@ -23,18 +23,17 @@ for name in laptop n1; do
     on "$name" 'echo export RCLONE_RETRIES=1 RCLONE_LOW_LEVEL_RETRIES=1 >>.profile'
 done
 
-ip address add 10.0.0.200/16 dev switch
 address=10.0.0.200:9000
 folder=$dir/objects/my-bucket/pawl
 backup=$dir/10.0.0.100/pawl/backup.db
 
-block() {
+commands() {
     guide operating.md 'Encrypted backups in S3' "$1" | sed "s,https://s3.example.com,http://$address,"
 }
 good_objects() { find "$folder" -name '*.age' | sort; }
 upload() { on n1 'systemctl start pawl-backup'; }
-fetch() { on laptop "$(block 3); $(block 4 | sed "s/NAME/$1/")"; }
-restore() { on laptop "$(block 3); rm -rf restored.pawl; $(block 5 | sed "s/NAME/$1/")"; }
+fetch() { on laptop "$(commands 3); $(commands 4 | sed "s/NAME/$1/")"; }
+restore() { on laptop "$(commands 3); rm -rf restored.pawl; $(commands 5 | sed "s/NAME/$1/")"; }
 is_restored() { test -e "$dir/10.0.0.100/pawl/restored.pawl/member/state.db"; }
 
 start_server() {
@@ -59,12 +58,12 @@ check "the member has data" on laptop 'for i in 1 2 3 4 5 6; do
 # ---- there and back -------------------------------------------------------------
 touch -d '31 days ago' "$folder"/{pawl-old.db.gz.age,pawl-old.db.gz.age.part,other}
 touch -d '29 days ago' "$folder/pawl-recent.db.gz.age"
-check "the key and the settings" on laptop "$(block 1)"
-check "the first upload" on n1 "$(block 2)"
+check "the key and the settings" on laptop "$(commands 1)"
+check "the first upload" on n1 "$(commands 2)"
 check "it deletes only old backups" test "$(cd "$folder" && echo [!p]* pawl-[!2]*)" = \
     'other pawl-recent.db.gz.age'
 rm "$folder/pawl-recent.db.gz.age"
-check "the list has one backup" on laptop "$(block 3) | grep -c . | grep -x 1"
+check "the list has one backup" on laptop "$(commands 3) | grep -c . | grep -x 1"
 name=$(basename "$(good_objects)")
 check "it is encrypted" grep -q '^age-encryption.org/' <(head -n 1 "$folder/$name")
 check "it is fetched" fetch "$name"
@@ -84,7 +83,7 @@ upload_fails_cleanly() {
         [ "$(cksum "$folder"/*.age)" = "$before" ]
 }
 
-lists_no_part() { on laptop "$(block 3)" && prints_no_line '\.part' cat "$dir/output"; }
+lists_no_part() { on laptop "$(commands 3)" && prints_no_line '\.part' cat "$dir/output"; }
 
 # Each of these programs in turn is killed after a part of its output.
 mkdir "$dir/broken"

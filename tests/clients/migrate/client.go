@@ -1,5 +1,6 @@
-// client.go - a user of etcd's Go client that runs all the time, while ./machines
-// migrates its store. It does nothing for the migration. The argument is its endpoints.
+// client.go - a user of etcd's Go client that runs all the time, while the commands of
+// docs/migrating.md migrate its store. It does nothing for the migration.
+// The argument is its endpoints.
 package main
 
 import (
@@ -56,7 +57,7 @@ func loginAt(endpoints []string, user string) *clientv3.Client {
 
 // follow runs blocks of the document.
 func follow(blocks ...string) bool {
-	command := exec.Command("./machines", append([]string{"follow"}, blocks...)...)
+	command := exec.Command("bash", append([]string{"-c", `migrate laptop "$@"`, "bash"}, blocks...)...)
 	command.Stderr = os.Stderr
 	return command.Run() == nil
 }

@@ -11,8 +11,9 @@ from servers import (BIN, PORTS, TTL_S, Server, all_reached_store_after, healthy
                      leader_key, timeline, until)
 
 
-def follow(*blocks):
-    subprocess.run(["../migrate/machines", "follow", *blocks], check=True, stdout=sys.stderr,
+def shell(script, *arguments):
+    """The script may call the functions that ../migrate/etcd.bash exports."""
+    subprocess.run(["bash", "-c", script, "bash", *arguments], check=True, stdout=sys.stderr,
                    env={**os.environ, "PATH": f"{BIN}:{os.environ['PATH']}",
                         "PATRONICTL_CONFIG_FILE": servers[0].config})
 
@@ -26,9 +27,10 @@ def role():
 
 def keeps_primary(*blocks):
     before = role()
-    follow("Patroni", *blocks)
+    shell('eval "$(text migrating "Patroni")"')
+    shell('migrate laptop "$@"', *blocks)
     until(lambda now=time.time(): all_reached_store_after(servers, now))
-    follow("Patroni 2")
+    shell('eval "$(text migrating "Patroni 2")"')
     end = time.time() + TTL_S  # the lease expires before, unless it is refreshed
     until(lambda: all_reached_store_after(servers, end))
     assert role() == before

@@ -12,18 +12,6 @@ cd "$(dirname "$0")/../../.." || exit
 
 members=(1 2 3)
 
-# text GUIDE NAME: prints the first block under the heading NAME; "NAME 2" is the second.
-text() {
-    if [[ $2 == *\ [0-9] ]]; then
-        guide "$1.md" "${2% *}" "${2##* }"
-    else
-        guide "$1.md" "$2"
-    fi
-}
-
-# In a list with &&, a failure does not end a script, so the status of each block is checked.
-block() { printf '%s\n[ $? -eq 0 ] || exit\n' "$(text "$@")"; }
-
 # step NAME COMMAND...: a check that all later ones depend on
 step() { check "$reader: $1" "${@:2}" || { cat "$dir/output"; exit 1; }; }
 
@@ -51,7 +39,7 @@ begin_with_nothing() {
 
 # ---- migrating.md ---------------------------------------------------------------
 # etcd has certificates of another tool, whose CA is not meant to sign revocation lists.
-start_etcd() {
+set_up_etcd() {
     local n
     on laptop '
         new() { command openssl req -config /dev/null -x509 -days 999 -nodes -subj /CN=$1 -newkey ec \
@@ -61,19 +49,7 @@ start_etcd() {
             new $name -CA etcd-ca.crt -CAkey etcd-ca.key -addext extendedKeyUsage=serverAuth,clientAuth \
                 -addext subjectAltName=IP:10.0.0.1,IP:10.0.0.2,IP:10.0.0.3
         done' || return
-    for n in "${members[@]}"; do
-        on "n$n" "cp \$MACHINES/10.0.0.100/etcd{-ca.crt,.crt,.key} /etc
-            cat >/etc/systemd/system/etcd.service <<'END'
-User=root
-ExecStart=etcd --name n$n --data-dir /var/lib/etcd --listen-peer-urls http://10.0.0.$n:2380 \
-    --initial-advertise-peer-urls http://10.0.0.$n:2380 \
-    --initial-cluster n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380 \
-    --listen-client-urls https://10.0.0.$n:2379,https://127.0.0.1:2379 \
-    --advertise-client-urls https://10.0.0.$n:2379 --client-cert-auth \
-    --cert-file /etc/etcd.crt --key-file /etc/etcd.key --trusted-ca-file /etc/etcd-ca.crt
-END
-            systemctl start etcd" || return
-    done
+    start_etcd "$dir"/10.0.0.100/etcd{-ca.crt,.crt,.key} || return
     until_true as_etcd_user root 'endpoint health' &&
         for n in 'user add root --no-password' 'user grant-role root root' \
             'user add old --no-password' 'role add old' 'user grant-role old old' \
@@ -87,29 +63,23 @@ as_etcd_user() { # USER ARGUMENTS
         --cacert etcd-ca.crt --cert $1.crt --key $1.key $2"
 }
 
-migrate() { # NAME...: blocks of migrating.md, in one shell
-    local name
-    on laptop "[ ! -e pawl/env ] || . pawl/env
-        $(for name in Prepare "$@"; do block migrating "$name"; done)"
-}
-
 begin_with_etcd() {
-    step "etcd runs" start_etcd
+    step "etcd runs" set_up_etcd
     step "etcd has a key" as_etcd_user old 'put old/key 1'
-    step "the CA is copied" migrate "With TLS"
+    step "the CA is copied" migrate laptop "With TLS"
     install_members
-    step "the migration" migrate "With TLS 2" "1. Freeze etcd" "2. Save" \
+    step "the migration" migrate laptop "With TLS 2" "1. Freeze etcd" "2. Save" \
         "3. Restore on each member" "4. Compare" "5. Switch"
     step "its last line reports the success" grep -q '^The migration has succeeded' <(tail -n 1 "$dir/output")
     step "alarm disarm explains its output" grep -qx 'The alarms above have ended' "$dir/output"
     step "pawl serves etcd's client, with its certificates" as_etcd_user old 'lock old/job -- true'
     step "the key was migrated" root_reads old/key 1
-    step "a backup user with a password" migrate "After the migration 2"
+    step "a backup user with a password" migrate laptop "After the migration 2"
     step "it saves a backup" on n2 'systemctl start pawl-backup'
     as_root 'pawlctl user delete backup; for n in 1 2 3; do
         ssh 10.0.0.$n "sed -i /PAWLCTL_USER/d /etc/pawl/backup.env; rm -rf /var/backups/pawl"; done'
-    step "a backup user with a certificate" migrate "After the migration"
-    step "backups are turned on" until_true migrate "After the migration 3"
+    step "a backup user with a certificate" migrate laptop "After the migration"
+    step "backups are turned on" until_true migrate laptop "After the migration 3"
 }
 
 # ---- the guides that follow -----------------------------------------------------
@@ -198,7 +168,7 @@ boot laptop n1 n2 n3 prometheus
 begin_with_nothing
 use_and_monitor
 add_and_change_the_secret
-clean_up
+power_off
 rm -r "$dir"/10.0.0.*
 
 reader=migrating.md

@@ -4,18 +4,25 @@
 #
 # A machine is a network namespace with its own /etc, /var/lib and /var/backups. So the
 # addresses, ports, paths and users are those of the guides. ../machine/tools stands in for
-# ssh, apt-get and systemd. The name of a machine gives its address: n1 is 10.0.0.1, s1 is
-# 10.0.1.1, and the workstation is `laptop`. Its home directory is $dir/ADDRESS.
+# ssh, apt-get, systemd and crictl. The name of a machine gives its address: n1 is 10.0.0.1, s1
+# is 10.0.1.1, and the workstation is `laptop`. Its home directory is $dir/ADDRESS. The test
+# itself reaches the machines from 10.0.0.200, and has no other network.
 #
 #     boot MACHINE...            creates the machines
+#     power_off                  kills all machines
 #     on MACHINE COMMANDS        runs them there as root, until one fails. Their output is
 #                                in $dir/output, and is appended to $dir/commands.log
 #     prints_on PATTERN MACHINE COMMANDS   checks their output, but not their status
 #     crash MACHINE              kills its pawld
+#     text GUIDE NAME            prints the first block under the heading NAME of
+#                                docs/GUIDE.md; "NAME 2" is the second block
+#     block GUIDE NAME           the same, as a part of a script that exits if the block fails
 #     create_certificates        step 2 of install.md
 #     configure MACHINE          the first two blocks of step 3
 #     start MACHINE              the last block of step 3
 #     turn_on_users              step 4
+#     start_etcd [CA CERT KEY]   starts etcd on n1 to n3; with these files it requires mTLS
+#     migrate MACHINE NAME...    runs these blocks of migrating.md there, in one shell
 # shellcheck disable=SC2016,SC2154 # commands in quotes run on the machines; test_begin sets dir and build
 
 # The test executes itself again, from its original directory, in private namespaces.
@@ -31,10 +38,11 @@ install -D -t "$dir/bin/real" "$build/pawlctl"
 printf '#!/bin/sh\nexec /usr/local/bin/real/pawlctl --command-timeout 2m --dial-timeout 30s "$@"\n' \
     >"$dir/bin/pawlctl"
 chmod 755 "$dir"/bin{,/real,/pawlctl}
-for tool in ssh scp apt-get systemctl; do
+for tool in ssh scp apt-get systemctl crictl; do
     ln -s tools "$dir/bin/$tool"
 done
-ip link add name switch up type bridge || exit
+ip link add name switch up type bridge && ip address add 10.0.0.200/16 dev switch &&
+    ip link set lo up || exit
 
 address_of() {
     case $1 in
@@ -75,13 +83,15 @@ boot() {
     on laptop 'mkdir -p build/deb; touch build/deb/pawl-{server,client}_1.deb'
 }
 
-clean_up() {
+power_off() {
     local process
     while read -r process; do
         kill -9 "$process" 2>/dev/null # a removed member has ended by itself
         until_true test ! -e "/proc/$process"
     done < <(cat "$dir"/*.process "$dir"/*.holder 2>/dev/null)
 }
+
+clean_up() { power_off; }
 
 # Nobody types a password for openssl.
 on() {
@@ -101,6 +111,17 @@ prints_on() {
 
 crash() { on "$1" 'systemctl kill -s KILL pawld'; }
 
+text() {
+    if [[ $2 == *\ [0-9] ]]; then
+        guide "$1.md" "${2% *}" "${2##* }"
+    else
+        guide "$1.md" "$2"
+    fi
+}
+
+# In a list with &&, a failure does not end a script, so the status of each block is checked.
+block() { printf '%s\n[ $? -eq 0 ] || exit\n' "$(text "$@")"; }
+
 # ---- install.md -----------------------------------------------------------------
 create_certificates() {
     on laptop "$(guide install.md '2. Create the certificates')" && on laptop 'echo . pawl/env >>.profile'
@@ -113,3 +134,27 @@ configure() {
 start() { on "$1" "$(guide install.md '3. Start the members' 3)"; }
 
 turn_on_users() { on laptop "$(guide install.md '4. Enable authentication and RBAC')"; }
+
+# ---- migrating.md ---------------------------------------------------------------
+start_etcd() {
+    local n protocol=http${1:+s}
+    for n in 1 2 3; do
+        on "n$n" "apt-get install etcd-server
+            printf 'ETCD_%s\n' NAME=n$n DATA_DIR=/var/lib/etcd/default BCRYPT_COST=4 \
+                LISTEN_CLIENT_URLS=$protocol://10.0.0.$n:2379,$protocol://127.0.0.1:2379 \
+                ADVERTISE_CLIENT_URLS=$protocol://10.0.0.$n:2379 \
+                {LISTEN,INITIAL_ADVERTISE}_PEER_URLS=http://10.0.0.$n:2380 \
+                INITIAL_CLUSTER=n1=http://10.0.0.1:2380,n2=http://10.0.0.2:2380,n3=http://10.0.0.3:2380 \
+                >/etc/default/etcd" || return
+        [ $# -eq 0 ] || on "n$n" "install -D -o etcd -t /etc/etcd $*
+            printf 'ETCD_%s\n' CLIENT_CERT_AUTH=true TRUSTED_CA_FILE=/etc/etcd/${1##*/} \
+                CERT_FILE=/etc/etcd/${2##*/} KEY_FILE=/etc/etcd/${3##*/} >>/etc/default/etcd" || return
+        on "n$n" 'systemctl start etcd' || return
+    done
+}
+
+migrate() {
+    local name
+    on "$1" "[ ! -e pawl/env ] || . pawl/env
+        $(for name in Prepare "${@:2}"; do block migrating "$name"; done)"
+}
