@@ -364,7 +364,7 @@ void election_stable(struct raft *r)
     struct election *e = &r->election;
 
     if ((r->role == RAFT_PRE_CANDIDATE || r->role == RAFT_CANDIDATE) &&
-        !e->own_vote_counted && e->own_vote_batch <= r->log.stable_batch) {
+        e->own_vote_batch <= r->log.stable_batch) {
         e->own_vote_counted = true;
         /*
          * Restart the timeout: the vote requests are sent only now that our own

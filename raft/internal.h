@@ -652,8 +652,8 @@ void replication_begin(struct raft *r);     /* this member was elected */
 void replication_end(struct raft *r);       /* it has stopped leading */
 void replication_configure(struct raft *r); /* the configuration changed */
 /*
- * Returns NULL for an unknown id. The progress of a removed member is kept for
- * a while.
+ * Returns NULL for an unknown id, and on any server but the leader. The
+ * progress of a removed member is kept for a while.
  */
 struct progress *replication_progress(const struct raft *r, raft_id id);
 void replication_stable(struct raft *r);            /* a batch is stable */

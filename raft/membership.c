@@ -121,9 +121,6 @@ void membership_continue_change(struct raft *r)
 {
     bool is_committed;
 
-    if (r->role != RAFT_LEADER) {
-        return;
-    }
     expire_removed(r);
     is_committed = raft_has_committed_in_term(r) &&
                    config_history_newest_index(&r->configs) <= r->commit_index;

@@ -162,9 +162,8 @@ bool progress_rejected(struct progress *p, raft_index rejected, raft_index hint)
     if (rejected <= p->match_index) {
         return false; /* outdated: a later append matched */
     }
-    if (p->state == RAFT_PROGRESS_SNAPSHOT) {
-        return false; /* already known to need a snapshot */
-    }
+    /* In the state SNAPSHOT, next_index is match_index + 1, so every rejection
+     * is outdated. */
     if (p->state == RAFT_PROGRESS_PROBE ? rejected != p->next_index - 1
                                         : rejected >= p->next_index) {
         return false; /* outdated: not the last append */

@@ -699,13 +699,11 @@ enum raft_status raft_step(struct raft *r, const struct raft_message *m)
         return RAFT_BAD_CHECKSUM;
     }
     if (update_term(r, m)) {
-        if (r->role == RAFT_LEADER && m->term == r->current_term) {
-            struct progress *p = replication_progress(r, m->from);
+        struct progress *p = replication_progress(r, m->from);
 
-            if (p != NULL) {
-                p->active_at = r->now;
-                p->has_responded = true;
-            }
+        if (p != NULL && m->term == r->current_term) {
+            p->active_at = r->now;
+            p->has_responded = true;
         }
         dispatch(r, m);
     }

@@ -399,8 +399,8 @@ void replication_append_response(struct raft *r, const struct raft_message *m)
 {
     struct progress *p = replication_progress(r, m->from);
 
-    if (r->role != RAFT_LEADER || p == NULL) {
-        return;
+    if (p == NULL) {
+        return; /* not the leader */
     }
     p->moved_at = r->now;
     if (m->reject) {

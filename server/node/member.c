@@ -300,8 +300,7 @@ void node_members_tick(struct node *n)
     for (size_t i = 0; i < ms->n; i++) {
         const struct member *m = &ms->list[i];
 
-        if (m->is_learner && m->auto_promote && may_promote(n, m) &&
-            is_ready_for_change(n)) {
+        if (m->auto_promote && may_promote(n, m) && is_ready_for_change(n)) {
             promote(n, ms, m);
             return;
         }
