@@ -255,10 +255,20 @@ TEST(server_outside_the_configuration_can_be_elected)
 
 TEST(A5_requests_wait_until_the_log_is_synced)
 {
+    struct raft_message again = ask(RAFT_HEARTBEAT, 2, 2, 0, 0);
+
     ck_assert_int_eq(heartbeat(2, 2), RAFT_OK);
     single_sync(&s); /* the term is on disk, the entries are not */
     (void)single_append(&s, 2, 2, 1, 1, "22", 1);
     (void)ticks_until_campaign();
+    /* A second campaign begins before the next raft_get_ready(). Its requests
+     * replace those that wait. */
+    again.to = 1;
+    ck_assert_int_eq(raft_step(s.raft, &again), RAFT_OK);
+    for (int i = 0; i < 20; i++) {
+        raft_tick(s.raft);
+    }
+    single_work(&s);
     ck_assert_uint_eq(single_count(&s, RAFT_PRE_VOTE), 0);
     single_sync(&s);
     ck_assert_uint_eq(single_count(&s, RAFT_PRE_VOTE), 2);
@@ -367,6 +377,30 @@ TEST(campaign_after_a_lost_leader_waits_for_votes_that_may_come)
 {
     lose_leader();
     ck_assert_uint_ge(ticks_until_pre_vote(), 10);
+}
+
+/* Members 1 and 2 campaign at once. In run 0, the log of 1 is too short. */
+TEST(pre_candidate_yields_to_a_lower_id_only_if_it_grants_the_pre_vote,
+     .runs = 2, .no_fixture = true)
+{
+    struct cluster *c = cluster_new(&(struct cluster_options){.n_voters = 3});
+    struct raft *r = cluster_at(c, 2)->raft;
+
+    cluster_elect(c, 3);
+    cluster_partition(c, 1, _i == 0);
+    ck_assert_int_eq(cluster_propose(c, 3, "x", &(raft_index){0}), RAFT_OK);
+    cluster_settle(c);
+    cluster_crash(c, 3, 0);
+    cluster_heal(c);
+    c->held[RAFT_PRE_VOTE] = true;
+    for (raft_id id = 1; id <= 2; id++) {
+        raft_report_unreachable(cluster_at(c, id)->raft, 3);
+        cluster_tick_one(c, id, SOON_TICKS);
+    }
+    ck_assert_int_eq(raft_role(r), RAFT_PRE_CANDIDATE);
+    (void)cluster_deliver(c, cluster_find(c, RAFT_PRE_VOTE, 1, 2));
+    ck_assert_int_eq(raft_role(r), _i ? RAFT_FOLLOWER : RAFT_PRE_CANDIDATE);
+    cluster_free(c);
 }
 
 TEST(candidate_follows_the_leader_of_its_term, .setup = setup_plain)

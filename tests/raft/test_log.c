@@ -218,6 +218,7 @@ TEST(lowest_of_several_truncations_is_submitted)
     fill("11111");
     (void)log_stable(&l, hand_out().batch);
     log_truncate(&l, 3);
+    ck_assert(log_has_work(&l));
     append(3, 2, "x");
     append(4, 2, "x");
     log_truncate(&l, 4); /* never handed out, so not on disk */

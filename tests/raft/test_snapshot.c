@@ -546,6 +546,9 @@ TEST(acknowledgement_ends_the_need_for_a_snapshot)
 
     refuse_all();
     single_work(&s);
+    single_acknowledge(&s, 3, index - 1); /* the next entry is compacted */
+    ck_assert_int_eq(of_3().state, RAFT_PROGRESS_SNAPSHOT);
+    ck_assert_uint_eq(s.cluster->n_snapshots_requested, 1);
     single_acknowledge(&s, 3, index);
     ck_assert_int_eq(of_3().state, RAFT_PROGRESS_PROBE);
     ck_assert_uint_eq(of_3().match_index, index);

@@ -553,6 +553,15 @@ TEST(newer_version_is_rejected)
     ck_assert_ptr_nonnull(strstr(error, "version is 99"));
 }
 
+/* The check of the WAL depends on the size of its frames. */
+TEST(other_page_size_is_rejected)
+{
+    open_ok();
+    tamper("PRAGMA journal_mode=DELETE; PRAGMA page_size=8192; VACUUM");
+    ck_assert_int_ne(open_as(1, 2, true), RAFT_STORE_OK);
+    ck_assert_msg(strstr(error, "page_size") != NULL, "%s", error);
+}
+
 /* The power failed right after this step of the file's creation. */
 TEST(F5_interrupted_first_start_is_retried)
 {

@@ -78,6 +78,14 @@ TEST(MNT3_MNT4_alarm_refuses_writes_until_it_is_deactivated,
     }
 }
 
+/* A start would refuse a state.db with such an alarm. */
+TEST(alarm_of_an_unknown_type_is_ignored)
+{
+    send_alarm("ACTIVATE", 7, "NONE");
+    ck_assert(
+        !applier_has_alarm(one_node.applier, ETCDSERVERPB__ALARM_TYPE__NONE));
+}
+
 TEST(MNT4_lease_expires_only_after_the_alarm_corrupt)
 {
     expect("/etcdserverpb.Lease/LeaseGrant", "{\"ID\":1,\"TTL\":2}", "");

@@ -247,6 +247,15 @@ TEST(F6_only_the_lowest_id_creates_the_bootstrap_entry_and_others_copy_it)
                           slice_of_buffer(&entries.entries[0])));
 }
 
+/* A member with term 0 accepts any term of the cluster that it joins (A19). */
+TEST(log_without_bootstrap_entries_has_no_term, .no_fixture = true)
+{
+    struct raft_store_content log = {0};
+
+    bootstrap_append(&(struct bootstrap){0}, &log);
+    ck_assert_uint_eq(log.hard_state.term, 0);
+}
+
 static void wipe(struct other *o)
 {
     o->key++;

@@ -70,6 +70,15 @@ TEST(ELE3_campaign_with_the_same_lease_keeps_the_place_and_sets_the_value)
     ck_assert(has_value("job/5", "newest"));
 }
 
+TEST(campaign_above_the_request_limit_is_refused)
+{
+    one_node.service->config.request_bytes_max = strlen("job") + 4;
+    start_campaign(&a, "job", 0, "host1");
+    call_wait(&a);
+    ck_assert_ptr_nonnull(strstr(a.text, "request is too large"));
+    elect(&a, "host");
+}
+
 TEST(candidate_whose_lease_ends_gets_an_error)
 {
     one_node_grant(5, 60);

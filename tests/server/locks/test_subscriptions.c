@@ -38,6 +38,7 @@ static void store_reports(struct call *c)
 
         ck_assert(i >= 0 && i < KEYS);
         ck_assert_int_ge(state, seen.states[i]);
+        ck_assert_int_eq(r->holder_token != 0, r->holds);
         seen.states[i] = state;
         seen.tokens[i] = r->token;
         seen.holder_token = r->holder_token;

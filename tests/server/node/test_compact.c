@@ -132,6 +132,21 @@ TEST(a_number_of_revisions_is_kept)
     three_nodes_free(w);
 }
 
+TEST(revisions_beyond_the_number_go_however_young_they_are)
+{
+    struct three_nodes *w = start(0, 5);
+
+    for (int i = 0; i < 10; i++) {
+        ck_assert_int_eq(three_nodes_put_at(w, 1), ST_OK);
+    }
+    node_compaction_tick(w->members[three_nodes_leader_of(w, 1) - 1].node,
+                         &(uint64_t){0});
+    three_nodes_settle(w);
+    ck_assert_int_eq(compacted(w, 1),
+                     kv_revision(applier_kv(w->members[0].applier)) - 5);
+    three_nodes_free(w);
+}
+
 /* ---- the default: a time, and more while it is cheap --------------------- */
 
 TEST(old_revisions_stay_up_to_their_number)

@@ -85,6 +85,22 @@ TEST(failover_makes_only_the_old_leader_stale)
     ck_assert_int_eq(node_check_stale(node_of(leader)), ST_NO_LEADER);
 }
 
+TEST(wait_until_in_sync_gives_up_early_without_a_leader)
+{
+    struct fake_read wait;
+
+    three_nodes_isolate(w, follower, true);
+    wait_until(raft_leader(node_raft(node_of(follower))) == 0,
+               three_nodes_pass_ms(w, 50));
+    three_nodes_start_read(w, follower, &wait); /* sets the callback */
+    node_read_cancel(&wait.read);
+    wait.read.give_up_ms = w->now_ms + 100;
+    node_await_in_sync(node_of(follower), &wait.read);
+    three_nodes_pass_ms(w, 100);
+    ck_assert_int_eq(wait.done, 1);
+    ck_assert_int_eq(wait.st, ST_NO_LEADER);
+}
+
 TEST(E5_follower_whose_disk_hangs_is_stale_until_it_has_caught_up)
 {
     three_nodes_block_apply(w, follower);

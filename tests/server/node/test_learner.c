@@ -1,11 +1,13 @@
 /*
  * test_learner.c - two voters, and a learner with limits of its own (C8, F7).
  */
+#include "server/base/logger.h"
 #include "server/node/append.h"
 #include "server/node/internal.h"
 #include "server/node/reports/learner.h"
 #include "server/node/reports/memory.h"
 #include "server/node/reports/space.h"
+#include "server/state/members.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
@@ -131,6 +133,25 @@ TEST(C8_learner_that_is_too_small_is_not_promoted)
     set_full(learner, false);
     ck_assert_int_eq(promote(), ST_OK);
     ck_assert_uint_eq(node_memory(node_of(leader)).member, learner);
+}
+
+static unsigned n_promotions;
+
+static void count_promotions(enum log_level level, const char *text)
+{
+    (void)level;
+    n_promotions += strstr(text, "becomes a voter") != NULL;
+}
+
+TEST(automatic_promotion_is_logged_once)
+{
+    const struct members *ms = applier_member_set(node_of(leader)->applier);
+
+    logger_set_sink(&(struct log_sink){.write = count_promotions});
+    ms->list[learner - 1].auto_promote = true;
+    three_nodes_pass_ms(w, 2 * REPORT_MS);
+    ck_assert(!ms->list[learner - 1].is_learner);
+    ck_assert_uint_eq(n_promotions, 1);
 }
 
 int main(void)

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "server/node/member.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
@@ -73,6 +74,9 @@ TEST(lease_ends_after_its_ttl_and_not_before)
     raft_id leader;
 
     leader = three_nodes_elect(w);
+    /* Only the leader runs the clock for leases. */
+    ck_assert(!node_leads_and_has_applied(
+        w->members[three_nodes_follower_of(leader) - 1].node));
     three_nodes_start_grant(w, three_nodes_follower_of(leader), &grant, 77, 5);
     three_nodes_settle(w);
     ck_assert_int_eq(grant.st, ST_OK);
@@ -138,6 +142,7 @@ TEST(expiry_that_follows_the_freeze_in_the_log_waits_for_its_end)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_write grant, freeze;
+    raft_index applied;
     raft_id leader;
 
     leader = three_nodes_elect(w);
@@ -151,6 +156,10 @@ TEST(expiry_that_follows_the_freeze_in_the_log_waits_for_its_end)
     three_nodes_pass_ms(w, 1000);
     ck_assert(freeze.done == 1 && freeze.st == ST_OK);
     ck_assert(three_nodes_has_lease(w, leader, 77));
+    /* It does not propose the expiry again during the freeze. */
+    applied = applier_index(w->members[leader - 1].applier);
+    three_nodes_pass_ms(w, 1000);
+    ck_assert_uint_eq(applier_index(w->members[leader - 1].applier), applied);
     set_frozen(w, false);
     three_nodes_pass_ms(w, 100);
     ck_assert(!three_nodes_has_lease(w, leader, 77));
@@ -335,7 +344,11 @@ TEST(I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader)
     ck_assert_uint_ne(lease_checkpointed_expiry(
                           applier_leases(w->members[leader - 1].applier), 77),
                       0);
+    set_disks_hang(w, true);
     three_nodes_start_renew(w, follower, &renew, 77);
+    three_nodes_pass_ms(w, 100);
+    ck_assert_int_eq(renew.done, 0); /* its checkpoint is not committed */
+    set_disks_hang(w, false);
     while (renew.done == 0) {
         if (!three_nodes_step(w)) {
             three_nodes_pass_tick(w);

@@ -95,6 +95,19 @@ static void start_removal(struct three_nodes *w, raft_id at,
     start_change(w, at, out, &change);
 }
 
+TEST(change_that_cannot_cost_the_quorum_waits_for_no_probe)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    struct fake_write removal;
+
+    three_nodes_make_learner(w, three_nodes_follower_of(leader));
+    start_removal(w, leader, &removal, three_nodes_follower_of(leader));
+    three_nodes_settle(w);
+    ck_assert(removal.done == 1 && removal.st == ST_OK);
+    three_nodes_free(w);
+}
+
 /* The bits of _i choose the failure, the member that gets the request, and the
  * member to remove. */
 TEST(removal_is_refused_if_another_voter_has_just_failed, .runs = 8)

@@ -2,7 +2,9 @@
  * test_priority.c - a leader hands over to a healthy voter with a higher
  * --leader-priority, and does not undo the other kinds of transfers.
  */
+#include "server/node/internal.h"
 #include "server/node/reports/space.h"
+#include "server/node/reports/table.h"
 #include "server/node/transfer.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
@@ -120,6 +122,17 @@ TEST(member_that_lags_gets_the_leadership_only_after_it_has_caught_up)
     w->members[2].disk_hangs = false;
     three_nodes_pass_ms(w, 500);
     check_leads_for(3, 1000);
+    stop();
+}
+
+TEST(leader_learns_within_a_tick_whether_a_member_is_willing_to_lead)
+{
+    start(2, 1, 1);
+    for (int i = 0; i < 2; i++) {
+        node_of(3)->restoring = i == 0;
+        three_nodes_pass_ms(w, 50);
+        ck_assert_int_eq(node_report_of(node_of(1), 3)->last->is_willing, i);
+    }
     stop();
 }
 

@@ -401,6 +401,20 @@ static enum status publish(struct state_machine *m, uint64_t id, uint8_t byte)
     return state_machine_command(m, &c);
 }
 
+TEST(url_with_a_line_feed_is_not_stored)
+{
+    char *given[] = {(char *)"http://a:1\nhttp://b:1", (char *)"http://c:1"};
+    struct members ms = {0};
+
+    members_put(&ms, &(struct member){.id = 1,
+                                      .name = (char *)"n",
+                                      .client_urls = given,
+                                      .n_client_urls = 2});
+    ck_assert_uint_eq(ms.list[0].n_client_urls, 1);
+    ck_assert_str_eq(ms.list[0].client_urls[0], given[1]);
+    members_release(&ms);
+}
+
 TEST(F06_key_that_was_published_first_counts)
 {
     struct state_machine m;

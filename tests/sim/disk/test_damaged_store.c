@@ -324,6 +324,29 @@ TEST(F2_damaged_second_to_last_transaction_is_not_taken_for_a_torn_tail,
 }
 
 /*
+ * F2: damage to the end of a vote also hides the next frame. The page numbers
+ * of the other frames ascend, so only their two commit marks show two
+ * transactions.
+ */
+TEST(F2_damage_across_two_transactions_is_not_taken_for_a_torn_tail)
+{
+    static struct wanted w;
+    struct disk *d = disk_new(1, 4096);
+    struct raft_store *s = open_ok(d);
+    size_t next;
+
+    ck_assert_int_eq(write_entries(s, &w, 0, 50, 1), RAFT_STORE_OK);
+    ck_assert_int_eq(write_entries(s, &w, 0, 0, 2), RAFT_STORE_OK);
+    next = frame_at(n_frames(d));
+    ck_assert_int_eq(write_entries(s, &w, 0, 1, 2), RAFT_STORE_OK);
+    raft_store_close(s);
+    disk_restart(d, false);
+    disk_flip_bit(d, WAL, next - 1, 0);
+    disk_flip_bit(d, WAL, next + 8, 0); /* a salt */
+    assert_damage_is_seen(d, "two frames", 0);
+}
+
+/*
  * F2: damage to any byte of the last transaction with content is detected, once
  * an empty transaction follows it.
  */
