@@ -127,6 +127,7 @@ void membership_continue_change(struct raft *r)
     if (!is_committed || election_is_transferring(r)) {
         return;
     }
+    ASSERT(r->role == RAFT_LEADER);
     if (raft_configuration_is_joint(raft_members(r))) {
         leave_joint(r);
     } else if (!config_is_voter(raft_members(r), r->config.id)) {

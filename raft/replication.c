@@ -400,8 +400,9 @@ void replication_append_response(struct raft *r, const struct raft_message *m)
     struct progress *p = replication_progress(r, m->from);
 
     if (p == NULL) {
-        return; /* not the leader */
+        return; /* this server is not the leader, or the sender is unknown */
     }
+    ASSERT(r->role == RAFT_LEADER);
     p->moved_at = r->now;
     if (m->reject) {
         handle_rejection(r, p, m);
