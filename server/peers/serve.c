@@ -236,12 +236,6 @@ static void on_forward_request(struct rpc_call *c, const ProtobufCMessage *m)
     }
 }
 
-static void on_half_close(struct rpc_call *c)
-{
-    inbound_leave(rpc_call_context(c));
-    rpc_call_finish(c, GRPC_OK, NULL);
-}
-
 static void on_close(struct rpc_call *c)
 {
     struct inbound *in = rpc_call_context(c);
@@ -270,7 +264,6 @@ static const struct rpc_method methods[] = {
         .request = &pawl__peer__v1__raft_batch__descriptor,
         .on_open = on_open,
         .on_message = on_raft_batch,
-        .on_half_close = on_half_close,
         .on_close = on_close,
     },
     {
@@ -279,7 +272,6 @@ static const struct rpc_method methods[] = {
         .request = &pawl__peer__v1__forward_request__descriptor,
         .on_open = on_open,
         .on_message = on_forward_request,
-        .on_half_close = on_half_close,
         .on_close = on_close,
     },
 };

@@ -644,24 +644,12 @@ static void on_lost(struct rpc_call *c)
     }
 }
 
-static void on_half_close(struct rpc_call *c)
-{
-    struct incoming *in = rpc_call_context(c);
-
-    if (in == NULL) {
-        rpc_call_finish(c, GRPC_OK, NULL);
-    } else if (in->state <= RECEIVING) {
-        end(in, GRPC_CANCELLED, "the stream ended early", false);
-    }
-}
-
 static const struct rpc_method methods[] = {
     {
         .path = "/pawl.peer.v1.Peer/Snapshot",
         .client_streams = true,
         .request = &pawl__peer__v1__snapshot_chunk__descriptor,
         .on_message = on_chunk,
-        .on_half_close = on_half_close,
         .on_close = on_lost,
     },
 };
