@@ -74,6 +74,7 @@ fields() {
 check_equal "/ leads to the web UI" $'302\nContent-Type: text/plain; charset=utf-8\nLocation: ui/\nContent-Length: 8' \
     "$(fields /)"
 check_equal "the web UI" 200 "$(fields /ui/ | head -n 1)"
+check "the web UI learns that no certificate names a user" prints 'certificateUser = "";' request /ui/flags.js
 responds "a file that the web UI does not have" $'404 page not found\n 404' /ui/nothing
 tag=$(curl -sI "http://$server/ui/main.js" | tr -d '\r' | sed -n 's/^ETag: //p')
 check_equal "a known file is not sent again" $'304\nContent-Type: text/javascript; charset=utf-8' \
@@ -207,6 +208,7 @@ check "top lists the members that are down" until_true top_shows "down down no"
 unsent() { request /metrics | awk '/^etcd_network_peer_sent_failures_total/ { n += $2 } END { print n }'; }
 has_more_unsent() { [ "$(unsent)" -gt "$1" ]; }
 check "messages to them count as failures" until_true has_more_unsent "$(unsent)"
+check "a client may give up a readiness check" until_true exits_with 28 '' at "$server" http /readyz -m 0.2
 [[ $(request /readyz) == *'[-]linearizable_read failed: '*' 503' ]]
 check_equal "it is not ready" 0 $?
 responds "it is alive" $'[+]serializable_read ok\nok\n 200' '/livez?verbose'

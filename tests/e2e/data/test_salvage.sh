@@ -32,6 +32,7 @@ for i in 1 2 3; do
     member_restart "$dir" "n$i"
 done
 check "doctor names the command" until_true prints pawl-salvage ctl doctor --command-timeout 1s
+check "a call without a source prints the usage" fails_with --output salvage out
 check "a running member is refused" prints 'another pawld' salvage out "$dir/n1.data"
 cluster_stop "$dir"
 check "a file that waits for a snapshot is refused" prints 'has no data' restore new "$dir/n1.data/member/state.db"

@@ -30,8 +30,14 @@ check "a fatal error" logs_levels fatal --log-format json --restore-from none.db
     --data-dir pawld.yml/d
 
 member_flags=(--log-format json --audit-log log)
-cluster_up pawld n1
+EVENT_SHOW_METHOD=1 cluster_up pawld n1
 check "a member serves" quietly ctl put k v
+for i in {1..24}; do # more than the connection buffers
+    head -c 1M /dev/zero | quietly ctl put "large$i"
+done
+ctl snapshot save - 2>/dev/null | head -c 1 >/dev/null
+check "it logs a backup that its client has canceled" until_true logged n1 'the client canceled it'
 cluster_stop "$dir"
 check "it has audit lines" grep -q '"msg":"audit"' n1.log
+check "it has the messages of libevent" grep -q '"msg":"libevent: ' n1.log
 check "all of its lines are valid" grep -qv invalid <(levels <n1.log)

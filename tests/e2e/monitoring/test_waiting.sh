@@ -40,6 +40,7 @@ check "not healthy" responds /health '{"health":"false","reason":"'"$reason"'*"}
 check "JSON API" responds /v3/kv/range "*not applied: $reason* 503" -d '{}'
 check "endpoint status" fails_with "$reason" pawlctl endpoint status
 check "TLS" fails curl -s -m 60 --cacert "$ETCDCTL_CACERT" "$n1/livez"
+check "the log has the progress" until_true logged n1 "info  $reason"
 check "signal while it waits for members" ends_by_signal
 
 for name in n1 n2 n3; do

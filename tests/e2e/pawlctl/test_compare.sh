@@ -117,5 +117,8 @@ while [ ! -e "$dir/stop" ] && send "$pawl" put k v; do :; done &
 check "a store that changes gives no result" until_true notices_a_change
 touch "$dir/stop"
 wait
+both put lz v --lease 2
+both put la v --lease 2
+check "the keys of a lease are listed in order" prints '3 keys la leased lz in the second' ctl compare "$etcd" "$pawl"
 export ETCDCTL_USER=app:app
 check "nor does a user that may not read all" compares 1 "$etcd" "$pawl" </dev/null

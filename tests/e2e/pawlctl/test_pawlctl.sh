@@ -130,6 +130,9 @@ ctl snapshot save "$dir/backups" --keep 2 >"$dir/backups.log"
 check "--keep removes only its own older files" \
     prints_words "< pawl-20050101T000000Z.db < pawl-20060101T000000Z.db > new" changes
 
+check "a terminal shows the progress of a backup" prints '100 % of' \
+    script -qec "pawlctl --command-timeout 100s snapshot save $dir/shown.db" /dev/null </dev/null
+
 # The same directory for an empty cluster, as after the loss of all data.
 mkdir "$dir/empty" "$dir/went-back"
 cluster_start "$dir/empty" pawld one
@@ -228,6 +231,8 @@ is_voter() {
 }
 check "a member starts with what 'member add' prints, and votes" \
     until_true is_voter
+check "a voter cannot be promoted" fails_with 'can only promote a learner' \
+    ctl member promote "$(ctl member list | awk -F ', ' '$3 == "n4" { print $1 }')"
 
 # ---- numbered members ---------------------------------------------------------
 scale() { # N FLAG...

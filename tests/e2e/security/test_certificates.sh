@@ -60,3 +60,17 @@ check "renewed certificates work" put root
 } >>"$dir/client.log" 2>&1
 check "root may do everything" put root
 check "alice has no permission" fails_with "permission denied" as_user alice put k v
+
+# ---- unusable files -----------------------------------------------------------
+cd "$dir/other-ca" || exit
+check "a missing certificate is named" fails_with 'none.crt: No such file' pawlctl cert renew none.crt
+for name in ca server; do
+    openssl pkey -in $name.key -aes128 -passout pass:secret -out encrypted && mv encrypted $name.key
+done
+check "pawlctl asks for no passphrase" prints_no_line 'pass phrase' fails pawlctl cert client bob <<<secret
+check "pawld asks for no passphrase" prints_no_line 'pass phrase' fails pawld --data-dir unused \
+    --listen-client-urls "$url" --cert-file server.crt --key-file server.key <<<secret
+
+# Ed25519 cannot sign a SHA-256 digest.
+openssl req -x509 -newkey ed25519 -nodes -subj /CN=ca -keyout ca.key -out ca.crt 2>>"$dir/created.log"
+check "an error of OpenSSL is reported" fails_with 'cannot create a certificate: ' pawlctl cert client bob

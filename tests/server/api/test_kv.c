@@ -7,6 +7,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "server/kv/cache.h"
 #include "server/node/internal.h"
 #include "server/node/state.h"
 #include "tests/server/faulty_vfs.h"
@@ -406,6 +407,34 @@ TEST(txn_that_reads_old_revisions_delays_no_other_request)
     ck_assert_int_eq(call_wait(&q), GRPC_OK);
     ck_assert_int_eq(q.txn->responses[0]->response_range->kvs[0]->value.data[0],
                      '1');
+}
+
+TEST(txn_that_is_canceled_while_it_fetches_a_value_is_dropped)
+{
+    static char value[100000];
+    struct kv *kv = applier_kv(one_node.applier);
+    Etcdserverpb__Compare compare = ETCDSERVERPB__COMPARE__INIT;
+    Etcdserverpb__Compare *list = &compare;
+    struct call gone, stays;
+
+    memset(value, 'v', sizeof(value) - 1);
+    compare.key = text_bytes("a");
+    compare.target = ETCDSERVERPB__COMPARE__COMPARE_TARGET__VALUE;
+    compare.target_union_case = ETCDSERVERPB__COMPARE__TARGET_UNION_VALUE;
+    compare.value = text_bytes(value);
+    kv_set_cache_max(kv, 1);
+    call_put("a", value);
+    persist();
+    one_node_until(kv_is_cold(kv, slice_of_text("a")));
+    hold_disk();
+    start_txn(&gone, TXN_REQUEST(.n_compare = 1, .compare = &list));
+    one_node_until(faulty_vfs_is_held());
+    rpc_call_cancel(gone.call);
+    call_put("b", "1"); /* the server has received the cancellation */
+    release_disk();
+    start_txn(&stays, TXN_REQUEST(.n_compare = 1, .compare = &list));
+    ck_assert_int_eq(call_wait(&stays), GRPC_OK);
+    ck_assert(stays.txn->succeeded);
 }
 
 /* The transaction was applied, so its client must not get an error. */

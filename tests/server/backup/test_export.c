@@ -11,6 +11,7 @@
 #include "server/backup/export.h"
 #include "server/backup/import.h"
 #include "server/base/files.h"
+#include "server/state/internal.h"
 #include "server/statedb/dump.h"
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
@@ -51,6 +52,7 @@ static void setup(void)
     state_machine_compact(&m, 3);
     state_machine_guard(&m, "guarded/", "job");
     state_machine_add_user(&m, "anna", "a");
+    applier_raise_level(m.applier, 2);
     write_state(&m);
     state_machine_release(&m);
 }
@@ -84,6 +86,7 @@ static enum statedb_status export_file(bool is_stale)
         st = export_read(e, chunk, sizeof(chunk));
         buffer_append(&file, chunk, sizeof(chunk));
     }
+    ck_assert(st == STATEDB_OK || export_error(e)[0] != '\0');
     export_free(e);
     return st;
 }

@@ -29,11 +29,13 @@ static char *source, *target;
 static struct applier *restored;
 
 /* The disk is nearly full. That is enough for a small file. */
+static fsblkcnt_t free_mib = 50;
+
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
 int statvfs(const char *path, struct statvfs *out)
 {
     (void)path;
-    *out = (struct statvfs){.f_frsize = 1 << 20, .f_bavail = 50};
+    *out = (struct statvfs){.f_frsize = 1 << 20, .f_bavail = free_mib};
     return 0;
 }
 
@@ -311,12 +313,15 @@ static const char *long_key(size_t size, const char *end)
     return key;
 }
 
-TEST(large_file_does_not_fill_the_disk)
+TEST(large_file_is_restored_only_if_it_does_not_fill_the_disk)
 {
     for (int64_t revision = 2; revision < 520; revision++) {
         add_change(revision, 0, long_key(KV_KEY_BYTES_MAX, ""), revision, 0);
     }
     assert_refused("nearly full");
+    free_mib = 500;
+    (void)restore(true);
+    ck_assert_int_eq(kv_revision(applier_kv(restored)), 519);
 }
 
 TEST(key_above_the_limit_is_refused_also_if_it_was_deleted)

@@ -1,6 +1,9 @@
 /*
- * test_canceled.c - writes whose client cancels while they are in the log.
+ * test_canceled.c - calls whose client cancels while they wait, for example in
+ * the log.
  */
+#include <crypt.h>
+#include <openssl/evp.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -11,6 +14,9 @@
 
 #define PUT "/etcdserverpb.KV/Put"
 #define GRANT "/etcdserverpb.Lease/LeaseGrant"
+#define TIME_TO_LIVE "/etcdserverpb.Lease/LeaseTimeToLive"
+#define MOVE_LEADER "/etcdserverpb.Maintenance/MoveLeader"
+#define AUTHENTICATE "/etcdserverpb.Auth/Authenticate"
 
 static struct rpc_stats stats(void)
 {
@@ -112,6 +118,86 @@ TEST(canceled_write_is_not_forwarded_again)
     one_node_pass_ms(100);
     ck_assert_uint_eq(one_node.forwarded, 0);
     ck_assert_uint_eq(node_pending_proposals(one_node.node), 0);
+}
+
+static void cancel_while_it_waits(const char *method, const char *user,
+                                  const char *request)
+{
+    static struct call x;
+
+    users_start(&x, method, user, request);
+    one_node_until(stats().calls_now == 1);
+    one_node_iteration();
+    ck_assert(!x.closed);
+    rpc_call_cancel(x.call);
+    one_node_until(stats().calls_now == 0);
+}
+
+TEST(canceled_leader_transfer_does_not_affect_the_next_one)
+{
+    struct call x;
+
+    users_setup();
+    cancel_while_it_waits(MOVE_LEADER, "root", "{\"targetID\":9}");
+    users_call(&x, MOVE_LEADER, "root", "{\"targetID\":9}");
+    ck_assert_str_eq(x.text, "etcdserver: bad leader transferee");
+}
+
+TEST(canceled_ttl_query_does_not_affect_the_next_one)
+{
+    struct call x;
+
+    one_node_setup_without_leader();
+    cancel_while_it_waits(TIME_TO_LIVE, NULL, "{\"ID\":1}");
+    users_call(&x, TIME_TO_LIVE, NULL, "{\"ID\":1}");
+    ck_assert_int_eq(x.code, GRPC_UNAVAILABLE);
+}
+
+/* The client sets a hash with a high cost, so the login takes a while. */
+TEST(canceled_login_does_not_affect_the_next_one)
+{
+    const char *login = "{\"name\":\"anna\",\"password\":\"new\"}";
+    const char *hash = crypt("new", "$2b$11$......................");
+    char encoded[100], request[200];
+    struct call x;
+
+    users_setup();
+    EVP_EncodeBlock((uint8_t *)encoded, (const uint8_t *)hash,
+                    (int)strlen(hash));
+    snprintf(request, sizeof(request),
+             "{\"name\":\"anna\",\"hashedPassword\":\"%s\"}", encoded);
+    users_call(&x, "/etcdserverpb.Auth/UserChangePassword", "root", request);
+    cancel_while_it_waits(AUTHENTICATE, NULL, login);
+    users_start(&x, AUTHENTICATE, NULL, login);
+    ck_assert_int_eq(call_wait(&x), GRPC_OK);
+}
+
+TEST(reads_that_wait_for_the_work_budget_are_served_unless_canceled)
+{
+    static char value[20000];
+    struct tasks *tasks;
+    struct call x[50];
+
+    users_setup_without_auth();
+    memset(value, 'v', sizeof(value) - 1);
+    one_node_put("e/b", value, 11);
+    tasks = node_tasks(one_node.node);
+    tasks->work_budget = 1;
+    one_node.in_steps = true;
+    for (size_t i = 0; i < ARRAY_LENGTH(x); i++) {
+        users_start(&x[i], "/v3electionpb.Election/Leader", NULL,
+                    "{\"name\":<e>}");
+    }
+    one_node_until(tasks_are_ready(tasks));
+    for (size_t i = 1; i < ARRAY_LENGTH(x); i++) {
+        if (!x[i].closed) {
+            rpc_call_cancel(x[i].call);
+        }
+    }
+    ck_assert_int_eq(call_wait(&x[0]), GRPC_OK);
+    ck_assert_uint_gt(x[0].response_size, sizeof(value));
+    one_node_until(stats().calls_now == 0);
+    ck_assert(!tasks_are_ready(tasks));
 }
 
 int main(void)

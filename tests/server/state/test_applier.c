@@ -536,6 +536,21 @@ TEST(old_values_stay_in_memory_until_earlier_changes_are_persisted)
     ck_assert_int_eq(state_machine_range(&m, &rq, &rs), ST_COMPACTED);
 }
 
+TEST(lookahead_stops_before_a_command_that_orphans_the_leases)
+{
+    uint8_t data[100];
+    struct state_machine own;
+    struct raft_entry e = {.type = RAFT_ENTRY_COMMAND, .data = data};
+
+    state_machine_init(&own, NULL, NULL);
+    state_machine_grant(&own, 7, 60);
+    e.index = applier_index(own.applier) + 1;
+    e.size = pawl__command__v1__command__pack(SKIP_COMMAND(), data);
+    applier_look_ahead(own.applier, &e);
+    ck_assert(!applier_keeps_lease(own.applier, 7, e.index));
+    state_machine_release(&own);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);

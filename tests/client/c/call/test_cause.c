@@ -28,6 +28,11 @@ TEST(text_of_a_named_error_gives_no_symptom)
     ck_assert_uint_eq(symptoms_of(ST_OK, "Connection refused"), 0);
 }
 
+TEST(status_has_a_text)
+{
+    ck_assert_str_eq(pawl_status_text(PAWL_LOST), "lease lost");
+}
+
 int main(void)
 {
     return suite_run(NULL, NULL);
