@@ -220,9 +220,13 @@ build-asan:
 build-tsan:
 	+@$(MAKE) unit-programs $(TSAN)
 
-coverage: ## report the unit tests' line and branch coverage by folder (five minutes)
+# The report is printed even if a test fails.
+COVERAGE := --no-print-directory B=$(OUT_PREFIX)build/coverage SAN=--coverage CFLAGS=-O0 WERROR=
+coverage: ## functions that no unit, end-to-end or simulator test runs; coverage by folder: half an hour
 	@find $(OUT_PREFIX)build/coverage -name '*.gcda' -delete 2>/dev/null || true
-	+@$(MAKE) --no-print-directory check-units B=$(OUT_PREFIX)build/coverage SAN=--coverage
+	+@CK_EXCLUDE_TAGS="search slow" $(MAKE) check-units $(COVERAGE)
+	-+@$(MAKE) check-e2e $(COVERAGE)
+	-+@$(MAKE) check-sim TIME=60s $(COVERAGE)
 	@scripts/coverage $(OUT_PREFIX)build/coverage
 
 PROGRAM_OBJ := $(call objects,$(PROTO_SRC) $(SERVER_SRC) $(SALVAGE_SRC) $(CLIENT_SRC) $(CTL_SRC))
