@@ -125,7 +125,7 @@ enum status_class {
       "pawl: pawl-fence-key-bin and pawl-fence-token must come together, the " \
       "token as a decimal number")                                             \
     X(CANNOT_FENCE, FAILED_PRECONDITION, REFUSED,                              \
-      "pawl: this request cannot be fenced")                                   \
+      "pawl: this request does not accept a fencing token")                    \
     X(LOCK_LOST, FAILED_PRECONDITION, REFUSED,                                 \
       "pawl: the lease ended while waiting for the lock, or the key was "      \
       "removed from the queue")                                                \
