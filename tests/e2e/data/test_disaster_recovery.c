@@ -177,10 +177,11 @@ TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
     for (int restores = 0; restores < 2; restores++) {
+        /* A restored member exits if it reaches a member of the old cluster. */
+        for (size_t i = 0; restores > 0 && i < 3; i++) {
+            cluster_kill(c, i);
+        }
         for (size_t i = 0; i < 3; i++) {
-            if (restores > 0) { /* the others still run with their data */
-                cluster_kill(c, i);
-            }
             restore_one_of_three(c, backup, i);
         }
         now = assert_one_cluster(c);
