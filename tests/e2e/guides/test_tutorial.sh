@@ -76,6 +76,7 @@ require "tutorial.md: the last block has stopped all processes" until_true has_n
 export PAWL_LISTEN_CLIENT_URLS=http://$host:2379 PAWL_LISTEN_PEER_URLS=http://$host:2380
 export PAWLCTL_ENDPOINTS=$host:2379
 cd "$dir/readme" || exit
+# shellcheck disable=SC2016 # the backquotes are Markdown
 sed -n '/^```console$/,/^```$/{/^```/!p}' "$sources/README.md" >session
 sed -n 's/^\$ //p' session >commands
 grep -v '^\$ ' session >expected
