@@ -21,6 +21,11 @@ def linked_files(page):
             yield Path(path)
 
 
+def on_page_markdown(markdown, **_):
+    """Unescape "|" in code spans: a table needs that escape on GitHub, but MkDocs would print it."""
+    return re.sub(r"`[^`\n]+`", lambda span: span[0].replace(r"\|", "|"), markdown)
+
+
 def on_files(files, config):
     """Return the files of the site: the theme, the pages, and what they link to."""
     site = Files(file for file in files if file.src_dir != config.docs_dir)
