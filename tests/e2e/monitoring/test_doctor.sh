@@ -81,6 +81,11 @@ other=$(tr 0-9 9 <VERSION)
 # The pattern skips symbol versions, such as LIBPROTOBUF_C_1.0.0.
 perl -0pe "s/(?<!_)\Q$(cat VERSION)\E\0/$other\0/" "$build/pawld" >"$dir/n3.program"
 chmod +x "$dir/n3.program"
+# n3 has made the backup. The others learn of it from its next status report.
+knows_of_backup() { [[ $(at "$1" metric pawl_last_backup_timestamp_seconds) == [1-9]* ]]; }
+for name in n1 n2; do
+    check "$name learns of the backup" until_true knows_of_backup "$name"
+done
 restart_only_with n3
 finds warning version "n3 $other"
 finds_only 4 version # n3 has forgotten its backup, the others have not
