@@ -118,7 +118,7 @@ TEST(C11_member_removed_before_its_first_entry_stops, .runs = 2)
     uint64_t id = member_add(c, 0, 1, _i != 0);
 
     join_unheard(c, 1);
-    step_wait_for_log(c, 1, "pawld ");
+    step_wait_for_log(c, 1, " started: member ");
     member_remove(c, 0, id);
     assert_ends(c, 1);
     assert_stays_down(c, 1);
@@ -131,7 +131,7 @@ TEST(C11_member_removed_while_down_before_its_first_entry_stops, .runs = 2)
     uint64_t id = member_add(c, 0, 1, _i != 0);
 
     join_unheard(c, 1);
-    step_wait_for_log(c, 1, "pawld ");
+    step_wait_for_log(c, 1, " started: member ");
     cluster_kill(c, 1);
     member_remove(c, 0, id);
     member_join(c, 1, 1);
@@ -147,7 +147,7 @@ TEST(C11_member_without_entries_resumes_its_join)
     uint64_t id = member_add(c, 0, 1, false);
 
     join_unheard(c, 1);
-    step_wait_for_log(c, 1, "pawld ");
+    step_wait_for_log(c, 1, " started: member ");
     cluster_kill(c, 1);
     member_join(c, 1, 1);
     ck_assert_uint_eq(member_id(c, 1), id);
