@@ -2,6 +2,7 @@
  * test_split_brain.c - which members stop, and which continue, after data
  * directories were wiped, put back or rolled back.
  */
+#include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -133,6 +134,19 @@ static void move_directory(size_t i, bool is_return)
     free(aside);
 }
 
+/* A member of an empty cluster may stop at any moment, once a member with data
+ * has connected to it. */
+static void kill_unless_stopped_for_split_brain(size_t i)
+{
+    int status;
+
+    ck_assert_int_eq(kill(cluster_pid(c, i), SIGKILL), 0);
+    status = cluster_wait_exit(c, i);
+    ck_assert(status == 128 + SIGKILL ||
+              (status == OTHER_DATA_STATUS &&
+               cluster_log_has(c, i, SPLIT_BRAIN_MESSAGE)));
+}
+
 /* All members start without their directories, which then return one after the
  * other. _i: a client has written to the new cluster. */
 TEST(F06_directories_that_return_are_not_stopped_by_the_new_cluster, .runs = 2)
@@ -153,7 +167,11 @@ TEST(F06_directories_that_return_are_not_stopped_by_the_new_cluster, .runs = 2)
         }
     }
     for (size_t i = 0; i < 3; i++) {
-        cluster_kill(c, i);
+        if (i > 0 && _i == 0) {
+            kill_unless_stopped_for_split_brain(i);
+        } else {
+            cluster_kill(c, i);
+        }
         member_wipe(c, i);
         move_directory(i, true);
         member_bootstrap_with(c, i, 3, flags);
