@@ -82,10 +82,10 @@ other=$(tr 0-9 9 <VERSION)
 perl -0pe "s/(?<!_)\Q$(cat VERSION)\E\0/$other\0/" "$build/pawld" >"$dir/n3.program"
 chmod +x "$dir/n3.program"
 # n3 has made the backup. The others learn of it from its next status report.
-knows_of_backup() { [[ $(at "$1" metric pawl_last_backup_timestamp_seconds) == [1-9]* ]]; }
-for name in n1 n2; do
-    check "$name learns of the backup" until_true knows_of_backup "$name"
-done
+all_know_of_backup() {
+    post pawl/maintenance/clusterstats '{}' | jq -e 'all(.members[]; .stats.backup_time)' >/dev/null
+}
+check "all members learn of the backup" until_true all_know_of_backup
 restart_only_with n3
 finds warning version "n3 $other"
 finds_only 4 version # n3 has forgotten its backup, the others have not
