@@ -19,8 +19,8 @@ void call_start(struct process *p, const struct op *op, struct client_call *a,
                 struct arena *arena);
 /* Interpret the response, and compare it with the model. */
 struct op_answer call_answer(struct process *p, uint64_t attempt,
-                             const struct client_call *a, enum grpc_code code,
-                             const char *text, const uint8_t *reply,
-                             size_t size);
+                             const struct client_call *client_call,
+                             enum grpc_code code, const char *text,
+                             const uint8_t *reply, size_t size);
 
 #endif
