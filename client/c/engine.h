@@ -3,7 +3,7 @@
  *
  * Each keepalive, lock, watch and registration is a job of the engine. A job
  * has a function step(), which inspects its state and starts the next call.
- * Whoever changes that state wakes the job.
+ * The code that changes this state must wake the job.
  *
  * A job may own others, as a lock hold (struct pawl_hold) owns its lease. It is
  * woken when they change, and stops them when it is freed.

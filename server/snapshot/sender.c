@@ -153,8 +153,8 @@ static void report_installed(const struct transfer *t)
     }
 }
 
-/* Finish the transfer, and tell whoever has requested it. outcome is INSTALLED
- * or FAILED. */
+/* Finish the transfer, and notify its requester. outcome is INSTALLED or
+ * FAILED. */
 static void end(struct transfer *t, enum transfer_state outcome)
 {
     struct snapshots *s = t->owner;
