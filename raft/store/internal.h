@@ -151,6 +151,8 @@ uint64_t store_origin(const struct raft_store *s);
 enum raft_store_status
 store_open_unchecked(const struct raft_store_options *options,
                      struct raft_store **out);
+/* Write the application ID and the schema version, which are in page 1. */
+enum raft_store_status store_put_version(struct raft_store *s);
 
 /* ---- statements.c -------------------------------------------------------- */
 

@@ -127,7 +127,7 @@ static enum raft_store_status check_settings(struct raft_store *s)
 
 /* ---- open and close ------------------------------------------------------ */
 
-static enum raft_store_status put_version(struct raft_store *s)
+enum raft_store_status store_put_version(struct raft_store *s)
 {
     char sql[128];
 
@@ -146,7 +146,7 @@ static enum raft_store_status create_tables(struct raft_store *s)
         (st = expect_text(s, "PRAGMA journal_mode=WAL", "wal")) ||
         (st = store_execute(s, "BEGIN IMMEDIATE", "begin")) ||
         (st = store_execute(s, SCHEMA, "create the tables")) ||
-        (st = put_version(s)) || (st = store_prepare_statements(s))) {
+        (st = store_put_version(s)) || (st = store_prepare_statements(s))) {
         return st;
     }
 

@@ -288,7 +288,14 @@ enum raft_store_status raft_store_write_marker(struct raft_store *s)
     if (st != RAFT_STORE_OK || s->has_marker) {
         return st;
     }
-    st = finish(s, begin(s)); /* writes the unchanged row with term and vote */
+    /*
+     * Writing the unchanged schema version makes page 1 the first frame. No
+     * frame of the same transaction can precede that page, so recovery sees the
+     * boundary even if the only frame of a vote is damaged. The exception is a
+     * frame whose page number recovery cannot trust: see is_split() in wal.c.
+     */
+    st = begin(s);
+    st = finish(s, st == RAFT_STORE_OK ? store_put_version(s) : st);
     s->has_marker = st == RAFT_STORE_OK;
     return st;
 }

@@ -134,6 +134,9 @@ static unsigned n_frames(void)
     return n;
 }
 
+/* The empty transaction writes page 1 and the page with the term and vote. */
+#define MARKER_FRAMES 2
+
 /*
  * F2: an idle log writes one empty transaction, so that damage can be
  * distinguished from an interrupted write.
@@ -149,7 +152,7 @@ TEST(F2_last_write_is_followed_by_an_empty_write)
     logthread_scrub(thread);
     logthread_free(thread);
     thread = NULL;
-    ck_assert_uint_eq(n_frames(), before + 1);
+    ck_assert_uint_eq(n_frames(), before + MARKER_FRAMES);
     expect_log(1);
 }
 
@@ -162,7 +165,7 @@ TEST(F2_last_write_is_followed_by_an_empty_write_at_shutdown)
     before = n_frames();
     logthread_free(thread);
     thread = NULL;
-    ck_assert_uint_eq(n_frames(), before + 1);
+    ck_assert_uint_eq(n_frames(), before + MARKER_FRAMES);
     expect_log(1);
 }
 

@@ -391,6 +391,35 @@ TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one,
 }
 
 /*
+ * F2: a vote is a transaction of one frame. With a damaged frame header,
+ * nothing remains to show that it was a transaction of its own, so the frames
+ * of the empty transaction must show it.
+ */
+TEST(F2_damaged_vote_is_detected_after_an_empty_transaction)
+{
+    static struct wanted w;
+    struct disk *d = disk_new(1, 4096);
+    struct raft_store *s = open_ok(d);
+    size_t vote;
+
+    ck_assert_int_eq(write_entries(s, &w, 0, 50, 1), RAFT_STORE_OK);
+    vote = frame_at(n_frames(d));
+    ck_assert_int_eq(write_entries(s, &w, 0, 0, 2), RAFT_STORE_OK);
+    ck_assert_uint_eq(frame_at(n_frames(d)), vote + FRAME_SIZE);
+    ck_assert_int_eq(raft_store_write_marker(s), RAFT_STORE_OK);
+    raft_store_close(s);
+    disk_restart(d, false);
+    for (size_t bit = 0; bit < (size_t)HEAD_SIZE * 8; bit++) {
+        struct disk *copy = disk_clone(d, bit);
+
+        disk_flip_bit(copy, WAL, vote + bit / 8, bit % 8);
+        assert_damage_is_seen(copy, "flipped", bit);
+    }
+    ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
+    disk_free(d);
+}
+
+/*
  * Give each sector of the WAL from `from` on either its old or its new content,
  * at random.
  */
