@@ -179,12 +179,15 @@ void read_confirm(struct raft *r)
     }
 }
 
+/*
+ * A former leader does not respond. The follower would retry a rejected request
+ * immediately, and the stream of responses would keep it from suspecting its
+ * leader. The request fails when the leader changes, or in read_tick().
+ */
 void read_index_request(struct raft *r, const struct raft_message *m)
 {
     if (r->role == RAFT_LEADER) {
         read_index_add(r, m->from, m->context);
-    } else {
-        send_response(r, m->from, m->context, 0, false);
     }
 }
 

@@ -201,10 +201,20 @@ TEST(leader_responds_to_a_follower)
 TEST(read_without_a_leader_is_not_ready, .setup = setup)
 {
     ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_NOT_READY);
-    (void)single_step(
-        &s, (struct raft_message){
-                .type = RAFT_READ_INDEX, .from = 3, .term = 1, .context = 42});
-    ck_assert(single_expect_sent(&s, RAFT_READ_INDEX_RESPONSE, 3)->reject);
+}
+
+TEST(former_leader_ignores_a_request_of_its_term)
+{
+    struct raft_message m = {.type = RAFT_READ_INDEX,
+                             .from = 3,
+                             .term = raft_current_term(s.raft),
+                             .context = 42};
+
+    single_tick(&s, 10); /* without responses, CheckQuorum makes it step down */
+    ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
+    ck_assert_uint_eq(raft_current_term(s.raft), m.term);
+    ck_assert_int_eq(single_step(&s, m), RAFT_OK);
+    ck_assert_ptr_null(single_sent(&s, RAFT_READ_INDEX_RESPONSE, 0));
 }
 
 static enum raft_status answer(raft_id from, raft_term term, uint64_t context)
