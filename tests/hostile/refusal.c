@@ -53,7 +53,7 @@ static const struct cause {
     X(SENDER_SHARE, "the share of leases of the sender",                       \
       leases_used_by(leases, run->user, SENDER))                               \
     X(MEMORY, "the memory of clients", run->member->memory.used)               \
-    X(PROPOSALS, "the number of proposals", node_pending_proposals(s->node))   \
+    X(PROPOSALS, "the number of proposals", count_proposals(api))              \
     X(WAITERS, "the number of waiters", count_waiters(api))                    \
     X(WATCHES, "the number of watches",                                        \
       watch_streams_stats(api->watches).watches)                               \
@@ -80,6 +80,12 @@ struct trial {
     int64_t session, sequence;
     size_t n_refused, n_refused_at_apply;
 };
+
+/* A login renewal does not count, because a timer proposes it. */
+static size_t count_proposals(const struct api *api)
+{
+    return node_pending_proposals(api->service.node) - api->logins.is_renewing;
+}
 
 static size_t count_waiters(const struct api *api)
 {
