@@ -203,15 +203,17 @@ TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
 TEST(J07_members_restored_from_different_backups_refuse_each_other)
 {
     struct cluster *c = up(3, 1);
-    char *backup;
+    char *initial_cluster = members_list(c, 3, 0), *backup;
 
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
-    restore_one_of_three(c, backup, 2);
+    /* It starts later, because it would exit if it reached the old cluster. */
+    member_restore(c, 2, backup, initial_cluster);
     member_bootstrap(c, 0, 1);
     step_put_with_retries(c, 0, "later", "x");
     cluster_stop(c, 0);
     free(backup_of(c, 0)); /* to the same file */
+    member_join(c, 2, 0);
     restore_one_of_three(c, backup, 0);
     restore_one_of_three(c, backup, 1);
     for (size_t i = 0; i < 3; i++) {
@@ -220,6 +222,7 @@ TEST(J07_members_restored_from_different_backups_refuse_each_other)
     cluster_kill(c, 2);
     restore_one_of_three(c, backup, 2);
     (void)assert_one_cluster(c);
+    free(initial_cluster);
     free(backup);
     cluster_free(c);
 }
