@@ -339,7 +339,7 @@ TEST(J08_learner_starts_with_force_new_cluster)
     member_join(c, 1, 1);
     member_wait_for_revision(c, 1, revision);
     cluster_kill(c, 0);
-    cluster_kill(c, 1);
+    cluster_stop(c, 1); /* it may have applied entries before writing them */
     member_join_with(c, 1, 1, forced);
     step_put_with_retries(c, 1, "k2", "x");
     step_assert_value(c, 1, "k", 0, "new");

@@ -15,8 +15,10 @@ start() {
     cluster_stop "$dir"
     rm -rf "$dir"/*.data "$dir"/*.log
     cluster_start "$dir" "$@"
-    use_endpoints "${*: -1}"
-    until_true quietly pawlctl get a
+    for member in "${@:2}"; do # later commands go to the last member
+        use_endpoints "$member"
+        until_true quietly pawlctl get a
+    done
 }
 cat >"$dir/pawld" <<END
 #!/bin/sh
