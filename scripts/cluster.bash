@@ -20,18 +20,26 @@
 #
 # Tests source tests/lib.bash, which extends this file.
 
-# free_ports N prints N ports that are not in use now.
+# free_ports N prints N ports that are not in use now. All scripts of a user take them in turn
+# from one sequence, from 20000 to 29999. With random ports, a script that runs in parallel could
+# take the port of a server that is not running at the moment.
 free_ports() {
-    local count=$1 port taken=" "
-    while [ "$count" -gt 0 ]; do
-        port=$((20000 + RANDOM % 10000))
-        if [[ $taken != *" $port "* ]] &&
-            ! (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
-            echo "$port"
-            taken+="$port "
-            count=$((count - 1))
-        fi
-    done
+    local count=$1 file=/tmp/pawl-last-port-$UID port
+    # Another user may have created the file. Each call then starts at a random port.
+    (set -o noclobber && : >"$file") 2>/dev/null || true
+    [[ -O $file && ! -L $file ]] || file=/dev/null
+    {
+        flock 9
+        read -r port <&9 && [[ $port =~ ^2[0-9]{4}$ ]] || port=$((20000 + RANDOM % 10000))
+        while [ "$count" -gt 0 ]; do
+            port=$((20000 + (port + 1) % 10000))
+            if ! (exec 3<>"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then
+                echo "$port"
+                count=$((count - 1))
+            fi
+        done
+        echo "$port" >"$file"
+    } 9<>"$file"
 }
 
 scheme=http # of the client URLs

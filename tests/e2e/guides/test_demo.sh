@@ -41,3 +41,7 @@ check "three servers go on" test "$(servers)" -eq 3
 scripts/demo --clean "$dir"/pawl-demo.*
 check "cleaning up ends them" test "$(servers)" -eq 0
 check "cleaning up removes the data" test ! -e "$dir"/pawl-demo.*
+
+# The demo chooses its ports like all shell tests, which run in parallel.
+check "parallel scripts never get the same port" \
+    test "$({ free_ports 400 & free_ports 400; } | sort -u | wc -l)" -eq 800

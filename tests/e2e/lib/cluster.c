@@ -92,14 +92,14 @@ static bool port_is_free(const char *host, int port)
 /*
  * Choose a port below the range of outgoing ports, on a host of 127/8 that
  * hardly any other program uses. Such a port stays free while a killed server
- * is down.
+ * is down. The shell tests use ports from 20000 on, some of them on all hosts.
  */
 static char *address_on(const char *host)
 {
     int port;
 
     do {
-        port = 20000 + (int)(random_u64() % 10000);
+        port = 10000 + (int)(random_u64() % 10000);
     } while (!port_is_free(host, port));
     return mem_printf("%s:%d", host, port);
 }
