@@ -163,7 +163,8 @@ static void complete_entry(struct node *n, const struct node_apply *a,
  * the whole work budget of an iteration, so an entry that fits in one
  * work budget is never divided. After any step of a divided entry, even the
  * last, the iteration applies nothing more. So the reads that waited for that
- * entry are served before the next divided entry begins.
+ * entry are served before the next divided entry begins, within the limit of
+ * SERVED_READS_MAX.
  */
 static bool apply_step(struct node *n, const struct raft_entry *e)
 {

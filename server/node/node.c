@@ -355,6 +355,7 @@ bool node_iteration(struct node *n)
 
     tasks_begin_iteration(&n->tasks);
     node_leases_begin_iteration(n);
+    node_reads_begin_iteration(n);
     start_work(n);
     while (!more && raft_get_ready(n->raft, &rd)) {
         more = is_left_for_next_iteration(n, &rd);
@@ -375,7 +376,8 @@ bool node_iteration(struct node *n)
     node_lags_iteration(n);
     node_maybe_flush_state(n);
     return limit_log(n, more) || tasks_are_ready(&n->tasks) ||
-           node_can_admit_bulk(n) || (more && !node_apply_is_blocked(n));
+           node_reads_may_be_left(n) || node_can_admit_bulk(n) ||
+           (more && !node_apply_is_blocked(n));
 }
 
 /* ---- this member's periodic report --------------------------------------- */

@@ -36,6 +36,7 @@ struct read_batch {
     raft_id leader;        /* the leader at the time of the first request */
     bool is_slow;          /* there was more than one request */
     bool confirmed;        /* the read index is known */
+    bool has_served_index; /* no read with needs_only_index is left */
     /* The read index, if confirmed. */
     raft_index index;
     /* The batch never had reads. It is not retried, and it does not count for
@@ -53,6 +54,7 @@ struct node_reads {
     TAILQ_HEAD(, read_batch) batches; /* the oldest is first */
     size_t n_unconfirmed; /* batches without a read index, except probes */
     uint64_t context;     /* the number of the last read index request */
+    size_t n_served;      /* reads of batches completed in this iteration */
     struct read_list by_revision;   /* see node_read_revision() */
     struct read_list until_in_sync; /* see node_await_in_sync() */
 
@@ -329,19 +331,38 @@ void node_reads_start(struct node *n)
 
 /* Complete the reads that need only the index. They are collected first,
  * because a done() callback may cancel other reads. */
-static void serve_index(struct read_batch *b)
+static void serve_index(struct node_reads *rs, struct read_batch *b)
 {
     struct read_list served = LIST_HEAD_INITIALIZER(served);
-    struct node_read *r, *next;
+    struct node_read *r = LIST_FIRST(&b->reads), *next;
 
-    for (r = LIST_FIRST(&b->reads); r != NULL; r = next) {
+    for (; r != NULL && rs->n_served < SERVED_READS_MAX; r = next) {
         next = LIST_NEXT(r, link);
         if (r->needs_only_index) {
             r->index = b->index;
             move_read(r, &served);
+            rs->n_served++;
         }
     }
+    b->has_served_index = r == NULL;
     end_reads(&served, ST_OK);
+}
+
+/* Complete the reads of a batch whose read index is applied. The batch is
+ * removed after its last read. */
+static void serve_state(struct node_reads *rs, struct read_batch *b)
+{
+    while (!LIST_EMPTY(&b->reads) && rs->n_served < SERVED_READS_MAX) {
+        struct node_read *r = LIST_FIRST(&b->reads);
+
+        ASSERT(!r->needs_only_index); /* serve_index() has run first */
+        LIST_REMOVE(r, link);
+        rs->n_served++;
+        r->done(r, ST_OK);
+    }
+    if (LIST_EMPTY(&b->reads)) {
+        remove_batch(rs, b);
+    }
 }
 
 /* A read index is valid for every read that arrived before the index was
@@ -363,7 +384,6 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
             b->confirmed = true;
             b->index = result->index;
             b->applied_elsewhere = applied_elsewhere(n);
-            serve_index(b);
         } else if (b->context == result->context) {
             if (b->leader != raft_leader(n->raft)) {
                 n->stats.failed_read_indexes += !b->is_probe;
@@ -398,6 +418,12 @@ void node_reads_serve(struct node *n)
     raft_index applied = applier_index(n->applier);
     struct read_batch *b, *next;
 
+    TAILQ_FOREACH(b, &n->reads->batches, link)
+    {
+        if (b->confirmed && !b->has_served_index) {
+            serve_index(n->reads, b);
+        }
+    }
     update_in_sync(n);
     if (!applier_is_settled(n->applier)) {
         return;
@@ -405,11 +431,25 @@ void node_reads_serve(struct node *n)
     for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
         if (b->confirmed && b->index <= applied) {
-            end_reads(&b->reads, ST_OK);
-            remove_batch(n->reads, b);
+            serve_state(n->reads, b);
         }
     }
     end_revision_reads(n, kv_revision(applier_kv(n->applier)), 0, ST_OK);
+}
+
+bool node_reads_may_be_left(const struct node *n)
+{
+    return n->reads->n_served == SERVED_READS_MAX;
+}
+
+void node_reads_begin_iteration(struct node *n)
+{
+    bool may_be_left = node_reads_may_be_left(n);
+
+    n->reads->n_served = 0;
+    if (may_be_left) {
+        node_reads_serve(n);
+    }
 }
 
 bool node_gives_up(const struct node *n, const struct node_read *r,

@@ -15,6 +15,14 @@
  * after its request. */
 #define IN_SYNC_ELECTIONS 3
 
+/*
+ * One event loop iteration completes at most this number of reads that have
+ * waited for a read index. While an index is delayed, reads and forwarded lease
+ * queries accumulate up to the memory limit, and completing all of them at once
+ * would delay the heartbeats.
+ */
+#define SERVED_READS_MAX 16384
+
 struct node_read {
     /* The caller sets these fields. */
     void (*done)(struct node_read *r, enum status st);
@@ -92,8 +100,13 @@ void node_reads_stop(struct node *n);
 /* Request one read index for all reads that have none yet. */
 void node_reads_start(struct node *n);
 void node_read_result(struct node *n, const struct raft_read_result *result);
-/* Complete the reads whose index or revision is applied. */
+/* Complete the reads whose wait is over. Those that have waited for a read
+ * index are subject to SERVED_READS_MAX. */
 void node_reads_serve(struct node *n);
+/* If this returns true, the next iteration must not wait for input. */
+bool node_reads_may_be_left(const struct node *n);
+/* Complete the reads that the previous iteration has left. */
+void node_reads_begin_iteration(struct node *n);
 void node_reads_tick(struct node *n, uint64_t now_ms);
 /* Returns true if r->give_up_ms has passed and there is no leader. */
 bool node_gives_up(const struct node *n, const struct node_read *r,

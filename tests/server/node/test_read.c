@@ -1,6 +1,8 @@
 /*
  * test_read.c - linearizable reads at a node.
  */
+#include <stdlib.h>
+
 #include "server/state/lock.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
@@ -275,6 +277,45 @@ TEST(read_with_a_leader_does_not_end_early)
     ck_assert_int_eq(read.done, 1);
     ck_assert_int_eq(read.st, ST_OK);
     three_nodes_free(w);
+}
+
+static size_t count_done(const struct fake_read *reads, size_t n)
+{
+    size_t n_done = 0;
+
+    for (size_t i = 0; i < n; i++) {
+        ck_assert_int_le(reads[i].done, 1);
+        ck_assert_int_eq(reads[i].st, ST_OK);
+        n_done += (size_t)reads[i].done;
+    }
+    return n_done;
+}
+
+/* The runs have only ordinary reads, only reads that need just the index (as
+ * lease queries do), and both kinds. No tick is needed to complete them. */
+TEST(many_reads_are_completed_in_several_iterations, .runs = 3)
+{
+    enum { N = 2 * SERVED_READS_MAX + 1 };
+    struct three_nodes *w = three_nodes_new();
+    struct fake_read *reads = mem_alloc(N, sizeof(*reads));
+    raft_id leader = three_nodes_elect(w);
+    struct node *n = w->members[leader - 1].node;
+
+    for (size_t i = 0; i < N; i++) {
+        three_nodes_start_read(w, leader, &reads[i]);
+        reads[i].read.needs_only_index = _i == 2 ? i % 2 == 0 : _i == 1;
+    }
+    while (count_done(reads, N) == 0) {
+        ck_assert(three_nodes_step(w));
+    }
+    ck_assert_uint_eq(count_done(reads, N), SERVED_READS_MAX);
+    ck_assert(node_iteration(n));
+    ck_assert_uint_eq(count_done(reads, N), N - 1);
+    ck_assert(!node_iteration(n));
+    ck_assert_uint_eq(count_done(reads, N), N);
+    ck_assert(!node_has_reads(n));
+    three_nodes_free(w);
+    free(reads);
 }
 
 int main(void)
