@@ -105,7 +105,8 @@ static enum raft_store_status configure_connection(struct raft_store *s)
         "PRAGMA synchronous=FULL; PRAGMA journal_size_limit=-1;"
         "PRAGMA cell_size_check=ON; PRAGMA secure_delete=OFF;"
         "PRAGMA temp_store=MEMORY; PRAGMA mmap_size=0;"
-        "PRAGMA cache_spill=OFF;", /* inspect_frame() in wal.c relies on this */
+        "PRAGMA cache_spill=OFF;" /* inspect_frame() in wal.c relies on this */
+        SQL_NO_PAGE_LIMIT,
         "set up SQLite");
 }
 

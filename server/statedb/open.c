@@ -258,6 +258,9 @@ enum statedb_status statedb_configure(struct statedb *db)
                       sizeof(journal))) {
         return statedb_fail(db, "set the journal mode");
     }
+    if (!sql_execute(db->writer, SQL_NO_PAGE_LIMIT)) {
+        return statedb_fail(db, "remove the page limit");
+    }
     if (!sql_get_int(db->writer, "PRAGMA synchronous", &synchronous) ||
         !sql_get_int(db->writer, "PRAGMA page_size", &page_bytes)) {
         return statedb_fail(db, "read the settings back");

@@ -11,6 +11,15 @@
 #include <sqlite3.h>
 
 /*
+ * Run this on each connection that writes. SQLite returns SQLITE_FULL for any
+ * page number above the limit, even one that comes from a damaged page. With
+ * the lower default limit of older versions, such as 3.40, a flipped bit would
+ * look like a full disk. Without the limit, the write commits, and the next
+ * checkpoint returns SQLITE_CORRUPT.
+ */
+#define SQL_NO_PAGE_LIMIT "PRAGMA max_page_count = 4294967294;"
+
+/*
  * Returns true if the file's header has a format version that makes SQLite open
  * it read-only. pawl never writes such a version, so the file is damaged; its
  * permissions are fine.

@@ -13,6 +13,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "tests/raft/store/btree.h"
 #include "tests/suite.h"
 
 static char directory[64];
@@ -628,6 +629,25 @@ TEST(F2_F4_changed_lost_or_misplaced_row_is_detected,
                   raft_store_status_text(st));
     ck_assert_msg(strstr(said, damages[_i].error) != NULL, "%s", said);
     ck_assert_ptr_nonnull(strstr(said, path));
+}
+
+/* SQLite uses the damaged page number when the appends split the root page. */
+TEST(F2_damaged_page_number_is_not_taken_for_a_full_disk)
+{
+    static uint8_t data[3000]; /* one entry for each page */
+    struct raft_entry e = {.term = 1, .size = sizeof data, .data = data};
+    struct raft_store_batch b = {.entries = &e, .n_entries = 1};
+    enum raft_store_status st = RAFT_STORE_OK;
+
+    open_ok();
+    append_by(1, 1, 500, 1);
+    close_store();
+    btree_damage_child(path, "entry");
+    open_ok();
+    for (e.index = 501; st == RAFT_STORE_OK && e.index < 2000; e.index++) {
+        st = raft_store_write(store, &b, 1);
+    }
+    ck_assert_msg(st == RAFT_STORE_CORRUPT, "%s", raft_store_error(store));
 }
 
 /* ---- G1, G2 -------------------------------------------------------------- */

@@ -18,6 +18,7 @@
 #include "server/state/changeset.h"
 #include "server/statedb/dump.h"
 #include "server/statedb/statedb.h"
+#include "tests/raft/store/btree.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
@@ -1500,6 +1501,31 @@ TEST(F2_damaged_long_value_is_found_before_it_is_used)
         state_machine_init(&m, NULL, NULL);
     }
     free(copy);
+}
+
+static enum statedb_status write_rows(struct statedb *db)
+{
+    for (int i = 0; i < 500; i++) {
+        put_long("a", 50);
+    }
+    return write_all(db);
+}
+
+/* SQLite uses the damaged page number when the writes split the root page. */
+TEST(F2_damaged_page_number_is_not_taken_for_a_full_disk)
+{
+    struct statedb *db = open_db();
+    enum statedb_status st = write_rows(db);
+
+    ck_assert_int_eq(st, STATEDB_OK);
+    statedb_close(db);
+    btree_damage_child(path, "revisions");
+    db = open_db();
+    for (int i = 0; st == STATEDB_OK && i < 1000; i++) {
+        st = write_rows(db);
+    }
+    ck_assert_msg(st == STATEDB_CORRUPT, "%s", statedb_error(db));
+    statedb_close(db);
 }
 
 /* ---- failures ------------------------------------------------------------ */

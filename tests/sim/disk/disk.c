@@ -933,6 +933,11 @@ void disk_set_faults(struct disk *d, const struct disk_faults *faults)
     d->faults = *faults;
 }
 
+bool disk_can_be_full(const struct disk *d)
+{
+    return d->capacity > 0 || d->faults.full > 0;
+}
+
 void disk_fail_operation(struct disk *d, unsigned kinds, uint64_t n, int code)
 {
     d->fail_kinds = kinds;

@@ -79,6 +79,8 @@ uint64_t disk_free_bytes(const struct disk *d);
 /* ---- faults -------------------------------------------------------------- */
 
 void disk_set_faults(struct disk *d, const struct disk_faults *faults);
+/* Returns true if the disk has a capacity, or its faults include `full`. */
+bool disk_can_be_full(const struct disk *d);
 /*
  * Make the n-th operation of these kinds fail once with `code`. n is 1 for the
  * next operation.

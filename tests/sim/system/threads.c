@@ -351,6 +351,9 @@ int __wrap_pthread_cond_timedwait(pthread_cond_t *cond, pthread_mutex_t *mutex,
     if (current == NULL) {
         return __real_pthread_cond_timedwait(cond, mutex, end);
     }
+    /* Otherwise it has mistaken another error for a full disk, and would retry
+     * forever. */
+    ASSERT(disk_can_be_full(current->disk));
     disk_set_faults(current->disk, &none);
     volumes_wait(current);
     return ETIMEDOUT;
