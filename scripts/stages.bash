@@ -24,13 +24,15 @@ stage() {
 
 # Prints the numbers of passed, failed and skipped tests and of simulated runs in a log.
 # The last line with totals counts, because earlier ones belong to single programs. A log
-# without totals has the summaries of the Check library.
+# without totals has the summaries of the Check library. The simulator begins with its seed, and
+# then reports a running total.
 count_log() {
     awk '
     /^[0-9]+%: Checks: / { sum += $3; sum_failed += $5 + $7 }
     /^skipped: / { skipped++; sum-- }
     /^[0-9]+ skipped$/ { skipped = $1 }
-    /^[0-9]+ runs in / { runs += $1 }
+    /^seed=0x[0-9a-f]+ commit=/ { reported = 0 }
+    /^[0-9]+ runs in / { runs += $1 - reported; reported = $1 }
     /^([a-z]+: )?[0-9]+ passed, [0-9]+ failed$/ { passed = $(NF - 3); failed = $(NF - 1) }
     END {
         if (passed == "") { passed = sum - sum_failed; failed = sum_failed }
