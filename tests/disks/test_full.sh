@@ -46,7 +46,7 @@ fill_disk() {
 # that space too: another_program_takes_the_reserve tests that case.
 fill_disk_at_once() { signal_pawld STOP "$1" && fill_disk "$1" && signal_pawld CONT "$1"; }
 
-clear_disk() { rm "$dir/$1.data/ballast" && sync -f "$dir/$1.data"; }
+clear_disk() { rm -f "$dir/$1.data/ballast" && sync -f "$dir/$1.data"; }
 free_mib() { sync -f "$dir/$1.data" && df -m --output=avail "$dir/$1.data" | tail -n 1; }
 take_snapshot() { btrfs -q subvolume snapshot -r "$dir/$1.data" "$dir/$1.data/.snapshot"; }
 
@@ -88,7 +88,7 @@ chmod +x "$dir/pawld"
 log_has() { grep -qiE "$1" "$dir/$2.log"; }
 signal_pawld() { kill -s "$1" "$(<"$dir/$2.pawld")"; }
 has_ended() { member_has_ended "$dir" "$1"; }
-crash() { cluster_kill "$dir" "$1" TERM && until_true has_ended "$1"; }
+crash() { cluster_kill "$dir" "$1" TERM; until_true has_ended "$1"; }
 start() { cat "$dir/$1.log" >>"$dir/$1.earlier" && : >"$dir/$1.log" && member_restart "$dir" "$1"; }
 add_flag() { echo "$1" >>"$dir/$2.command"; }
 
@@ -186,6 +186,7 @@ disk_without_a_reserve_fills() {
 }
 
 wal_is_small() { [ "$(stat -c %s "$dir/n1.data/member/state.db-wal")" -lt 20000000 ]; }
+wal_is_small_or_has_ended() { wal_is_small || has_ended n1; }
 
 reader_makes_the_wal_fill_the_disk() {
     [ "$n_members" = 1 ] || head -c 130M /dev/zero >"$dir/n1.data/ballast"
@@ -195,13 +196,25 @@ reader_makes_the_wal_fill_the_disk() {
     must until_true prints 'reading the state.db of n1' pawlctl doctor
     # With several btrfs volumes, /proc/locks does not identify a file.
     [ "$fs $n_members" = 'btrfs 3' ] || must log_has 'a reader in process [0-9]+ .sqlite3.' n1
-    # In a cluster the others continue to commit, so this member uses up its reserve. It then exits or stalls.
-    until has_ended n1 || log_has 'disk is stalled' n1 || grep -q 'space exceeded' "$dir/put.log"; do
+    # In a cluster the others continue to commit, so this member uses up its reserve and exits.
+    until has_ended n1 || grep -q 'space exceeded' "$dir/put.log"; do
+        # On btrfs a write waits for seconds before it fails. If the member fell further behind,
+        # it would need a Raft snapshot, for which there is no room.
+        [[ "$fs $n_members" != 'btrfs 3' || $n -lt 1000 ]] || break
         at "n$n_members" put_next
     done
+    must until_true log_has 'out of disk space' n1
     unlock_states
     trap - EXIT
-    if [ "$n_members" -gt 1 ] && has_ended n1; then
+    if [ "$fs $n_members" = 'btrfs 3' ]; then
+        must until_true wal_is_small_or_has_ended
+        # A pending write can still fail and make the member exit. On a full btrfs, it then cannot
+        # start, because SQLite has no space to rebuild the -shm file.
+        must crash n1
+        must clear_disk n1
+    fi
+    if [ "$n_members" -gt 1 ]; then
+        must until_true has_ended n1
         must start n1
     fi
     must until_true wal_is_small
