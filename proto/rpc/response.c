@@ -359,7 +359,8 @@ void server_call_deadline(struct rpc_call *c)
         }
         h2_stream_reset(&c->stream, H2_CANCEL);
     } else if (!c->over) {
-        send_end(c, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
+        server_call_abort(c, GRPC_DEADLINE_EXCEEDED,
+                          "context deadline exceeded");
     }
     if (!c->over) {
         server_call_report_closed(c);

@@ -211,6 +211,25 @@ TEST(lock_that_fails_after_a_long_wait_has_an_error_status)
     close(c.fd);
 }
 
+TEST(lock_request_leaves_the_queue_at_its_deadline)
+{
+    const char *body = "{\"name\":\"YQ==\",\"lease\":2}";
+    struct client c = {.fd = open_connection()};
+
+    one_node_grant(1, 600);
+    one_node_grant(2, 600);
+    call("lock/lock", "{\"name\":\"YQ==\",\"lease\":1}");
+    dprintf(c.fd,
+            "POST /v3/lock/lock HTTP/1.1\r\nGrpc-Timeout: 5S\r\n"
+            "Content-Length: %zu\r\n\r\n%s",
+            strlen(body), body);
+    one_node_until(locks_waiting(applier_locks(one_node.applier)) == 1);
+    test_clock_advance(5000);
+    one_node_until(has_received(&c, "HTTP/1.1 504"));
+    one_node_until(locks_waiting(applier_locks(one_node.applier)) == 0);
+    close(c.fd);
+}
+
 TEST(each_message_of_a_stream_has_its_own_chunk)
 {
     struct client c = post("watch", WATCH WATCH);
