@@ -116,18 +116,6 @@ static void on_health(struct http_request *r, const char *why)
     respond_health(r, why);
 }
 
-static bool has(struct http_request *r, const char *name, const char *value)
-{
-    const char *found;
-
-    for (size_t i = 0; (found = http_parameter(r, name, i)) != NULL; i++) {
-        if (strcmp(found, value) == 0) {
-            return true;
-        }
-    }
-    return false;
-}
-
 static bool is_a_member_full(const struct service *s)
 {
     size_t n;
@@ -158,13 +146,13 @@ void serve_health(struct http_request *r)
     } else if ((is_a_member_full(s) ||
                 applier_has_alarm(s->applier,
                                   ETCDSERVERPB__ALARM_TYPE__NOSPACE)) &&
-               !has(r, "exclude", "NOSPACE")) {
+               !http_has_parameter(r, "exclude", "NOSPACE")) {
         respond_health(r, "ALARM NOSPACE");
     } else if (applier_has_alarm(s->applier,
                                  ETCDSERVERPB__ALARM_TYPE__CORRUPT) &&
-               !has(r, "exclude", "CORRUPT")) {
+               !http_has_parameter(r, "exclude", "CORRUPT")) {
         respond_health(r, "ALARM CORRUPT");
-    } else if (has(r, "serializable", "true")) {
+    } else if (http_has_parameter(r, "serializable", "true")) {
         on_health(r, check_serializable(s));
     } else if (raft_leader(node_raft(s->node)) == 0) {
         respond_health(r, "RAFT NO LEADER");
@@ -219,7 +207,7 @@ static bool is_wanted(struct http_request *r, const struct check *check)
 
     return (check->of_livez || r->path[1] == 'r') &&
            (wanted[0] == '\0' || strcmp(wanted, check->name) == 0) &&
-           !has(r, "exclude", check->name);
+           !http_has_parameter(r, "exclude", check->name);
 }
 
 /* quorum is the reason why the linearizable read has failed, or NULL. */
@@ -255,7 +243,7 @@ static void respond_checks(struct http_request *r, const char *quorum)
     } else if (!failed) {
         lines =
             arena_printf(rpc_call_arena(r->call), "%sok\n",
-                         http_parameter(r, "verbose", 0) != NULL ? lines : "");
+                         http_has_parameter(r, "verbose", NULL) ? lines : "");
     }
     http_respond_text(r, failed ? 503 : 200, lines);
 }

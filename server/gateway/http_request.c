@@ -7,6 +7,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
+
 void http_add_header(struct http_request *r, const char *name,
                      const char *value)
 {
@@ -67,30 +69,36 @@ void http_respond_text(struct http_request *r, int status, const char *text)
     http_respond(r, status, "text/plain; charset=utf-8", text, strlen(text));
 }
 
+static bool decodes_to(struct slice encoded, const char *value)
+{
+    char *text = mem_printf("%.*s", (int)encoded.size, encoded.data);
+    char *decoded = evhttp_uridecode(text, 1, NULL);
+    bool is_equal = decoded != NULL && strcmp(decoded, value) == 0;
+
+    free(decoded);
+    free(text);
+    return is_equal;
+}
+
 /* The query is parsed here, because libevent's parser refuses parameters
  * without a value. */
-const char *http_parameter(struct http_request *r, const char *name, size_t i)
+bool http_has_parameter(const struct http_request *r, const char *name,
+                        const char *value)
 {
-    size_t size = strlen(name);
     const char *at = r->query;
 
     while (*at != '\0') {
-        size_t length = strcspn(at, "&");
+        size_t size = strcspn(at, "&");
+        size_t name_size = strcspn(at, "&=");
+        size_t value_start = MIN(name_size + 1, size);
+        struct slice found = {(const uint8_t *)at + value_start,
+                              size - value_start};
 
-        if (length >= size && memcmp(at, name, size) == 0 &&
-            (length == size || at[size] == '=') && i-- == 0) {
-            const char *value = at + size + (length > size ? 1 : 0);
-            char *encoded =
-                arena_printf(rpc_call_arena(r->call), "%.*s",
-                             (int)(length - (size_t)(value - at)), value);
-            char *decoded = evhttp_uridecode(encoded, 1, NULL);
-
-            value = arena_printf(rpc_call_arena(r->call), "%s",
-                                 decoded != NULL ? decoded : encoded);
-            free(decoded);
-            return value;
+        if (slice_is((struct slice){(const uint8_t *)at, name_size}, name) &&
+            (value == NULL || decodes_to(found, value))) {
+            return true;
         }
-        at += length + (at[length] == '&' ? 1 : 0);
+        at += size + (at[size] == '&' ? 1 : 0);
     }
-    return NULL;
+    return false;
 }

@@ -45,10 +45,10 @@ void http_respond(struct http_request *r, int status, const char *type,
 void http_start_response(struct http_request *r, const char *type);
 void http_respond_text(struct http_request *r, int status, const char *text);
 
-/* Returns the i-th value of a parameter of the query, decoded, in the call's
- * arena. A parameter without a value gives "". Returns NULL if the parameter
- * occurs fewer times. */
-const char *http_parameter(struct http_request *r, const char *name, size_t i);
+/* Returns true if the query has a parameter with this name and this decoded
+ * value. If value is NULL, any value matches. The query is scanned once. */
+bool http_has_parameter(const struct http_request *r, const char *name,
+                        const char *value);
 
 /* Checks the headers Host and Origin, and sets r->origin. Returns false if it
  * has refused the request; then r must not be used. */

@@ -8,6 +8,7 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
+#include "proto/base/text.h"
 #include "proto/rpc/server.h"
 #include "server/gateway/gateway.h"
 #include "server/gateway/jsoncall.h"
@@ -306,6 +307,26 @@ TEST(errors_have_the_fields_of_all_versions_of_etcd)
                                "\"http_status\":\"Bad Request\",\"code\":3,"
                                "\"message\":\"unexpected EOF\"}}\n"),
                   "%s", c.text);
+    close(c.fd);
+}
+
+/* The search in tests/hostile/ checks the work that such a query causes. */
+TEST(last_of_many_excluded_checks_is_found)
+{
+    struct client c = {.fd = open_connection()};
+    struct buffer query = {0};
+
+    for (int i = 0; i < 4000; i++) {
+        text_add(&query, "exclude&");
+    }
+    dprintf(c.fd,
+            "GET /readyz?%.*sexcluded=data_corruption&exclude=non%%5Flearner"
+            "&verbose HTTP/1.1\r\n\r\n",
+            (int)query.size, query.data);
+    one_node_until(has_received(&c, "\nok\n"));
+    ck_assert(has_received(&c, "[+]data_corruption"));
+    ck_assert(!has_received(&c, "non_learner"));
+    buffer_release(&query);
     close(c.fd);
 }
 
