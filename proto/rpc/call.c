@@ -1,5 +1,5 @@
 /*
- * call.c - what calls of both sides share: messages and deadlines.
+ * call.c - what calls of both sides share: states, messages and deadlines.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -13,6 +13,34 @@
 #define SPARE_CALLS_MAX ((size_t)1024 * KEEPS_SPARE_CALLS)
 /* A server queues a message up to this size even beyond the client's share. */
 #define UNCHECKED_BYTES_MAX (BUDGET_OWN_BYTES / 4)
+
+static bool is_transition(enum call_state from, enum call_state to)
+{
+    switch (from) {
+    case CALL_FREE:
+        return to == CALL_NEW || to == CALL_WAITING;
+    case CALL_NEW:
+        return to == CALL_OPEN || to == CALL_ENDING;
+    case CALL_OPEN:
+        return to == CALL_HANDLING || to == CALL_ENDING;
+    case CALL_WAITING:
+        return to == CALL_SENT || to == CALL_ENDING;
+    case CALL_HANDLING:
+    case CALL_SENT:
+        return to == CALL_ENDING;
+    case CALL_ENDING:
+        return to == CALL_ENDED;
+    case CALL_ENDED:
+        return to == CALL_FREE;
+    }
+    return false;
+}
+
+void call_set_state(struct rpc_call *c, enum call_state state)
+{
+    ASSERT(is_transition(c->state, state));
+    c->state = state;
+}
 
 struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side)
 {
@@ -41,7 +69,8 @@ void call_free(struct rpc_call *c)
 {
     struct rpc_loop *l = c->loop;
 
-    ASSERT(c->over && c->stream.h2 == NULL && !c->waiting);
+    ASSERT(c->stream.h2 == NULL);
+    call_set_state(c, CALL_FREE);
     timer_cancel(&c->deadline);
     buffer_release(&c->in);
     if (l->n_spare_calls == SPARE_CALLS_MAX ||
@@ -72,14 +101,14 @@ struct rpc_call *call_of(struct h2_stream *s)
     return (struct rpc_call *)s;
 }
 
-void call_abort(struct rpc_call *c, enum grpc_code code, const char *text)
+/* ---- rpc.h --------------------------------------------------------------- */
+
+void rpc_call_abort(struct rpc_call *c, enum grpc_code code, const char *text)
 {
-    if (!c->over) {
+    if (!call_has_ended(c)) {
         c->side->abort(c, code, text);
     }
 }
-
-/* ---- rpc.h --------------------------------------------------------------- */
 
 void *rpc_call_context(const struct rpc_call *c)
 {
@@ -195,7 +224,7 @@ static uint8_t *begin_message(struct rpc_call *c, size_t message_size,
     const struct budget *memory = c->stream.out.memory;
     uint8_t *out;
 
-    if (c->over || c->stream.ended || c->stream.reset) {
+    if (call_has_ended(c) || c->stream.ended || c->stream.reset) {
         return NULL;
     }
     if (size > UNCHECKED_BYTES_MAX && memory != NULL &&
@@ -288,14 +317,15 @@ static bool check_prefix(struct rpc_call *c, const uint8_t *prefix,
 
     grpc_get_prefix(prefix, &flag, size);
     if (flag == 1) {
-        call_abort(c, GRPC_INTERNAL,
-                   "grpc: compressed flag set with identity or empty encoding");
+        rpc_call_abort(
+            c, GRPC_INTERNAL,
+            "grpc: compressed flag set with identity or empty encoding");
         return false;
     }
     if (flag != 0) {
         snprintf(text, sizeof(text),
                  "grpc: received unexpected payload format %u", flag);
-        call_abort(c, GRPC_INTERNAL, text);
+        rpc_call_abort(c, GRPC_INTERNAL, text);
         return false;
     }
     if (*size > c->message_bytes_max) {
@@ -311,7 +341,7 @@ static size_t take_messages(struct rpc_call *c, const uint8_t *data,
 {
     size_t used = 0;
 
-    while (!c->over && size - used >= GRPC_PREFIX_BYTES) {
+    while (!call_has_ended(c) && size - used >= GRPC_PREFIX_BYTES) {
         size_t n;
 
         if (!check_prefix(c, data + used, &n)) {
@@ -357,21 +387,22 @@ static void empty_in(struct rpc_call *c)
  */
 void call_receive(struct rpc_call *c, const uint8_t *data, size_t size)
 {
-    while (!c->over && c->in.size > 0 && size > 0) {
+    while (!call_has_ended(c) && c->in.size > 0 && size > 0) {
         size_t n = missing(c);
 
         n = n < size ? n : size;
         buffer_append(&c->in, data, n);
         data += n;
         size -= n;
-        if (!c->over && take_messages(c, c->in.data, c->in.size) > 0) {
+        if (!call_has_ended(c) &&
+            take_messages(c, c->in.data, c->in.size) > 0) {
             empty_in(c);
         }
     }
-    if (!c->over && size > 0) {
+    if (!call_has_ended(c) && size > 0) {
         size_t used = take_messages(c, data, size);
 
-        if (!c->over && used < size) {
+        if (!call_has_ended(c) && used < size) {
             buffer_append(&c->in, data + used, size - used);
         }
     }

@@ -75,25 +75,19 @@ struct rpc_channel {
 
 /* ---- the end of a call --------------------------------------------------- */
 
-static void stop_waiting(struct rpc_call *c)
-{
-    if (c->waiting) {
-        c->waiting = false;
-        TAILQ_REMOVE(&c->channel->waiting, c, link);
-    }
-}
-
 /* Call on_close, and free the call, now or with its stream. */
 static void end_call(struct rpc_call *c, enum grpc_code code, const char *text,
                      bool maybe_processed)
 {
-    ASSERT(!c->over);
-    c->over = true;
-    stop_waiting(c);
-    timer_cancel(&c->deadline);
-    if (c->events->on_close != NULL) {
-        c->events->on_close(c, code, text, maybe_processed);
+    if (c->state == CALL_WAITING) {
+        TAILQ_REMOVE(&c->client.channel->waiting, c, link);
     }
+    call_set_state(c, CALL_ENDING);
+    timer_cancel(&c->deadline);
+    if (c->client.events->on_close != NULL) {
+        c->client.events->on_close(c, code, text, maybe_processed);
+    }
+    call_set_state(c, CALL_ENDED);
     if (c->stream.h2 == NULL) {
         call_free(c);
     }
@@ -133,8 +127,8 @@ size_t rpc_call_partial_bytes(const struct rpc_call *c)
 
 void rpc_call_cancel(struct rpc_call *c)
 {
-    ASSERT(c->channel != NULL);
-    call_abort(c, GRPC_CANCELLED, "context canceled");
+    ASSERT(c->client.channel != NULL);
+    rpc_call_abort(c, GRPC_CANCELLED, "context canceled");
 }
 
 /* ---- responses ----------------------------------------------------------- */
@@ -181,14 +175,14 @@ static void on_header(struct h2_stream *stream, struct slice name,
     struct rpc_call *c = call_of(stream);
 
     if (SLICE_IS(name, ":status")) {
-        c->http_status = parse_number(value, 999);
+        c->client.http_status = parse_number(value, 999);
     } else if (SLICE_IS(name, "grpc-status")) {
-        c->grpc_status = parse_number(value, 16);
-        if (c->grpc_status < 0) {
-            c->grpc_status = GRPC_UNKNOWN;
+        c->client.grpc_status = parse_number(value, 16);
+        if (c->client.grpc_status < 0) {
+            c->client.grpc_status = GRPC_UNKNOWN;
         }
-    } else if (SLICE_IS(name, "grpc-message") && c->text == NULL) {
-        c->text = decode_text(c, value);
+    } else if (SLICE_IS(name, "grpc-message") && c->client.text == NULL) {
+        c->client.text = decode_text(c, value);
     } else if (SLICE_IS(name, "pawl-error")) {
         enum status st = find_status(value);
 
@@ -211,7 +205,7 @@ static void on_headers(struct h2_stream *stream, bool trailers)
     struct rpc_call *c = call_of(stream);
     char text[96];
 
-    if (c->over) {
+    if (call_has_ended(c)) {
         return;
     }
     /*
@@ -223,19 +217,19 @@ static void on_headers(struct h2_stream *stream, bool trailers)
                  "the headers of the response are larger than max (%zu vs. %zu "
                  "bytes)",
                  stream->headers_too_large,
-                 c->channel->config.limits.header_bytes_max);
+                 c->client.channel->config.limits.header_bytes_max);
         abort_call(c, GRPC_RESOURCE_EXHAUSTED, text);
         return;
     }
-    if (trailers || c->grpc_status >= 0 ||
-        (c->http_status == 200 && c->content_type.size > 0)) {
+    if (trailers || c->client.grpc_status >= 0 ||
+        (c->client.http_status == 200 && c->content_type.size > 0)) {
         return;
     }
-    if (c->http_status >= 100 && c->http_status < 200) {
+    if (c->client.http_status >= 100 && c->client.http_status < 200) {
         return; /* the final response follows */
     }
     snprintf(text, sizeof(text), "not a gRPC response: HTTP status %d",
-             c->http_status);
+             c->client.http_status);
     abort_call(c, GRPC_UNKNOWN, text);
 }
 
@@ -243,7 +237,7 @@ static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
 {
     struct rpc_call *c = call_of(stream);
 
-    if (!c->over) {
+    if (!call_has_ended(c)) {
         call_receive(c, data, size);
     }
 }
@@ -256,8 +250,8 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
     if (message == NULL) {
         abort_call(c, GRPC_INTERNAL,
                    "grpc: failed to unmarshal the received message");
-    } else if (c->events->on_message != NULL) {
-        c->events->on_message(c, message);
+    } else if (c->client.events->on_message != NULL) {
+        c->client.events->on_message(c, message);
     }
     arena_reset(scratch);
 }
@@ -265,10 +259,11 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
 static const char *final_text(struct rpc_call *c)
 {
     if (c->detail != NULL) {
-        return arena_printf(&c->arena, "%s: %s", c->text != NULL ? c->text : "",
+        return arena_printf(&c->arena, "%s: %s",
+                            c->client.text != NULL ? c->client.text : "",
                             c->detail);
     }
-    return c->text != NULL ? c->text : "";
+    return c->client.text != NULL ? c->client.text : "";
 }
 
 /* The response is complete. */
@@ -276,19 +271,19 @@ static void on_end(struct h2_stream *stream)
 {
     struct rpc_call *c = call_of(stream);
 
-    if (c->over) {
+    if (call_has_ended(c)) {
         return;
     }
     if (!stream->ended) {
         /* Stop sending the request, whose rest is not needed. */
         h2_stream_reset(stream, H2_CANCEL);
     }
-    if (c->grpc_status < 0) {
+    if (c->client.grpc_status < 0) {
         end_call(c, GRPC_INTERNAL, "the stream ended without a status", true);
-    } else if (c->grpc_status == GRPC_OK && c->in.size > 0) {
+    } else if (c->client.grpc_status == GRPC_OK && c->in.size > 0) {
         end_call(c, GRPC_INTERNAL, "unexpected EOF", true);
     } else {
-        end_call(c, (enum grpc_code)c->grpc_status, final_text(c), true);
+        end_call(c, (enum grpc_code)c->client.grpc_status, final_text(c), true);
     }
 }
 
@@ -317,7 +312,7 @@ static void report_closed(struct rpc_call *c, uint32_t error)
     bool maybe = c->stream.headers_sent && error != H2_REFUSED_STREAM;
     char text[80];
 
-    if (c->channel->freeing) {
+    if (c->client.channel->freeing) {
         end_call(c, GRPC_CANCELLED, "the channel was closed", maybe);
     } else if (error == H2_LOST) {
         end_call(c, GRPC_UNAVAILABLE, "the connection was lost", maybe);
@@ -331,9 +326,9 @@ static void report_closed(struct rpc_call *c, uint32_t error)
 static void on_closed(struct h2_stream *stream, uint32_t error)
 {
     struct rpc_call *c = call_of(stream);
-    struct rpc_channel *ch = c->channel;
+    struct rpc_channel *ch = c->client.channel;
 
-    if (c->over) {
+    if (call_has_ended(c)) {
         call_free(c);
     } else {
         report_closed(c, error);
@@ -356,17 +351,16 @@ static struct h2_header header(const char *name, const char *value)
 /* Returns false if the connection takes no more requests. */
 static bool send_request(struct rpc_call *c, struct h2 *h2)
 {
-    const char *address = c->channel->config.address;
+    const char *address = c->client.channel->config.address;
     size_t n = 0;
-    struct h2_header *headers =
-        arena_alloc(&c->arena, (REQUEST_HEADERS + c->n_request_metadata) *
-                                   sizeof(*headers));
+    struct h2_header *headers = arena_alloc(
+        &c->arena, (REQUEST_HEADERS + c->client.n_metadata) * sizeof(*headers));
     char timeout[GRPC_TIMEOUT_BYTES];
     uint64_t now;
 
     headers[n++] = header(":method", "POST");
     headers[n++] = header(":scheme", "http");
-    headers[n++] = header(":path", c->request_path);
+    headers[n++] = header(":path", c->client.path);
     headers[n++] = header(
         ":authority", url_socket_path(address) == NULL ? address : "localhost");
     headers[n++] = header("te", "trailers");
@@ -379,16 +373,16 @@ static bool send_request(struct rpc_call *c, struct h2 *h2)
             SLICE_LITERAL("grpc-timeout"),
             {arena_copy(&c->arena, timeout, sizeof(timeout)), strlen(timeout)}};
     }
-    for (size_t i = 0; i < c->n_request_metadata; i++) {
-        headers[n++] = c->request_metadata[i];
+    for (size_t i = 0; i < c->client.n_metadata; i++) {
+        headers[n++] = c->client.metadata[i];
     }
     return h2_request(h2, &c->stream, headers, n);
 }
 
 static void wait_in(struct rpc_channel *ch, struct rpc_call *c)
 {
-    c->waiting = true;
-    c->attempt = ch->attempt;
+    call_set_state(c, CALL_WAITING);
+    c->client.attempt = ch->attempt;
     TAILQ_INSERT_TAIL(&ch->waiting, c, link);
 }
 
@@ -413,7 +407,8 @@ static void fail_waiting(struct rpc_channel *ch, uint64_t attempt,
 {
     struct rpc_call *c;
 
-    while ((c = TAILQ_FIRST(&ch->waiting)) != NULL && c->attempt <= attempt) {
+    while ((c = TAILQ_FIRST(&ch->waiting)) != NULL &&
+           c->client.attempt <= attempt) {
         end_call(c, ch->freeing ? GRPC_CANCELLED : GRPC_UNAVAILABLE, reason,
                  false);
     }
@@ -684,12 +679,11 @@ static void pump(struct rpc_channel *ch)
 
     while (ch->up && !ch->freeing && (c = TAILQ_FIRST(&ch->waiting)) != NULL &&
            h2_can_open_stream(ch->current->h2)) {
-        stop_waiting(c);
         if (send_request(c, ch->current->h2)) {
+            TAILQ_REMOVE(&ch->waiting, c, link);
+            call_set_state(c, CALL_SENT);
             continue;
         }
-        c->waiting = true;
-        TAILQ_INSERT_HEAD(&ch->waiting, c, link);
         retire(ch, "too many calls on the connection");
         connect_if_needed(ch);
     }
@@ -771,11 +765,11 @@ static void copy_metadata(struct rpc_call *c, const struct rpc_metadata *from,
 {
     struct arena *a = &c->arena;
 
-    c->n_request_metadata = n;
-    c->request_metadata = arena_alloc(a, n * sizeof(*c->request_metadata));
+    c->client.n_metadata = n;
+    c->client.metadata = arena_alloc(a, n * sizeof(*c->client.metadata));
     for (size_t i = 0; i < n; i++) {
         struct slice name = slice_of_text(from[i].name), value = from[i].value;
-        struct h2_header *h = &c->request_metadata[i];
+        struct h2_header *h = &c->client.metadata[i];
 
         h->name = arena_copy_slice(a, name);
         if (name.size > 4 &&
@@ -792,18 +786,18 @@ static void copy_metadata(struct rpc_call *c, const struct rpc_metadata *from,
 
 static void refuse_size(struct rpc_call *c, size_t size)
 {
-    call_abort(c, GRPC_RESOURCE_EXHAUSTED,
-               arena_printf(&c->arena,
-                            "the response is larger than max (%zu vs. %zu)",
-                            size, c->message_bytes_max));
+    rpc_call_abort(c, GRPC_RESOURCE_EXHAUSTED,
+                   arena_printf(&c->arena,
+                                "the response is larger than max (%zu vs. %zu)",
+                                size, c->message_bytes_max));
 }
 
 static void on_deadline(struct rpc_call *c)
 {
-    call_abort(c, GRPC_DEADLINE_EXCEEDED,
-               c->waiting && c->channel->resolving
-                   ? "context deadline exceeded: " NO_DNS_RESPONSE
-                   : "context deadline exceeded");
+    rpc_call_abort(c, GRPC_DEADLINE_EXCEEDED,
+                   c->state == CALL_WAITING && c->client.channel->resolving
+                       ? "context deadline exceeded: " NO_DNS_RESPONSE
+                       : "context deadline exceeded");
 }
 
 static const struct call_side side = {
@@ -822,13 +816,13 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
 {
     struct rpc_call *c = call_new(ch->loop, &side);
 
-    c->channel = ch;
-    c->request_path = path;
+    c->client.channel = ch;
+    c->client.path = path;
     c->receives = response;
     c->message_bytes_max = ch->config.limits.message_bytes_max;
-    c->events = call_events;
+    c->client.events = call_events;
     c->context = context;
-    c->grpc_status = -1;
+    c->client.grpc_status = -1;
     if (n_metadata > 0) {
         copy_metadata(c, metadata, n_metadata);
     }
@@ -843,8 +837,8 @@ struct rpc_call *rpc_call_start(struct rpc_channel *ch, const char *path,
 
 void rpc_call_half_close(struct rpc_call *c)
 {
-    ASSERT(c->channel != NULL);
-    if (!c->over) {
+    ASSERT(c->client.channel != NULL);
+    if (!call_has_ended(c)) {
         h2_stream_end(&c->stream, NULL, 0);
     }
 }

@@ -46,9 +46,7 @@ static void send_headers(struct rpc_call *c, int status,
                          const struct rpc_http_header *headers, size_t n)
 {
     struct h2_header all[HEADERS_MAX];
-    bool is_call = c->entry != NULL || c->outcome != RPC_OUTCOME_NONE;
-    const char *outcome =
-        is_call && status >= 400 ? server_call_outcome(c) : NULL;
+    const char *outcome = status >= 400 ? call_outcome_text(c->outcome) : NULL;
 
     ASSERT(n + (c->reply_name != NULL) + (outcome != NULL) < HEADERS_MAX);
     ASSERT(status >= 100 && status <= 999);
@@ -78,7 +76,9 @@ void rpc_http_respond(struct rpc_call *c, int status,
                       const struct rpc_http_header *headers, size_t n,
                       const void *body, size_t size)
 {
-    c->over = true;
+    /* The call of a method gets its response only from on_finish(). */
+    ASSERT(c->state == CALL_NEW || call_has_ended(c));
+    server_call_end(c, END_WITHOUT_STATUS, GRPC_OK, NULL);
     c->stream.translate = NULL;
     if (c->stream.h2 == NULL || c->stream.headers_submitted) {
         return; /* the client has disconnected */
@@ -158,7 +158,7 @@ const struct rpc_method *rpc_http_called(const struct rpc_call *c)
 
 void rpc_http_message(struct rpc_call *c, uint8_t *message, size_t size)
 {
-    if (!c->over) {
+    if (!call_has_ended(c)) {
         grpc_put_prefix(message, size - GRPC_PREFIX_BYTES);
         call_receive(c, message, size);
     }
@@ -172,9 +172,4 @@ size_t rpc_http_message_bytes_max(const struct rpc_call *c)
 const char *rpc_http_detail(const struct rpc_call *c)
 {
     return c->detail;
-}
-
-void rpc_http_abort(struct rpc_call *c, enum grpc_code code, const char *text)
-{
-    call_abort(c, code, text);
 }

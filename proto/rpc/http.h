@@ -34,7 +34,9 @@ struct rpc_http {
      */
     void (*on_data)(struct rpc_call *c, const uint8_t *data, size_t size);
     void (*on_end)(struct rpc_call *c);
-    /* The last callback of each request, also if the client has disconnected.
+    /*
+     * The last callback of each request for which rpc_http_set_state() was
+     * called, also if the client has disconnected.
      */
     void (*on_close)(struct rpc_call *c);
 
@@ -77,7 +79,10 @@ struct rpc_http_header {
     const char *name, *value;
 };
 
-/* Send a complete response. body is copied. */
+/*
+ * Send a complete response. body is copied. After rpc_http_call(), only
+ * on_finish may do so; rpc_call_abort() ends such a call early.
+ */
 void rpc_http_respond(struct rpc_call *c, int status,
                       const struct rpc_http_header *headers, size_t n,
                       const void *body, size_t size);
@@ -102,8 +107,6 @@ void rpc_http_half_close(struct rpc_call *c);
 size_t rpc_http_message_bytes_max(const struct rpc_call *c);
 /* For on_finish: the text of rpc_call_set_detail(); NULL: there is none. */
 const char *rpc_http_detail(const struct rpc_call *c);
-/* End an invalid request: calls the method's on_close, then on_finish. */
-void rpc_http_abort(struct rpc_call *c, enum grpc_code code, const char *text);
 
 /*
  * For translate(): the next message of the response. Its first fields are in

@@ -60,7 +60,7 @@ struct call_side {
     void (*deliver)(struct rpc_call *c, const uint8_t *data, size_t size);
     /* End the call, since a message of this size is above message_bytes_max. */
     void (*refuse_size)(struct rpc_call *c, size_t size);
-    /* call_abort(), for a call that has not ended. */
+    /* rpc_call_abort(), for a call that has not ended. */
     void (*abort)(struct rpc_call *c, enum grpc_code code, const char *text);
     void (*on_deadline)(struct rpc_call *c);
     /* Before the first message. NULL: headers are sent when the call starts. */
@@ -68,90 +68,141 @@ struct call_side {
 };
 
 /*
- * One call. It is freed when the owner no longer needs it (the field over) and
- * its stream is closed.
+ * The life cycle of a call. call_set_state() asserts these transitions. A
+ * server's call begins with the first header of its request:
+ *
+ *     FREE --> NEW ----------> OPEN ---------> HANDLING
+ *               |  the method   |  its handler    |
+ *               |  is known     |  is called      |
+ *               v               v                 v
+ *               +---------------+-----------------+
+ *                               | server_call_end()
+ *                               v
+ *                            ENDING --> ENDED ---------------> FREE
+ *                                          the stream is closed
+ *
+ * A handler holds the call only in HANDLING. It lets go either by finishing the
+ * call itself, or in on_close, which runs in ENDING. No transition leads back,
+ * so on_close runs at most once, and always before the call is freed.
+ *
+ * A client's call begins in rpc_call_start(), and its on_close also runs in
+ * ENDING:
+ *
+ *     FREE --> WAITING --> SENT --> ENDING --> ENDED --> FREE
+ *                 |                   ^
+ *                 +-------------------+
  */
+enum call_state {
+    CALL_FREE, /* among the loop's spare calls; any use is a bug */
+    /* No method has been called. The headers are arriving, or the request is
+     * for a plain HTTP route, such as /health. */
+    CALL_NEW,
+    /* The request is arriving, or the interceptor holds it (RPC_HOLD). */
+    CALL_OPEN,
+    CALL_HANDLING,
+    CALL_WAITING, /* in the channel's list, until a connection can take it */
+    CALL_SENT,    /* on a connection */
+    CALL_ENDING,  /* the last callbacks are running */
+    CALL_ENDED,   /* only the stream needs the call, for its queued output */
+};
+
+/* The fields of a client's call, which only channel.c uses. */
+struct client_call {
+    struct rpc_channel *channel; /* NULL: this is a server's call */
+    /* The channel's connection attempt when the call began to wait. */
+    uint64_t attempt;
+    const struct rpc_call_events *events;
+    /* The request. */
+    const char *path;
+    struct h2_header *metadata;
+    size_t n_metadata;
+    /* The response. */
+    int http_status;
+    int grpc_status;  /* -1: none was received */
+    const char *text; /* the received grpc-message; NULL: none */
+};
+
 struct rpc_call {
     struct h2_stream stream; /* must be first: call_of() casts */
-    struct buffer in;        /* an incomplete received message */
+    enum call_state state;
+    struct buffer in; /* an incomplete received message */
     struct arena arena;
     const struct call_side *side;
     struct rpc_loop *loop;
     /* In the channel's waiting calls, or in the loop's spare calls. */
     TAILQ_ENTRY(rpc_call) link;
-    bool over; /* ended, by the owner or by on_close */
     /* The type of the messages that the call receives. */
     const ProtobufCMessageDescriptor *receives;
     /* The largest message that the call may receive. */
     size_t message_bytes_max;
     struct timer deadline;
     uint64_t deadline_ms;
-    /*
-     * When a server started the call, moved forward by the time for which the
-     * call was blocked; or 0.
-     */
-    uint64_t started_us;
-    /* When the call became blocked; 0: it is not blocked. */
-    uint64_t blocked_us;
-    /* The call was blocked at some time; see rpc_call_set_blocked(). */
-    bool was_blocked;
     void *context;
     enum status status;  /* the status given to rpc_call_fail(); ST_OK: none */
+    const char *detail;  /* pawl-detail, received or to be sent; or NULL */
     uint64_t checked_ms; /* when rpc_call_is_alive() was last called */
     struct metadata *metadata; /* the received metadata */
+    /* The received content type, which a server echoes; empty: not gRPC. */
+    struct slice content_type;
 
-    /* Only for a server's call: */
+    struct client_call client;
+
+    /* All further fields belong to a server's call. */
     struct server_connection *connection; /* NULL: a client's call */
     /*
      * The method being called; NULL: not known yet, or there is no such method.
      */
     struct method_entry *entry;
-    /* Bytes of this call that are counted in the connection's budget. */
-    size_t counted;
-    size_t held_bytes; /* bytes counted by rpc_call_hold() */
-    /*
-     * How many periodic checks (on_sweep() in server.c) found the current
-     * message incomplete.
-     */
-    unsigned n_sweeps;
-    bool started; /* a handler was called */
-    bool is_post; /* the request's HTTP method is POST, as gRPC requires */
-    enum rpc_outcome outcome; /* see rpc_call_set_outcome() */
+    void *caller; /* the interceptor's data about the caller */
+
+    /* The request (request.c). */
     struct slice path; /* the requested path, if it names no known method */
-    /* to echo in the response; empty: not acceptable */
-    struct slice content_type;
-    int bad_status; /* the HTTP status to send if a header is wrong; or 0 */
+    int bad_status;    /* the HTTP status to send if a header is wrong; or 0 */
     const char *bad_text;  /* the error message for bad_status */
     struct slice encoding; /* the request's grpc-encoding; empty for identity */
     /* The decoded request of a call that has only one. */
     ProtobufCMessage *request;
     size_t request_bytes; /* the size of that request as it was received */
-    void *caller;         /* the interceptor's data about the caller */
-    const struct rpc_http *http; /* NULL: gRPC */
-    bool http_passed;            /* on_request() was called */
-    /* The state that the handlers in http keep for this request. */
-    void *http_state;
-    const char *http_method, *http_target;
+    /*
+     * How many periodic checks (on_sweep() in server.c) found the current
+     * message incomplete.
+     */
+    unsigned n_sweeps;
+
+    /* The response and its stats (response.c). */
+    enum rpc_outcome outcome; /* see rpc_call_set_outcome() */
     /* See rpc_call_set_metadata(); NULL: none. */
     const char *reply_name, *reply_value;
+    /* When the call was opened, moved forward by the time for which it was
+     * blocked. */
+    uint64_t started_us;
+    /* When the call became blocked; 0: it is not blocked. */
+    uint64_t blocked_us;
+    /* The call was blocked at some time; see rpc_call_set_blocked(). */
+    bool was_blocked;
 
-    /* Only for a client's call: */
-    struct rpc_channel *channel;
-    /* the channel's connection attempt when the call began to wait */
-    uint64_t attempt;
-    bool waiting; /* in the channel's list, not on a connection */
-    const char *request_path;
-    const struct rpc_call_events *events;
-    struct h2_header *request_metadata;
-    size_t n_request_metadata;
-    int http_status;
-    int grpc_status;    /* -1: none was received */
-    const char *text;   /* the received grpc-message; NULL: none */
-    const char *detail; /* pawl-detail, received or to be sent; or NULL */
+    /* Memory (share.c). */
+    size_t counted;    /* bytes that are counted in the connection's budget */
+    size_t held_bytes; /* bytes counted by rpc_call_hold() */
+
+    /* HTTP/1.1 (http.c). */
+    const struct rpc_http *http; /* NULL: gRPC */
+    void *http_state;            /* see rpc_http_set_state() */
+    const char *http_method, *http_target;
 };
 
+void call_set_state(struct rpc_call *c, enum call_state state);
+
+/* Returns true if the call can no longer send, receive or be ended. */
+static inline bool call_has_ended(const struct rpc_call *c)
+{
+    ASSERT(c->state != CALL_FREE);
+    return c->state == CALL_ENDING || c->state == CALL_ENDED;
+}
+
+/* The caller sets the first state. */
 struct rpc_call *call_new(struct rpc_loop *l, const struct call_side *side);
-/* The call must be on no connection and in no list. */
+/* The call must be in CALL_ENDED, and on no connection. */
 void call_free(struct rpc_call *c);
 void call_free_spares(struct rpc_loop *l);
 
@@ -167,10 +218,6 @@ void call_send(struct rpc_call *c, const ProtobufCMessage *m, size_t size);
 
 /* Handle received bytes, and deliver each complete message. */
 void call_receive(struct rpc_call *c, const uint8_t *data, size_t size);
-
-/* End the call with an error: calls on_close, and informs the peer. No effect
- * if it has ended already. */
-void call_abort(struct rpc_call *c, enum grpc_code code, const char *text);
 
 /* server.c: a new connection, from a listener or a test. Takes over fd. */
 void server_accept(struct rpc_server *s, evutil_socket_t fd,

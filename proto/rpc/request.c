@@ -32,8 +32,7 @@ void rpc_call_pass(struct rpc_call *c)
 {
     const struct rpc_method *m = c->entry->method;
 
-    ASSERT(!c->started && !c->over);
-    c->started = true;
+    call_set_state(c, CALL_HANDLING);
     if (m->on_message != NULL) {
         m->on_message(c, c->request);
     }
@@ -135,8 +134,7 @@ static void set_timeout(struct rpc_call *c, struct slice value)
 
 static void set_method(struct rpc_call *c, struct slice value)
 {
-    c->is_post = SLICE_IS(value, "POST");
-    if (!c->is_post) {
+    if (!SLICE_IS(value, "POST")) {
         set_bad(c, 405,
                 arena_printf(&c->arena,
                              "Received a HEADERS frame with :method \"%s\" "
@@ -194,7 +192,7 @@ static void on_header(struct h2_stream *stream, struct slice name,
         add_http_header(c, name, value);
         return;
     }
-    if (c->receives != NULL || c->over) {
+    if (c->state != CALL_NEW) {
         return; /* trailers of a request are ignored */
     }
     if (SLICE_IS(name, ":path")) {
@@ -213,23 +211,10 @@ static void on_header(struct h2_stream *stream, struct slice name,
     }
 }
 
-static void refuse(struct rpc_call *c, int http_status, enum grpc_code code,
-                   const char *text)
-{
-    c->over = true;
-    server_call_send_trailers_only(c, http_status, code, text);
-}
-
-static void refuse_with(struct rpc_call *c, enum status st, const char *text)
-{
-    rpc_call_set_status(c, st);
-    refuse(c, 200, status_code(st), text);
-}
-
 static void abort_with(struct rpc_call *c, enum status st, const char *text)
 {
     rpc_call_set_status(c, st);
-    call_abort(c, status_code(st), text);
+    rpc_call_abort(c, status_code(st), text);
 }
 
 /* Put s in double quotes, and escape the bytes that are not printable. */
@@ -266,12 +251,12 @@ static void refuse_path(struct rpc_call *c)
     if (last < 2) {
         text = arena_printf(&c->arena, "malformed method name: %s",
                             quote(c, c->path));
-        refuse(c, 200, GRPC_UNIMPLEMENTED, text);
+        rpc_call_abort(c, GRPC_UNIMPLEMENTED, text);
         return;
     }
     path = keep_text(c, c->path);
     if (c->connection->server->starting != NULL) {
-        refuse_with(c, ST_STARTING, c->connection->server->starting(c));
+        abort_with(c, ST_STARTING, c->connection->server->starting(c));
         return;
     }
     service_size = (int)last - 2;
@@ -283,7 +268,7 @@ static void refuse_path(struct rpc_call *c)
         text = arena_printf(&c->arena, "unknown service %.*s", service_size,
                             path + 1);
     }
-    refuse(c, 200, GRPC_UNIMPLEMENTED, text);
+    rpc_call_abort(c, GRPC_UNIMPLEMENTED, text);
 }
 
 /*
@@ -292,33 +277,34 @@ static void refuse_path(struct rpc_call *c)
 static bool refuse_headers(struct rpc_call *c)
 {
     if (c->stream.headers_too_large > 0) {
-        refuse_with(
+        abort_with(
             c, ST_HEADERS_TOO_LARGE,
             arena_printf(&c->arena, "%s (%zu vs. %zu bytes)",
                          status_text(ST_HEADERS_TOO_LARGE),
                          c->stream.headers_too_large,
                          c->connection->server->limits.header_bytes_max));
     } else if (c->bad_status != 0) {
-        refuse(c, c->bad_status,
-               c->bad_status == 415 ? GRPC_INVALID_ARGUMENT : GRPC_INTERNAL,
-               c->bad_text);
+        rpc_call_abort(
+            c, c->bad_status == 415 ? GRPC_INVALID_ARGUMENT : GRPC_INTERNAL,
+            c->bad_text);
     } else if (c->content_type.size == 0) {
-        refuse(c, 415, GRPC_INVALID_ARGUMENT,
-               "invalid gRPC request content-type \"\"");
+        c->bad_status = 415;
+        rpc_call_abort(c, GRPC_INVALID_ARGUMENT,
+                       "invalid gRPC request content-type \"\"");
     } else if (c->entry == NULL) {
         refuse_path(c);
     } else if (c->encoding.size > 0) {
-        refuse(c, 200, GRPC_UNIMPLEMENTED,
-               arena_printf(&c->arena,
-                            "grpc: Decompressor is not installed for "
-                            "grpc-encoding %s",
-                            quote(c, c->encoding)));
+        rpc_call_abort(c, GRPC_UNIMPLEMENTED,
+                       arena_printf(&c->arena,
+                                    "grpc: Decompressor is not installed for "
+                                    "grpc-encoding %s",
+                                    quote(c, c->encoding)));
     } else if (c->deadline_ms != 0 && c->deadline_ms <= clock_ms()) {
-        refuse(c, 200, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
+        rpc_call_abort(c, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
     } else if (server_call_exceeds_share(c)) {
-        refuse_with(c, ST_OVER_SHARE, rpc_call_over_share(c));
+        abort_with(c, ST_OVER_SHARE, rpc_call_over_share(c));
     }
-    return c->over;
+    return call_has_ended(c);
 }
 
 /* The headers are complete, and the method is known. */
@@ -326,6 +312,7 @@ static void open_call(struct rpc_call *c)
 {
     const struct rpc_method *m = c->entry->method;
 
+    call_set_state(c, CALL_OPEN);
     c->entry->stats.started++;
     c->started_us = clock_us();
     c->receives = m->request;
@@ -334,9 +321,10 @@ static void open_call(struct rpc_call *c)
         call_set_deadline(c, c->deadline_ms);
     }
     if (server_should_admit(c) && !server_admit(c)) {
-        call_abort(c, GRPC_UNAVAILABLE, "pawl: too many client connections");
+        rpc_call_abort(c, GRPC_UNAVAILABLE,
+                       "pawl: too many client connections");
     } else if (m->client_streams && may_pass(c, NULL)) {
-        c->started = true;
+        call_set_state(c, CALL_HANDLING);
         if (m->on_open != NULL) {
             m->on_open(c);
         }
@@ -372,7 +360,6 @@ static void on_headers(struct h2_stream *stream, bool trailers)
         } else if (server_call_exceeds_share(c)) {
             respond_with_text(c, 429, rpc_call_over_share(c));
         } else {
-            c->http_passed = true;
             c->http->on_request(c);
         }
     } else if (!trailers && !refuse_headers(c)) {
@@ -393,7 +380,7 @@ static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
     struct rpc_call *c = call_of(stream);
     size_t before = held_for_requests(c);
 
-    if (c->over) {
+    if (call_has_ended(c)) {
         return;
     }
     if (c->http != NULL) {
@@ -401,7 +388,7 @@ static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
     } else {
         call_receive(c, data, size);
     }
-    if (!c->over && held_for_requests(c) > before &&
+    if (!call_has_ended(c) && held_for_requests(c) > before &&
         server_call_exceeds_share(c)) {
         abort_with(c, ST_OVER_SHARE, rpc_call_over_share(c));
     }
@@ -409,9 +396,10 @@ static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
 
 static void fail_unmarshal(struct rpc_call *c)
 {
-    call_abort(c, GRPC_INTERNAL,
-               "grpc: failed to unmarshal the received message: proto: cannot "
-               "parse invalid wire-format data");
+    rpc_call_abort(
+        c, GRPC_INTERNAL,
+        "grpc: failed to unmarshal the received message: proto: cannot "
+        "parse invalid wire-format data");
 }
 
 /*
@@ -442,9 +430,9 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
 
     if (!m->client_streams) {
         if (c->request != NULL) {
-            call_abort(c, GRPC_INTERNAL,
-                       "cardinality violation: received multiple request "
-                       "messages for non-client-streaming RPC");
+            rpc_call_abort(c, GRPC_INTERNAL,
+                           "cardinality violation: received multiple request "
+                           "messages for non-client-streaming RPC");
             return;
         }
         c->request_bytes = size;
@@ -475,15 +463,16 @@ static void half_close(struct rpc_call *c)
     const struct rpc_method *m = c->entry->method;
 
     if (c->in.size > 0) {
-        call_abort(c, GRPC_INTERNAL, "unexpected EOF");
+        rpc_call_abort(c, GRPC_INTERNAL, "unexpected EOF");
     } else if (m->client_streams) {
         if (m->on_half_close != NULL) {
             m->on_half_close(c);
         }
     } else if (c->request == NULL) {
-        call_abort(c, GRPC_INTERNAL,
-                   "cardinality violation: received no request message from "
-                   "non-client-streaming RPC");
+        rpc_call_abort(
+            c, GRPC_INTERNAL,
+            "cardinality violation: received no request message from "
+            "non-client-streaming RPC");
     } else if (may_pass(c, c->request)) {
         rpc_call_pass(c);
     }
@@ -491,7 +480,7 @@ static void half_close(struct rpc_call *c)
 
 void rpc_http_half_close(struct rpc_call *c)
 {
-    if (!c->over) {
+    if (!call_has_ended(c)) {
         half_close(c);
     }
 }
@@ -500,7 +489,7 @@ static void on_end(struct h2_stream *stream)
 {
     struct rpc_call *c = call_of(stream);
 
-    if (c->over) {
+    if (call_has_ended(c)) {
         return;
     }
     if (c->http != NULL) {
@@ -544,6 +533,7 @@ static struct h2_stream *on_request(struct h2 *h2)
         return NULL;
     }
     c = call_new(s->loop, &side);
+    call_set_state(c, CALL_NEW);
     c->connection = connection;
     c->http = h2_is_http1(h2) ? s->http : NULL;
     c->message_bytes_max =
@@ -570,11 +560,8 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
     struct rpc_call *c = call_of(stream);
 
     (void)error;
-    if (!c->over) {
-        server_call_record_end(c, GRPC_CANCELLED, NULL);
-        server_call_report_closed(c);
-    }
-    if (c->http_passed) {
+    server_call_end(c, END_WITHOUT_STATUS, GRPC_CANCELLED, NULL);
+    if (c->http_state != NULL) {
         c->http->on_close(c);
     }
     budget_count(c->connection->client.memory, &c->counted, 0);
@@ -591,7 +578,7 @@ static void on_sent(struct h2_stream *stream)
 {
     struct rpc_call *c = call_of(stream);
 
-    if (c->started && !c->over && c->entry->method->on_sent != NULL) {
+    if (c->state == CALL_HANDLING && c->entry->method->on_sent != NULL) {
         c->entry->method->on_sent(c);
     }
 }

@@ -41,16 +41,6 @@ static size_t add_text(struct rpc_call *c, struct h2_header *trailer,
     return 1;
 }
 
-static enum rpc_outcome outcome_of(const struct rpc_call *c)
-{
-    return c->started ? c->outcome : RPC_OUTCOME_NOT_APPLIED;
-}
-
-const char *server_call_outcome(const struct rpc_call *c)
-{
-    return call_outcome_text(outcome_of(c));
-}
-
 /*
  * Fill in grpc-status and, if they are not empty, grpc-message, pawl-error,
  * pawl-retry, pawl-outcome and pawl-detail. Returns their number.
@@ -63,7 +53,7 @@ static size_t make_trailers(struct rpc_call *c, struct h2_header *trailers,
     const char *detail = c->detail;
 
     if (code == GRPC_UNAVAILABLE && s->unavailable_text != NULL) {
-        text = s->unavailable_text(c, c->status, outcome_of(c), text);
+        text = s->unavailable_text(c, c->status, c->outcome, text);
     }
     trailers[0] =
         (struct h2_header){SLICE_LITERAL("grpc-status"), status_digits(code)};
@@ -76,7 +66,7 @@ static size_t make_trailers(struct rpc_call *c, struct h2_header *trailers,
     }
     if (code != GRPC_OK) {
         n += add_text(c, trailers + n, SLICE_LITERAL("pawl-outcome"),
-                      server_call_outcome(c));
+                      call_outcome_text(c->outcome));
     }
     if (detail == NULL && code == GRPC_UNAVAILABLE && s->detail != NULL) {
         detail = s->detail(s->detail_context);
@@ -99,11 +89,10 @@ static struct slice http_digits(int status)
     }
 }
 
-static size_t make_headers(const struct rpc_call *c, struct h2_header *headers,
-                           int http_status)
+static size_t make_headers(const struct rpc_call *c, struct h2_header *headers)
 {
-    headers[0] =
-        (struct h2_header){SLICE_LITERAL(":status"), http_digits(http_status)};
+    headers[0] = (struct h2_header){SLICE_LITERAL(":status"),
+                                    http_digits(c->bad_status)};
     headers[1] = (struct h2_header){SLICE_LITERAL("content-type"),
                                     c->content_type.size > 0
                                         ? c->content_type
@@ -131,24 +120,24 @@ void server_call_send_headers(struct rpc_call *c)
         c->http->on_start(c);
         return;
     }
-    h2_stream_headers(&c->stream, headers, make_headers(c, headers, 200),
-                      false);
+    h2_stream_headers(&c->stream, headers, make_headers(c, headers), false);
 }
 
 void rpc_call_touch(struct rpc_call *c)
 {
-    if (c->http == NULL && c->connection != NULL && !c->over &&
+    if (c->http == NULL && c->connection != NULL && !call_has_ended(c) &&
         !c->stream.headers_submitted) {
         server_call_send_headers(c);
     }
     h2_stream_touch(&c->stream);
 }
 
-void server_call_send_trailers_only(struct rpc_call *c, int http_status,
-                                    enum grpc_code code, const char *text)
+/* Send a response without a message, in one HEADERS frame. */
+static void send_trailers_only(struct rpc_call *c, enum grpc_code code,
+                               const char *text)
 {
     struct h2_header headers[HEADERS_MAX + H2_TRAILERS_MAX];
-    size_t n = make_headers(c, headers, http_status);
+    size_t n = make_headers(c, headers);
 
     n += make_trailers(c, headers + n, code, text);
     h2_stream_headers(&c->stream, headers, n, true);
@@ -184,7 +173,7 @@ static void count_end(struct rpc_call *c, enum grpc_code code)
     uint64_t us;
 
     rpc_call_set_blocked(c, false);
-    us = c->started_us != 0 ? clock_us() - c->started_us : 0;
+    us = clock_us() - c->started_us;
     c->entry->stats.ended[gave_up ? GRPC_CANCELLED : code]++;
     count_time(&c->entry->stats, us);
     if (s->on_slow != NULL && us / 1000 > s->slow_ms && !m->client_streams &&
@@ -193,59 +182,67 @@ static void count_end(struct rpc_call *c, enum grpc_code code)
     }
 }
 
-void server_call_record_end(struct rpc_call *c, enum grpc_code code,
-                            const char *text)
-{
-    const struct rpc_server *s = c->connection->server;
-
-    if (c->entry != NULL) {
-        count_end(c, code);
-    }
-    if (c->caller != NULL) {
-        s->interceptor->on_end(s->interceptor_context, c, code,
-                               text != NULL ? text : "");
-        c->caller = NULL;
-    }
-}
-
 /* End the response, whether or not it has started. */
-static void send_end(struct rpc_call *c, enum grpc_code code, const char *text)
+static void send_status(struct rpc_call *c, enum grpc_code code,
+                        const char *text)
 {
     struct h2_header trailers[H2_TRAILERS_MAX];
 
-    server_call_record_end(c, code, text);
     if (c->http != NULL) {
-        c->http->on_finish(c, code, text != NULL ? text : "");
+        c->http->on_finish(c, code, text);
+    } else if (!c->stream.headers_submitted) {
+        send_trailers_only(c, code, text);
+    } else {
+        h2_stream_end(&c->stream, trailers,
+                      make_trailers(c, trailers, code, text));
+    }
+}
+
+/* The deadline stays set, because the client may never read the response. */
+void server_call_end(struct rpc_call *c, enum call_ending ending,
+                     enum grpc_code code, const char *text)
+{
+    enum call_state before = c->state;
+    const struct rpc_server *s;
+
+    if (call_has_ended(c)) {
         return;
     }
-    if (!c->stream.headers_submitted) {
-        server_call_send_trailers_only(c, 200, code, text);
-        return;
+    s = c->connection->server;
+    text = text != NULL ? text : "";
+    call_set_state(c, CALL_ENDING);
+    if (before != CALL_NEW) {
+        count_end(c, code);
     }
-    h2_stream_end(&c->stream, trailers, make_trailers(c, trailers, code, text));
+    if (c->caller != NULL) {
+        s->interceptor->on_end(s->interceptor_context, c, code, text);
+        c->caller = NULL;
+    }
+    if (ending != END_WITHOUT_STATUS) {
+        if (before != CALL_HANDLING) {
+            c->outcome = RPC_OUTCOME_NOT_APPLIED;
+        }
+        send_status(c, code, text);
+    }
+    if (before == CALL_HANDLING && ending != END_BY_HANDLER &&
+        c->entry->method->on_close != NULL) {
+        c->entry->method->on_close(c);
+    }
+    call_set_state(c, CALL_ENDED);
 }
 
 void rpc_call_finish(struct rpc_call *c, enum grpc_code code,
                      const char *message)
 {
     ASSERT(c->connection != NULL);
-    if (c->over) {
-        /* The call has ended already, as when on_close calls this function. */
-        return;
-    }
-    /*
-     * The deadline stays set, because the client may never read the response.
-     */
-    c->over = true;
-    send_end(c, code, message);
+    server_call_end(c, END_BY_HANDLER, code, message);
 }
 
 /* If a response of this size exceeds a limit, end the call and return false. */
 static bool check_space(struct rpc_call *c, size_t size)
 {
-    if (c->stream.h2 == NULL ||
-        (size <= INT32_MAX && budget_allows(c->connection->client.memory,
-                                            GRPC_PREFIX_BYTES + size))) {
+    if (size <= INT32_MAX &&
+        budget_allows(c->connection->client.memory, GRPC_PREFIX_BYTES + size)) {
         return true;
     }
     rpc_call_fail_with(c, ST_RESPONSE_DROPPED,
@@ -257,12 +254,12 @@ static bool check_space(struct rpc_call *c, size_t size)
 
 /*
  * Free the memory that the response was built from, since the packed response
- * may be queued for long. Only the client's content type and the metadata of
- * the response may still be needed from the arena.
+ * may be queued for long. The arena stays if a queued header points into it:
+ * the client's content type, metadata, or any trailer besides grpc-status.
  */
 static void forget_message(struct rpc_call *c)
 {
-    if (c->stream.h2 != NULL && c->reply_name == NULL &&
+    if (c->stream.n_trailers == 1 && c->reply_name == NULL &&
         SLICE_IS(c->content_type, "application/grpc")) {
         arena_reset(&c->arena);
     }
@@ -272,7 +269,7 @@ void rpc_call_reply(struct rpc_call *c, const ProtobufCMessage *m)
 {
     size_t size = protobuf_c_message_get_packed_size(m);
 
-    if (check_space(c, size)) {
+    if (!call_has_ended(c) && check_space(c, size)) {
         call_send(c, m, size);
         rpc_call_finish(c, GRPC_OK, NULL);
         forget_message(c);
@@ -288,7 +285,7 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
 
     ASSERT(head_size + GRPC_PREFIX_BYTES <= RPC_HEAD_BYTES_MAX);
     ASSERT(rest->size >= RPC_HEAD_BYTES_MAX && size <= UINT32_MAX);
-    if (!c->over && !c->stream.reset && check_space(c, size)) {
+    if (!call_has_ended(c) && !c->stream.reset && check_space(c, size)) {
         protobuf_c_message_pack(head, rest->data + start);
         start -= GRPC_PREFIX_BYTES;
         grpc_put_prefix(rest->data + start, size);
@@ -296,8 +293,9 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
         if (!c->stream.headers_submitted) {
             server_call_send_headers(c);
         }
-        rpc_call_finish(c, GRPC_OK, NULL);
     }
+    /* The handler lets go of the call even if its stream was reset. */
+    rpc_call_finish(c, GRPC_OK, NULL);
     buffer_release(rest);
 }
 
@@ -309,7 +307,7 @@ void rpc_call_fail(struct rpc_call *c, enum status st)
 void rpc_call_set_status(struct rpc_call *c, enum status st)
 {
     ASSERT(st != ST_OK);
-    if (!c->over) {
+    if (!call_has_ended(c)) {
         c->status = st;
     }
 }
@@ -325,26 +323,10 @@ void rpc_call_set_detail(struct rpc_call *c, const char *detail)
     c->detail = detail;
 }
 
-void server_call_report_closed(struct rpc_call *c)
-{
-    c->over = true;
-    if (c->started && c->entry->method->on_close != NULL) {
-        c->entry->method->on_close(c);
-    }
-}
-
-void rpc_call_withdraw(struct rpc_call *c)
-{
-    ASSERT(!c->over);
-    server_call_report_closed(c);
-    c->over = false; /* the call is not over, because it has no response yet */
-}
-
 void server_call_abort(struct rpc_call *c, enum grpc_code code,
                        const char *text)
 {
-    send_end(c, code, text);
-    server_call_report_closed(c);
+    server_call_end(c, END_WITH_ERROR, code, text);
 }
 
 void server_call_deadline(struct rpc_call *c)
@@ -353,16 +335,11 @@ void server_call_deadline(struct rpc_call *c)
      * A client that has not read the queued response would not get a status
      * after it either, so the stream is reset.
      */
-    if (c->stream.headers_submitted && (rpc_call_queued(c) > 0 || c->over)) {
-        if (!c->over) {
-            server_call_record_end(c, GRPC_DEADLINE_EXCEEDED, NULL);
-        }
+    if (rpc_call_queued(c) > 0 || call_has_ended(c)) {
         h2_stream_reset(&c->stream, H2_CANCEL);
-    } else if (!c->over) {
+        server_call_end(c, END_WITHOUT_STATUS, GRPC_DEADLINE_EXCEEDED, NULL);
+    } else {
         server_call_abort(c, GRPC_DEADLINE_EXCEEDED,
                           "context deadline exceeded");
-    }
-    if (!c->over) {
-        server_call_report_closed(c);
     }
 }

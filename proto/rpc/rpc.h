@@ -183,7 +183,9 @@ size_t rpc_connections_max(size_t memory_bytes);
  *
  * All methods: on_close if the call ended without rpc_call_finish() or
  * _reply(): cancelled, deadline exceeded, connection lost, or server freed. It
- * is the last callback. Handlers may be NULL.
+ * is the last callback, and runs at most once. The handler must drop all its
+ * pointers to the call and into the call's arena then. internal.h draws the
+ * states of a call. Handlers may be NULL.
  */
 struct rpc_method {
     const char *path; /* "/etcdserverpb.KV/Put" */
@@ -208,7 +210,7 @@ enum rpc_verdict {
      * For a single request: wait until rpc_call_pass(), or the end of the call.
      */
     RPC_HOLD,
-    RPC_STOP, /* the interceptor has responded */
+    RPC_STOP, /* the interceptor has responded, or aborted the call */
 };
 
 struct rpc_interceptor {
@@ -353,7 +355,7 @@ void rpc_server_each_method(const struct rpc_server *s,
 /* Bytes on the connections of all channels. */
 struct net_traffic rpc_loop_channel_traffic(const struct rpc_loop *l);
 
-/* Call each() for all calls that have not ended. each() may end its call. */
+/* Call each() for all calls that a handler holds. each() may abort its call. */
 void rpc_server_each_call(const struct rpc_server *s,
                           void (*each)(void *context, struct rpc_call *c),
                           void *context);
@@ -410,11 +412,6 @@ void rpc_call_set_user(struct rpc_call *c, const char *name);
 void rpc_call_admit(struct rpc_call *c);
 /* Pass a request to its method after RPC_HOLD. */
 void rpc_call_pass(struct rpc_call *c);
-/*
- * Withdraw the call from its method, which gets on_close as if the client had
- * disconnected. The caller of this function must end the call.
- */
-void rpc_call_withdraw(struct rpc_call *c);
 /* The request of a call that has a single one; NULL until it is complete. */
 const ProtobufCMessage *rpc_call_request(const struct rpc_call *c);
 const struct rpc_method *rpc_call_method(const struct rpc_call *c);
@@ -562,6 +559,13 @@ void rpc_call_cancel(struct rpc_call *c);
 
 /* ---- both sides ---------------------------------------------------------- */
 
+/*
+ * End a call with an error, on behalf of someone other than its owner, such as
+ * the interceptor. Unlike rpc_call_finish(), this runs on_close before it
+ * returns, so that a handler that holds the call lets go of it. It has no
+ * effect if the call has ended. text is borrowed.
+ */
+void rpc_call_abort(struct rpc_call *c, enum grpc_code code, const char *text);
 /* Queue a message. It is encoded immediately; m is borrowed. */
 void rpc_call_send(struct rpc_call *c, const ProtobufCMessage *m);
 /*

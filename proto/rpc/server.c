@@ -541,7 +541,7 @@ static void visit(void *context, struct h2_stream *s)
     const struct each_call *e = context;
     struct rpc_call *c = call_of(s);
 
-    if (c->started && !c->over) {
+    if (c->state == CALL_HANDLING) {
         e->each(e->context, c);
     }
 }

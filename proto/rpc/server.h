@@ -176,21 +176,27 @@ bool server_refuses_at_once(const struct server_connection *connection);
 /* ---- response.c ---------------------------------------------------------- */
 
 void server_call_send_headers(struct rpc_call *c);
-/* The value of pawl-outcome for a call that fails now, or NULL for none. */
-const char *server_call_outcome(const struct rpc_call *c);
-/* Send a response without a message, in one HEADERS frame. */
-void server_call_send_trailers_only(struct rpc_call *c, int http_status,
-                                    enum grpc_code code, const char *text);
+
+enum call_ending {
+    /* The handler sends its own status, so it gets no on_close. */
+    END_BY_HANDLER,
+    /* The RPC layer, the JSON API or the interceptor sends an error. */
+    END_WITH_ERROR,
+    /* The stream is reset or closed, or it carries a plain HTTP response. */
+    END_WITHOUT_STATUS,
+};
+
 /*
- * Record the end of a call in its method's stats, and call the interceptor.
+ * End a call. Every ending of a server's call passes through this function,
+ * over gRPC and over HTTP/1.1. It updates the method's stats, tells the
+ * interceptor, queues the status, and runs on_close, in that order. It has no
+ * effect on a call that has ended. text is copied, and may be NULL.
  */
-void server_call_record_end(struct rpc_call *c, enum grpc_code code,
-                            const char *text);
+void server_call_end(struct rpc_call *c, enum call_ending ending,
+                     enum grpc_code code, const char *text);
 /* See struct call_side. */
 void server_call_abort(struct rpc_call *c, enum grpc_code code,
                        const char *text);
 void server_call_deadline(struct rpc_call *c);
-/* Call on_close, if another handler was called before. */
-void server_call_report_closed(struct rpc_call *c);
 
 #endif

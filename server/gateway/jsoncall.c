@@ -352,7 +352,7 @@ static void pass_message(struct json_call *j)
                   error)) {
         rpc_http_message(j->call, message.data, message.size);
     } else {
-        rpc_http_abort(j->call, GRPC_INVALID_ARGUMENT, error);
+        rpc_call_abort(j->call, GRPC_INVALID_ARGUMENT, error);
     }
     buffer_release(&message);
     /* Free the buffer, because a stream may be idle for a long time. */
@@ -373,13 +373,13 @@ void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size)
         size_t n = json_scan(&j->scan, data, size);
 
         if (j->scan.n_values > VALUES_MAX) {
-            rpc_http_abort(j->call, GRPC_INVALID_ARGUMENT,
+            rpc_call_abort(j->call, GRPC_INVALID_ARGUMENT,
                            "proto: the message has too many values");
             return;
         }
         if (j->value.size + n > max) {
             rpc_call_set_status(j->call, ST_MESSAGE_TOO_LARGE);
-            rpc_http_abort(j->call, GRPC_RESOURCE_EXHAUSTED,
+            rpc_call_abort(j->call, GRPC_RESOURCE_EXHAUSTED,
                            arena_printf(rpc_call_arena(j->call),
                                         "grpc: received message larger than "
                                         "max (%zu vs. %zu)",
@@ -404,7 +404,7 @@ void json_call_end(struct rpc_call *c)
         return;
     }
     if (j->scan.has_begun) {
-        rpc_http_abort(j->call, GRPC_INVALID_ARGUMENT, "unexpected EOF");
+        rpc_call_abort(j->call, GRPC_INVALID_ARGUMENT, "unexpected EOF");
         return;
     }
     if (!rpc_http_called(c)->client_streams && !j->has_request) {

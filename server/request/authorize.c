@@ -205,8 +205,8 @@ static enum status explain_denial(struct rpc_call *c, const ProtobufCMessage *m)
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* Ends the call with an error. m is NULL when a client-streaming call is
- * opened. */
+/* Ends the call with an error, even if its handler holds it. m is NULL when a
+ * client-streaming call is opened. */
 static void refuse(struct authorizer *a, struct rpc_call *c,
                    const ProtobufCMessage *m, enum status why)
 {
@@ -220,7 +220,8 @@ static void refuse(struct authorizer *a, struct rpc_call *c,
                                "which a web page cannot do");
     }
     log_if_invalid_token(a, c, why);
-    service_fail(c, why, NULL);
+    rpc_call_set_status(c, why);
+    rpc_call_abort(c, service_error_code(c, why), status_text(why));
 }
 
 static void read_index_reached(struct node_read *r, enum status st)
@@ -320,7 +321,6 @@ static enum rpc_verdict decide_message(struct authorizer *a, struct rpc_call *c,
         log_if_invalid_token(a, c, st);
         method->refuse_message(c, st);
     } else {
-        rpc_call_withdraw(c);
         refuse(a, c, m, st);
     }
     return RPC_STOP;
@@ -504,7 +504,6 @@ static void check_again(void *context, struct rpc_call *c)
     }
     st = caller_permits(c);
     if (st != ST_OK) {
-        rpc_call_withdraw(c);
         refuse(a, c, rpc_call_request(c), st);
     }
 }

@@ -113,18 +113,21 @@ void service_fill_header(const struct service *s,
     h->raft_term = raft_current_term(node_raft(s->node));
 }
 
-void service_fail(struct rpc_call *c, enum status st, const char *text)
+enum grpc_code service_error_code(const struct rpc_call *c, enum status st)
 {
     struct slice path = slice_of_text(rpc_call_path(c));
     bool is_unknown = slice_begins_with(path, slice_of_text("/v3lockpb.")) ||
                       slice_begins_with(path, slice_of_text("/v3electionpb."));
 
-    if (is_unknown && status_code(st) != GRPC_UNAVAILABLE) {
-        rpc_call_set_status(c, st);
-        rpc_call_finish(c, GRPC_UNKNOWN, text != NULL ? text : status_text(st));
-    } else {
-        rpc_call_fail_with(c, st, text);
-    }
+    return is_unknown && status_code(st) != GRPC_UNAVAILABLE ? GRPC_UNKNOWN
+                                                             : status_code(st);
+}
+
+void service_fail(struct rpc_call *c, enum status st, const char *text)
+{
+    rpc_call_set_status(c, st);
+    rpc_call_finish(c, service_error_code(c, st),
+                    text != NULL ? text : status_text(st));
 }
 
 /* ---- calls that wait ----------------------------------------------------- */

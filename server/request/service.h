@@ -145,9 +145,14 @@ void service_fill_header(const struct service *s,
                          Etcdserverpb__ResponseHeader *h, int64_t revision);
 
 /*
- * Ends a call with an error. text is a more detailed message than
- * status_text(), or is NULL. Errors of etcd's Lock and Election services get
- * the code Unknown, as in etcd, except those that clients should retry.
+ * Returns the gRPC code with which st ends the call. Errors of etcd's Lock and
+ * Election services get the code Unknown, as in etcd, except those that clients
+ * should retry.
+ */
+enum grpc_code service_error_code(const struct rpc_call *c, enum status st);
+/*
+ * Ends a call with an error that has this code. text is a more detailed message
+ * than status_text(), or is NULL.
  */
 void service_fail(struct rpc_call *c, enum status st, const char *text);
 

@@ -1014,9 +1014,11 @@ void rpc_call_pass(struct rpc_call *c)
     (void)c;
 }
 
-void rpc_call_withdraw(struct rpc_call *c)
+void rpc_call_abort(struct rpc_call *c, enum grpc_code code, const char *text)
 {
     (void)c;
+    (void)code;
+    (void)text;
 }
 
 void *rpc_call_get_caller(const struct rpc_call *c)
