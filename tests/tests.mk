@@ -21,7 +21,7 @@ test_helpers = $(call objects,$(foreach f,\
 # test_objects DIRECTORY: the objects that each test program of that directory links.
 test_objects = $(test_helpers) $(if $(filter client proto server,$(1)),$(B)/tests/clock.o) \
 	$(if $(filter bench e2e,$(1)),$(B)/tests/real_clock.o) \
-	$(if $(filter e2e proto,$(1)),$(B)/tests/wire.o) \
+	$(if $(filter e2e proto server,$(1)),$(B)/tests/wire.o) \
 	$(if $(filter server sim,$(1)),$(B)/tests/next_release.o)
 FUZZERS := $(patsubst %.c,$(B)/%,$(wildcard tests/fuzz/fuzz_*.c))
 SIM := $(B)/sim
