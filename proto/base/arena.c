@@ -1,5 +1,6 @@
 /*
- * arena.c - a chain of blocks, allocated from the newest.
+ * arena.c - a chain of blocks, allocated from the newest. With the address
+ * sanitizer, each object has its own block, which ends where the object ends.
  */
 #include "proto/base/arena.h"
 
@@ -10,6 +11,7 @@
 #include <string.h>
 
 #include "proto/base/budget.h"
+#include "proto/base/sanitizer.h"
 
 #define BLOCK_BYTES ((size_t)4096 - 64)
 #define LARGE_BYTES (BLOCK_BYTES / 4)
@@ -127,6 +129,9 @@ static void *take(struct arena *a, size_t size)
     void *p;
 
     ASSERT(size < SIZE_MAX / 2);
+    if (HAS_ADDRESS_SANITIZER) {
+        return alloc_large(a, size);
+    }
     size = (size + ALIGNMENT - 1) & ~(ALIGNMENT - 1);
     if (a->next == NULL || (size_t)(a->end - a->next) < size) {
         if (size > LARGE_BYTES) {
@@ -186,7 +191,7 @@ void arena_reset(struct arena *a)
 
     while ((b = a->blocks) != NULL) {
         a->blocks = b->older;
-        if (kept == NULL && b->size == BLOCK_BYTES) {
+        if (!HAS_ADDRESS_SANITIZER && kept == NULL && b->size == BLOCK_BYTES) {
             kept = b;
         } else {
             budget_count(a->memory, &a->bytes, a->bytes - sizeof(*b) - b->size);

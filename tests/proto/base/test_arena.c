@@ -9,7 +9,12 @@
 #include "etcd/rpc.pb-c.h"
 #include "proto/base/arena.h"
 #include "proto/base/base.h"
+#include "proto/base/sanitizer.h"
 #include "tests/suite.h"
+
+#if HAS_ADDRESS_SANITIZER
+#include <sanitizer/asan_interface.h>
+#endif
 
 static struct arena a;
 
@@ -134,6 +139,22 @@ TEST(allocator_stops_at_its_limit)
         &etcdserverpb__txn_request__descriptor, &a.allocator, 200000, packed));
     free(packed);
 }
+
+#if HAS_ADDRESS_SANITIZER
+TEST(sanitizer_detects_an_overflow_and_a_use_after_reset)
+{
+    for (size_t size = 1; size < 5000; size++) {
+        unsigned char *p = arena_alloc(&a, size);
+        void *block;
+        size_t block_size;
+
+        (void)__asan_locate_address(p, NULL, 0, &block, &block_size);
+        ck_assert_ptr_eq(p + size, (unsigned char *)block + block_size);
+        arena_reset(&a);
+        ck_assert(__asan_address_is_poisoned(p));
+    }
+}
+#endif
 
 int main(void)
 {
