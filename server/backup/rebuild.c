@@ -172,6 +172,9 @@ static void track_lease(struct rebuild *r, const struct kv_change *c)
 {
     struct leased_key *k;
 
+    if (c->key.size == 0) { /* such a key may be NULL, and is refused later */
+        return;
+    }
     HASH_FIND(hh, r->leased_keys, c->key.data, (unsigned)c->key.size, k);
     if (k != NULL) {
         HASH_DEL(r->leased_keys, k);
@@ -181,10 +184,7 @@ static void track_lease(struct rebuild *r, const struct kv_change *c)
         k = mem_alloc(1, sizeof(*k) + c->key.size);
         k->lease = c->lease;
         k->size = c->key.size;
-        /* An empty key, which is refused later, may be NULL. */
-        if (k->size > 0) {
-            memcpy(k->key, c->key.data, k->size);
-        }
+        memcpy(k->key, c->key.data, k->size);
         HASH_ADD_KEYPTR(hh, r->leased_keys, k->key, (unsigned)k->size, k);
     }
 }

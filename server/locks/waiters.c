@@ -254,7 +254,8 @@ void waiters_observe(struct waiters *ws, struct slice name,
                      struct lock_observer *o)
 {
     o->waiters = ws;
-    o->queue = get_queue(ws, name);
+    /* An empty name may be NULL, which memcmp() and memcpy() do not allow. */
+    o->queue = get_queue(ws, name.size > 0 ? name : slice_of_text(""));
     o->n_changes = o->queue->n_changes;
     o->queue->n_others += !o->is_waiter;
     TAILQ_INSERT_TAIL(&o->queue->observers, o, link);

@@ -303,6 +303,15 @@ TEST(ELE7_observe_begins_with_the_present_leader)
     ck_assert_int_eq(seen.n_messages, 1);
 }
 
+TEST(observers_of_the_empty_name_see_its_leader)
+{
+    one_node_put("/1", "host1", 0);
+    start_observe(&seen, "");
+    start_observe(&x, "");
+    one_node_until(seen.n_messages == 1 && x.n_messages == 1);
+    ck_assert_str_eq(x.value, "host1");
+}
+
 TEST(J5_observers_get_their_turns_in_several_iterations)
 {
     static struct call observers[300];
