@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_values.sh - the parts of the Helm chart that are only rendered: errors in the values,
-# and the objects for cert-manager, Prometheus and Grafana.
+# the NetworkPolicy, and the objects for cert-manager, Prometheus and Grafana.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit
 . tests/lib.bash
@@ -37,6 +37,34 @@ END
 render
 check "rendered manifests ask for no cluster" objects Job 'map(.metadata.name) == ["pawl-scale"]'
 check "it has no claim that a tool could prune" objects PersistentVolumeClaim '. == []'
+check "it has no NetworkPolicy" objects NetworkPolicy '. == []'
+
+# selected FILTER prints what these selectors of the NetworkPolicy match: the components of the
+# rendered pods, a pod of another release ("other"), and namespaces.
+selected() {
+    jq -rs '"app.kubernetes.io/component" as $component
+        | [.. | .template?.metadata.labels // empty] as $own
+        | ($own + ($own | map(."app.kubernetes.io/instance" = "other" | .[$component] = "other"))) as $pods
+        | [.[] | select(.kind == "NetworkPolicy").spec | '"$1"'
+            | .namespaceSelector.matchLabels[]? //
+              (.podSelector.matchLabels as $wanted | $pods[] | select(. + $wanted == .)[$component])]
+        | unique | join(" ")' "$dir/objects.json"
+}
+
+# A rule without sources admits everyone.
+admitted() { selected ".ingress[] | select(.ports[].port == $1) | .from[]? // {}"; } # PORT
+
+render -f <(guide kubernetes.md 'Network policy') --set readReplicas=1,backup.claim=b
+check "the NetworkPolicy applies to all members" prints_exactly 'replica voter' selected .
+check "only they reach the peer port" prints_exactly 'replica voter' admitted 2380
+check "Jobs and the listed clients reach the client port" \
+    prints_exactly 'add-members backup replica scale shop voter' admitted 2379
+check "the listed sources reach the metrics port" prints_exactly monitoring admitted 2381
+render --set networkPolicy.enabled=true
+check "by default, the whole namespace reaches the client port" prints other admitted 2379
+render --set networkPolicy.enabled=true --set-json 'networkPolicy.clients=[]'
+check "an empty list admits no other client" prints_exactly 'scale voter' admitted 2379
+check "an empty list closes the metrics port" prints_exactly '' admitted 2381
 
 render --set 'tls.issuerRef.name=ca,users.app.read={/a}'
 check "cert-manager fills the Secrets of members and users" \

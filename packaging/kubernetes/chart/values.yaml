@@ -78,6 +78,17 @@ metrics:
   # A ConfigMap with the label grafana_dashboard, for Grafana's sidecar.
   dashboard: false
 
+networkPolicy:
+  # If true, a NetworkPolicy admits only members to the peer port, and only the sources below to
+  # the other ports. Each list has the format of `from` in an ingress rule.
+  enabled: false
+  # Who may reach the client port, in addition to the chart's own pods. The default is all pods
+  # in the release's namespace.
+  clients:
+    - podSelector: {}
+  # Who may reach the metrics port.
+  metrics: []
+
 # The update strategy for voter pods: RollingUpdate, or OnDelete, with which you delete each pod
 # yourself. Defaults to RollingUpdate when Helm installs or upgrades, and to OnDelete under a
 # plain `helm template`.
