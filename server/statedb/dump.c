@@ -114,6 +114,19 @@ static enum statedb_status begin(struct statedb *db, struct changeset *state)
     return st;
 }
 
+/* SQLite creates a missing WAL even to read a file, which fails in a directory
+ * that this user cannot write to. Such a file is complete without a WAL. */
+static bool cannot_create_wal(const char *path)
+{
+    sqlite3 *db;
+    bool is_refused = statedb_connect_read_only(path, false, &db) &&
+                      !sql_execute(db, "PRAGMA user_version") &&
+                      sqlite3_extended_errcode(db) == SQLITE_READONLY_DIRECTORY;
+
+    (void)sqlite3_close(db); /* nothing was written */
+    return is_refused;
+}
+
 enum statedb_status statedb_dump_open(const char *path, bool is_copy,
                                       struct statedb_dump **out,
                                       struct changeset *state)
@@ -123,6 +136,7 @@ enum statedb_status statedb_dump_open(const char *path, bool is_copy,
     db->path = mem_strdup(path);
     *out = mem_alloc(1, sizeof(**out));
     (*out)->db = db;
+    is_copy = is_copy || cannot_create_wal(path);
     if (!statedb_connect_read_only(path, is_copy, &db->writer) ||
         !sql_execute(db->writer, "BEGIN")) {
         return statedb_fail(db, "open it");
