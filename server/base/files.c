@@ -176,7 +176,7 @@ int files_rename(const char *from, const char *to)
 int files_replace(const char *path, const char *bytes, size_t size)
 {
     char *fresh = mem_printf("%s.new", path);
-    /* root may run this in a directory of another user: see `pawld --init`. */
+    /* O_NOFOLLOW is for directories to which a group may write. */
     int fd = open(fresh, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC,
                   0600);
     int error = fd < 0 || fdwrite_all(fd, bytes, size) != 0 || fsync(fd) != 0

@@ -26,6 +26,7 @@
 #include "server/base/logger.h"
 #include "server/base/looptimer.h"
 #include "server/base/notifier.h"
+#include "server/base/owner.h"
 #include "server/base/ram.h"
 #include "server/base/slowlog.h"
 #include "server/base/sqlitehooks.h"
@@ -868,11 +869,18 @@ static void raise_file_limit(void)
 }
 
 /*
- * Drop the privileges that pawld never needs. Errors are ignored, because an
- * old kernel or a container may not allow these calls.
+ * Drop the privileges that pawld never needs. Errors of prctl() are ignored,
+ * because an old kernel or a container may not allow these calls.
  */
 static void drop_privileges(struct pawld *p)
 {
+    const struct options *o = &p->options;
+
+    if (o->restore_from != NULL) {
+        owner_become(o->member_dir, &o->restore_from, 1);
+    } else if (o->is_init) {
+        owner_become(o->member_dir, NULL, 0);
+    }
     /* Except for sockets, only this user may access the files of pawld. */
     p->socket_mode = 0777 & ~umask(077);
     (void)prctl(PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
@@ -880,7 +888,7 @@ static void drop_privileges(struct pawld *p)
      * PR_SET_DUMPABLE is used, because some core dump handlers ignore the size
      * limit for core dumps.
      */
-    if (!p->options.dumpable) {
+    if (!o->dumpable) {
         (void)prctl(PR_SET_DUMPABLE, 0, 0, 0, 0);
     }
 }
@@ -1036,8 +1044,8 @@ int main(int argc, char **argv)
         options_release(&p.options);
         return parsed == OPTIONS_DONE ? 0 : 2;
     }
-    drop_privileges(&p);
     logger_set_level(p.options.level);
+    drop_privileges(&p);
     logger_start();
     event_set_log_callback(on_libevent_message);
     if (p.options.restore_from != NULL) {

@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "server/base/logger.h"
+#include "server/base/owner.h"
 #include "server/salvage/salvage.h"
 
 static const char help[] =
@@ -85,5 +86,6 @@ int main(int argc, char **argv)
     o.n_sources = (size_t)(argc - optind);
     umask(077); /* the files have all keys and password hashes */
     logger_set_sink(&(struct log_sink){print_line, die});
+    owner_become(o.output, o.sources, o.n_sources);
     return (int)salvage_run(&o);
 }

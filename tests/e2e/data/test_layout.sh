@@ -83,11 +83,6 @@ install -d -o nobody "$data"
 quietly "${command[@]}" --init
 check "root's --init leaves 'member' to the owner of the data directory" \
     prints_exactly nobody stat -c %U "$data/member"
-rm "$data/member/init"
-echo intact >"$dir/victim"
-ln -s "$dir/victim" "$data/member/init.new"
-quietly "${command[@]}" --init
-check "root's --init does not write through a link of that owner" prints_exactly intact cat "$dir/victim"
 
 # Installers create such directories, and `rm member/*` leaves some.
 with_empty_directories() {

@@ -1,0 +1,29 @@
+/*
+ * owner.h - keeps a command that root runs from writing through the links of
+ * another user.
+ *
+ * Whoever owns a directory can replace anything below it with a link, also
+ * between a check and the open() that follows it. So the command does not look
+ * for links: it becomes that user, and the kernel refuses each write that the
+ * user could not make. This also covers the files that SQLite opens.
+ *
+ * A path is controlled by the owner of its first directory, link or file that
+ * does not belong to the operator: root, or the user who has run sudo.
+ */
+#ifndef PAWL_OWNER_H
+#define PAWL_OWNER_H
+
+#include <stddef.h>
+
+/*
+ * If this process runs as root, and another user controls directory, become
+ * that user permanently. The directory need not exist. The process may still
+ * read all files, unless that user also controls one of the paths in inputs,
+ * and so could have a secret file copied into the directory.
+ *
+ * Call this before the first write, and before any thread starts. A failure
+ * terminates the process.
+ */
+void owner_become(const char *directory, char *const *inputs, size_t n_inputs);
+
+#endif

@@ -1,0 +1,98 @@
+#!/usr/bin/env bash
+# test_links.sh - the service user cannot use symbolic links to redirect a restore, an --init or a
+# salvage that root runs. The operator's own links work. Needs root.
+cd "$(dirname "$0")/../../.." || exit
+. tests/lib.bash
+test_begin
+unset SUDO_UID
+
+cluster_up pawld one
+until_true quietly ctl put key value
+until_true quietly ctl snapshot save "$dir/backup"
+member_stop "$dir" one TERM
+cd "$dir" || exit
+chmod 755 .
+gzip -k backup
+
+# Each of these writes to DATA-DIR/member. Only root can read their input.
+restore() { pawld --data-dir "$1" --restore-from "${2:-backup.gz}"; }
+init() { pawld --data-dir "$1" --init; }
+salvage() { pawl-salvage --output "$1/member" "${2:-one.data}"; }
+
+as_user() { setpriv --reuid nobody --regid "$(id -g nobody)" --clear-groups "$@"; }
+plant() { as_user mkdir -p "${2%/*}" && as_user ln -s "$dir/$1" "$2"; } # TARGET LINK
+is_untouched() { prints_exactly '' find victim -mindepth 1; }
+belongs_to() { prints_exactly "$1" stat -c %U "$2"; } # USER FILE
+
+start_over() {
+    rm -rf data victim
+    install -d -m 700 -o nobody data
+    install -d -m 775 victim # root's group must be dropped too
+}
+
+ln -s "$dir/data" absolute
+ln -s absolute own
+while read -r command result; do
+    for path in data own "$dir/data/below"; do
+        start_over
+        plant victim "$path/member"
+        check "$command: a planted link in $path is refused" exits_with 1 'Permission denied' "$command" "$path"
+        check "$command: its target is untouched" is_untouched
+    done
+
+    start_over
+    chown daemon victim
+    plant victim data/below
+    check "$command: a link to a third user is refused" exits_with 1 'Permission denied' "$command" data/below
+    check "$command: its target is untouched" is_untouched
+
+    start_over
+    check "$command: the operator's link for the data directory works" quietly "$command" own
+    check "$command: the result belongs to the service user" belongs_to nobody "data/member/$result"
+
+    start_over
+    install -d -o nobody "$command.disk"
+    ln -s "../$command.disk" data/member
+    check "$command: the operator's link for 'member' works" quietly "$command" data
+    check "$command: the result is in its target" belongs_to nobody "$command.disk/$result"
+done <<'END'
+restore state.db
+init    init
+salvage backup.db
+END
+
+# A command may fail, or may replace the link.
+while read -r command names; do
+    for name in $names; do
+        start_over
+        plant victim/file "data/member/$name"
+        [ "$command" != restore ] || as_user touch data/member/restoring.db
+        quietly "$command" data
+        check "$command: nothing is written through $name" is_untouched
+    done
+done <<'END'
+restore restoring.db.source restoring.db.new restoring.db-wal bootstrap.new
+init    init.new
+salvage temporary.db temporary.db-wal
+END
+
+start_over
+plant backup.gz data/latest
+check "restore: a link cannot have root's file copied" exits_with 1 'Permission denied' restore data data/latest
+start_over
+plant one.data data/old
+check "salvage: a link cannot have root's files copied" exits_with 1 'Permission denied' salvage data data/old
+
+start_over
+check "root's state.db can be restored for the service user" quietly restore data one.data/member/state.db
+member_restart "$dir" one
+until_true quietly ctl put other value
+member_stop "$dir" one
+start_over
+check "so can that of a member that has crashed" quietly restore data one.data/member/state.db
+start_over
+check "so can a pipe" quietly restore data <(cat backup)
+
+start_over
+SUDO_UID=$(id -u nobody) quietly restore data
+check "root stays root in a directory of the user who ran sudo" belongs_to root data/member/state.db
