@@ -112,8 +112,12 @@ static void pass_header(struct h2 *c)
         open_stream(c);
     }
     if (h->name.size > 0 && c->header_bytes <= c->config.header_bytes_max) {
+        /* An empty buffer may be NULL, which memcpy() does not allow. */
+        struct slice value =
+            h->value.size > 0 ? slice_of_buffer(&h->value) : slice_of_text("");
+
         c->config.events->on_header(h->stream, slice_of_buffer(&h->name),
-                                    slice_of_buffer(&h->value));
+                                    value);
     }
     if (h->name.size == 6 && memcmp(h->name.data, "expect", 6) == 0) {
         h->continues = h->parser.http_minor > 0;

@@ -303,6 +303,12 @@ TEST(response_before_the_end_of_the_request_closes_the_connection)
 
 /* ---- limits -------------------------------------------------------------- */
 
+TEST(empty_timeout_in_the_first_header_gets_400)
+{
+    write_text("GET / HTTP/1.1\r\nGrpc-Timeout:\r\n\r\n");
+    raw_until(&raw, received("HTTP/1.1 400 "));
+}
+
 TEST(headers_above_the_limit_get_431)
 {
     char *text = mem_printf("GET / HTTP/1.1\r\nX: %05000d\r\n\r\n", 0);
