@@ -34,6 +34,7 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "proto/base/sanitizer.h"
 #include "tests/suite.h"
 
 #define NEVER INT64_MAX
@@ -42,14 +43,7 @@
 #define WAKE_SIGNAL SIGURG /* other programs, such as sh, ignore it */
 
 /* Sanitizers make the same work up to twenty times slower. */
-#if defined(__SANITIZE_ADDRESS__) || defined(__SANITIZE_THREAD__)
-#define IS_SANITIZED 1
-#elif defined(__has_feature)
-#if __has_feature(address_sanitizer) || __has_feature(thread_sanitizer)
-#define IS_SANITIZED 1
-#endif
-#endif
-#ifdef IS_SANITIZED
+#if HAS_SANITIZER
 #define SPIN_MS_MAX 200000
 #else
 #define SPIN_MS_MAX 10000

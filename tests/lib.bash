@@ -42,12 +42,11 @@ test_end() {
     exit "$status"
 }
 
-skip_with_sanitizer() {
-    grep -qE '__[at]san_init' "$build/pawld" || return 0
-    echo "skipped: a sanitizer needs more memory"
-    check "the program exists" test -x "$build/pawld"
-    exit
-}
+# A program that links a library of $build needs this compiler flag, which may be empty.
+sanitizer_flag() { grep -o -e '-fsanitize=[a-z,]*' "$build/flags" | head -n 1; }
+
+# The leak check of the address sanitizer does not work under strace.
+disable_leak_check() { export ASAN_OPTIONS=${ASAN_OPTIONS:-}:detect_leaks=0; }
 
 # ---- checks ----------------------------------------------------------------------------
 
@@ -257,7 +256,6 @@ truncate -s 64 "\$own.disk" "\$own.clock"
 [ -e "\$own.dns" ] || printf 127.0.0.1 >"\$own.dns"
 [ ! -e "\$own.program" ] || program=\$own.program
 export PAWL_TEST_SLOWDISK="\$own.disk" PAWL_TEST_WALLCLOCK="\$own.clock" PAWL_TEST_RESOLVER="\$own.dns"
-export ASAN_OPTIONS=verify_asan_link_order=0
 export LD_PRELOAD="$(printf '%s.so ' "${@/#/$build/tests/e2e/preload/}")"
 exec "\$program" "\$@"
 END
@@ -274,8 +272,7 @@ with_clock() {
     local file=$BASHPID.clock
     truncate -s 64 "$dir/$file"
     poke "$file" 0 q $(($(date -d "$1" +%s) - EPOCHSECONDS))
-    PAWL_TEST_WALLCLOCK=$dir/$file LD_PRELOAD=$build/tests/e2e/preload/wallclock.so \
-        ASAN_OPTIONS=verify_asan_link_order=0 "${@:2}"
+    PAWL_TEST_WALLCLOCK=$dir/$file LD_PRELOAD=$build/tests/e2e/preload/wallclock.so "${@:2}"
 }
 
 delay_syncs() { poke "$1.disk" 0 L2 "$2" "$2"; }                     # NAME MS

@@ -29,7 +29,13 @@ SIM := $(B)/sim
 # they replace functions of the C library in pawld.
 E2E_PRELOADS := $(patsubst %.c,$(B)/%.so,$(wildcard tests/e2e/preload/*.c))
 E2E_PROGRAMS := $(patsubst %.c,$(B)/%,$(call test_files,e2e,c))
-E2E_TESTS := $(E2E_PROGRAMS) $(call test_files,e2e,sh)
+# tests/e2e/README.md explains why these tests cannot run with sanitizers.
+E2E_UNSANITIZED := $(patsubst %,tests/e2e/%.sh,limits/test_hostile_callers \
+	limits/test_small_container sites/test_small_third security/test_hardening)
+IS_SANITIZED := $(findstring -fsanitize=,$(SAN))
+E2E_TESTS := $(filter-out $(if $(IS_SANITIZED),$(E2E_UNSANITIZED),tests/e2e/sanitizers/%),\
+	$(E2E_PROGRAMS) $(call test_files,e2e,sh))
+E2E_WRAPPER := $(if $(IS_SANITIZED),scripts/run-sanitized)
 # Most end-to-end tests wait for timers and disks, so several run side by side. The tests
 # that check the time limits of docs/failures.md run alone.
 E2E_JOBS ?= 3
@@ -90,6 +96,17 @@ $(B)/tests/next/main.o: server/daemon/main.c $(B)/flags | $(GEN_H)
 $(B)/tests/next/pawld: $(B)/tests/next/main.o $(B)/tests/next_release.o \
 		$(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK)
+
+$(B)/tests/faulty: $(B)/tests/e2e/sanitizers/main.o
+	$(LINK)
+
+# These programs link gcc's sanitizers statically, which clang does by default. Next to the shared
+# libasan, the shared libubsan ignores log_path, on which scripts/run-sanitized relies. The
+# shared libasan also refuses to start with LD_PRELOAD.
+ifneq ($(and $(IS_SANITIZED),$(findstring Free Software,$(shell $(CC) --version))),)
+$(PROGRAMS) $(B)/tinylock $(B)/tests/next/pawld $(B)/tests/faulty $(E2E_PROGRAMS): \
+	private LDFLAGS_ALL += -static-libasan -static-libubsan
+endif
 
 # The benchmark needs the real clock, so it links no clock of the tests.
 $(B)/pawl-bench: $(B)/tests/bench/main.o $(call test_helpers,bench) $(PROTO_A)
@@ -214,9 +231,13 @@ TSAN := $(SANITIZED) B=$(OUT_PREFIX)build/tsan SAN=-fsanitize=thread \
 check-tsan: ## run the multithreaded unit tests with the thread sanitizer
 	+@CK_EXCLUDE_TAGS=slow $(MAKE) check $(TSAN)
 
-# .ci/run builds these while other tests wait.
+# .ci/run and the release gate build these ahead of the tests.
 build-asan:
 	+@$(MAKE) unit-programs $(ASAN)
+build-e2e-asan:
+	+@$(MAKE) e2e-programs $(ASAN)
+build-e2e-tsan:
+	+@$(MAKE) e2e-programs $(TSAN) DIR='$(E2E_TSAN)'
 build-tsan:
 	+@$(MAKE) unit-programs $(TSAN)
 
@@ -305,15 +326,22 @@ TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 check-differential check-disks check-e2e check-large check-mutants check-sdk check-stress: export TMPDIR ?= $(TEST_TMPDIR)
 
 e2e-programs: $(PROGRAMS) $(LIBRARIES) $(B)/tinylock $(B)/tests/next/pawld $(E2E_PRELOADS) \
-	$(call selected,$(E2E_PROGRAMS))
+	$(call selected,$(E2E_PROGRAMS)) $(if $(IS_SANITIZED),$(B)/tests/faulty)
 
 check-e2e: e2e-programs ## run the end-to-end tests with real servers and kill -9 (minutes); DIR=e2e/data selects a folder
 	@$(call require_tests,$(E2E_TESTS))scripts/deps --e2e
 	@run() { printf '%s\n' "$$@" | B=$(B) xargs -P "$$jobs" -I{} sh -c \
-		't={}; exec scripts/run-test $(B)/$${t#$(B)/}.log $$t'; }; \
+		't={}; exec scripts/run-test $(B)/$${t#$(B)/}.log $(E2E_WRAPPER) $$t'; }; \
 	jobs=1; run $(call selected,$(E2E_ALONE)); \
 	jobs=$(E2E_JOBS); run $(call selected,$(filter-out $(E2E_ALONE),$(E2E_TESTS)))
 	@scripts/count-tests $(foreach t,$(call selected,$(E2E_TESTS)),$(B)/$(t:$(B)/%=%).log)
+
+check-e2e-asan: ## run the end-to-end tests with the address and undefined-behaviour sanitizers; DIR is optional
+	+@$(MAKE) check-e2e $(ASAN)
+
+E2E_TSAN := e2e/faults/test_chaos e2e/faults/test_stress e2e/sanitizers
+check-e2e-tsan: ## run the chaos and stress tests with the thread sanitizer; DIR selects other tests
+	+@$(MAKE) check-e2e $(TSAN) DIR='$(or $(ONLY),$(E2E_TSAN))'
 
 check-stress: $(PROGRAMS) $(B)/tests/e2e/faults/test_stress
 check-stress: ## stress-test 1,000 clients with locks and counters under faults (half an hour); TIME=5m; TOKEN_TTL=3s sets the auth token TTL
@@ -459,6 +487,7 @@ bench-chart: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## measure 
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/chart.py
 
 .PHONY: bench bench-chart bench-faults bench-sdk build-asan build-tsan check check-asan \
+	build-e2e-asan build-e2e-tsan check-e2e-asan check-e2e-tsan \
 	check-clients check-differential check-disks check-e2e check-exports check-fuzz \
 	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \

@@ -1,6 +1,6 @@
 /*
- * sanitizer.h - whether this is a build with the address sanitizer. Code that
- * pools or reuses memory must not do so in such a build, because the sanitizer
+ * sanitizer.h - whether this is a build with a sanitizer. Code that
+ * pools or reuses memory must not do so with the address sanitizer, which
  * knows only the bounds and the lifetime of what malloc() returns.
  */
 #ifndef PAWL_SANITIZER_H
@@ -15,6 +15,18 @@
 #endif
 #ifndef HAS_ADDRESS_SANITIZER
 #define HAS_ADDRESS_SANITIZER 0
+#endif
+
+/* The address sanitizer, or the thread sanitizer. */
+#if defined(__SANITIZE_THREAD__)
+#define HAS_SANITIZER 1
+#elif defined(__has_feature)
+#if __has_feature(thread_sanitizer)
+#define HAS_SANITIZER 1
+#endif
+#endif
+#ifndef HAS_SANITIZER
+#define HAS_SANITIZER HAS_ADDRESS_SANITIZER
 #endif
 
 #endif

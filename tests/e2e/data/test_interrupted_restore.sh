@@ -11,8 +11,7 @@ restore() { "${command[@]}" --restore-from "$dir/backup" 2>>"$dir/restore.log"; 
 # restore_until N: the status is 137 if it was killed before its Nth sync.
 restore_until() {
     rm -rf "$data"
-    CRASH_AT_SYNC=$1 LD_PRELOAD=$build/tests/e2e/preload/crash.so \
-        ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0 restore
+    CRASH_AT_SYNC=$1 LD_PRELOAD=$build/tests/e2e/preload/crash.so restore
 } 2>/dev/null
 
 start_is_refused() {

@@ -92,6 +92,7 @@ done
 # ---- a file system without shared mmap ----------------------------------------
 member_stop "$dir" n1 TERM
 mapfile -t command <"$dir/n1.command"
+disable_leak_check
 start_without_mmap() {
     strace -o /dev/null -P "$file-shm" -e inject=mmap:error=ENODEV "${command[@]}" --core-dumps 2>&1
 }

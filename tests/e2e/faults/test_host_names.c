@@ -124,7 +124,6 @@ static struct cluster *up(unsigned lookup_ms)
     resolve_to(answer);
     setenv("PAWL_TEST_RESOLVER", resolver_path, 1);
     setenv("LD_PRELOAD", preload, 1);
-    setenv("ASAN_OPTIONS", "verify_asan_link_order=0", 1);
     for (size_t i = 0; i < N; i++) {
         start(c, i);
     }

@@ -20,11 +20,13 @@
 #include "client/ctl/base/request.h"
 #include "proto/base/array.h"
 #include "proto/base/duration.h"
+#include "proto/base/sanitizer.h"
 #include "tests/e2e/clients/run.h"
 #include "tests/e2e/lib/program.h"
 
-#define LOCKERS 1000
-#define LOCKS 100
+/* With a sanitizer, a thousand threads would leave the members no CPU time. */
+#define LOCKERS (HAS_SANITIZER ? 100 : 1000)
+#define LOCKS (LOCKERS / 10)
 #define COUNTERS 12 /* clients */
 #define USERS 10
 #define PERMITS 3

@@ -91,10 +91,11 @@ make -s -o all install B="${B:-build/release}" DESTDIR= PREFIX="$dir/usr" \
     >"$dir/install.log" 2>&1 || exit
 PATH=$dir/usr/bin:$PATH
 export PKG_CONFIG_PATH=$dir/usr/lib/pkgconfig LD_LIBRARY_PATH=$dir/usr/lib
+export ASAN_OPTIONS=${ASAN_OPTIONS:-}:verify_asan_link_order=0 # stdbuf preloads a library
 compiles() { # SOURCE LINES_MAX [PACKAGE]
     local name=${1##*/}
     # shellcheck disable=SC2046 # several words
-    check "$name compiles" cc -std=c11 -Wall -Wextra -Werror "$1" \
+    check "$name compiles" cc -std=c11 -Wall -Wextra -Werror $(sanitizer_flag) "$1" \
         $(pkg-config --cflags --libs pawl "${@:3}") -o "$dir/usr/bin/${name%.c}"
     check "$name has at most $2 lines of code" \
         test "$(grep -cvE '^(/\*| \*|#include|$)' "$1")" -le "$2"

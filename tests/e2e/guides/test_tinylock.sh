@@ -30,8 +30,7 @@ mkdir "$dir/guide"
 make -s -o all install B="${B:-build/release}" DESTDIR= PREFIX="$dir/usr" \
     >"$dir/install.log" 2>&1 || exit
 cp -r examples "$dir/guide"
-# A library that was built with sanitizers needs them in the program, too.
-sed -i "s/^cc /&$(grep -o -e '-fsanitize=[a-z,]*' "$build/flags" | head -n 1) /" "$dir/guide/script"
+sed -i "s/^cc /&$(sanitizer_flag) /" "$dir/guide/script"
 PKG_CONFIG_PATH=$dir/usr/lib/pkgconfig LD_LIBRARY_PATH=$dir/usr/lib \
     setsid env -C "$dir/guide" timeout 600 bash script >"$dir/guide/output" 2>"$dir/guide.log" &
 guide=$!

@@ -248,10 +248,6 @@ void cluster_free(struct cluster *c)
             cluster_kill(c, i);
         }
     }
-    for (size_t i = 0; i < c->config.n; i++) { /* check for sanitizer reports */
-        ck_assert(!cluster_log_has(c, i, "WARNING: ThreadSanitizer"));
-        ck_assert(!cluster_log_has(c, i, "runtime error: "));
-    }
     program_unwatch(c->dir);
     remove_tree(c->dir);
     for (size_t i = 0; i < c->config.n; i++) {
@@ -493,8 +489,6 @@ static pid_t spawn_member(struct cluster *c, size_t i, const char *const *argv,
         }
         if (m->disk != NULL || m->clock != NULL || c->config.quotas) {
             setenv("LD_PRELOAD", path, 1);
-            /* The address sanitizer must be the first library. */
-            setenv("ASAN_OPTIONS", "verify_asan_link_order=0", 1);
         }
         if (m->disk != NULL) {
             setenv(SLOWDISK_ENV, m->disk_path, 1);

@@ -10,6 +10,7 @@
 #include <uthash.h>
 
 #include "etcd/v3election.pb-c.h"
+#include "proto/base/sanitizer.h"
 #include "server/kv/kv.h"
 #include "tests/e2e/clients/client.h"
 #include "tests/e2e/lib/cluster.h"
@@ -31,8 +32,13 @@ static void setup(void)
     const struct rlimit data = {DATA_BYTES_MAX, DATA_BYTES_MAX};
 
     cluster = cluster_up(&(struct cluster_config){.n = 1});
-    ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_CPU, &cpu, NULL) == 0);
-    ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_DATA, &data, NULL) == 0);
+    /* The sanitizer is slow, and reserves terabytes of address space. */
+    if (!HAS_ADDRESS_SANITIZER) {
+        ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_CPU, &cpu, NULL) ==
+                  0);
+        ck_assert(prlimit(cluster_pid(cluster, 0), RLIMIT_DATA, &data, NULL) ==
+                  0);
+    }
     client = step_connect(cluster, 0);
     memset(large, '/', LARGE_BYTES);
 }

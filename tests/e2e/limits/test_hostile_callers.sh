@@ -4,6 +4,5 @@ cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
 
-skip_with_sanitizer
 check "a member with 128 MiB serves clients while callers stop halfway" \
     tests/hostile/containers.py "$build"

@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/sanitizer.h"
 #include "tests/e2e/clients/client.h"
 #include "tests/e2e/lib/cluster.h"
 #include "tests/e2e/lib/program.h"
@@ -19,7 +20,8 @@
 #define PUTS_MAX 1000000
 #define BATCH_KEYS 100
 #define BATCH_BYTES 1000000
-#define STREAM_MEMORY_MIB 100
+/* The address sanitizer holds freed memory back, so its peak says nothing. */
+#define STREAM_MEMORY_MIB (HAS_ADDRESS_SANITIZER ? INT32_MAX : 100)
 #define LISTERS 40
 #define WATCHERS 10000
 #define PUTS_AT_A_TIME 500

@@ -4,6 +4,7 @@
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
+disable_leak_check
 
 # touches_no_file TRACE prints the calls that break the rule. The member runs from the first
 # epoll_wait() after libevent has set its handler for SIGTERM, whose mask is full ("~[").

@@ -10,7 +10,6 @@ cd "$(dirname "$0")/../../.." || exit
 # Files in /dev/shm would count as memory of the members.
 TMPDIR=$(realpath "${B:-build/release}") test_begin
 
-skip_with_sanitizer
 
 limit=$((128 << 20))
 names=(n1 n2 n3)

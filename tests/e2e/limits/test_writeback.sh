@@ -4,7 +4,7 @@
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
-export ASAN_OPTIONS=detect_leaks=0 # the leak check does not work under strace
+disable_leak_check
 
 cat >"$dir/traced" <<END
 #!/bin/sh

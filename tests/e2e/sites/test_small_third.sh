@@ -5,7 +5,6 @@ cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 . tests/e2e/lib/machines.bash
 
-skip_with_sanitizer
 boot laptop n1 n2 n3
 
 set_up() { guide two-sites.md 'Set it up' "$1"; }
