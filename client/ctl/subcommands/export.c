@@ -212,6 +212,9 @@ static int read_directory(struct ctl *ctl)
         return ctl_error(ctl, "%s: %s", roots[0], strerror(errno));
     }
     code = check_path(ctl, roots[0], root);
+    if (code != CTL_OK) {
+        return code;
+    }
     walk = fts_open(roots, FTS_PHYSICAL | FTS_NOCHDIR, NULL);
     ASSERT(walk != NULL); /* fails only without memory */
     for (errno = 0; code == CTL_OK && (f = fts_read(walk)) != NULL; errno = 0) {
