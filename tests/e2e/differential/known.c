@@ -30,7 +30,9 @@ static void clear_server_ids(Etcdserverpb__LeaseLeasesResponse *rs)
             rs->leases[i]->id = SERVER_CHOSEN_MIN;
         }
     }
-    qsort(rs->leases, rs->n_leases, sizeof(rs->leases[0]), compare_ids);
+    if (rs->n_leases > 0) {
+        qsort(rs->leases, rs->n_leases, sizeof(rs->leases[0]), compare_ids);
+    }
 }
 
 static int compare_keys(const void *a, const void *b)
@@ -47,7 +49,9 @@ static void clear_remaining_time(Etcdserverpb__LeaseTimeToLiveResponse *rs)
         rs->ttl >= rs->grantedttl - TTL_PASSED_MAX_S) {
         rs->ttl = rs->grantedttl;
     }
-    qsort(rs->keys, rs->n_keys, sizeof(rs->keys[0]), compare_keys);
+    if (rs->n_keys > 0) {
+        qsort(rs->keys, rs->n_keys, sizeof(rs->keys[0]), compare_keys);
+    }
 }
 
 /* The header is the first field of every response. */
@@ -176,7 +180,9 @@ static void remove_order(const Etcdserverpb__RangeRequest *rq,
         rs->count <= 12) {
         return;
     }
-    qsort(rs->kvs, rs->n_kvs, sizeof(rs->kvs[0]), compare_pairs);
+    if (rs->n_kvs > 0) {
+        qsort(rs->kvs, rs->n_kvs, sizeof(rs->kvs[0]), compare_pairs);
+    }
     while (rs->more && rs->n_kvs > 0) { /* maybe others: the limit was later */
         mvccpb__key_value__free_unpacked(rs->kvs[--rs->n_kvs], NULL);
     }

@@ -204,10 +204,14 @@ bool watches_create(struct watches *w, Etcdserverpb__WatchCreateRequest *create)
     struct watch_asked *asked = &w->asked[w->n++];
 
     ck_assert_uint_lt(create->key.len, sizeof(asked->key));
-    memcpy(asked->key, create->key.data, create->key.len);
+    if (create->key.len > 0) {
+        memcpy(asked->key, create->key.data, create->key.len);
+    }
     asked->key_size = create->key.len > 0 ? create->key.len : 1;
     ck_assert_uint_lt(create->range_end.len, sizeof(asked->end));
-    memcpy(asked->end, create->range_end.data, create->range_end.len);
+    if (create->range_end.len > 0) {
+        memcpy(asked->end, create->range_end.data, create->range_end.len);
+    }
     asked->end_size = create->range_end.len;
     asked->start = create->start_revision;
     asked->fragment = create->fragment;
