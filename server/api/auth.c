@@ -12,6 +12,7 @@
 
 #include "server/base/utf8.h"
 #include "server/login/passwords.h"
+#include "server/request/response.h"
 #include "server/request/write.h"
 
 /*
@@ -416,6 +417,13 @@ static bool may_see(struct rpc_call *c, const char *user, const char *role)
     return st == ST_OK;
 }
 
+/* Charges a unit of work for each of n items. Returns false if the read is
+ * deferred: see response_charge_or_defer(). */
+static bool charge_items(struct rpc_call *c, size_t n, method_handler *serve)
+{
+    return response_charge_or_defer(c, n * WORK_UNIT_BYTES, serve);
+}
+
 static void serve_user_get(struct rpc_call *c, const void *m)
 {
     const char *name = ((const Etcdserverpb__AuthUserGetRequest *)m)->name;
@@ -428,6 +436,9 @@ static void serve_user_get(struct rpc_call *c, const void *m)
     }
     if (u == NULL) {
         rpc_call_fail(c, ST_USER_NOT_FOUND);
+        return;
+    }
+    if (!charge_items(c, u->n_roles, serve_user_get)) {
         return;
     }
     rs.header = service_header_now(c);
@@ -443,7 +454,8 @@ static void serve_user_list(struct rpc_call *c, const void *m)
     const struct auth_user *users = auth_users(service_auth(c), &rs.n_users);
 
     (void)m; /* the request has no fields */
-    if (!may_see(c, NULL, NULL)) {
+    if (!may_see(c, NULL, NULL) ||
+        !charge_items(c, rs.n_users, serve_user_list)) {
         return;
     }
     rs.header = service_header_now(c);
@@ -471,6 +483,9 @@ static void serve_role_get(struct rpc_call *c, const void *m)
         rpc_call_fail(c, ST_ROLE_NOT_FOUND);
         return;
     }
+    if (!charge_items(c, r->n_permissions, serve_role_get)) {
+        return;
+    }
     rs.n_perm = strcmp(name, AUTH_ROOT) == 0 ? 1 : r->n_permissions;
     list = strcmp(name, AUTH_ROOT) == 0 ? &everything : r->permissions;
     rs.header = service_header_now(c);
@@ -488,7 +503,8 @@ static void serve_role_list(struct rpc_call *c, const void *m)
     const struct auth_role *roles = auth_roles(service_auth(c), &rs.n_roles);
 
     (void)m; /* the request has no fields */
-    if (!may_see(c, NULL, NULL)) {
+    if (!may_see(c, NULL, NULL) ||
+        !charge_items(c, rs.n_roles, serve_role_list)) {
         return;
     }
     rs.header = service_header_now(c);

@@ -172,8 +172,15 @@ static void on_revision_at(struct rpc_call *c, const void *m)
     Pawl__V1__RevisionAtResponse rs = PAWL__V1__REVISION_AT_RESPONSE__INIT;
     int64_t oldest = kv_compacted(kv);
     const struct revmeta_record now = present(s, rq->time);
-    int64_t found = revmeta_revision_at_time(revmeta, &now, rq->time);
+    int64_t found;
 
+    /* The search visits all records, because any of them may show a wrong
+     * clock. */
+    if (!response_charge_or_defer(c, revmeta_memory_bytes(revmeta),
+                                  on_revision_at)) {
+        return;
+    }
+    found = revmeta_revision_at_time(revmeta, &now, rq->time);
     if (found == REVMETA_UNCERTAIN) {
         service_fail(c, ST_COMPACTED,
                      "pawl: the revision of that time is not known, because a "

@@ -52,10 +52,10 @@ void response_charge_work(const struct service *s, size_t work);
 
 /*
  * Charges a read to the work budget, or defers it. Use it in the handler of a
- * read whose response is one item of the given size. Returns true if the
- * handler may send the response now, and counts that work. Returns false if too
- * little of the iteration's work budget is left. Then serve() is called again
- * later, by read_defer(), and this function returns true.
+ * read that copies or scans the given number of bytes in one step. Returns true
+ * if the handler may send the response now, and counts that work. Returns false
+ * if too little of the iteration's work budget is left. Then serve() is called
+ * again later, by read_defer(), and this function returns true.
  */
 bool response_charge_or_defer(struct rpc_call *c, size_t bytes,
                               method_handler *serve);
