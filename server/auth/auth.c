@@ -72,7 +72,7 @@ static void merge(struct auth_ranges *rs)
     rs->n = n + 1;
 }
 
-void auth_update_ranges(const struct auth *a, struct auth_user *u)
+void auth_update_ranges(struct auth *a, struct auth_user *u)
 {
     u->may_read.n = u->may_write.n = 0;
     u->is_root = auth_user_has_role(u, AUTH_ROOT);
@@ -95,8 +95,14 @@ void auth_update_ranges(const struct auth *a, struct auth_user *u)
             }
         }
     }
+    a->work += u->n_roles + u->may_read.n + u->may_write.n;
     merge(&u->may_read);
     merge(&u->may_write);
+}
+
+size_t auth_work(const struct auth *a)
+{
+    return a->work;
 }
 
 /* The range that has this key, or NULL. */

@@ -149,6 +149,9 @@ size_t auth_login_count(const struct auth *a);
 
 struct auth *auth_new(void);
 void auth_free(struct auth *a);
+/* The units of work (task.h) spent so far on merging the key ranges of users.
+ */
+size_t auth_work(const struct auth *a);
 
 /* These numbers are stored in state.db: never change one. */
 enum auth_record_kind {

@@ -22,6 +22,7 @@ struct auth {
     size_t n_roles;
     struct auth_login *logins; /* ascending by index */
     size_t n_logins, logins_capacity;
+    size_t work; /* see auth_work() */
 };
 
 /* Find a user or role in order to change it. Returns NULL if there is none. */
@@ -59,7 +60,7 @@ void auth_role_remove_permission(struct auth *a, struct auth_role *r,
                                  struct auth_permission *p);
 
 /* Recompute may_read, may_write and is_root from the user's roles. */
-void auth_update_ranges(const struct auth *a, struct auth_user *u);
+void auth_update_ranges(struct auth *a, struct auth_user *u);
 /* Call auth_update_ranges() for all users that have the role. */
 void auth_update_ranges_of_role(struct auth *a, const char *role);
 

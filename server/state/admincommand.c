@@ -7,6 +7,11 @@
 
 #include "server/state/internal.h"
 
+/* Encoding this many bytes of a user or role costs a unit of work (task.h). */
+#define RECORD_BYTES_PER_UNIT 64
+/* Visiting and moving this many logins costs a unit of work. */
+#define LOGINS_PER_UNIT 64
+
 /* ---- users and roles ----------------------------------------------------- */
 
 enum status command_auth(struct applier *a, const command *c,
@@ -14,14 +19,16 @@ enum status command_auth(struct applier *a, const command *c,
 {
     const struct auth_subject who = {c->user, c->auth_revision};
     struct auth_record *records;
-    size_t n, n_users, n_roles;
+    size_t n, n_users, n_roles, work_before = auth_work(a->auth);
     enum status st = auth_apply(a->auth, who, c->auth, arena, &records, &n);
 
     /* A change may visit or move all users and roles. */
     (void)auth_users(a->auth, &n_users);
     (void)auth_roles(a->auth, &n_roles);
     out->work += n > 0 ? n_users + n_roles : 0;
+    out->work += auth_work(a->auth) - work_before;
     for (size_t i = 0; i < n; i++) {
+        out->work += records[i].data.size / RECORD_BYTES_PER_UNIT;
         applier_record(a, &(struct changeset_row){.kind = CHANGESET_AUTH,
                                                   .auth = records[i]});
     }
@@ -55,6 +62,10 @@ enum status command_login(struct applier *a, const command *c,
     const struct auth_login_change change =
         login_change(a, c->login->ttl, arena);
 
+    /* At the limit, all logins are searched for the one to replace. */
+    if (auth_login_count(a->auth) >= AUTH_LOGINS_MAX) {
+        out->work += AUTH_LOGINS_MAX / LOGINS_PER_UNIT;
+    }
     if (change.ttl_s > 0) {
         auth_add_login(a->auth, a->index + 1, &change);
     }
@@ -106,6 +117,7 @@ enum status command_guard(struct applier *a, const command *c,
         out->text = command_describe_guard(st, old, arena);
     }
     if (out->guard_changed) {
+        out->work += a->guards.n; /* the locks of all guards were compared */
         applier_record(
             a, &(struct changeset_row){.kind = CHANGESET_GUARD, .guard = g});
     }
