@@ -9,14 +9,23 @@
 
 #include "server/api/api.h"
 #include "server/base/startup.h"
+#include "server/base/task.h"
 #include "server/gateway/jsoncall.h"
+
+/* A request for /metrics that waits for its turn. In the call's arena. */
+struct scrape {
+    struct http_request *request;
+    TAILQ_ENTRY(scrape) link;
+};
 
 struct gateway {
     struct api *api; /* NULL until the member has started */
     struct gateway_config config;
+    TAILQ_HEAD(, scrape) scrapes;
+    struct task scraper; /* ready while there are scrapes */
 };
 
-static void serve_metrics(struct http_request *r)
+static void respond_with_metrics(struct http_request *r)
 {
     struct buffer out = {0};
 
@@ -32,6 +41,45 @@ static void serve_metrics(struct http_request *r)
     http_respond(r, 200, "text/plain; version=0.0.4; charset=utf-8", out.data,
                  out.size);
     buffer_release(&out);
+}
+
+static void remove_scrape(struct http_request *r)
+{
+    struct gateway *g = rpc_http_context(r->call);
+    struct scrape *s = r->context;
+
+    TAILQ_REMOVE(&g->scrapes, s, link);
+    if (TAILQ_EMPTY(&g->scrapes)) {
+        task_dequeue(&g->scraper);
+    }
+}
+
+static size_t serve_next_scrape(struct task *t, size_t work_max)
+{
+    struct gateway *g = CONTAINER_OF(t, struct gateway, scraper);
+    struct http_request *r = TAILQ_FIRST(&g->scrapes)->request;
+
+    task_wake(node_tasks(r->service->node), t);
+    remove_scrape(r);
+    respond_with_metrics(r);
+    return work_max;
+}
+
+/*
+ * A scrape needs no credentials, and its work grows with the number of
+ * connections. So an event loop iteration serves only one. All scrapes share
+ * one task, so that they cannot crowd out other tasks.
+ */
+static void serve_metrics(struct http_request *r)
+{
+    struct gateway *g = rpc_http_context(r->call);
+    struct scrape *s = arena_alloc(rpc_call_arena(r->call), sizeof(*s));
+
+    s->request = r;
+    r->context = s;
+    r->cancel = remove_scrape;
+    TAILQ_INSERT_TAIL(&g->scrapes, s, link);
+    task_wake(node_tasks(r->service->node), &g->scraper);
 }
 
 /*
@@ -141,6 +189,8 @@ struct gateway *gateway_new(const struct gateway_config *config)
     struct gateway *g = mem_alloc(1, sizeof(*g));
 
     g->config = *config;
+    TAILQ_INIT(&g->scrapes);
+    g->scraper.step = serve_next_scrape;
     return g;
 }
 
@@ -157,4 +207,9 @@ void gateway_set_api(struct gateway *g, struct api *api)
 void gateway_free(struct gateway *g)
 {
     free(g);
+}
+
+const char *gateway_route_path(size_t i)
+{
+    return i < ARRAY_LENGTH(routes) ? routes[i].path : NULL;
 }

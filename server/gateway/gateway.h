@@ -37,4 +37,8 @@ void gateway_serve(struct gateway *g, struct rpc_server *server);
 void gateway_set_api(struct gateway *g, struct api *api);
 void gateway_free(struct gateway *g); /* NULL is fine */
 
+/* Returns the path of row i of routes[], or NULL after the last row. For
+ * tests. */
+const char *gateway_route_path(size_t i);
+
 #endif

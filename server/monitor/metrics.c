@@ -739,8 +739,10 @@ static void print_certificates(struct buffer *out, const struct tls *clients,
         tls_each_expiry(clients, print_expiry,
                         &(struct expiry_context){out, "client"});
     }
-    tls_each_expiry(members, print_expiry,
-                    &(struct expiry_context){out, "peer"});
+    if (members != NULL) {
+        tls_each_expiry(members, print_expiry,
+                        &(struct expiry_context){out, "peer"});
+    }
 }
 
 void metrics_print(struct buffer *out, const struct metrics_sources *from)
