@@ -132,18 +132,29 @@ $(B)/sim: $(B)/tests/sim/main.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
 
 # The search for hostile requests counts the basic blocks that a request executes, and the calls
 # of the functions in COUNTED_WRAP. A new folder of server/ is counted. The counted objects come
-# first in the link, so they replace those in the archives.
-UNCOUNTED := audit backup base daemon gateway join log login options peers recovery snapshot
-COUNTED_OBJ := $(patsubst %.c,$(B)/counted/%.o,$(call sources,proto/h2 proto/rpc,c) \
-	$(filter-out $(UNCOUNTED:%=server/%/%),$(SERVER_SRC)))
+# first in the link, so they replace those in the archives. With sanitizers, whose checks would
+# be counted too, only the calls are counted.
+UNCOUNTED := audit backup base daemon join log options peers recovery snapshot
+COUNTED_SRC := $(call sources,proto/h2 proto/json proto/rpc,c) \
+	$(filter-out $(UNCOUNTED:%=server/%/%),$(SERVER_SRC))
+COUNTED_OBJ := $(if $(SAN),,$(COUNTED_SRC:%.c=$(B)/counted/%.o))
 COUNTED_WRAP := $(patsubst %,-Wl$(COMMA)--wrap=%,memcpy memmove memcmp \
-	protobuf_c_message_pack sqlite3_step)
+	protobuf_c_message_pack sqlite3_step readdir)
 $(B)/counted/%.o: EXTRA_CFLAGS = -fsanitize-coverage=trace-pc -U_FORTIFY_SOURCE
 $(B)/counted/%.o: %.c $(B)/flags | $(GEN_H)
 	@mkdir -p $(@D)
 	$(COMPILE)
 
-$(TESTS) $(E2E_PROGRAMS): $(B)/tests/suite.o
+# The search builds its queries and headers from the words in these files: see hostile/envelope.c.
+$(B)/gen/dictionary.c: $(filter-out %/jsoncall.c,$(wildcard server/gateway/*.c)) \
+		server/request/metadata.c proto/rpc/call.c proto/base/backup.h
+	@mkdir -p $(@D)
+	@{ echo 'const char *const dictionary[] = {'; \
+		grep -ohE '"(/ui/)?[A-Za-z][-_.A-Za-z]+"' $^ | sed 's|/ui/||; s/$$/,/' | LC_ALL=C sort -u; \
+		echo '}; const __SIZE_TYPE__ dictionary_length = sizeof(dictionary) / sizeof(char *);'; } >$@
+
+HOSTILE := $(B)/tests/hostile/test_hostile
+$(sort $(TESTS) $(HOSTILE)) $(E2E_PROGRAMS): $(B)/tests/suite.o
 # The tests of each directory link other archives.
 tests_of = $(filter $(B)/tests/$(1)/%,$(TESTS))
 $(call tests_of,raft): $(B)/%: $(B)/%.o $(call test_objects,raft) $(RAFT_SLOW_A)
@@ -157,8 +168,8 @@ $(call tests_of,client): $(B)/%: $(B)/%.o $(call test_objects,client) $(CTL_A) $
 	$(LINK) $(CTL_LIBS) $(CHECK_LIBS)
 $(call tests_of,sim): $(B)/%: $(B)/%.o $(call test_objects,sim) $(SIM_A) $(RAFT_SLOW_A)
 	$(LINK) $(SIM_WRAP) $(CHECK_LIBS)
-$(call tests_of,hostile): $(B)/%: $(B)/%.o $(call test_helpers,hostile) $(COUNTED_OBJ) \
-		$(B)/tests/wire.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
+$(sort $(call tests_of,hostile) $(HOSTILE)): $(B)/%: $(B)/%.o $(call test_helpers,hostile) \
+		$(COUNTED_OBJ) $(B)/gen/dictionary.o $(B)/tests/wire.o $(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK) $(COUNTED_WRAP) $(CHECK_LIBS)
 $(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CTL_A) $(CLIENT_A) \
 		$(RAFT_A) $(PROTO_A)
@@ -429,15 +440,19 @@ replay-fuzz: $(FUZZERS)
 		$$f $(B)/corpus/$$name || exit 1; done
 	@echo '$(words $(FUZZERS)) passed, 0 failed'
 
-FUZZ = hostile containers $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
-FUZZ_PARSERS = $(filter-out hostile containers,$(FUZZ))
+FUZZ_SERVERS := hostile hostile-asan containers
+FUZZ = $(FUZZ_SERVERS) $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
+FUZZ_PARSERS = $(filter-out $(FUZZ_SERVERS),$(FUZZ))
 FUZZ_SECONDS = $(shell echo '$(or $(TIME),10m)' | sed 's/h/*3600/; s/m/*60/; s/s//')
 
-fuzz: $(addprefix fuzz-,$(filter hostile containers,$(FUZZ))) $(if $(FUZZ_PARSERS),fuzz-parsers)
+fuzz: $(addprefix fuzz-,$(filter $(FUZZ_SERVERS),$(FUZZ))) $(if $(FUZZ_PARSERS),fuzz-parsers)
 fuzz: ## run the hostile request search, and each fuzz target with sanitizers (needs clang); TIME=10m each; FUZZ="h2 hostile" selects some
 
-fuzz-hostile: $(B)/tests/hostile/test_hostile
+fuzz-hostile: $(HOSTILE)
 	@$< $(or $(SEED),$$(date +%s)000) $$(($(FUZZ_SECONDS)))
+
+fuzz-hostile-asan build-search-hostile-asan: %-asan:
+	+@$(MAKE) $* $(ASAN)
 
 fuzz-containers: $(PROGRAMS)
 	@scripts/deps python3
@@ -461,7 +476,7 @@ search: ## run the simulator, fuzzers and hostile clients with new seeds (needs 
 	@scripts/search $$(($(FUZZ_SECONDS)))
 
 build-search-sim: $(SIM)
-build-search-hostile: $(B)/tests/hostile/test_hostile
+build-search-hostile: $(HOSTILE)
 build-search-containers: $(PROGRAMS)
 build-search-stress: $(PROGRAMS) $(B)/tests/e2e/faults/test_stress
 
@@ -493,5 +508,5 @@ bench-chart: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## measure 
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
-	check-findings check-musl search test-programs unit-programs \
-	$(addprefix build-search-,containers differential hostile parsers sim stress)
+	check-findings check-musl fuzz-hostile-asan search test-programs unit-programs \
+	$(addprefix build-search-,containers differential hostile hostile-asan parsers sim stress)

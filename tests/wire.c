@@ -51,8 +51,8 @@ static void append_number(struct buffer *b, size_t n, int size)
     }
 }
 
-static void append_frame(struct buffer *b, uint8_t type, uint8_t flags,
-                         size_t stream, const void *data, size_t size)
+void wire_frame(struct buffer *b, uint8_t type, uint8_t flags, size_t stream,
+                const void *data, size_t size)
 {
     append_number(b, size, 3);
     append_number(b, type, 1);
@@ -65,8 +65,8 @@ void wire_preface(struct buffer *b, size_t window_bytes)
 {
     buffer_append(b, NGHTTP2_CLIENT_MAGIC, NGHTTP2_CLIENT_MAGIC_LEN);
     wire_window(b, window_bytes);
-    append_frame(b, NGHTTP2_SETTINGS, NGHTTP2_FLAG_ACK, 0, "", 0);
-    append_frame(b, NGHTTP2_WINDOW_UPDATE, 0, 0, "\x7f\0\0\0", 4);
+    wire_frame(b, NGHTTP2_SETTINGS, NGHTTP2_FLAG_ACK, 0, "", 0);
+    wire_frame(b, NGHTTP2_WINDOW_UPDATE, 0, 0, "\x7f\0\0\0", 4);
 }
 
 void wire_window(struct buffer *b, size_t window_bytes)
@@ -75,7 +75,7 @@ void wire_window(struct buffer *b, size_t window_bytes)
 
     append_number(&setting, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 2);
     append_number(&setting, window_bytes, 4);
-    append_frame(b, NGHTTP2_SETTINGS, 0, 0, setting.data, setting.size);
+    wire_frame(b, NGHTTP2_SETTINGS, 0, 0, setting.data, setting.size);
     buffer_release(&setting);
 }
 
@@ -111,9 +111,27 @@ void wire_call(struct buffer *b, size_t stream, const char *path,
             append_number(&head, 0x80 | (NEWEST_TABLE_ENTRY + n - 1 - i), 1);
         }
     }
-    append_frame(b, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, stream,
-                 head.data, head.size);
+    wire_frame(b, NGHTTP2_HEADERS, NGHTTP2_FLAG_END_HEADERS, stream, head.data,
+               head.size);
     buffer_release(&head);
+}
+
+void wire_header(struct buffer *block, struct wire_header h)
+{
+    append_number(block, 0, 1); /* a literal that is not indexed */
+    append_string(block, h.name);
+    append_string(block, h.value);
+}
+
+void wire_headers(struct buffer *b, size_t stream, const struct buffer *block)
+{
+    for (size_t at = 0; at < block->size; at += FRAME_BYTES_MAX) {
+        size_t left = block->size - at;
+
+        wire_frame(b, at == 0 ? NGHTTP2_HEADERS : NGHTTP2_CONTINUATION,
+                   left <= FRAME_BYTES_MAX ? NGHTTP2_FLAG_END_HEADERS : 0,
+                   stream, block->data + at, MIN(left, FRAME_BYTES_MAX));
+    }
 }
 
 void wire_message(struct buffer *body, const struct buffer *message)
@@ -129,8 +147,8 @@ void wire_data(struct buffer *b, size_t stream, const struct buffer *body,
         size_t left = body->size - at;
         bool ends = ends_stream && left <= FRAME_BYTES_MAX;
 
-        append_frame(b, NGHTTP2_DATA, ends ? NGHTTP2_FLAG_END_STREAM : 0,
-                     stream, body->data + at,
-                     left < FRAME_BYTES_MAX ? left : FRAME_BYTES_MAX);
+        wire_frame(b, NGHTTP2_DATA, ends ? NGHTTP2_FLAG_END_STREAM : 0, stream,
+                   body->data + at,
+                   left < FRAME_BYTES_MAX ? left : FRAME_BYTES_MAX);
     }
 }

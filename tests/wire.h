@@ -24,6 +24,9 @@ struct wire_socket {
 /* Returns a blocking socket, which the caller closes. A failure aborts. */
 int wire_connect(struct wire_socket s);
 
+void wire_frame(struct buffer *b, uint8_t type, uint8_t flags, size_t stream,
+                const void *data, size_t size);
+
 /*
  * Begin a connection. Only the flow control windows of streams limit the
  * responses.
@@ -42,6 +45,10 @@ struct wire_header {
  */
 void wire_call(struct buffer *b, size_t stream, const char *path,
                const struct wire_header *metadata, size_t n_metadata);
+/* Begin a request with arbitrary headers: append each of them to a header
+ * block, and then append the frames for that block. */
+void wire_header(struct buffer *block, struct wire_header h);
+void wire_headers(struct buffer *b, size_t stream, const struct buffer *block);
 /* Append a packed message with its gRPC prefix to the body of a call. */
 void wire_message(struct buffer *body, const struct buffer *message);
 /* Append the DATA frames for a part of a body. */

@@ -276,17 +276,19 @@ static const char *method_of(const struct path *p, struct arena *arena)
     return arena_printf(arena, "/%s/%s", p->service->name, p->method);
 }
 
-bool json_call_has_method(const char *method)
+const char *json_call_path_of(const char *method)
 {
     struct arena arena;
-    bool is_found = false;
+    const char *path = NULL;
 
     arena_init(&arena);
-    for (size_t i = 0; i < ARRAY_LENGTH(paths) && !is_found; i++) {
-        is_found = strcmp(method_of(&paths[i], &arena), method) == 0;
+    for (size_t i = 0; i < ARRAY_LENGTH(paths) && path == NULL; i++) {
+        if (strcmp(method_of(&paths[i], &arena), method) == 0) {
+            path = paths[i].path;
+        }
     }
     arena_release(&arena);
-    return is_found;
+    return path;
 }
 
 static const struct path *find_path(const char *path)

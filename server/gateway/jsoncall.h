@@ -11,9 +11,9 @@ struct json_call;
 
 /* Returns true if the path belongs to the API: "/v3/..." or "/v3beta/...". */
 bool json_call_has_path(const char *path);
-/* Returns true if a path leads to this method, such as "/pawl.v1.Lock/Check".
- * For tests. */
-bool json_call_has_method(const char *method);
+/* Returns a path (after "/v3") that leads to a method such as
+ * "/pawl.v1.Lock/Check", or NULL if there is none. For tests. */
+const char *json_call_path_of(const char *method);
 /* Calls the method of the path, or responds with an error. Sets r->json if the
  * path has a method. */
 void json_call_open(struct http_request *r);

@@ -1,16 +1,21 @@
 /*
- * flood.c - the frames of a flood are built once, and sent on each connection.
+ * flood.c - the output of a flood is built once, and sent on each connection.
  */
 #include "tests/hostile/flood.h"
 
+#include <nghttp2/nghttp2.h>
 #include <stdio.h>
 #include <unistd.h>
 
 #include "proto/base/net.h"
+#include "proto/base/text.h"
+#include "proto/json/json.h"
+#include "server/gateway/jsoncall.h"
+#include "tests/hostile/machine.h"
 
 /*
  * This is well within the server's initial flow control window, so no window
- * update has to be read.
+ * update has to be read. Only an inflated message exceeds it.
  */
 #define FLOOD_BYTES 500000
 #define VARIED_BYTES 12000000 /* total of all connections */
@@ -20,102 +25,279 @@
  */
 #define SLOW_SOCKET_BYTES 4096
 
-static void append_call(const struct flood *f, size_t stream,
-                        struct buffer *body, struct buffer *frames)
-{
-    struct wire_header headers[1 + ARRAY_LENGTH(f->metadata)] = {
-        {f->token != NULL ? "token" : "x", f->token != NULL ? f->token : ""},
-    };
-    size_t n = 1;
+/* ---- building the output ------------------------------------------------- */
 
-    for (; n < ARRAY_LENGTH(headers) && f->metadata[n - 1].name != NULL; n++) {
-        headers[n] = f->metadata[n - 1];
+struct builder {
+    const struct flood *flood;
+    struct envelope envelope;
+    char path[100];
+    uint64_t rng; /* chooses the damage */
+};
+
+static void builder_init(struct builder *b, const struct flood *f)
+{
+    const char *json = f->is_http1 ? json_call_path_of(f->method->path) : NULL;
+
+    b->flood = f;
+    b->rng = f->envelope_seed;
+    snprintf(b->path, sizeof(b->path), json != NULL ? "/v3%s" : "%s",
+             json != NULL ? json : f->method->path);
+    envelope_init(&b->envelope, f->envelope_seed,
+                  f->route != NULL ? f->route : b->path, f->route != NULL);
+    if (f->token != NULL) {
+        envelope_add_header(&b->envelope,
+                            f->is_http1 ? "authorization" : "token", f->token);
     }
-    wire_call(frames, stream, f->method->path, headers, n);
-    wire_data(frames, stream, body, !f->method->client_streams);
-    body->size = 0;
+    for (size_t i = 0;
+         i < ARRAY_LENGTH(f->metadata) && f->metadata[i].name != NULL; i++) {
+        envelope_add_header(&b->envelope, f->metadata[i].name,
+                            f->metadata[i].value);
+    }
 }
 
-static void build_frames(struct flood *f, size_t connection)
+static bool has_client_streams(const struct flood *f)
+{
+    return f->route == NULL && f->method->client_streams;
+}
+
+static void convert_to_json(const ProtobufCMessageDescriptor *type,
+                            struct buffer *message)
+{
+    struct buffer text = {0};
+    struct json_writer writer;
+
+    buffer_reserve(message, 1); /* an empty message needs an address too */
+    json_writer_init(&writer, type, message->size);
+    while (
+        !json_write(&writer, message->data, &text, text.size + FLOOD_BYTES)) {
+    }
+    buffer_release(message);
+    *message = text;
+}
+
+static void append_message(struct builder *b, size_t number,
+                           struct buffer *body)
+{
+    const struct flood *f = b->flood;
+    struct buffer message = {0};
+
+    request_pack(&f->pattern, number, &message, NULL);
+    if (f->is_http1) {
+        convert_to_json(f->method->request, &message);
+    }
+    if (b->envelope.damage == DAMAGE_MESSAGE) {
+        envelope_damage(&b->rng, &message);
+    }
+    if (b->envelope.damage == DAMAGE_SIZE && f->n_connections == 1) {
+        envelope_inflate(&b->rng, &message);
+    }
+    if (f->is_http1) {
+        buffer_append(body, message.data, message.size);
+    } else {
+        wire_message(body, &message);
+    }
+    buffer_release(&message);
+}
+
+static void append_http1(const struct envelope *e, const struct buffer *body,
+                         bool ends, struct buffer *out)
+{
+    text_printf(out, "%s %s HTTP/1.%d\r\n", e->method, e->target,
+                !e->is_http10);
+    for (size_t i = 0; i < e->n_headers; i++) {
+        text_printf(out, "%s: %s\r\n", e->headers[i].name, e->headers[i].value);
+    }
+    if (body->size == 0) {
+        text_add(out, "\r\n");
+    } else if (e->is_chunked) {
+        text_printf(out, "Transfer-Encoding: chunked\r\n\r\n%zx\r\n",
+                    body->size);
+        buffer_append(out, body->data, body->size);
+        text_add(out, ends ? "\r\n0\r\nA: trailer\r\n\r\n" : "\r\n");
+    } else {
+        text_printf(out, "Content-Length: %zu\r\n\r\n", body->size);
+        buffer_append(out, body->data, body->size);
+    }
+}
+
+static void append_literal_headers(const struct envelope *e, size_t stream,
+                                   struct buffer *out)
+{
+    struct buffer block = {0};
+
+    wire_header(&block, (struct wire_header){":method", e->method});
+    wire_header(&block, (struct wire_header){":scheme", "http"});
+    wire_header(&block, (struct wire_header){":path", e->target});
+    wire_header(&block,
+                (struct wire_header){"content-type", "application/grpc"});
+    for (size_t i = 0; i < e->n_headers; i++) {
+        wire_header(&block, e->headers[i]);
+    }
+    wire_headers(out, stream, &block);
+    buffer_release(&block);
+}
+
+/* The frame has a valid size for its type, and mostly zeros as its payload. */
+static void append_random_frame(uint64_t *rng, size_t stream,
+                                struct buffer *out)
+{
+    static const struct {
+        uint8_t type, size;
+        bool has_stream;
+    } kinds[] = {
+        {NGHTTP2_DATA, 0, true},          {NGHTTP2_DATA, 5, true},
+        {NGHTTP2_HEADERS, 0, true},       {NGHTTP2_PRIORITY, 5, true},
+        {NGHTTP2_RST_STREAM, 4, true},    {NGHTTP2_SETTINGS, 6, false},
+        {NGHTTP2_PING, 8, false},         {NGHTTP2_GOAWAY, 8, false},
+        {NGHTTP2_WINDOW_UPDATE, 4, true}, {NGHTTP2_WINDOW_UPDATE, 4, false},
+    };
+    size_t kind = draw(rng, ARRAY_LENGTH(kinds));
+    uint8_t payload[8];
+
+    for (size_t i = 0; i < sizeof(payload); i++) {
+        payload[i] = (uint8_t)PICK(rng, 0, 0, 0, 0, 0, 1, 4, 255);
+    }
+    wire_frame(out, kinds[kind].type,
+               (uint8_t)PICK(
+                   rng, 0, NGHTTP2_FLAG_END_STREAM | NGHTTP2_FLAG_END_HEADERS),
+               kinds[kind].has_stream ? stream : 0, payload, kinds[kind].size);
+}
+
+static void append_call(struct builder *b, size_t stream,
+                        const struct buffer *body, struct buffer *out)
+{
+    const struct envelope *e = &b->envelope;
+    bool ends = !has_client_streams(b->flood) || e->ends_streams;
+
+    if (b->flood->is_http1) {
+        append_http1(e, body, ends, out);
+        return;
+    }
+    if (b->flood->envelope_seed == 0) {
+        wire_call(out, stream, e->target, e->headers, e->n_headers);
+    } else {
+        append_literal_headers(e, stream, out);
+    }
+    wire_data(out, stream, body,
+              ends && (e->damage != DAMAGE_FRAMES || e->ends_streams));
+    if (e->damage == DAMAGE_FRAMES) {
+        append_random_frame(&b->rng, stream, out);
+    }
+}
+
+static void build_output(struct builder *b, struct flood *f, size_t connection)
 {
     size_t per_call =
-        f->method->client_streams ? 1 + f->n_requests / f->n_streams : 1;
+        has_client_streams(f) ? 1 + f->n_requests / f->n_streams : 1;
     size_t stride = f->is_varied ? f->n_connections : 1;
-    size_t bytes_max = VARIED_BYTES / stride < FLOOD_BYTES
-                           ? VARIED_BYTES / stride
-                           : FLOOD_BYTES;
-    struct buffer *frames = &f->connections[connection].frames;
-    struct buffer body = {0}, request = {0};
+    size_t bytes_max = MIN(VARIED_BYTES / stride, FLOOD_BYTES);
+    struct buffer *out = &f->connections[connection].output, body = {0};
     size_t n = 0, stream = 1;
     bool is_last = false;
 
-    wire_preface(frames, WIRE_WINDOW_MAX);
+    if (!f->is_http1) {
+        wire_preface(out, b->envelope.window_bytes);
+    }
     while (!is_last) {
-        request.size = 0;
-        request_pack(&f->pattern, f->first_number + connection + stride * n++,
-                     &request, NULL);
-        wire_message(&body, &request);
-        is_last = n == f->n_requests || frames->size + body.size >= bytes_max;
+        /* Most requests for a route have no body. */
+        if (f->route == NULL || b->envelope.is_chunked) {
+            append_message(b, f->first_number + connection + stride * n, &body);
+        }
+        is_last = ++n == f->n_requests || out->size + body.size >= bytes_max;
         if (is_last || n % per_call == 0) {
-            append_call(f, stream, &body, frames);
+            append_call(b, stream, &body, out);
+            body.size = 0;
             stream += 2;
         }
     }
     f->n_requests = n;
     buffer_release(&body);
-    buffer_release(&request);
+    if (b->envelope.damage == DAMAGE_CONNECTION) {
+        envelope_damage(&b->rng, out);
+    }
+    f->connections[connection].request_bytes = out->size;
+    if (f->ending == ENDING_CANCEL && !f->is_http1) {
+        for (size_t i = 1; i < stream; i += 2) {
+            wire_frame(out, NGHTTP2_RST_STREAM, 0, i, "\0\0\0\10", 4);
+        }
+    }
 }
 
-static const struct buffer *frames_of(const struct flood *f, size_t connection)
+/* ---- connections --------------------------------------------------------- */
+
+/* Returns the connection whose output connection i sends. */
+static const struct flood_connection *source_of(const struct flood *f, size_t i)
 {
-    return &f->connections[f->is_varied ? connection : 0].frames;
+    return &f->connections[f->is_varied ? i : 0];
 }
 
-void flood_start(struct flood *f, int port)
+void flood_start(struct flood *f, const struct pawld *member)
 {
+    struct builder b;
+
+    builder_init(&b, f);
+    f->send_bytes = b.envelope.send_bytes;
+    f->ending = b.envelope.ending;
+    f->ending_ms = b.envelope.ending_ms;
+    f->started_ms = 0;
     f->n_bytes = 0;
     for (size_t i = 0; i < f->n_connections; i++) {
         int fd = wire_connect((struct wire_socket){
-            .port = port,
+            .port = member->ports[f->port],
             .from = 1 + f->first_address + i % f->n_addresses,
             .receive_bytes =
                 f->read_bytes < SLOW_SOCKET_BYTES ? SLOW_SOCKET_BYTES : 0});
 
         net_discard_at_close(fd); /* so that no port stays in use */
-        f->connections[i].fd = fd;
-        f->connections[i].sent = 0;
-        f->connections[i].frames = (struct buffer){0};
+        f->connections[i] = (struct flood_connection){.fd = fd};
         if (i == 0 || f->is_varied) {
-            build_frames(f, i);
+            build_output(&b, f, i);
         }
-        f->n_bytes += frames_of(f, i)->size;
+        f->n_bytes += source_of(f, i)->output.size;
     }
+    envelope_release(&b.envelope);
 }
 
 /* Errors are ignored: a member may close these connections. */
+static bool send_and_read(struct flood *f, size_t i, bool is_ending)
+{
+    static uint8_t unused[1 << 20];
+    struct flood_connection *c = &f->connections[i];
+    const struct flood_connection *source = source_of(f, i);
+    size_t left =
+        (is_ending ? source->output.size : source->request_bytes) - c->sent;
+    ssize_t size =
+        left == 0 ? 0
+                  : send(c->fd, source->output.data + c->sent,
+                         MIN(left, f->send_bytes), MSG_DONTWAIT | MSG_NOSIGNAL);
+
+    c->sent += size > 0 ? (size_t)size : 0;
+    ASSERT(f->read_bytes <= sizeof(unused));
+    return (f->read_bytes > 0 &&
+            recv(c->fd, unused, f->read_bytes, MSG_DONTWAIT | MSG_TRUNC) > 0) ||
+           size > 0;
+}
+
+static void disconnect(struct flood_connection *c)
+{
+    if (c->fd >= 0) {
+        close(c->fd);
+        c->fd = -1;
+    }
+}
+
 bool flood_iteration(struct flood *f)
 {
-    bool is_active = false;
+    bool is_active = false, is_ending;
 
-    for (size_t i = 0; i < f->n_connections; i++) {
-        int fd = f->connections[i].fd;
-        const struct buffer *frames = frames_of(f, i);
-        size_t *sent = &f->connections[i].sent;
-        ssize_t size =
-            *sent == frames->size
-                ? 0
-                : send(fd, frames->data + *sent, frames->size - *sent,
-                       MSG_DONTWAIT | MSG_NOSIGNAL);
-        static uint8_t unused[1 << 20];
-
-        if (size > 0) {
-            *sent += (size_t)size;
-            is_active = true;
-        }
-        ASSERT(f->read_bytes <= sizeof(unused));
-        if (f->read_bytes > 0 &&
-            recv(fd, unused, f->read_bytes, MSG_DONTWAIT | MSG_TRUNC) > 0) {
-            is_active = true;
+    f->started_ms = f->started_ms == 0 ? clock_ms() : f->started_ms;
+    is_ending = clock_ms() >= f->started_ms + f->ending_ms;
+    for (size_t i = 0; i < f->n_connections && f->connections[i].fd >= 0; i++) {
+        is_active |= send_and_read(f, i, is_ending);
+        if (is_ending && f->ending == ENDING_HALF_CLOSE) {
+            (void)shutdown(f->connections[i].fd, SHUT_WR);
+        } else if (is_ending && f->ending == ENDING_DISCONNECT) {
+            disconnect(&f->connections[i]);
         }
     }
     return is_active;
@@ -124,24 +306,29 @@ bool flood_iteration(struct flood *f)
 void flood_stop(struct flood *f)
 {
     for (size_t i = 0; i < f->n_connections; i++) {
-        close(f->connections[i].fd);
-        buffer_release(&f->connections[i].frames);
+        disconnect(&f->connections[i]);
+        buffer_release(&f->connections[i].output);
     }
 }
 
 void flood_print(const struct flood *f)
 {
+    static const char *const ports[PORTS] = {
+        "the client port", "the metrics port", "a starting member"};
     struct buffer request = {0}, text = {0};
+    struct builder b;
 
-    request_pack(&f->pattern, f->first_number, &request, &text);
-    buffer_append(&text, "", 1);
     printf("  %zu connections from %zu addresses read %zu bytes per iteration; "
-           "each sends %zu requests of %zu bytes:\n    %s %s\n",
+           "each sends %zu requests over HTTP/%d to %s:\n",
            f->n_connections, f->n_addresses, f->read_bytes, f->n_requests,
-           request.size, f->method->path, (const char *)text.data);
-    for (size_t i = 0;
-         i < ARRAY_LENGTH(f->metadata) && f->metadata[i].name != NULL; i++) {
-        printf("    with %s\n", f->metadata[i].name);
+           f->is_http1 ? 1 : 2, ports[f->port]);
+    builder_init(&b, f);
+    envelope_print(&b.envelope);
+    envelope_release(&b.envelope);
+    if (f->route == NULL) {
+        request_pack(&f->pattern, f->first_number, &request, &text);
+        buffer_append(&text, "", 1);
+        printf("    %s (%zu bytes)\n", (const char *)text.data, request.size);
     }
     buffer_release(&request);
     buffer_release(&text);

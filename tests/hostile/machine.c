@@ -3,6 +3,7 @@
  */
 #include "tests/hostile/machine.h"
 
+#include <dirent.h>
 #include <malloc.h>
 #include <protobuf-c/protobuf-c.h>
 #include <sqlite3.h>
@@ -21,7 +22,7 @@
 #define BLOCK_NS 2
 #define BYTE_NS 1
 #define DISK_BYTE_NS 10
-#define ROW_NS 1000 /* a step of an SQL statement */
+#define ROW_NS 1000 /* a step of an SQL statement, or a directory entry */
 
 static uint64_t main_ns, workers_ns, slept_ns;
 static uint64_t limit_ns = UINT64_MAX;
@@ -67,6 +68,20 @@ size_t machine_held_bytes(void)
 /* ---- what the compiler and the linker call ------------------------------- */
 
 /* NOLINTBEGIN: the compiler and the linker dictate these names. */
+
+/* A sanitizer's report ends with abort(), so that the search can print the
+ * requests. */
+const char *__asan_default_options(void);
+const char *__asan_default_options(void)
+{
+    return "abort_on_error=1";
+}
+
+const char *__ubsan_default_options(void);
+const char *__ubsan_default_options(void)
+{
+    return "abort_on_error=1:print_stacktrace=1";
+}
 
 void __sanitizer_cov_trace_pc(void);
 void __sanitizer_cov_trace_pc(void)
@@ -119,6 +134,14 @@ int __wrap_sqlite3_step(sqlite3_stmt *statement)
 {
     main_ns += ROW_NS;
     return __real_sqlite3_step(statement);
+}
+
+struct dirent *__real_readdir(DIR *directory);
+struct dirent *__wrap_readdir(DIR *directory);
+struct dirent *__wrap_readdir(DIR *directory)
+{
+    main_ns += ROW_NS;
+    return __real_readdir(directory);
 }
 
 /*

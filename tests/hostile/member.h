@@ -10,12 +10,23 @@
 
 #define MEMORY_LIMIT ((size_t)32 << 20) /* --client-memory-bytes */
 
+/*
+ * While pawld starts, other servers stand in for those of the first two ports
+ * (server/daemon/waiting.h). Here such a server has a port of its own.
+ */
+enum port { PORT_CLIENTS, PORT_METRICS, PORT_STARTING, PORTS };
+
 struct pawld {
+    /* If the caller sets this, the member limits its connections and counts
+     * their socket buffers, as pawld does. */
+    bool limits_connections;
+    struct arena arguments; /* the command line, to which options refers */
     struct options options;
     struct rpc_loop *loop;
-    struct rpc_server *clients, *peers;
-    int client_port, peer_port;
-    struct budget memory;
+    struct rpc_server *clients, *metrics, *starting, *peers;
+    struct gateway *gateway, *starting_gateway;
+    int ports[PORTS], peer_port;
+    struct budget memory, starting_memory;
     struct peer_key key;
     struct start *start;
     struct daemon *daemon; /* NULL: it is starting */
@@ -30,5 +41,12 @@ void members_bootstrap(struct pawld *members, size_t n, const char *directory);
  * to do.
  */
 bool member_iteration(struct pawld *m);
+/*
+ * End the server of PORT_STARTING as pawld does when it has started, and open
+ * a new one.
+ */
+void member_end_startup(struct pawld *m);
+/* The number of connections that a port has accepted or refused so far. */
+uint64_t member_count_connections(const struct pawld *m, enum port port);
 
 #endif

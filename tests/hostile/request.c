@@ -245,7 +245,7 @@ static bool is_present(struct walk *w, const ProtobufCMessageDescriptor *type,
 
 static bool removes_data(const ProtobufCMessageDescriptor *type)
 {
-    return strstr(type->name, "DeleteRange") != NULL ||
+    return strstr(type->name, "Delete") != NULL ||
            strstr(type->name, "LeaseRevoke") != NULL ||
            strstr(type->name, "Compaction") != NULL;
 }

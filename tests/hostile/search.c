@@ -6,12 +6,14 @@
 
 #include <execinfo.h>
 #include <inttypes.h>
+#include <signal.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
 
+#include "server/gateway/gateway.h"
 #include "server/kv/cache.h"
 #include "server/node/state.h"
 #include "server/request/method.h"
@@ -41,6 +43,11 @@
 #define WAVE_MS 150       /* most failures appear immediately */
 #define LONG_WAVE_MS 2500 /* longer than the quiet client's lease */
 #define STAGE_MS_MAX 1000 /* for the first flood of a staged wave */
+#define SHORT_WAVE_MS 30  /* longer than the deadline of an envelope */
+#define SMALL_WAVES 600
+#define PROBES_PER_ROUTE 300
+/* With sanitizers, little work is counted, so this limit ends a run. */
+#define WAVES_MAX 20
 #define QUIET_LEASE 777777777
 #define QUIET_TTL_S 2
 #define QUIET_PAUSE_MS 200
@@ -60,7 +67,19 @@ static const struct shape shapes[] = {
     {"many leases", 4000, 0, 10, 0, 4000, 0, false},
     {"many locks", 30000, 0, 10, 0, 1, 1, false},
     {"a long lock queue", 4000, 0, 10, 0, 4000, 4000, false},
-    {"nested names", 3000, 3000, 10, 0, 1, 0, true},
+    {"nested names", 3000, 10000, 10, 0, 1, 0, true},
+};
+
+static const struct shape few_locks = {"few locks", 12, 0, 3000,
+                                       1,           4,  4, false};
+
+static const struct population populations[] = {
+    {"many users", .n_users = 4000, .n_roles = 2},
+    {"many roles", .n_users = 2, .n_roles = 1000},
+    {"many permissions", .n_users = 2, .n_roles = 2, .n_permissions = 1000},
+    {"many logins", .n_logins = AUTH_LOGINS_MAX + 1000},
+    {"many guards", .n_guards = GUARDS_MAX - 10},
+    {"many writers", .n_revisions = 100000},
 };
 
 /* The quiet client's calls of one method. */
@@ -74,6 +93,7 @@ struct calls {
 static struct {
     uint64_t rng;
     const struct shape *shape;
+    struct population population;
     struct pawld members[2], *target;
     size_t n_members;
     bool is_alone;   /* only the attacked member runs */
@@ -81,7 +101,7 @@ static struct {
     bool is_set_up;  /* it has had a quorum before */
 
     const struct rpc_method *methods[200];
-    size_t n_methods;
+    size_t n_methods, n_routes;
     struct flood floods[2]; /* of this wave */
     size_t n_floods;
     bool wave_lacks_quorum;
@@ -118,6 +138,14 @@ fail(const char *format, ...)
     }
     fflush(stdout);
     _exit(1);
+}
+
+/* A failed assertion and a sanitizer's report both end with abort(). */
+static void on_abort(int number)
+{
+    (void)number;
+    alarm(10); /* printing may hang if the heap is damaged */
+    fail("the member has aborted");
 }
 
 static struct applier *state(void)
@@ -568,16 +596,29 @@ static bool stays_open(const struct rpc_method *m)
     return m->on_close != service_closed;
 }
 
-/* Draw a flood that consists of one request on one connection. */
+/* Draw a flood that consists of one gRPC request on one connection. */
+static struct flood draw_call(const struct rpc_method *m, bool may_remove)
+{
+    return (struct flood){
+        .method = m,
+        .pattern = {.seed = draw(&run.rng, UINT64_MAX),
+                    .type = m->request,
+                    .shape = run.shape,
+                    .revision = kv_revision(applier_kv(state())),
+                    .may_remove = may_remove},
+        .token = run.hostile_token,
+        .n_requests = 1,
+        .n_streams = 1,
+        .n_connections = 1,
+        .n_addresses = 1,
+        .read_bytes = 1 << 20};
+}
+
+/* As draw_call(), with a random method and protocol. */
 static struct flood draw_request(bool may_remove, bool must_stay_open)
 {
-    struct flood f = {.method = run.methods[0],
-                      .token = run.hostile_token,
-                      .n_requests = 1,
-                      .n_streams = 1,
-                      .n_connections = 1,
-                      .n_addresses = 1,
-                      .read_bytes = 1 << 20};
+    const struct rpc_method *m = run.methods[0];
+    struct flood f;
     size_t sum = 0;
 
     for (size_t i = 0; i < run.n_methods; i++) {
@@ -586,17 +627,51 @@ static struct flood draw_request(bool may_remove, bool must_stay_open)
 
         sum += weight;
         if (weight > 0 && draw(&run.rng, sum) < weight) {
-            f.method = run.methods[i];
+            m = run.methods[i];
         }
     }
-    f.pattern = (struct pattern){
-        .seed = draw(&run.rng, UINT64_MAX),
-        .type = f.method->request,
-        .shape = run.shape,
-        .revision = kv_revision(applier_kv(state())),
-        .may_remove = may_remove,
-    };
+    f = draw_call(m, may_remove);
+    f.is_http1 = draw(&run.rng, 3) == 0;
     return f;
+}
+
+/* As draw_call(), for any method or route, on any port, and with a random
+ * envelope. */
+static struct flood draw_any_request(bool may_remove)
+{
+    struct flood f =
+        draw(&run.rng, 2) == 0
+            ? draw_request(may_remove, draw(&run.rng, 2) == 0)
+            : draw_call(run.methods[draw(&run.rng, run.n_methods)], may_remove);
+
+    if (draw(&run.rng, 3) == 0) {
+        f.route = gateway_route_path(draw(&run.rng, run.n_routes));
+    }
+    if (f.route != NULL || draw(&run.rng, 8) == 0) {
+        f.port = (enum port)draw(&run.rng, PORTS);
+    }
+    f.is_http1 = draw(&run.rng, f.route != NULL ? 10 : 2) > 0;
+    f.token = draw(&run.rng, 8) > 0 ? f.token : NULL;
+    f.envelope_seed = draw(&run.rng, UINT64_MAX);
+    return f;
+}
+
+/* A member accepts few connections in one iteration. The flood waits until it
+ * has all of them, so that their requests arrive together. */
+static void connect_flood(struct flood *f)
+{
+    uint64_t n =
+        member_count_connections(run.target, f->port) + f->n_connections;
+    uint64_t end_ms;
+
+    flood_start(f, run.target);
+    end_ms = clock_ms() + BUSY_MS_MAX;
+    while (member_count_connections(run.target, f->port) < n) {
+        (void)step();
+        if (clock_ms() > end_ms) {
+            fail("the member accepts no connections");
+        }
+    }
 }
 
 /*
@@ -609,7 +684,7 @@ static void run_wave(uint64_t min_ms, uint64_t max_ms, bool has_quorum)
     size_t before, after, held;
 
     for (size_t i = 0; i < run.n_floods; i++) {
-        flood_start(&run.floods[i], run.target->client_port);
+        connect_flood(&run.floods[i]);
     }
     run.wave_peak_bytes = before = min_ms > 0 ? held_bytes() : SIZE_MAX;
     run.has_quorum = has_quorum;
@@ -627,6 +702,9 @@ static void run_wave(uint64_t min_ms, uint64_t max_ms, bool has_quorum)
              config_of_target()->leases_max);
     }
     for (size_t i = 0; i < run.n_floods; i++) {
+        if (run.floods[i].port == PORT_STARTING && draw(&run.rng, 2) == 0) {
+            member_end_startup(run.target);
+        }
         flood_stop(&run.floods[i]);
     }
     if (!has_quorum) {
@@ -674,7 +752,8 @@ static void attack(bool may_remove)
 {
     bool is_staged = draw(&run.rng, 2) == 0;
     struct flood floods[] = {
-        draw_request(may_remove, is_staged),
+        draw(&run.rng, 4) == 0 ? draw_any_request(may_remove)
+                               : draw_request(may_remove, is_staged),
         find_costly_request(PICK(&run.rng, 0, 10, 100), may_remove),
     };
 
@@ -691,9 +770,68 @@ static void attack(bool may_remove)
         f->is_varied = draw(&run.rng, 2) == 0;
         f->n_addresses = (size_t)PICK(&run.rng, 1, 1, 4);
         f->read_bytes = (size_t)PICK(&run.rng, 0, 1000, 1 << 20);
+        if (draw(&run.rng, 4) == 0) {
+            f->envelope_seed = draw(&run.rng, UINT64_MAX);
+        }
     }
     run_wave(100, draw(&run.rng, 8) == 0 ? LONG_WAVE_MS : WAVE_MS,
              run.n_members == 1 || draw(&run.rng, 2) == 0);
+}
+
+/*
+ * Run two small floods, and then the same requests over the other protocol.
+ * The requests of later waves cause the events for which ended calls have
+ * waited.
+ */
+static void attack_with_envelopes(void)
+{
+    uint64_t ms = (uint64_t)(draw(&run.rng, 50) > 0
+                                 ? SHORT_WAVE_MS
+                                 : PICK(&run.rng, 300, LONG_WAVE_MS, 12000));
+    bool is_crowd = ms == SHORT_WAVE_MS && draw(&run.rng, 60) == 0;
+    bool has_quorum =
+        run.n_members == 1 || draw(&run.rng, ms > SHORT_WAVE_MS ? 2 : 20) > 0;
+
+    run.n_floods = ARRAY_LENGTH(run.floods);
+    for (size_t i = 0; i < run.n_floods; i++) {
+        struct flood *f = &run.floods[i];
+
+        *f = draw_any_request(true);
+        f->first_number = draw(&run.rng, run.shape->n_keys);
+        f->n_requests = (size_t)PICK(&run.rng, 1, 1, 2, 6);
+        f->n_streams = (size_t)PICK(&run.rng, 1, 1000);
+        f->n_connections =
+            is_crowd ? FLOOD_CONNECTIONS_MAX : (size_t)PICK(&run.rng, 1, 1, 3);
+        f->is_varied = !is_crowd;
+        f->read_bytes = (size_t)PICK(&run.rng, 0, 1000, 1 << 20, 1 << 20);
+    }
+    run_wave(ms, ms, has_quorum);
+    for (size_t i = 0; i < run.n_floods; i++) {
+        run.floods[i].is_http1 = !run.floods[i].is_http1;
+    }
+    run_wave(SHORT_WAVE_MS, SHORT_WAVE_MS, true);
+}
+
+/* A route has no message, so all its variants come from the envelope. */
+static void probe_route(const char *route)
+{
+    run.floods[0] = draw_any_request(false);
+    run.floods[0].route = route;
+    run.floods[0].is_http1 = true;
+    run.n_floods = 1;
+    run_wave(0, SHORT_WAVE_MS, true);
+}
+
+/* Send enough requests at once that uncharged work adds up to a long iteration.
+ * HTTP/1 needs many connections for that. */
+static void send_burst(struct flood f, bool is_http1)
+{
+    f.is_http1 = is_http1;
+    f.n_requests = is_http1 ? 2 : 500;
+    f.n_connections = is_http1 ? FLOOD_CONNECTIONS_MAX : 1;
+    run.floods[0] = f;
+    run.n_floods = 1;
+    run_wave(0, SHORT_WAVE_MS, true);
 }
 
 /* ---- a run --------------------------------------------------------------- */
@@ -713,6 +851,7 @@ static void start_cluster(const char *directory, bool has_users,
     struct rpc_channel_config config = {.connect_timeout_ms = 10000};
     char address[32];
 
+    signal(SIGABRT, on_abort);
     members_bootstrap(run.members, run.n_members, directory);
     for (size_t i = 0; i < run.n_members; i++) {
         while (run.members[i].daemon == NULL) {
@@ -720,7 +859,12 @@ static void start_cluster(const char *directory, bool has_users,
         }
     }
     rpc_server_each_method(run.target->clients, add_method, NULL);
-    snprintf(address, sizeof(address), "127.0.0.1:%d", run.target->client_port);
+    while (gateway_route_path(run.n_routes) != NULL) {
+        run.n_routes++;
+    }
+    population_add(&run.population, run.target->daemon->node, step);
+    snprintf(address, sizeof(address), "127.0.0.1:%d",
+             run.target->ports[PORT_CLIENTS]);
     config.address = address;
     rpc_limits_defaults(&config.limits);
     run.loop = rpc_loop_new(event_base_new());
@@ -741,33 +885,81 @@ static void print_worst(size_t n_waves)
            run.worst.held_bytes >> 20, run.worst.wait_ms);
 }
 
+static void start_random_cluster(uint64_t seed, const struct shape *shape,
+                                 const char *directory)
+{
+    run.rng = seed;
+    run.shape = shape;
+    run.n_members = 1 + draw(&run.rng, 2);
+    run.target = &run.members[draw(&run.rng, run.n_members)];
+    run.target->limits_connections = seed % 2 == 1;
+    start_cluster(directory, draw(&run.rng, 3) == 0, 0);
+    fill_store();
+}
+
 void search_run(uint64_t seed, const char *directory)
 {
     uint64_t start_work, work = 0;
     size_t n_waves = 0;
 
-    run.rng = seed;
-    run.shape = &shapes[seed % ARRAY_LENGTH(shapes)];
-    run.n_members = 1 + draw(&run.rng, 2);
-    run.target = &run.members[draw(&run.rng, run.n_members)];
-    start_cluster(directory, draw(&run.rng, 3) == 0, 0);
-    fill_store();
+    start_random_cluster(seed, &shapes[seed % ARRAY_LENGTH(shapes)], directory);
     if (seed % 3 == 0) {
         make_values_cold();
     }
     start_work = machine_total_work();
-    for (; work < RUN_WORK && has_its_shape(); n_waves++) {
-        attack(work > RUN_WORK / 2);
+    for (; work < RUN_WORK && n_waves < WAVES_MAX && has_its_shape();
+         n_waves++) {
+        attack(work > RUN_WORK / 2 || n_waves > WAVES_MAX / 2);
         work = machine_total_work() - start_work;
     }
     print_worst(n_waves);
+}
+
+void search_sweep(uint64_t seed, const char *directory)
+{
+    static struct shape shape;
+    size_t first;
+
+    run.population = populations[seed % ARRAY_LENGTH(populations)];
+    shape = few_locks;
+    shape.name = run.population.name;
+    start_random_cluster(seed, &shape, directory);
+    first = draw(&run.rng, run.n_methods);
+    for (size_t i = 0; i < run.n_methods; i++) {
+        struct flood f = draw_call(run.methods[(first + i) % run.n_methods],
+                                   i > run.n_methods / 2);
+
+        send_burst(f, false);
+        send_burst(f, true);
+    }
+    for (size_t i = 0; i < run.n_routes; i++) {
+        struct flood f = draw_call(run.methods[0], false);
+
+        f.route = gateway_route_path(i);
+        for (f.port = 0; f.port < PORTS; f.port++) {
+            send_burst(f, true);
+        }
+    }
+    print_worst(2 * run.n_methods + PORTS * run.n_routes);
+}
+
+void search_envelopes(uint64_t seed, const char *directory)
+{
+    start_random_cluster(seed, &few_locks, directory);
+    for (size_t i = 0; i < SMALL_WAVES; i += 2) {
+        attack_with_envelopes();
+    }
+    for (size_t i = 0; i < PROBES_PER_ROUTE * run.n_routes; i++) {
+        probe_route(gateway_route_path(i % run.n_routes));
+    }
+    print_worst(SMALL_WAVES + PROBES_PER_ROUTE * run.n_routes);
 }
 
 static void send_alone(const struct flood *f)
 {
     run.floods[0] = *f;
     run.n_floods = 1;
-    flood_start(&run.floods[0], run.target->client_port);
+    flood_start(&run.floods[0], run.target);
     (void)run_iterations(1, 0, WAVE_MS);
     flood_stop(&run.floods[0]);
     wait_until_idle(0);
@@ -803,7 +995,9 @@ void search_refusals(uint64_t seed, const char *directory)
 static void add_flood(const struct attack *a)
 {
     run.floods[run.n_floods++] = (struct flood){
-        .method = find_method(a->method),
+        .method = a->route != NULL ? run.methods[0] : find_method(a->method),
+        .route = a->route,
+        .is_http1 = a->is_http1,
         .pattern = {.part = a->part, .n_parts = a->n_parts, .pack = a->pack},
         .token = run.hostile_token,
         .is_varied = a->pack != NULL,
@@ -818,6 +1012,7 @@ static void add_flood(const struct attack *a)
 void search_repeat(const struct attack *a, const char *directory)
 {
     run.shape = &a->shape;
+    run.population = a->population;
     run.n_members = a->has_two_members || a->lacks_quorum ? 2 : 1;
     run.target = &run.members[0];
     start_cluster(directory, a->n_ranges > 0, a->n_ranges);

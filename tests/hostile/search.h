@@ -5,6 +5,7 @@
 #ifndef TESTS_HOSTILE_SEARCH_H
 #define TESTS_HOSTILE_SEARCH_H
 
+#include "tests/hostile/population.h"
 #include "tests/hostile/request.h"
 
 /*
@@ -13,6 +14,15 @@
  * gets the members' data.
  */
 void search_run(uint64_t seed, const char *directory);
+
+/*
+ * As search_run(), with few keys but a large population. Each method and each
+ * route gets a short flood over each protocol.
+ */
+void search_sweep(uint64_t seed, const char *directory);
+
+/* As search_run(), with many small waves that have random envelopes. */
+void search_envelopes(uint64_t seed, const char *directory);
 
 /*
  * As search_run(), with the oracle of refusal.h. Odd seeds enable
@@ -32,6 +42,9 @@ struct attack {
      * different number.
      */
     void (*pack)(size_t number, struct buffer *out);
+    const char *route; /* an alternative to `method` */
+    bool is_http1;
+    struct population population;
     bool does_not_read;
     bool has_cold_values; /* the value cache is limited to one byte */
     /*

@@ -4,6 +4,7 @@
  *     test_hostile                 known attacks and a few seeds
  *     test_hostile SEED            the runs of one seed
  *     test_hostile SEED SECONDS    runs from this seed on, for that time
+ *     test_hostile SEED SECONDS KIND    only one of the kinds in runs[]
  *     test_hostile NAME            the known attack with this name, in which _
  *                                  stands for a space; or "refusals"
  */
@@ -67,6 +68,13 @@ static void pack_user(size_t number, struct buffer *out)
     snprintf(name, sizeof(name), "%zu", 999999 - number);
     request_append_bytes(out, 1, slice_of_text(name));
     request_append_bytes(out, 3, slice_of_text("\10\1")); /* no_password */
+}
+
+static void pack_guard(size_t number, struct buffer *out)
+{
+    request_append_bytes(out, 1,
+                         (struct slice){(uint8_t *)&number, sizeof(number)});
+    request_append_bytes(out, 2, slice_of_text("lock"));
 }
 
 /* All keys wait for the lock "k", with leases of block 1. */
@@ -177,9 +185,38 @@ static const struct attack attacks[] = {
      .n_connections = 8, .n_ranges = 300},
     {{"many grants at once", .n_keys = 1},
      "Lease/LeaseGrant", "\10\177", 1, .n_requests = 1000, .n_connections = 8},
+    {{"times of many writers", .n_keys = 1},
+     "/pawl.v1.History/RevisionAt", "\10\1", 1, .n_requests = 1000,
+     .n_connections = 1, .population = {.n_revisions = 20000}},
+    {{"lists of many users", .n_keys = 1},
+     "Auth/UserList", "", 0, .n_requests = 8, .n_connections = 40,
+     .iteration_work_max = SMALL_ITERATION / 3,
+     .population = {.n_users = 1000, .n_roles = 2}},
+    {{"lists of many roles", .n_keys = 1},
+     "Auth/RoleList", "", 0, .n_requests = 8, .n_connections = 40,
+     .iteration_work_max = SMALL_ITERATION / 3,
+     .population = {.n_users = 1, .n_roles = 1000}},
+    {{"reads of a large user", .n_keys = 1},
+     "Auth/UserGet", "\n\1%zu", 1, .n_requests = 8, .n_connections = 40,
+     .iteration_work_max = SMALL_ITERATION / 3,
+     .population = {.n_users = 1, .n_roles = 1000}},
+    {{"reads of a large role", .n_keys = 1},
+     "Auth/RoleGet", "\n\1%zu", 1, .n_requests = 8, .n_connections = 40,
+     .iteration_work_max = SMALL_ITERATION / 3,
+     .population = {.n_users = 1, .n_roles = 2, .n_permissions = 1000}},
+    {{"logins at their limit", .n_keys = 1},
+     "Auth/AuthStatus", "", 0, .n_requests = 1, .n_connections = 1,
+     .population = {.n_logins = AUTH_LOGINS_MAX + 1000}},
+    {{"changes of many guards", .n_keys = 1},
+     "/pawl.v1.Guards/Add", .pack = pack_guard, .n_requests = 1000,
+     .n_connections = 1, .population = {.n_guards = 500},
+     .iteration_work_max = SMALL_ITERATION},
+    {{"many scrapes", .n_keys = 1},
+     .route = "/metrics", .is_http1 = true, .n_requests = 2,
+     .n_connections = 300},
 };
 /* clang-format on */
-static const uint64_t seeds[] = {1001};
+#define DEFAULT_SEED 1001
 
 /* The line has the form of the other tests: scripts/check-mutants reads it. */
 static void report_failure(const char *name)
@@ -192,6 +229,16 @@ static void report_failure(const char *name)
 }
 
 typedef void seeded_run(uint64_t seed, const char *directory);
+
+static const struct {
+    const char *name;
+    seeded_run *run;
+} runs[] = {
+    {"envelopes", search_envelopes},
+    {"sweep", search_sweep},
+    {"floods", search_run},
+    {"refusals", search_refusals},
+};
 
 /* Run the attack or, if it is NULL, the search with this seed. */
 static bool passes(const char *program, const struct attack *attack,
@@ -217,10 +264,13 @@ static bool passes(const char *program, const struct attack *attack,
         } else {
             run(seed, directory);
         }
-        fflush(stdout);
-        _exit(0); /* the members are not freed */
+        free(directory);
+        exit(0); /* the members stay reachable, so they do not count as leaks */
     }
     if (child < 0 || waitpid(child, &status, 0) != child || status != 0) {
+        if (child > 0 && WIFSIGNALED(status)) {
+            printf("%s\n", strsignal(WTERMSIG(status)));
+        }
         report_failure(attack != NULL           ? attack->shape.name
                        : run == search_refusals ? "refusals"
                                                 : "search");
@@ -267,9 +317,13 @@ int main(int argc, char **argv)
         time_t end = time(NULL) + (argc > 2 ? strtol(argv[2], NULL, 10) : 0);
 
         do {
-            n_passed += passes(argv[0], NULL, search_run, seed);
-            n_passed += passes(argv[0], NULL, search_refusals, seed++);
-            n_runs += 2;
+            for (size_t i = 0; i < ARRAY_LENGTH(runs); i++) {
+                if (is_wanted(runs[i].name, argc > 3 ? argv[3] : NULL)) {
+                    n_passed += passes(argv[0], NULL, runs[i].run, seed);
+                    n_runs++;
+                }
+            }
+            seed++;
         } while (time(NULL) < end);
     }
     for (size_t i = 0; i < ARRAY_LENGTH(attacks); i++) {
@@ -282,8 +336,8 @@ int main(int argc, char **argv)
         n_passed += passes(argv[0], NULL, search_refusals, seed);
         n_runs++;
     }
-    for (size_t i = 0; name == NULL && i < ARRAY_LENGTH(seeds); i++, n_runs++) {
-        n_passed += passes(argv[0], NULL, search_run, seeds[i]);
+    for (size_t i = 0; name == NULL && i < ARRAY_LENGTH(runs); i++, n_runs++) {
+        n_passed += passes(argv[0], NULL, runs[i].run, DEFAULT_SEED);
     }
     printf("%zu passed, %zu failed\n", n_passed, n_runs - n_passed);
     return n_runs == 0 || n_passed < n_runs;

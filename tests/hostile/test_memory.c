@@ -26,7 +26,6 @@
 #include "etcd/v3lock.pb-c.h"
 #include "proto/base/bytes.h"
 #include "proto/h2/grpc.h"
-#include "server/gateway/gateway.h"
 #include "server/kv/pack.h"
 #include "tests/hostile/machine.h"
 #include "tests/hostile/member.h"
@@ -228,7 +227,7 @@ static void send_and_release(int fd, struct buffer *b)
 
 static int connect_client(size_t i)
 {
-    return wire_connect((struct wire_socket){.port = member.client_port,
+    return wire_connect((struct wire_socket){.port = member.ports[PORT_CLIENTS],
                                              .from = 1 + i % ADDRESSES,
                                              .receive_bytes = 1 << 16});
 }
@@ -389,17 +388,12 @@ static void put(size_t number)
 
 static void start_member(void)
 {
-    struct gateway *gateway =
-        gateway_new(&(struct gateway_config){.serves_json = true});
-
     members_bootstrap(&member, 1, directory);
     shrink_send_buffers();
-    gateway_serve(gateway, member.clients);
     while (member.daemon == NULL ||
            raft_role(node_raft(member.daemon->node)) != RAFT_LEADER) {
         (void)run_iteration();
     }
-    gateway_set_api(gateway, member.daemon->api);
 }
 
 static void begin_to_check_memory(void)
@@ -558,7 +552,8 @@ static void check_that_another_client_is_served(void)
     static const char request[] =
         "POST /v3/kv/put HTTP/1.1\r\nHost: h\r\nContent-Length: 14\r\n\r\n"
         "{\"key\":\"Zy8x\"}";
-    int fd = wire_connect((struct wire_socket){.port = member.client_port});
+    int fd =
+        wire_connect((struct wire_socket){.port = member.ports[PORT_CLIENTS]});
     char response[sizeof("HTTP/1.1 200")] = "";
 
     ASSERT(send(fd, request, strlen(request), 0) > 0);

@@ -140,12 +140,12 @@ static void check_json_path(void *n_exempt, const struct rpc_method *m,
         is_exempt |= strcmp(methods_without_path[i], m->path) == 0;
     }
     if (is_exempt) {
-        ck_assert_msg(!json_call_has_method(m->path),
+        ck_assert_msg(json_call_path_of(m->path) == NULL,
                       "%s has a path: remove it from methods_without_path[]",
                       m->path);
         (*(size_t *)n_exempt)++;
     } else {
-        ck_assert_msg(json_call_has_method(m->path),
+        ck_assert_msg(json_call_path_of(m->path) != NULL,
                       "%s needs a row in paths[] of server/gateway/jsoncall.c",
                       m->path);
     }
