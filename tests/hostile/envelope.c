@@ -9,6 +9,8 @@
 
 #include "tests/hostile/machine.h"
 
+#define LARGE_BYTES INT64_C(60000) /* a little below the header limit */
+
 /*
  * The dictionary has the one-word string literals of the code that reads
  * queries and headers, so it includes the names of new ones. tests/tests.mk
@@ -56,11 +58,10 @@ static const char *draw_word(uint64_t *rng)
     return dictionary[draw(rng, dictionary_length)];
 }
 
-/* Repeat text until it has a random size, which may exceed the header limit. */
-static const char *repeat(struct envelope *e, uint64_t *rng, const char *text)
+/* Repeat text until it has about this many bytes. */
+static const char *repeat(struct envelope *e, const char *text, int64_t bytes)
 {
-    size_t size = strlen(text);
-    size_t n = 1 + (size_t)PICK(rng, 0, 500, 9000, 30000, 60000, 80000) / size;
+    size_t size = strlen(text), n = 1 + (size_t)bytes / size;
     char *all = arena_alloc(&e->arena, n * size + 1);
 
     for (size_t i = 0; i < n; i++) {
@@ -82,7 +83,10 @@ static const char *draw_value(struct envelope *e, uint64_t *rng)
     if (one_in(rng, 8)) {
         return "";
     }
-    return one_in(rng, 6) ? repeat(e, rng, value) : value;
+    return one_in(rng, 6)
+               ? repeat(e, value,
+                        PICK(rng, 500, 9000, LARGE_BYTES, 2 * LARGE_BYTES))
+               : value;
 }
 
 static void extend_target(struct envelope *e, const char *text)
@@ -95,7 +99,7 @@ static void draw_query(struct envelope *e, uint64_t *rng)
 {
     const char *query = "";
 
-    for (int64_t n = PICK(rng, 1, 2, 4, 8); n > 0; n--) {
+    for (int64_t n = PICK(rng, 2, 4, 6, 8); n > 0; n--) {
         const char *name = draw_word(rng);
         const char *value = one_in(rng, 3) ? draw_value(e, rng) : "";
 
@@ -103,7 +107,9 @@ static void draw_query(struct envelope *e, uint64_t *rng)
                              value[0] != '\0' ? "=" : "", value);
     }
     extend_target(e, "?");
-    extend_target(e, one_in(rng, 2) ? repeat(e, rng, query) : query);
+    extend_target(e, repeat(e, query,
+                            PICK(rng, 0, 0, 9000, LARGE_BYTES, LARGE_BYTES,
+                                 LARGE_BYTES)));
 }
 
 static void draw_request_line(struct envelope *e, uint64_t *rng, bool is_route)
