@@ -13,7 +13,9 @@
  *              (a leader also steps down if a quorum is not active)
  *
  * FOLLOWER       leader_id is its leader; 0: none is known
- * PRE_CANDIDATE  leader_id is 0; term and vote are unchanged
+ * PRE_CANDIDATE  leader_id is 0; term and vote are unchanged. If it was the
+ *                candidate of this term, late votes can still make it the
+ *                leader: see record_late_vote()
  * CANDIDATE      has started current_term, and voted for itself
  * LEADER         leader_id is its own; term and vote are on disk
  */
@@ -31,14 +33,23 @@ static bool role_change_is_valid(enum raft_election_role from,
     case RAFT_CANDIDATE:
         return from != RAFT_LEADER;
     case RAFT_LEADER:
-        return from == RAFT_CANDIDATE;
+        return from == RAFT_CANDIDATE || from == RAFT_PRE_CANDIDATE;
     }
     return false;
 }
 
 static void set_role(struct raft *r, enum raft_election_role to)
 {
+    struct election *e = &r->election;
+
     ASSERT(role_change_is_valid(r->role, to));
+    if (to != RAFT_PRE_CANDIDATE) {
+        raft_mem_free(e->term_votes);
+        e->term_votes = NULL;
+    } else if (r->role == RAFT_CANDIDATE) {
+        e->term_votes = e->granted;
+        e->granted = NULL;
+    }
     r->role = to;
 }
 
@@ -356,6 +367,34 @@ static void record_vote(struct raft *r, raft_id from, bool granted)
 }
 
 /*
+ * A vote counts for as long as its term lasts, even after the candidate's timer
+ * has expired (A24). Otherwise a quorum that needs more than an election
+ * timeout to sync its votes would never elect a leader. For example, S3 is
+ * down, and the disk of S2 is slow:
+ *
+ *     0.0 s  S1 requests votes for term 5, and S2 begins to sync its vote.
+ *     1.5 s  S1 times out, and requests pre-votes for term 6. It is still in
+ *            term 5, because S2 grants no pre-vote while it syncs a vote.
+ *     3.0 s  The vote of S2 arrives, and S1 becomes the leader of term 5.
+ *
+ * This is safe because a pre-vote changes neither term, vote nor log. To the
+ * other members, S1 is a candidate with a longer timeout.
+ */
+static void record_late_vote(struct raft *r, raft_id from)
+{
+    size_t i = config_find(raft_members(r), from);
+
+    ASSERT(r->role == RAFT_PRE_CANDIDATE);
+    if (i == CONFIG_NOT_FOUND) {
+        return;
+    }
+    r->election.term_votes[i] = true;
+    if (config_is_quorum(raft_members(r), r->election.term_votes)) {
+        become_leader(r);
+    }
+}
+
+/*
  * Our own vote counts when it is on disk. If counting it wins the pre-vote, our
  * vote in the real election waits for a later batch.
  */
@@ -464,6 +503,9 @@ void election_response(struct raft *r, const struct raft_message *m)
     if (r->role == (is_pre ? RAFT_PRE_CANDIDATE : RAFT_CANDIDATE) &&
         m->term == expected && r->election.own_vote_counted) {
         record_vote(r, m->from, !m->reject);
+    } else if (!is_pre && !m->reject && r->election.term_votes != NULL) {
+        ASSERT(m->term == r->current_term);
+        record_late_vote(r, m->from);
     }
 }
 

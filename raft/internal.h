@@ -417,6 +417,11 @@ struct election {
     uint8_t *not_rejected;
     /* For each server: 1 if it granted or rejected the vote request. */
     uint8_t *responded;
+    /*
+     * A pre-candidate whose election has timed out keeps the field granted of
+     * that election here, and adds late votes to it. Otherwise this is NULL.
+     */
+    uint8_t *term_votes;
     /* This candidate's vote for itself is stable, and has been counted. */
     bool own_vote_counted;
     uint64_t own_vote_batch; /* our own vote counts once this batch is stable */

@@ -135,6 +135,7 @@ void raft_free(struct raft *r)
     raft_mem_free(r->election.granted);
     raft_mem_free(r->election.not_rejected);
     raft_mem_free(r->election.responded);
+    raft_mem_free(r->election.term_votes);
     raft_mem_free(r->need_snapshot);
     raft_mem_free(r->scratch);
     raft_mem_free(r->outbox.items);
