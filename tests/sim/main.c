@@ -311,6 +311,8 @@ static void show_node_outages(const struct cluster_stats *f)
     (void)printf("minority: %" PRIu64 " faults; %" PRIu64
                  " requests and %" PRIu64 " lock grants were timed\n",
                  f->minority_faults, f->timed_requests, f->timed_grants);
+    (void)printf("slow quorum: %" PRIu64 " failovers within their bound\n",
+                 f->slow_failovers);
     (void)printf("network: %" PRIu64 " connections over a distance, %" PRIu64
                  " name lookups, %" PRIu64 " failed\n",
                  f->distant_connections, f->lookups, f->failed_lookups);
@@ -434,12 +436,16 @@ static bool is_wanted(const struct run_options *o, const char *only)
     if (strcmp(only, "minority") == 0) {
         return o->has_slow_minority;
     }
+    if (strcmp(only, "quorum") == 0) {
+        return o->has_slow_quorum;
+    }
     if (strcmp(only, "hangs") == 0) {
         return o->hangs > 0;
     }
-    (void)fprintf(
-        stderr,
-        "sim: --only takes volumes, limits, minority or hangs, not %s\n", only);
+    (void)fprintf(stderr,
+                  "sim: --only takes volumes, limits, minority, quorum or "
+                  "hangs, not %s\n",
+                  only);
     exit(2);
 }
 
@@ -712,7 +718,7 @@ static int usage(void)
     (void)fprintf(stderr,
                   "usage: sim [--target core|node|operator|all] [--seed SEED] "
                   "[--runs RUNS] [--time 8h] [--jobs N] [--trace] [--only "
-                  "volumes|limits|minority|hangs]\n");
+                  "volumes|limits|minority|quorum|hangs]\n");
     return 2;
 }
 

@@ -7,6 +7,7 @@
 #include <stdio.h>
 
 #include "tests/sim/node/minority.h"
+#include "tests/sim/node/slow_quorum.h"
 #include "tests/sim/node/volumes.h"
 #include "tests/sim/system/dial.h"
 
@@ -558,6 +559,7 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     draw_outages(o);
     o->has_priorities = seed % 4 == 1;
     volumes_draw(o);
+    slow_quorum_draw(o);
     minority_draw(o);
 }
 
@@ -635,7 +637,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             "keep=%zu slots=%u change-every=%" PRIu64 "ms slowdown=%" PRIu64
             " lookup=%" PRIu64 "ms lookup-failure=%u%%"
             " request=%ums isolate=%u "
-            "stalls=%u volume=%" PRIu64 " upgrade=%u%%%s%s",
+            "stalls=%u volume=%" PRIu64 " upgrade=%u%%%s%s%s",
             o->hangs, o->thin_links, o->freezes, o->stops, o->suspends,
             o->breaks, o->bit_flips, o->misdirected, o->lost_writes,
             o->disjoint, o->divergences, o->wipes, o->drift_percent,
@@ -645,6 +647,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             o->lookup_failure / 10000, o->request_timeout_ms,
             o->isolating_transfers, o->disk_stall_elections, o->volume_bytes,
             o->upgrade_percent, o->has_priorities ? " priorities" : "",
-            o->has_slow_minority ? " slow-minority" : "");
+            o->has_slow_minority ? " slow-minority" : "",
+            o->has_slow_quorum ? " slow-quorum" : "");
     }
 }

@@ -130,6 +130,7 @@ struct run_options {
     bool has_limits;          /* see node/limits.h; the lowest quotas, or 0: */
     uint64_t memory_quota_bytes, backend_quota_bytes;
     bool has_slow_minority; /* and no other fault; see node/minority.h */
+    bool has_slow_quorum;   /* likewise; see node/slow_quorum.h */
     bool has_priorities;    /* each start draws a --leader-priority */
     /* The share of starts that run the next release. */
     unsigned upgrade_percent;

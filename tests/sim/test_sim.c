@@ -234,6 +234,26 @@ TEST(O12_slow_minority_does_not_delay_the_other_members, .tags = "slow")
     check_stats(wanted, ARRAY_LENGTH(wanted));
 }
 
+TEST(A24_slow_quorum_replaces_its_leader_in_time, .tags = "slow")
+{
+    struct cluster_stats sum = {0};
+    const struct wanted wanted[] = {{&sum.slow_failovers, 200}};
+
+    for (uint64_t seed = 1;
+         seed < 1000 && !has_stats(wanted, ARRAY_LENGTH(wanted)); seed++) {
+        struct run_options o;
+        struct cluster *c;
+
+        options_draw_cluster(&o, seed);
+        if (o.has_slow_quorum) {
+            c = run_cluster(seed);
+            add_stats(&sum, &c->stats, sizeof sum);
+            cluster_free(c);
+        }
+    }
+    check_stats(wanted, ARRAY_LENGTH(wanted));
+}
+
 TEST(same_seed_gives_the_same_run_of_whole_nodes, .runs = 2)
 {
     struct cluster *a = run_cluster((uint64_t)_i);

@@ -27,6 +27,7 @@
 #include "tests/sim/node/members.h"
 #include "tests/sim/node/outages.h"
 #include "tests/sim/node/process.h"
+#include "tests/sim/node/slow_quorum.h"
 #include "tests/sim/options.h"
 #include "tests/sim/spec/validate_identity.h"
 #include "tests/sim/spec/validate_locks.h"
@@ -41,6 +42,7 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     uint64_t hangs[DISK_WORKS]; /* batches, by kind of work */
     uint64_t thin_links, overtakes, freezes, dead_machines;
     uint64_t minority_faults, timed_requests, timed_grants; /* minority.h */
+    uint64_t slow_failovers;                                /* slow_quorum.h */
     uint64_t elections, failed_starts, disk_deaths, disk_errors;
     uint64_t writes, reads, lease_ops, lock_ops, fenced, refused, unknown,
         expiries, grants_of_locks, proclaims, late_proclaims, observed, txns,
@@ -151,7 +153,8 @@ struct cluster {
     struct volumes volumes;
     struct outages outages;
     uint64_t minority_since_us; /* the first fault of minority.h; 0: none */
-    struct txn_part *parts;     /* of transactions: see txn.h */
+    struct slow_failover slow_failover;
+    struct txn_part *parts; /* of transactions: see txn.h */
     size_t n_parts, parts_capacity;
     struct watcher watchers[WATCHERS_MAX];
     size_t n_watchers;

@@ -254,6 +254,10 @@ void faults_inject(struct cluster *c)
         minority_inject(c, p);
         return;
     }
+    if (c->options.has_slow_quorum) {
+        slow_quorum_inject(c);
+        return;
+    }
     core_repair_disks(c);
     volumes_inject(c, p);
     switch (which) {

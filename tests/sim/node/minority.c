@@ -24,19 +24,14 @@
 #define SUSPECT_US 300000
 #define CATCH_UP_US 1000000
 
-void minority_draw(struct run_options *o)
+void minority_set_base_options(struct run_options *o, unsigned n_nodes)
 {
     const struct run_options drawn = *o;
-    struct rng g;
 
-    rng_init(&g, o->seed ^ 0x6d696e6f72697479);
-    if (rng_below(&g, 16) > 0) {
-        return;
-    }
     *o = (struct run_options){
         .seed = drawn.seed,
-        .has_slow_minority = true,
-        .n_nodes = rng_below(&g, 2) ? 3 : 5,
+        .n_nodes = n_nodes,
+        .n_slots = n_nodes,
         .n_clients = 8,
         .length_us = 40000000,
         .fault_every_us = 1000000,
@@ -62,7 +57,18 @@ void minority_draw(struct run_options *o)
         .n_keys = drawn.n_keys,
         .n_locks = drawn.n_locks,
     };
-    o->n_slots = o->n_nodes;
+}
+
+void minority_draw(struct run_options *o)
+{
+    struct rng g;
+
+    rng_init(&g, o->seed ^ 0x6d696e6f72697479);
+    if (rng_below(&g, 16) > 0) {
+        return;
+    }
+    minority_set_base_options(o, rng_below(&g, 2) ? 3 : 5);
+    o->has_slow_minority = true;
     /* A lock waiter queries the leader only after two election timeouts. */
     if (rng_below(&g, 2)) {
         o->raft.election_ticks = DEFAULT_ELECTION_US / TICK_US;

@@ -20,6 +20,8 @@ struct minority_fault {
     uint64_t recovered_us; /* later requests at this member are checked again */
 };
 
+/* Turn all faults off, and use a fast network, fast disks and pawld's ticks. */
+void minority_set_base_options(struct run_options *o, unsigned n_nodes);
 /* Replace the options of some runs with those of such a run. */
 void minority_draw(struct run_options *o);
 /* Pause or slow down p, unless more than a minority would then be affected. */
