@@ -194,6 +194,30 @@ int files_replace(const char *path, const char *bytes, size_t size)
     return error;
 }
 
+int files_overwrite(const char *path, size_t offset, const char *bytes,
+                    size_t size)
+{
+    int fd = open(path, O_WRONLY | O_CLOEXEC);
+    int error = 0;
+
+    if (fd < 0) {
+        return errno;
+    }
+    for (size_t done = 0; done < size && error == 0;) {
+        ssize_t n =
+            pwrite(fd, bytes + done, size - done, (off_t)(offset + done));
+
+        done += n > 0 ? (size_t)n : 0;
+        error = n < 0 && errno != EINTR ? errno : 0;
+    }
+    if (error == 0 && fdatasync(fd) != 0) {
+        error = errno;
+    }
+    close(fd);
+    stall_timer_restart();
+    return error;
+}
+
 int files_remove(const char *path)
 {
     if (unlink(path) != 0) {

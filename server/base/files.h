@@ -42,13 +42,19 @@ int files_read(const char *path, char *bytes, size_t capacity, size_t *size);
 /* Make renames, new files and removals in the directory of path durable. */
 int files_sync_directory(const char *path);
 
-/* The next three functions have synced their change when they return. */
+/* The next four functions have synced their change when they return. */
 int files_rename(const char *from, const char *to);
 /*
  * Write a whole file. After a crash the file is the old or the new one, never a
  * mixture.
  */
 int files_replace(const char *path, const char *bytes, size_t size);
+/*
+ * Overwrite bytes of an existing file in place, with a single sync. After a
+ * crash or an error, these bytes may be a mixture of old and new ones.
+ */
+int files_overwrite(const char *path, size_t offset, const char *bytes,
+                    size_t size);
 int files_remove(const char *path); /* returns 0 if it does not exist */
 
 /* Remove a file that is not needed, if it exists. Not synced: after a crash it

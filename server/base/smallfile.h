@@ -17,10 +17,21 @@ enum smallfile_status {
     SMALLFILE_FAILED,  /* it cannot be read; see errno */
 };
 
+#define SMALLFILE_LINE_BYTES 512
+
 /*
- * kind is one word that names what the numbers mean. n must be the number of
- * values that were written.
+ * Formats the content of such a file as a string: one line with a checksum.
+ * kind is one word that names what the numbers mean. line has space for
+ * SMALLFILE_LINE_BYTES. Returns the length of the string.
  */
+size_t smallfile_format(char *line, const char *kind, const uint64_t *numbers,
+                        size_t n);
+/* Returns false unless line is the result of smallfile_format() for this kind
+ * and n numbers. */
+bool smallfile_parse(const char *line, const char *kind, uint64_t *numbers,
+                     size_t n);
+
+/* n must be the number of values that were written. */
 enum smallfile_status smallfile_read(const char *path, const char *kind,
                                      uint64_t *numbers, size_t n);
 /*

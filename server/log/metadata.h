@@ -24,9 +24,18 @@ struct metadata {
     raft_id voted_for;
 };
 
-/* *m is zero unless the result is SMALLFILE_OK. */
+/*
+ * Sets *m to the newest valid record, or to zero if there is none. After
+ * SMALLFILE_DAMAGED that record is only a lower bound of the term and vote: a
+ * torn write cannot be told from the later corruption of a record that was
+ * used.
+ */
 enum smallfile_status metadata_read(const char *member_dir, struct metadata *m);
-/* Returns 0 when the file is synced, or else an errno. */
+/*
+ * Returns 0 when the record is synced, or else an errno. A new term or vote is
+ * written in place, with one sync. The file is replaced only if it is missing
+ * or corrupt, or if it has other ids or a newer record.
+ */
 int metadata_write(const char *member_dir, const struct metadata *m);
 
 /*

@@ -121,9 +121,11 @@ static const struct rule {
                                   .warning = REPAIRING},
 };
 
+/* Returns true if "metadata" is known to have the member's last term and vote.
+ */
 static bool has_metadata(const struct datadir *d)
 {
-    return d->metadata.member_id != 0;
+    return d->metadata.member_id != 0 && !d->is_metadata_damaged;
 }
 
 static bool can_ask_others(const struct datadir *d)
@@ -268,15 +270,13 @@ static struct diagnosis remove_rewrite_marker(struct datadir *d)
 
 /* Term and vote are written to raft.db first, and then to "metadata". After a
  * crash between the two writes, "metadata" is older than raft.db, or it is up
- * to date but its rename is not synced yet. */
+ * to date but not synced yet. It is therefore written at every start. */
 static struct diagnosis update_metadata(struct datadir *d)
 {
     const struct metadata m = {.cluster_id = d->cluster_id,
                                .member_id = d->member_id,
                                .term = d->log.hard_state.term,
                                .voted_for = d->log.hard_state.voted_for};
-    bool is_same = has_metadata(d) && d->metadata.term == m.term &&
-                   d->metadata.voted_for == m.voted_for;
     int error;
 
     /*
@@ -286,14 +286,18 @@ static struct diagnosis update_metadata(struct datadir *d)
     if (d->config.force) {
         return NO_FAULT;
     }
-    error = is_same ? files_sync_directory(d->raft_path)
-                    : metadata_write(d->path, &m);
+    error = metadata_write(d->path, &m);
+    if (error == 0) {
+        /* The last process may have created the file just before it crashed. */
+        error = files_sync_directory(d->raft_path);
+    }
     if (error != 0) {
         return diagnosis_make(DIAG_ERROR,
                               "cannot write %s/" METADATA_FILE ": %s", d->path,
                               strerror(error));
     }
     d->metadata = m;
+    d->is_metadata_damaged = false;
     return NO_FAULT;
 }
 

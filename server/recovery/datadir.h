@@ -117,7 +117,9 @@ struct datadir {
      */
     bool is_installed;
     struct raft_snapshot installed;
-    struct metadata metadata; /* zero if its file is missing or damaged */
+    struct metadata metadata; /* zero if its file has no valid record */
+    /* One of its records is invalid, and may have been the newer one. */
+    bool is_metadata_damaged;
 
     /* These fields are used for a repair. */
     struct diagnosis damage; /* the reason for DATADIR_DAMAGED */

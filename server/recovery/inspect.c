@@ -116,7 +116,7 @@ struct diagnosis inspect_names(struct datadir *d)
 /* ---- the identity -------------------------------------------------------- */
 
 /*
- * A damaged file is treated as missing, because it is only a copy. A file that
+ * A damaged file is not an error, because it is only a copy. A file that
  * cannot be read is an error, because it may have a vote that raft.db does not
  * have.
  */
@@ -131,6 +131,7 @@ struct diagnosis inspect_metadata(struct datadir *d)
                               "whether a vote is missing in raft.db",
                               d->path, strerror(errno));
     }
+    d->is_metadata_damaged = st == SMALLFILE_DAMAGED;
     if (st == SMALLFILE_DAMAGED) {
         log_line(LOG_WARN, "%s/" METADATA_FILE " is damaged", d->path);
     } else if (st == SMALLFILE_OK) {

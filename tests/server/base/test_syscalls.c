@@ -512,6 +512,17 @@ TEST(G4_snapshot_and_its_name_are_synced_before_the_log_is_compacted)
     snapshot_header_release(&h);
 }
 
+TEST(A24_vote_costs_one_sync_of_metadata_and_no_new_file)
+{
+    struct metadata vote = {.term = 3};
+
+    ck_assert_int_eq(metadata_write(suite_directory(), &vote), 0);
+    vote.voted_for = 2;
+    history[0] = '\0';
+    ck_assert_int_eq(metadata_write(suite_directory(), &vote), 0);
+    ck_assert_str_eq(history, "sync metadata\n");
+}
+
 TEST(F7_term_and_vote_are_written_again_after_a_full_disk)
 {
     struct metadata wanted = {.term = 3, .voted_for = 2}, found;
@@ -526,8 +537,9 @@ TEST(F7_term_and_vote_are_written_again_after_a_full_disk)
         ck_assert(failed == 0 || failed == ENOSPC);
         ck_assert_int_eq(metadata_read(suite_directory(), &found),
                          SMALLFILE_OK);
-        ck_assert_uint_eq(found.term,
-                          failed == 0 ? wanted.term : wanted.term - 1);
+        /* The part of a failed write that fitted may hold the whole record. */
+        ck_assert(found.term == wanted.term ||
+                  (failed != 0 && found.term == wanted.term - 1));
         ck_assert_int_eq(metadata_write(suite_directory(), &wanted), 0);
     }
 }

@@ -426,6 +426,19 @@ TEST(F4_missing_or_damaged_metadata_is_written_again)
     ck_assert_uint_eq(m.voted_for, 3);
 }
 
+/* The record that survives may not be the one with the member's last vote. */
+TEST(F4_one_of_two_metadata_records_does_not_replace_a_lost_log, .runs = 2)
+{
+    char *path = damaged_dir_path("metadata");
+
+    damaged_dir_make();
+    ck_assert_int_eq(files_overwrite(path, 4096 * (size_t)_i, "x", 1), 0);
+    free(path);
+    remove_here("raft.db");
+    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
+    ck_assert_ptr_nonnull(strstr(dir.error, "does not know its votes"));
+}
+
 TEST(F2_state_without_its_log_is_not_treated_as_a_first_start)
 {
     char *path;
