@@ -323,9 +323,15 @@ static void campaign(struct raft *r, bool skips_pre_vote)
     election_stable(r);
 }
 
-void election_campaign_sole_voter(struct raft *r)
+/*
+ * A sole voter that has learners waits for its timer like any other member. It
+ * may have been started from a disk image that is older than their promotions,
+ * and their leader should reach it before it begins a history of its own (F4).
+ */
+void election_campaign_if_alone(struct raft *r)
 {
     if (r->role == RAFT_FOLLOWER && r->leader_id == 0 &&
+        raft_members(r)->n_servers == 1 &&
         config_is_sole_voter(raft_members(r), r->config.id) &&
         election_may_campaign(r)) {
         become_candidate(r);

@@ -19,6 +19,14 @@
  *
  * In both cases the follower stops. A leader whose history no quorum shares
  * commits nothing, so it stops nobody, and soon steps down.
+ *
+ * The exception is a sole voter, which commits without anybody's agreement. For
+ * example, an image of S1 is taken while S2 and S3 are learners. They are then
+ * promoted. S1 is booted from the image, is cut off, and elects itself. When it
+ * reaches S2 and S3 again, it must not stop them, as they are the real
+ * majority. Nothing can be committed and nobody can be elected without a sole
+ * voter. So if it finds an entry that it lacks, or a second leader, its own
+ * disk was rolled back, and it stops itself.
  */
 #include "raft/internal.h"
 
@@ -65,6 +73,18 @@ void history_set_conflict(struct raft *r)
     election_become_follower(r, r->current_term, 0);
 }
 
+static bool is_sole_voter(const struct raft *r)
+{
+    return config_is_sole_voter(raft_members(r), r->config.id);
+}
+
+void history_report_two_leaders(struct raft *r)
+{
+    if (is_sole_voter(r)) {
+        history_set_conflict(r);
+    }
+}
+
 bool history_check(struct raft *r, const struct raft_message *m)
 {
     bool is_from_own_follower = r->role == RAFT_LEADER &&
@@ -84,7 +104,9 @@ bool history_check(struct raft *r, const struct raft_message *m)
     if (!is_from_own_follower || !lacks_entry(r, m)) {
         return true;
     }
-    if (raft_has_committed_in_term(r)) {
+    if (is_sole_voter(r)) {
+        history_set_conflict(r);
+    } else if (raft_has_committed_in_term(r)) {
         raft_send(
             r,
             (struct raft_message){.type = RAFT_HISTORY_CONFLICT, .to = m->from},

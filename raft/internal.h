@@ -629,8 +629,9 @@ void election_converge_term(struct raft *r, raft_term term);
 /* Returns false if this member would ignore its timer and TimeoutNow. */
 bool election_may_campaign(const struct raft *r);
 void election_tick(struct raft *r);
-/* A sole voter campaigns without waiting for the election timer. */
-void election_campaign_sole_voter(struct raft *r);
+/* The only member of a cluster campaigns without waiting for the election
+ * timer. */
+void election_campaign_if_alone(struct raft *r);
 /* A batch is stable: count this member's own vote if it was waiting for it. */
 void election_stable(struct raft *r);
 void election_committed(struct raft *r); /* commit_index has risen */
@@ -764,6 +765,8 @@ void history_add_entry(const struct raft *r, struct raft_message *m);
  * member stops, or tells the sender to stop.
  */
 bool history_check(struct raft *r, const struct raft_message *m);
+/* A message has shown that the current term has two leaders. */
+void history_report_two_leaders(struct raft *r);
 /* Record a history conflict: this member stops taking part in the cluster. */
 void history_set_conflict(struct raft *r);
 

@@ -24,6 +24,8 @@ const char *raft_status_text(enum raft_status st)
         return "no working member can have reached that term or index";
     case RAFT_BAD_CHECKSUM:
         return "the logs of the two members have different histories";
+    case RAFT_TWO_LEADERS:
+        return "that term has two leaders";
     case RAFT_BAD_MEMBER:
         return "no such voter";
     case RAFT_CHANGE_PENDING:
@@ -417,7 +419,7 @@ bool raft_get_ready(struct raft *r, struct raft_ready *rd)
 {
     ASSERT(!r->ready_pending);
     *rd = (struct raft_ready){0};
-    election_campaign_sole_voter(r);
+    election_campaign_if_alone(r);
     membership_continue_change(r);
     gather_messages(r, rd);
     gather_disk_work(r, rd);
@@ -560,16 +562,18 @@ static bool is_peer(const struct raft *r, raft_id id)
            id == r->leader_id || membership_find_removed(r, id) != NULL;
 }
 
+static bool is_from_second_leader(const struct raft *r,
+                                  const struct raft_message *m)
+{
+    return m->term == r->current_term && is_from_leader(m) &&
+           r->leader_id != 0 && r->leader_id != m->from;
+}
+
 /* Returns false if the message contradicts the state of this term. */
 static bool is_consistent(const struct raft *r, const struct raft_message *m)
 {
     if (!may_come_from_non_member(m) && !is_peer(r, m->from)) {
         return false;
-    }
-    if (m->term == r->current_term && is_from_leader(m) &&
-        (r->role == RAFT_LEADER ||
-         (r->leader_id != 0 && r->leader_id != m->from))) {
-        return false; /* two leaders in a term */
     }
     if (m->term == r->current_term && r->role == RAFT_LEADER) {
         if (m->type == RAFT_APPEND_ENTRIES_RESPONSE && !m->reject) {
@@ -695,6 +699,10 @@ enum raft_status raft_step(struct raft *r, const struct raft_message *m)
     }
     if (!is_consistent(r, m)) {
         return RAFT_BAD_MESSAGE;
+    }
+    if (is_from_second_leader(r, m)) {
+        history_report_two_leaders(r);
+        return RAFT_TWO_LEADERS;
     }
     if (r->has_history_conflict || !history_check(r, m)) {
         return RAFT_BAD_CHECKSUM;

@@ -75,6 +75,11 @@ enum raft_status {
      * committed entry, or at the same index and term.
      */
     RAFT_BAD_CHECKSUM,
+    /*
+     * The message was dropped: it comes from a second leader of the current
+     * term, which is possible only after a disk was rolled back.
+     */
+    RAFT_TWO_LEADERS,
     RAFT_BAD_MEMBER, /* no such voter */
     /*
      * The last membership change is not yet committed and applied. Retry later.
@@ -432,9 +437,9 @@ struct raft_start {
 
 /*
  * Create a member; never returns NULL. options and start are copied. The member
- * starts as a follower. A sole voter does not wait for the election timer: it
- * campaigns in raft_get_ready() as soon as all entries that it knows to be
- * committed are applied.
+ * starts as a follower. If it is the only server, it does not wait for the
+ * election timer: it campaigns in raft_get_ready() as soon as all entries that
+ * it knows to be committed are applied.
  */
 struct raft *raft_new(const struct raft_options *options,
                       const struct raft_start *start);
@@ -453,7 +458,7 @@ void raft_tick(struct raft *r);
  * Requests for votes, appends and heartbeats are accepted from servers that are
  * not in this member's configuration, which may be older than theirs (4.1).
  *
- * RAFT_BAD_MESSAGE, RAFT_TOO_FAR_AHEAD, RAFT_BAD_CHECKSUM
+ * RAFT_BAD_MESSAGE, RAFT_TOO_FAR_AHEAD, RAFT_BAD_CHECKSUM, RAFT_TWO_LEADERS
  *     the message was dropped; the driver should log it
  */
 enum raft_status raft_step(struct raft *r, const struct raft_message *m);

@@ -170,7 +170,7 @@ bool splitbrain_tick(struct splitbrain *s)
 {
     if (raft_has_history_conflict(node_raft(s->node))) {
         log_line(LOG_ERROR,
-                 "this member and its leader have different histories: one of "
+                 "this member and another one have different histories: one of "
                  "them has lost committed entries, so a disk was rolled back");
         return true;
     }

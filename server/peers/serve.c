@@ -151,7 +151,7 @@ raft_id peers_accept_hello(struct peers *p, struct rpc_call *c,
 
 /* RAFT_BAD_MESSAGE is logged only for debugging, because a working member can
  * cause it, for example after its removal. But no working member sends an
- * impossible term or index, or a wrong checksum. */
+ * impossible term or index, or a wrong checksum, or is a second leader. */
 static void log_dropped(struct link *k, const struct raft_message *m,
                         enum raft_status why)
 {
@@ -169,7 +169,7 @@ static void log_dropped(struct link *k, const struct raft_message *m,
                  " and index %" PRIu64 ": %s%s",
                  link_label(k).text, m->term, m->log_index,
                  raft_status_text(why),
-                 why == RAFT_BAD_CHECKSUM
+                 why == RAFT_BAD_CHECKSUM || why == RAFT_TWO_LEADERS
                      ? ". If this line repeats, a disk was rolled back: see "
                        "docs/recovery.md, \"Disk and VM snapshots\""
                      : "");

@@ -520,7 +520,7 @@ TEST(timeout_now_is_accepted_from_the_leader_only)
 {
     ck_assert_int_eq(heartbeat(2, 2), RAFT_OK);
     ck_assert_int_eq(single_step(&s, ask(RAFT_TIMEOUT_NOW, 3, 2, 0, 0)),
-                     RAFT_BAD_MESSAGE);
+                     RAFT_TWO_LEADERS);
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
     ck_assert_int_eq(single_step(&s, ask(RAFT_TIMEOUT_NOW, 2, 2, 0, 0)),
                      RAFT_OK);
@@ -722,10 +722,10 @@ TEST(A16_learner_does_not_campaign_but_votes)
     ck_assert(!single_expect_sent(&s, RAFT_REQUEST_VOTE_RESPONSE, 2)->reject);
 }
 
-TEST(sole_voter_elects_itself_without_a_tick)
+TEST(only_member_elects_itself_without_a_tick)
 {
     struct single l;
-    struct cluster_options o = {.n_voters = 1, .n_learners = 1, .seed = 1};
+    struct cluster_options o = {.n_voters = 1, .seed = 1};
 
     single_begin(&l, &o);
     ck_assert_int_eq(raft_role(l.raft), RAFT_CANDIDATE); /* vote not synced */

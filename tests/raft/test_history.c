@@ -151,6 +151,49 @@ TEST(F4_follower_with_a_proven_conflict_takes_no_further_part, .runs = 3)
     ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
 }
 
+static void start_as_sole_voter(void)
+{
+    single_begin(&s, &(struct cluster_options){
+                         .n_voters = 1, .n_learners = 2, .seed = 5});
+}
+
+TEST(F4_sole_voter_with_learners_waits_for_a_leader_at_its_start,
+     .setup = start_as_sole_voter)
+{
+    single_tick(&s, s.server->config.election_ticks - 1);
+    ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
+}
+
+/* Its learners were promoted after its disk image was taken. One of them
+ * follows it with a longer history, or leads the same term. */
+TEST(F4_sole_voter_that_was_rolled_back_stops_only_itself, .runs = 2,
+     .setup = start_as_sole_voter)
+{
+    while (!raft_has_committed_in_term(s.raft)) {
+        single_tick(&s, 1);
+        single_sync(&s);
+    }
+    assert_conflict(naming(RAFT_HEARTBEAT_RESPONSE, 1), false);
+    if (_i == 0) {
+        ck_assert_int_eq(single_step(&s, naming(RAFT_HEARTBEAT_RESPONSE, 9)),
+                         RAFT_BAD_CHECKSUM);
+    } else {
+        ck_assert_int_eq(single_step(&s, naming(RAFT_HEARTBEAT, 0)),
+                         RAFT_TWO_LEADERS);
+    }
+    ck_assert_uint_eq(single_count(&s, RAFT_HISTORY_CONFLICT), 0);
+    ck_assert(raft_has_history_conflict(s.raft));
+    ck_assert_int_eq(raft_role(s.raft), RAFT_FOLLOWER);
+}
+
+TEST(F4_leader_with_a_quorum_is_not_stopped_by_a_second_leader)
+{
+    single_lead(&s);
+    ck_assert_int_eq(single_step(&s, naming(RAFT_HEARTBEAT, 0)),
+                     RAFT_TWO_LEADERS);
+    ck_assert_int_eq(raft_role(s.raft), RAFT_LEADER);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);

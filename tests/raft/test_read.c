@@ -292,6 +292,7 @@ TEST(sole_voter_confirms_reads_in_the_next_ready, .setup = setup)
     struct cluster_options o = {.n_voters = 1, .n_learners = 1, .seed = 1};
 
     single_begin(&l, &o);
+    single_tick(&l, 2 * l.server->config.election_ticks);
     single_sync(&l);
     ck_assert_int_eq(cluster_read(l.cluster, 1), RAFT_OK);
     single_work(&l);

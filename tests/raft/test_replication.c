@@ -464,13 +464,13 @@ TEST(valid_message_is_accepted)
 TEST(message_from_a_second_leader_of_a_term_is_rejected)
 {
     ck_assert_int_eq(single_append(&s, 2, 2, 1, 1, "", 1), RAFT_OK);
-    ck_assert_int_eq(single_append(&s, 3, 2, 1, 1, "", 1), RAFT_BAD_MESSAGE);
+    ck_assert_int_eq(single_append(&s, 3, 2, 1, 1, "", 1), RAFT_TWO_LEADERS);
     single_tick(&s, 20);
     single_sync(&s);
     single_lead(&s);
     ck_assert_int_eq(
         single_append(&s, 3, raft_current_term(s.raft), 1, 1, "", 1),
-        RAFT_BAD_MESSAGE);
+        RAFT_TWO_LEADERS);
 }
 
 TEST(acknowledgement_beyond_the_leaders_log_is_rejected)

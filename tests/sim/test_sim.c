@@ -425,6 +425,7 @@ TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
         {&sum.calls_to_empty, 1},
         {&sum.rollbacks, 1},
         {&sum.initial_member_rollbacks, 1},
+        {&sum.sole_voter_rollbacks, 1},
         {&sum.forks, 1},
         {&sum.history_conflicts, 1},
         {&sum.inits, 1},

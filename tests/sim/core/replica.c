@@ -572,9 +572,7 @@ void replica_receive(struct core_cluster *cl, struct replica *n,
           st == RAFT_OK ? "" : " (dropped)");
     /* A removed member, or one that does not have our configuration yet, may
      * send messages too. */
-    if ((st == RAFT_BAD_MESSAGE || st == RAFT_TOO_FAR_AHEAD ||
-         st == RAFT_BAD_CHECKSUM) &&
-        replica_knows(n, m->from)) {
+    if (st != RAFT_OK && replica_knows(n, m->from)) {
         oracle_fail(&cl->oracle, "%" PRIu64 " takes a message for malformed",
                     n->id);
     }

@@ -194,8 +194,7 @@ static void stepped(void *context, const struct raft_message *m,
      * this member's log lost its tail: it may then get responses to messages
      * from before the loss.
      */
-    if ((st == RAFT_BAD_MESSAGE || st == RAFT_TOO_FAR_AHEAD) &&
-        p->damaged.lost.last == 0 &&
+    if (st != RAFT_OK && st != RAFT_BAD_CHECKSUM && p->damaged.lost.last == 0 &&
         is_named(raft_configuration_now(node_raft(p->node)), m->from)) {
         oracle_fail(&p->cluster->oracle,
                     "n%" PRIu64 " takes a message for malformed", p->id);

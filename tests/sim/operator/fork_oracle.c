@@ -215,6 +215,9 @@ static void stepped(void *context, const struct raft_message *message,
               m->number, message_name(message->type), message->from,
               raft_status_text(st));
     } else if (message->type == RAFT_READ_INDEX_RESPONSE && !message->reject &&
+               /* The core ignores a late response of an earlier leader. */
+               message->term ==
+                   raft_current_term(node_raft(m->process->node)) &&
                conflicts_with_leader(m)) {
         SCENARIO_FAIL(m->scenario,
                       "R3: n%u gets a read index for another history",

@@ -204,20 +204,26 @@ void guide_rejoin(struct scenario *s, struct machine *m, unsigned set)
     pawld_enable(m);
 }
 
-static bool add_member(struct machine *at, void *context)
+static bool request_addition(struct machine *at, const struct machine *m,
+                             bool is_learner)
 {
-    const struct machine *m = context;
     Etcdserverpb__MemberAddRequest rq = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
     struct query q = {0};
     bool is_added;
 
     rq.peerurls = at->scenario->cluster->machines[m->number - 1].peer_urls;
     rq.n_peerurls = 1;
+    rq.islearner = is_learner;
     query_send(&q, at, "/etcdserverpb.Cluster/MemberAdd", &rq.base,
                &etcdserverpb__member_add_response__descriptor);
     is_added = query_wait(&q) || q.status == ST_PEER_URL_EXIST;
     query_release(&q);
     return is_added;
+}
+
+static bool add_member(struct machine *at, void *machine)
+{
+    return request_addition(at, machine, false);
 }
 
 static void add_to_list(struct scenario *s, struct machine *m)
@@ -266,6 +272,41 @@ void guide_add_member(struct scenario *s, struct machine *m)
     }
     expect(s, all_are_voters, "a new member becomes a voter");
     s->is_changing = false;
+}
+
+static bool add_learner(struct machine *at, void *machine)
+{
+    return request_addition(at, machine, true);
+}
+
+void guide_add_learner(struct scenario *s, struct machine *m)
+{
+    TRACE(s->cluster, "the operator adds n%u as a learner", m->number);
+    pawld_wipe(m);
+    retry_until_ok(s, s->members, add_learner, m, "a learner is added");
+    guide_rejoin(s, m, s->members | set_of(m));
+    wait_until_applied(s);
+}
+
+static bool promote(struct machine *at, void *context)
+{
+    const struct machine *m = context;
+    Etcdserverpb__MemberPromoteRequest rq =
+        ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
+    struct query q = {0};
+    bool is_voter;
+
+    rq.id = m->process->flags.member_id;
+    query_send(&q, at, "/etcdserverpb.Cluster/MemberPromote", &rq.base,
+               &etcdserverpb__member_promote_response__descriptor);
+    is_voter = query_wait(&q) || q.status == ST_MEMBER_NOT_LEARNER;
+    query_release(&q);
+    return is_voter;
+}
+
+void guide_promote(struct scenario *s, struct machine *m)
+{
+    retry_until_ok(s, s->members, promote, m, "a learner is promoted");
 }
 
 /* ---- backups and freezes ------------------------------------------------- */

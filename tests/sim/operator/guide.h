@@ -25,6 +25,9 @@ void guide_bootstrap(struct scenario *s, unsigned set);
 void guide_add_member(struct scenario *s, struct machine *m);
 /* Like guide_add_member(), but returns as soon as m is started. */
 void guide_begin_add(struct scenario *s, struct machine *m);
+/* Like guide_add_member(), but m stays a learner until guide_promote(). */
+void guide_add_learner(struct scenario *s, struct machine *m);
+void guide_promote(struct scenario *s, struct machine *m);
 /*
  * Start m, a member that has lost its data, empty and with
  * --initial-cluster-state existing unless the scenario's members share their

@@ -541,6 +541,58 @@ static void roll_back_initial_members(struct scenario *s)
     restore(s, 0);
 }
 
+/* Restore a cluster on m alone, and let it grow to three members. The image of
+ * m is taken while the other two are learners. */
+static void take_image_of_sole_voter(struct scenario *s, struct machine *m)
+{
+    guide_restore_backup(s, s->n_backups - 1, set_of(m));
+    while (set_size(s->members) < 3) {
+        guide_add_learner(s,
+                          scenario_draw_machine(s, ALL_MACHINES & ~s->members));
+    }
+    pawld_take_image(m);
+    FOR_MACHINES (learner, s, s->members & ~set_of(m)) {
+        guide_promote(s, learner);
+    }
+    guide_expect_health(s);
+}
+
+/*
+ * A member is rolled back to when it was the sole voter, and may elect itself
+ * any number of times while it is cut off. The other two members must survive
+ * its return with all their writes.
+ */
+static void roll_back_sole_voter(struct scenario *s)
+{
+    struct machine *m = scenario_draw_machine(s, ALL_MACHINES);
+
+    take_image_of_sole_voter(s, m);
+    s->stats.sole_voter_rollbacks++;
+    s->is_rolled_back = true;
+    s->avoided_machines = set_of(m);
+    pawld_roll_back(m);
+    (void)scenario_wait(s, INSTALLATION_US, NULL);
+    net_isolate(&s->cluster->net, m->process->slot);
+    pawld_enable(m);
+    for (uint64_t n = scenario_between(s, 0, 4); n > 0; n--) {
+        pawld_kill(m);
+        pass_time(s, 2, 6);
+    }
+    net_heal(&s->cluster->net);
+    (void)scenario_wait(s, OBSERVATION_US, NULL);
+    expect_one_history(s, set_of(m), s->members & ~set_of(m));
+    FOR_MACHINES (other, s, s->members & ~set_of(m)) {
+        if (other->is_rejected) {
+            SCENARIO_FAIL(s, "R3: n%u was rolled back, but n%u has stopped",
+                          m->number, other->number);
+        }
+    }
+    guide_rejoin(s, m, s->members);
+    s->avoided_machines = 0;
+    guide_expect_health(s);
+    restore(s, 0);
+}
+
 /* ---- the run ------------------------------------------------------------- */
 
 bool scenario_run(struct scenario *s)
@@ -564,6 +616,7 @@ bool scenario_run(struct scenario *s)
         roll_back,
         roll_back_all,
         roll_back_initial_members,
+        roll_back_sole_voter,
     };
     char text[200];
 

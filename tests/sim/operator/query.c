@@ -14,7 +14,7 @@ struct machine *query_draw_machine(struct scenario *s, unsigned set)
 {
     unsigned serving = 0;
 
-    FOR_MACHINES (m, s, set) {
+    FOR_MACHINES (m, s, set & ~s->avoided_machines) {
         bool is_avoided =
             s->avoids_other_clusters && pawld_cluster_id(m) != s->cluster_id;
 

@@ -244,13 +244,14 @@ void scenario_show_stats(const struct scenario_stats *f)
                  f->forces, f->restored_backups, f->restored_states, f->freezes,
                  f->migrations, f->old_members, f->crashes,
                  f->interrupted_starts, f->partitions);
-    (void)printf("operator: %" PRIu64 " wipes (%" PRIu64
-                 " of all members), %" PRIu64 " split brains, %" PRIu64
-                 " processes rejected; %" PRIu64 " rollbacks, %" PRIu64
-                 " initial members rolled back, %" PRIu64
-                 " entries with the index and term of another\n",
-                 f->wipes, f->total_losses, f->split_brains, f->rejections,
-                 f->rollbacks, f->initial_member_rollbacks, f->forks);
+    (void)printf(
+        "operator: %" PRIu64 " wipes (%" PRIu64 " of all members), %" PRIu64
+        " split brains, %" PRIu64 " processes rejected; %" PRIu64
+        " rollbacks, %" PRIu64 " initial members and %" PRIu64
+        " sole voters rolled back, %" PRIu64
+        " entries with the index and term of another\n",
+        f->wipes, f->total_losses, f->split_brains, f->rejections, f->rollbacks,
+        f->initial_member_rollbacks, f->sole_voter_rollbacks, f->forks);
     (void)printf("operator: %" PRIu64
                  " recoveries during a membership change, %" PRIu64
                  " members added with their initial flags, %" PRIu64

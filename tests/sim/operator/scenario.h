@@ -28,7 +28,7 @@
 struct scenario_stats { /* uint64_t only: they are added up as an array */
     uint64_t forces, restored_backups, restored_states, migrations, freezes;
     uint64_t wipes, total_losses, old_members, rollbacks,
-        initial_member_rollbacks;
+        initial_member_rollbacks, sole_voter_rollbacks;
     uint64_t crashes, partitions, interrupted_starts;
     uint64_t unfinished_changes, added_with_old_flags, wrong_forces;
     uint64_t joins_with_shared_flags;
@@ -101,6 +101,7 @@ struct scenario {
     bool is_rolled_back;
     struct shuffle *shuffle;    /* during directories_shuffle(); else NULL */
     bool avoids_other_clusters; /* clients use only the real cluster */
+    unsigned avoided_machines;  /* clients send no request to these */
     bool has_written_elsewhere; /* a client has used another cluster */
 
     struct backup_file backups[BACKUPS_MAX];
