@@ -31,7 +31,7 @@ put() { # NAME SECONDS
 }
 
 leads() { # NAME
-    post "$1" maintenance/status '{}' 5 | jq -e '.leader == .header.member_id' >/dev/null
+    [ "$(post "$1" maintenance/status '{}' 5 | jq '.leader == .header.member_id')" = true ]
 }
 
 # Starts the members, and waits until each accepts writes.

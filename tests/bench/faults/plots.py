@@ -1,4 +1,4 @@
-"""Draw the results of the fault sweep: one image for each fault."""
+"""Draw the results of the fault sweep: one image for each fault, and one for all pairs."""
 
 from io import BytesIO
 from itertools import product
@@ -6,7 +6,17 @@ from math import nan
 
 from matplotlib.figure import Figure
 from PIL import Image
-from results import ELECTION_TIMEOUTS_S, FAULTS, MEMBERS, TARGETS, Point
+from results import (
+    CONDITIONS,
+    ELECTION_TIMEOUTS_S,
+    EVENTS,
+    FAULTS,
+    MEMBERS,
+    PAIR_TARGETS,
+    PAIR_TIMEOUT_S,
+    TARGETS,
+    Point,
+)
 
 # The lines of etcd are wider, so that they remain visible where the results are equal.
 SERVER_STYLES = {
@@ -28,6 +38,7 @@ GAP = {
     "yticks": (100, 1000, 10000),
     "yticklabels": ("0.1 s", "1 s", "10 s"),
 }
+NO_WRITE_MS = 100000  # Where a pair is drawn if its writes have not resumed.
 LOSSES = {"ylim": (-0.3, 2.3), "yticks": (0, 1, 2)}
 
 # Each row has a label, a metric, the members whose results are added, an axis, and a height.
@@ -78,8 +89,46 @@ def draw(rows, fault, path):
         borderaxespad=0.2,
         columnspacing=1,
     )
+    save(figure, path)
 
-    # A palette makes the file much smaller.
+
+def draw_pairs(rows, path):
+    """Write the PNG image of all pairs: a line for each condition, and a panel for each event."""
+
+    def gap_ms(point, server):
+        if point not in rows:
+            return nan
+        return rows[point][server]["gap_ms"] if rows[point][server]["resumed"] else NO_WRITE_MS
+
+    figure = Figure(figsize=(11, 7.6), layout="constrained")
+    grid = figure.subplots(len(CONDITIONS), len(EVENTS), sharex=True, sharey="row")
+    for panels, (name, (title, unit, levels)) in zip(grid, CONDITIONS.items(), strict=True):
+        lines = list(product(PAIR_TARGETS, levels))
+        labels = [f"{TARGET_TITLES[target]}, {level}" for target, level in lines]
+        for axes, event in zip(panels, EVENTS, strict=True):
+            points = [Point(f"{name}+{event}", t, PAIR_TIMEOUT_S, level) for t, level in lines]
+            for server, style in SERVER_STYLES.items():
+                gaps = [gap_ms(point, server) for point in points]
+                size = 1.6 * style["markersize"]
+                axes.plot(gaps, labels, "o", label=server, color=style["color"], markersize=size)
+            axes.set(xscale="log", xlim=(70, 2 * NO_WRITE_MS), ylim=(len(lines) - 0.5, -0.5))
+            axes.set_xticks((*GAP["yticks"], NO_WRITE_MS), (*GAP["yticklabels"], "none"))
+            axes.minorticks_off()
+            axes.grid(color="0.92")
+            axes.spines[["top", "right"]].set_visible(False)
+        panels[0].set_ylabel(f"{title}\n({unit})")
+    for axes, title in zip(grid[0], EVENTS.values(), strict=True):
+        axes.set_title(title, fontsize=10)
+    figure.align_ylabels()
+    figure.suptitle(
+        "Time until the next write", x=0.01, horizontalalignment="left", fontweight="bold"
+    )
+    figure.legend(handles=list(grid[0, 0].lines), ncols=2, frameon=False, borderaxespad=0.2)
+    save(figure, path)
+
+
+def save(figure, path):
+    """Write a PNG image. A palette makes the file much smaller."""
     image = BytesIO()
     figure.savefig(image)
     Image.open(image).convert("RGB").quantize(64, Image.Quantize.MAXCOVERAGE).save(

@@ -23,11 +23,31 @@ FAULTS = {
 }
 TARGETS = ("leader", "follower", "all")
 ELECTION_TIMEOUTS_S = (1, 5)
+
+# A pair is a lasting condition and an event during it. Its fault is named CONDITION+EVENT.
+CONDITIONS = {
+    "fsync": FAULTS["fsync"]._replace(levels=(400, 1000)),
+    "io": FAULTS["io"]._replace(levels=(256, 64)),
+    "cpu": FAULTS["cpu"]._replace(levels=(100, 20)),
+    "delay": Fault("Packet delay", "one way, ms", (50, 300)),
+    "full": Fault("Full disk", "free, MiB", (16, 0)),
+}
+EVENTS = {
+    "stop": "the leader gets SIGTERM",
+    "kill": "the leader is killed",
+    "pause": "the leader pauses for 1.5 s",
+    "replace": "a member is replaced",
+}
+PAIRS = {f"{name}+{event}": CONDITIONS[name] for name, event in product(CONDITIONS, EVENTS)}
+PAIR_TARGETS = ("follower", "all")
+PAIR_TIMEOUT_S = 1
+
 SERVERS = ("pawl", "etcd")
 MEMBERS = ("healthy", "faulty")
 
 # pawl is clearly worse if its result exceeds FACTOR times etcd's result, plus the margin.
 FACTOR = 1.5
+PAIR_FACTOR = 2  # Pairs have no margin.
 MARGINS = {
     "put_ms": 50,
     "get_ms": 50,
@@ -55,12 +75,20 @@ class Point(NamedTuple):
 def select(pattern):
     """Return the points of FAULT[/TARGET[/ELECTION_TIMEOUT_S[/LEVEL]]]. Empty parts match all."""
     fault, target, timeout, level = (pattern + "/" * (3 - pattern.count("/"))).split("/")
-    if fault not in FAULTS or target not in ("", *TARGETS):
+    if fault == "pairs":
+        return [point for pair in PAIRS for point in select(f"{pair}/{target}/{timeout}/{level}")]
+    if fault in PAIRS:
+        targets, timeouts, levels = PAIR_TARGETS, [PAIR_TIMEOUT_S], PAIRS[fault].levels
+    elif fault in FAULTS:
+        targets, timeouts, levels = TARGETS, ELECTION_TIMEOUTS_S, FAULTS[fault].levels
+    else:
+        raise ValueError(pattern)
+    if target not in ("", *targets):
         raise ValueError(pattern)
     choices = product(
-        [target] if target else TARGETS,
-        [int(timeout)] if timeout else ELECTION_TIMEOUTS_S,
-        [int(level)] if level else FAULTS[fault].levels,
+        [target] if target else targets,
+        [int(timeout)] if timeout else timeouts,
+        [int(level)] if level else levels,
     )
     return [Point(fault, *choice) for choice in choices]
 
@@ -82,16 +110,37 @@ def table_header():
     return f"{'pawl/etcd':10}" + "".join(f"{metric:>13}" for metric in MARGINS)
 
 
-def table_lines(row):
-    """Yield a line for the client at each member."""
+def describe_pair(row):
+    """Return the results of both servers under a pair."""
+
+    def describe(result):
+        gap = f"{result['gap_ms']} ms" if result["resumed"] else "no write"
+        leader = "" if result["has_leader"] else ", no leader"
+        event = f"{result['event_ms'] / 1000:.1f} s" if result["completed"] else "incomplete"
+        return f"{gap}{leader} (event: {event})"
+
+    return "; ".join(f"{server}: {describe(row[server])}" for server in SERVERS)
+
+
+def table_lines(point, row):
+    """Yield a line for the client at each member. A pair has only one client."""
+    if point.fault in PAIRS:
+        yield f"  {describe_pair(row)}"
+        return
     for member in MEMBERS:
         pawl, etcd = (row[server][member] for server in SERVERS)
         cells = (f"{pawl[metric]:.0f}/{etcd[metric]:.0f}" for metric in MARGINS)
         yield f"  {member:8}" + "".join(f"{cell:>13}" for cell in cells)
 
 
-def clearly_worse(row):
+def clearly_worse(point, row):
     """Yield a description of each result in which pawl is clearly worse than etcd."""
+    if point.fault in PAIRS:
+        pawl, etcd = (row[server] for server in SERVERS)
+        fails = any(etcd[key] and not pawl[key] for key in ("resumed", "completed", "has_leader"))
+        if fails or (etcd["resumed"] and pawl["gap_ms"] > PAIR_FACTOR * etcd["gap_ms"]):
+            yield describe_pair(row)
+        return
     for member, (metric, margin) in product(MEMBERS, MARGINS.items()):
         pawl, etcd = (row[server][member][metric] for server in SERVERS)
         if pawl > FACTOR * etcd + margin:

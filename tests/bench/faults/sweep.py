@@ -15,7 +15,7 @@ from subprocess import PIPE
 
 import plots
 import results
-from results import FAULTS, SERVERS
+from results import FAULTS, PAIRS, SERVERS
 
 TRIAL = Path(__file__).with_name("trial")
 
@@ -28,7 +28,7 @@ class TrialError(Exception):
 async def start_trial(server, point, logs):
     """Yield the process of a trial, and end it afterwards."""
     logs.mkdir(parents=True)
-    command = ["timeout", "--kill-after=20", "120", TRIAL, server, *map(str, point), logs]
+    command = ["timeout", "--kill-after=20", "180", TRIAL, server, *map(str, point), logs]
     with open(logs / "trial.log", "w") as log:
         trial = await asyncio.create_subprocess_exec(*command, stdin=PIPE, stdout=PIPE, stderr=log)
     try:
@@ -89,7 +89,7 @@ async def sweep(points, jobs, directory):
         for point in waiting:
             row = await measure_row(point, directory)
             results.save(directory, point, row)
-            if done % 10 == 0:
+            if done % 10 == 0 and point.fault in FAULTS:
                 print(results.table_header())
             done += 1
             progress = f"[{done}/{len(points)}, {(time.monotonic() - start) / 60:.1f} min] {point}"
@@ -97,7 +97,7 @@ async def sweep(points, jobs, directory):
                 print(f"{progress}: not measured; {row['error']}")
             else:
                 print(f"{progress}: {' / '.join(row[server]['effect'] for server in SERVERS)}")
-                print(*results.table_lines(row), sep="\n")
+                print(*results.table_lines(point, row), sep="\n")
 
     for number in signal.SIGINT, signal.SIGTERM:
         asyncio.get_running_loop().add_signal_handler(number, asyncio.current_task().cancel)
@@ -110,18 +110,24 @@ def report(points, directory):
     """Draw the plots, and list the notable points. Return whether all points have results."""
     stored = results.load(directory)
     rows = {point: row for point, row in stored.items() if "error" not in row}
-    for fault in {point.fault for point in points}:
+    faults = {point.fault for point in points}
+    for fault in faults & FAULTS.keys():
         plots.draw(rows, fault, directory / f"faults-{fault}.png")
+    if faults & PAIRS.keys():
+        plots.draw_pairs(rows, directory / "faults-pairs.png")
     worse = {
-        p: text for p in points if p in rows and (text := ", ".join(results.clearly_worse(rows[p])))
+        point: text
+        for point in points
+        if point in rows and (text := ", ".join(results.clearly_worse(point, rows[point])))
     }
     missing = [point for point in points if point not in rows]
     print(
         f"\npawl is clearly worse at {len(worse)} of {len(points) - len(missing)} points,",
-        f"that is, above {results.FACTOR} times etcd's result plus a margin:",
+        f"that is, above {results.FACTOR} times etcd's result plus a margin,",
+        f"or {results.PAIR_FACTOR} times for a pair:",
     )
     for point, text in worse.items():
-        print(f"  {point!s:24}{text}")
+        print(f"  {point!s:32}{text}")
     for point in points:
         if error := rows.get(point, {}).get("first_error"):
             print(f"The first trial of {point} was invalid; {error}")
@@ -138,8 +144,9 @@ def main():
         "points",
         nargs="*",
         type=results.select,
-        default=[results.select(fault) for fault in FAULTS],
-        help=f"FAULT[/TARGET[/ELECTION_TIMEOUT_S[/LEVEL]]]; the faults are {', '.join(FAULTS)}",
+        default=[results.select(fault) for fault in (*FAULTS, "pairs")],
+        help=f"FAULT[/TARGET[/ELECTION_TIMEOUT_S[/LEVEL]]]; the faults are {', '.join(FAULTS)}, "
+        "a pair such as fsync+kill, and pairs",
     )
     parser.add_argument("--jobs", type=int, default=6, help="points to measure at the same time")
     parser.add_argument(
