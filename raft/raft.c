@@ -214,10 +214,21 @@ static bool merge(struct outgoing *last, const struct outgoing *next)
     return false;
 }
 
+/*
+ * A heartbeat response says only that this member has seen no later term, which
+ * a crash cannot make false. So it is the one message that does not wait until
+ * the term is synced. Otherwise a new leader would get no response from a
+ * follower with a slow disk, and could step down for lack of a quorum (A24).
+ */
+static bool depends_on_disk(const struct raft_message *m)
+{
+    return m->type != RAFT_HEARTBEAT_RESPONSE;
+}
+
 void raft_send(struct raft *r, struct raft_message m, uint64_t batch)
 {
     struct outbox *o = &r->outbox;
-    uint64_t vote_batch = raft_vote_batch(r);
+    uint64_t vote_batch = depends_on_disk(&m) ? raft_vote_batch(r) : 0;
     struct outgoing next;
 
     m.from = r->config.id;
@@ -293,6 +304,9 @@ static bool is_stale(const struct raft *r, const struct outgoing *o)
 /* Assert that all state that a message depends on is synced. */
 static void check_synced(const struct raft *r, const struct raft_message *m)
 {
+    if (!depends_on_disk(m)) {
+        return;
+    }
     /* The term is synced. A later vote in the same term may not be; only
      * messages that contain the vote depend on it. */
     ASSERT(r->term_stored == r->current_term);

@@ -12,9 +12,10 @@
  * the same order give the same result. Time is the number of raft_tick() calls.
  *
  * The core enforces Raft's rule on persistent state (dissertation, 3.8): a
- * vote, an acknowledgement, or any message of a new term stays in the core
- * until raft_stable() confirms that the state it depends on is synced. So the
- * driver may start the disk write and send rd.messages at the same time.
+ * vote, an acknowledgement, or any message of a new term except a heartbeat
+ * response stays in the core until raft_stable() confirms that the state it
+ * depends on is synced. So the driver may start the disk write and send
+ * rd.messages at the same time.
  *
  * Not thread-safe: a struct raft belongs to one thread. "Borrowed" pointers are
  * used during the call only. After raft_get_ready() returned true, only

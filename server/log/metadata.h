@@ -3,9 +3,9 @@
  * vote, which the member needs if raft.db is lost.
  *
  * The file is written after raft.db, and before any message depends on the term
- * or vote. So the member has sent no message in a higher term than this file
- * has. Term and vote change only with elections: log writes need no additional
- * sync.
+ * or vote. So the member has sent no vote or acknowledgement in a higher term
+ * than this file has. Term and vote change only with elections: log writes need
+ * no additional sync.
  *
  * Any thread; reads and writes block.
  */

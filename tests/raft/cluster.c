@@ -361,7 +361,8 @@ static void check_sent(struct cluster *c, struct server *s,
     FAIL_IF(m->from != s->id || m->to == s->id || m->term == 0,
             "%s is from %llu to %llu, term %llu", name, (ull)m->from,
             (ull)m->to, (ull)m->term);
-    FAIL_IF(!is_future && m->term != d->hard_state.term,
+    FAIL_IF(!is_future && m->type != RAFT_HEARTBEAT_RESPONSE &&
+                m->term != d->hard_state.term,
             "O6: %llu sends %s of term %llu, synced is %llu", (ull)s->id, name,
             (ull)m->term, (ull)d->hard_state.term);
     if (m->type == RAFT_REQUEST_VOTE || m->type == RAFT_PRE_VOTE) {

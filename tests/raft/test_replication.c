@@ -343,9 +343,9 @@ TEST(heartbeat_has_commit_and_min_match_index)
     (void)single_append(&s, 2, 2, 1, 1, "22", 1);
     ck_assert_int_eq(single_step(&s, m), RAFT_OK);
     ck_assert_uint_eq(raft_commit_index(s.raft), 3);
-    single_sync(&s);
     ck_assert_uint_eq(
         single_expect_sent(&s, RAFT_HEARTBEAT_RESPONSE, 2)->context, 9);
+    single_sync(&s);
     (void)single_step(&s, m);
     ck_assert_uint_eq(raft_min_match_index(s.raft), 2);
     m.commit = 4; /* this member has lost an entry that it had acknowledged */

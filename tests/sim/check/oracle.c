@@ -387,6 +387,9 @@ void oracle_sends(struct oracle *o, const struct raft_message *m,
     if (m->type == RAFT_PRE_VOTE || m->type == RAFT_PRE_VOTE_RESPONSE) {
         return; /* a pre-vote's term is not stored */
     }
+    if (m->type == RAFT_HEARTBEAT_RESPONSE) {
+        return; /* it promises nothing that a crash could undo */
+    }
     if (m->term > hs->term) {
         oracle_fail(o,
                     "O6: %" PRIu64 " speaks of term %" PRIu64

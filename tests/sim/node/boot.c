@@ -173,7 +173,9 @@ void boot_check_message(struct process *p, const struct raft_message *m)
     const struct process *candidate = cluster_member(c, m->to);
     raft_index i = committed_part(o, &p->damaged.lost);
 
-    p->damaged.sent_term = raft_current_term(node_raft(p->node));
+    if (m->type != RAFT_HEARTBEAT_RESPONSE) {
+        p->damaged.sent_term = raft_current_term(node_raft(p->node));
+    }
     if (takes_part_in_election(m) &&
         p->durable.entries[committed_part(o, &p->durable)].term <
             p->damaged.abstain_term) {

@@ -29,7 +29,7 @@ struct damaged {
     bool entry;          /* entries are corrupt; no other damage is added */
     bool begins_anew;    /* the log may be found to have lost its tail */
     bool stateless;      /* it runs without a state, and needs a snapshot */
-    raft_term sent_term; /* the highest term in which it has sent a message */
+    raft_term sent_term; /* the highest term that a sent message depends on */
     raft_term abstain_term; /* of the last log that had lost its tail */
     struct history lost;    /* the log as it was before that loss */
     bool diverged;          /* its state differs from the committed state */
