@@ -73,7 +73,7 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} is slow"
-          description: "One write in a hundred takes {{ $value | humanizeDuration }}. Each write of a client waits for it."
+          description: "One write in a hundred takes {{ $value | humanizeDuration }}. Writes and elections wait for this disk whenever the quorum needs it."
       - alert: PawlMemberLags
         expr: pawl_member_lag_entries{job="pawl"} > 10000
         for: 5m

@@ -20,7 +20,8 @@
 
 #define LAG_ENTRIES_MAX 10000
 #define LAG_MS_MAX 5000
-#define WRITE_MS_MAX 500
+/* The alert PawlSlowDisk fires at about the same steady latency. */
+#define WRITE_MS_MAX 250
 #define FREE_BYTES_MIN 200000000
 #define QUOTA_PERCENT_MAX 90
 #define CERTIFICATE_DAYS_MIN 30
@@ -321,9 +322,9 @@ static void check_disk(struct health_check *c, raft_id id, const stats *f)
         add(c, SEVERITY(WARNING), "disk", id,
             TEXT("The disk of %s is slow: a write takes %" PRIu64 " ms",
                  name_of(c, id), f->log_write_ms),
-            "Each write of a client waits for the disks of a majority. Find "
-            "what "
-            "else uses this disk, or use a faster one.");
+            "Writes and elections wait for this disk whenever the quorum needs "
+            "it, for example while another member restarts. Find what else "
+            "uses the disk, or use a faster one.");
     }
 }
 

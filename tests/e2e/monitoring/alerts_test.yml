@@ -12,9 +12,14 @@ tests:
         values: '1x10'
       - series: 'up{job="pawl", instance="c"}'
         values: '1x4 0x6'
-      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl", instance="a", le="0.512"}'
+      # Each fsync of a takes 400 ms, and each one of b at most 256 ms.
+      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl", instance="b", le="0.256"}'
+        values: '0+60x20'
+      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl", instance="b", le="+Inf"}'
+        values: '0+60x20'
+      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl", instance="a", le="0.256"}'
         values: '0x20'
-      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl", instance="a", le="1.024"}'
+      - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl", instance="a", le="0.512"}'
         values: '0+60x20'
       - series: 'etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl", instance="a", le="+Inf"}'
         values: '0+60x20'
@@ -36,7 +41,7 @@ tests:
           - exp_labels: {job: pawl, instance: a, severity: warning}
             exp_annotations:
               summary: "The disk of a is slow"
-              description: "One write in a hundred takes 1.019s. Each write of a client waits for it."
+              description: "One write in a hundred takes 509.4ms. Writes and elections wait for this disk whenever the quorum needs it."
   # A backup after one hour, then a restart.
   - interval: 5m
     input_series:

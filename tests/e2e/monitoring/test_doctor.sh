@@ -100,8 +100,16 @@ finds warning clock 'ahead of that of n2'
 set_clock 0 n2
 
 # ---- disks, space and memory ---------------------------------------------------
-delay_syncs n2 600
+# Clients do not notice one slow disk, so doctor and the input of the alert PawlSlowDisk must.
+has_slow_syncs() { # NAME
+    local PAWLCTL_ENDPOINTS histogram=etcd_disk_wal_fsync_duration_seconds count
+    PAWLCTL_ENDPOINTS=$(<"$dir/$1.endpoint")
+    count=$(metric ${histogram}_count)
+    [ "$(metric $histogram'_bucket{le="0.256"}')" -lt "$count" ]
+}
+delay_syncs n2 400
 writes=yes finds warning disk 'n2 is slow'
+check "the metrics of n2 show its slow disk" has_slow_syncs n2
 stall_syncs n2 1
 delay_syncs n2 0
 writes=yes finds error disk 'n2 is stalled'
