@@ -197,7 +197,7 @@ int files_replace(const char *path, const char *bytes, size_t size)
 int files_overwrite(const char *path, size_t offset, const char *bytes,
                     size_t size)
 {
-    int fd = open(path, O_WRONLY | O_CLOEXEC);
+    int fd = open(path, O_WRONLY | O_NOFOLLOW | O_CLOEXEC);
     int error = 0;
 
     if (fd < 0) {

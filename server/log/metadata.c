@@ -95,8 +95,10 @@ int metadata_write(const char *member_dir, const struct metadata *m)
 
     format_slot(bytes, m);
     if (read_newest(path, &old, &slot) == SMALLFILE_OK && continues(&old, m)) {
-        error =
-            files_overwrite(path, (1 - slot) * SLOT_BYTES, bytes, SLOT_BYTES);
+        /* An equal record is rewritten where it is. It may not be synced yet,
+         * and the other slot then has the only durable record. */
+        slot = is_before(&old, m) ? 1 - slot : slot;
+        error = files_overwrite(path, slot * SLOT_BYTES, bytes, SLOT_BYTES);
     } else {
         format_slot(bytes + SLOT_BYTES, m);
         error = files_replace(path, bytes, sizeof(bytes));

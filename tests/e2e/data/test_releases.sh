@@ -35,6 +35,7 @@ for release in tests/releases/*/; do
     check "it accepts writes" as_root put new x >/dev/null
     cluster_stop "$dir"
     check "nothing was taken for damage" prints_exactly '' find "$dir/kept.data" -name '*damaged*'
+    check "its file metadata needed no repair" fails logged kept /member/metadata
 
     rm -rf "$dir/kept.data"
     check "the backup is restored" pawld --restore-from "$dir/backup.db" --keep-revisions \

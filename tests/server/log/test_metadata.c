@@ -66,6 +66,16 @@ TEST(A2_write_that_is_torn_at_any_byte_leaves_the_previous_record, .first = 1,
     store(&history[_i], after);
 }
 
+TEST(equal_record_does_not_overwrite_the_previous_one)
+{
+    char before[FILE_BYTES], after[FILE_BYTES];
+
+    store(&history[0], before);
+    store(&history[1], before);
+    store(&history[1], after);
+    ck_assert_mem_eq(before, after, FILE_BYTES);
+}
+
 /* A forced cluster, for example, has a new id. */
 TEST(record_that_does_not_continue_the_file_replaces_both_records)
 {
