@@ -373,10 +373,10 @@ static void record_vote(struct raft *r, raft_id from, bool granted)
 }
 
 /*
- * A vote counts for as long as its term lasts, even after the candidate's timer
- * has expired (A24). Otherwise a quorum that needs more than an election
- * timeout to sync its votes would never elect a leader. For example, S3 is
- * down, and the disk of S2 is slow:
+ * A vote still counts after the candidate's timer has expired, unless the
+ * member has become a follower since (A24). Otherwise a quorum that needs more
+ * than an election timeout to sync its votes would never elect a leader. For
+ * example, S3 is down, and the disk of S2 is slow:
  *
  *     0.0 s  S1 requests votes for term 5, and S2 begins to sync its vote.
  *     1.5 s  S1 times out, and requests pre-votes for term 6. It is still in
