@@ -13,6 +13,7 @@
 #include <string.h>
 
 #include "proto/base/bytes.h"
+#include "proto/base/sanitizer.h"
 #include "proto/h2/grpc.h"
 #include "proto/h2/h2.h"
 #include "proto/rpc/http.h"
@@ -22,16 +23,7 @@
  * Freed calls are not kept under the address sanitizer, because reused memory
  * would hide errors.
  */
-#if defined(__has_feature)
-#if __has_feature(address_sanitizer)
-#define KEEPS_SPARE_CALLS 0
-#endif
-#elif defined(__SANITIZE_ADDRESS__)
-#define KEEPS_SPARE_CALLS 0
-#endif
-#ifndef KEEPS_SPARE_CALLS
-#define KEEPS_SPARE_CALLS 1
-#endif
+#define KEEPS_SPARE_CALLS (!HAS_ADDRESS_SANITIZER)
 
 TAILQ_HEAD(call_list, rpc_call);
 
