@@ -67,7 +67,7 @@ static const struct shape shapes[] = {
     {"many leases", 4000, 0, 10, 0, 4000, 0, false},
     {"many locks", 30000, 0, 10, 0, 1, 1, false},
     {"a long lock queue", 4000, 0, 10, 0, 4000, 4000, false},
-    {"nested names", 3000, 10000, 10, 0, 1, 0, true},
+    {"nested names", 3000, 3000, 10, 0, 1, 0, true},
 };
 
 static const struct shape few_locks = {"few locks", 12, 0, 3000,

@@ -118,6 +118,8 @@ static const struct attack observers = {
     .n_requests = 2, .n_connections = 300};
 /* clang-format on */
 
+#define TIMES_16(s) s s s s s s s s s s s s s s s s
+
 /* Each of these attacks has failed an oracle, or would without some limit. */
 /* clang-format off */
 static const struct attack attacks[] = {
@@ -211,6 +213,9 @@ static const struct attack attacks[] = {
      "/pawl.v1.Guards/Add", .pack = pack_guard, .n_requests = 1000,
      .n_connections = 1, .population = {.n_guards = 500},
      .iteration_work_max = SMALL_ITERATION},
+    {{"a repeated query parameter", .n_keys = 1},
+     .route = "/readyz?" TIMES_16(TIMES_16(TIMES_16("exclude&"))),
+     .is_http1 = true, .n_requests = 1, .n_connections = 1},
     {{"many scrapes", .n_keys = 1},
      .route = "/metrics", .is_http1 = true, .n_requests = 2,
      .n_connections = 300},
