@@ -15,7 +15,8 @@
 
 typedef Pawl__Command__V1__MemberChange member_change;
 
-/* The voters have this number of election timeouts to store a probe. */
+/* The voters have at least this number of election timeouts to store a probe.
+ */
 #define PROBE_ELECTIONS 2
 /* An index that no voter has stored. */
 #define UNSTORED_INDEX UINT64_MAX
@@ -198,6 +199,17 @@ static bool needs_probe(const struct node *n, const member_change *change)
 }
 
 /*
+ * A retried request gets a new probe, so a timeout that slow disks miss would
+ * prevent every change. The voters therefore get as long as a write may take,
+ * less an election timeout in which a refusal can still reach the client.
+ */
+static unsigned probe_timeout_ms(const struct node_config *c)
+{
+    return MAX(c->request_timeout_ms, (PROBE_ELECTIONS + 1) * c->election_ms) -
+           c->election_ms;
+}
+
+/*
  * The probe entry is an empty lease checkpoint, which changes nothing. If the
  * log does not accept it now, there is no probe, and the next tick tries again.
  */
@@ -214,12 +226,21 @@ static void begin_probe(struct node *n, const member_change *change)
     *n->probe = (struct node_probe){
         .term = index != 0 ? raft_current_term(n->raft) : 0,
         .index = index,
-        .deadline_ms =
-            node_now_ms(n) + (uint64_t)PROBE_ELECTIONS * n->config.election_ms,
+        .deadline_ms = node_now_ms(n) + probe_timeout_ms(&n->config),
         .member = change->member,
         .incarnation = change->incarnation,
         .request = change->request,
     };
+}
+
+static bool has_probe(const struct node *n, const member_change *change)
+{
+    const struct node_probe *p = n->probe;
+
+    return p->term == raft_current_term(n->raft) &&
+           p->member == change->member &&
+           p->incarnation == change->incarnation &&
+           p->request == change->request;
 }
 
 /*
@@ -230,14 +251,11 @@ static void begin_probe(struct node *n, const member_change *change)
  */
 static enum status confirm(struct node *n, const member_change *change)
 {
-    struct node_probe *p = n->probe;
+    const struct node_probe *p = n->probe;
     bool exists = p->term == raft_current_term(n->raft);
     bool is_running = exists && node_now_ms(n) < p->deadline_ms;
-    bool is_own = exists && p->member == change->member &&
-                  p->incarnation == change->incarnation &&
-                  p->request == change->request;
 
-    if (!is_own) {
+    if (!has_probe(n, change)) {
         if (!is_running) {
             begin_probe(n, change);
         }
@@ -247,7 +265,6 @@ static enum status confirm(struct node *n, const member_change *change)
         return NODE_TRY_LATER;
     }
     /* The voters have confirmed the probe, or its deadline has passed. */
-    p->term = 0;
     return is_running ? ST_OK : ST_UNHEALTHY;
 }
 
@@ -258,6 +275,10 @@ static enum status check_and_propose(struct node *n,
 
     if (st == ST_OK && needs_probe(n, change)) {
         st = confirm(n, change);
+    }
+    if (st != NODE_TRY_LATER && has_probe(n, change)) {
+        n->probe->term =
+            0; /* the next request need not wait for the deadline */
     }
     return st == ST_OK ? propose(n, change) : st;
 }

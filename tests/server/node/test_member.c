@@ -1,6 +1,7 @@
 /*
  * test_member.c - a leader accepts one member change at a time.
  */
+#include "server/state/members.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
@@ -126,11 +127,48 @@ TEST(removal_is_refused_if_another_voter_has_just_failed, .runs = 8)
     }
     start_removal(w, _i & 2 ? other : leader, &removal,
                   _i & 4 ? other : leader);
-    three_nodes_pass_ms(w, 3000);
+    /* It takes longer to tell a disk that hangs from a slow one. */
+    three_nodes_pass_ms(w, _i & 1 ? 6500 : 3000);
     ck_assert_int_eq(removal.done, 1);
     ck_assert_int_eq(removal.st, ST_UNHEALTHY);
     ck_assert_int_eq(three_nodes_put_at(w, other), ST_OK);
     w->members[failed - 1].disk_hangs = false;
+    three_nodes_free(w);
+}
+
+/* The probe waits for the sync in progress, and then for its own. The request
+ * may time out before the change is committed. The bits of _i choose the member
+ * that gets the request, and the member to remove. */
+TEST(voter_is_removed_although_all_disks_are_slow, .runs = 4)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    raft_id stays = three_nodes_follower_of(leader);
+    raft_id leaves = _i & 2 ? leader : three_nodes_other_follower_of(leader);
+    struct fake_write removal;
+
+    three_nodes_slow_down_disks(w, 2400);
+    start_removal(w, _i & 1 ? stays : leader, &removal, leaves);
+    three_nodes_pass_ms_under_load(w, 40000);
+    ck_assert_uint_eq(applier_member_set(w->members[stays - 1].applier)->n, 2);
+    ck_assert_uint_ne(three_nodes_leader_of(w, stays), 0);
+    ck_assert_uint_ne(three_nodes_leader_of(w, stays), leaves);
+    three_nodes_free(w);
+}
+
+TEST(learner_that_is_as_slow_as_the_voters_may_be_promoted)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    raft_id learner = three_nodes_follower_of(leader);
+
+    three_nodes_make_learner(w, learner);
+    three_nodes_slow_down_disks(w, 2400);
+    three_nodes_pass_ms_under_load(w, 10000);
+    while (!raft_may_promote(node_raft(w->members[leader - 1].node), learner)) {
+        ck_assert_uint_lt(w->now_ms, 20000);
+        three_nodes_pass_ms_under_load(w, 50);
+    }
     three_nodes_free(w);
 }
 
