@@ -521,6 +521,7 @@ static void begin_transfer(struct raft *r, const struct progress *p)
 {
     r->election.transferee = p->id;
     r->election.transfer_at = r->now;
+    r->election.transfer_commit_ticks = 0;
     election_transfer_caught_up(r, p);
 }
 
@@ -552,11 +553,32 @@ static void hand_over_if_others_sync(struct raft *r)
     }
 }
 
+/*
+ * The target of a transfer needs up to two syncs to catch up, and two for its
+ * vote. A proposal that is accepted meanwhile makes it lose the election, so a
+ * busy cluster with slow disks could never hand over within a fixed time. The
+ * time in which the pending entries are committed is the estimate for one sync.
+ * Two syncs of a disk that is not stalled take less than disk_stall_ticks.
+ */
+static uint64_t transfer_timeout_ticks(const struct raft *r)
+{
+    uint64_t two_syncs = 2 * r->election.transfer_commit_ticks;
+    uint64_t limit = r->config.disk_stall_ticks;
+
+    return r->config.election_ticks +
+           2 * (two_syncs < limit ? two_syncs : limit);
+}
+
 static void leader_tick(struct raft *r)
 {
     unsigned n = r->config.election_ticks;
 
-    if (r->election.transferee != 0 && r->now - r->election.transfer_at >= n) {
+    if (election_is_transferring(r) &&
+        r->commit_index < log_last_index(&r->log)) {
+        r->election.transfer_commit_ticks++;
+    }
+    if (r->election.transferee != 0 &&
+        r->now - r->election.transfer_at >= transfer_timeout_ticks(r)) {
         r->election.transferee = 0; /* the transfer has timed out (A10) */
     }
     if (r->election.steps_down && r->now - r->election.step_down_since >= n) {

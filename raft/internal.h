@@ -427,7 +427,9 @@ struct election {
     uint64_t own_vote_batch; /* our own vote counts once this batch is stable */
     raft_id transferee;      /* leader: 0 if no transfer is under way */
     uint64_t transfer_at;    /* tick at which the transfer started */
-    bool steps_down;         /* leader: step down if the transfer fails */
+    /* How long the log has had uncommitted entries since then. */
+    uint64_t transfer_commit_ticks;
+    bool steps_down;          /* leader: step down if the transfer fails */
     uint64_t step_down_since; /* tick at which steps_down was set */
     bool is_stall_reported;   /* see raft_report_disk_stall() */
     /*

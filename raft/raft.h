@@ -528,7 +528,9 @@ void raft_report_disk_stall(struct raft *r, bool is_stalled);
 
 /*
  * Transfer leadership to a voter (3.10). Proposals get RAFT_BUSY until the
- * other member leads, or one election timeout has passed.
+ * other member leads, or one election timeout has passed. For slow disks, that
+ * time is extended by four times as long as the pending entries take to commit,
+ * but at most by twice disk_stall_ticks.
  *
  * RAFT_OK          the transfer has started, or `to` leads already
  * RAFT_NOT_LEADER

@@ -2,6 +2,7 @@
  * test_transfer.c - changes of the leader after lost connections, after a
  * stalled disk, and by a transfer.
  */
+#include "server/node/reports/space.h"
 #include "server/node/transfer.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
@@ -99,6 +100,46 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced)
     ck_assert_uint_ne(next, leader);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
+    three_nodes_free(w);
+}
+
+/* Under load, the target needs more than an election timeout to catch up. The
+ * leader's disk is stalled in the odd runs, and full in the even ones. */
+TEST(A10_leader_hands_over_although_the_other_disks_are_slow, .runs = 8)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    const struct raft *r = node_raft(w->members[leader - 1].node);
+    raft_term term = raft_current_term(r);
+
+    three_nodes_slow_down_disks(w, 600 * (1 + (unsigned)_i / 2));
+    if (_i & 1) {
+        w->members[leader - 1].disk_hangs = true;
+    } else {
+        node_set_out_of_space(w->members[leader - 1].node, true);
+    }
+    while (!node_has_other_leader(w->members[leader - 1].node)) {
+        ck_assert_uint_lt(w->now_ms, 40000);
+        three_nodes_pass_ms_under_load(w, 50);
+    }
+    ck_assert_uint_eq(raft_current_term(r), term + 1);
+    three_nodes_free(w);
+}
+
+/* In the second run, nothing is committed either. */
+TEST(A10_transfer_to_a_target_whose_disk_hangs_ends, .runs = 2)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    raft_id target = three_nodes_follower_of(leader);
+    struct raft *r = node_raft(w->members[leader - 1].node);
+
+    w->members[target - 1].disk_hangs = true;
+    w->members[three_nodes_other_follower_of(leader) - 1].disk_hangs = _i == 1;
+    three_nodes_pass_ms_under_load(w, 200);
+    ck_assert_int_eq(raft_transfer(r, target), RAFT_OK);
+    three_nodes_pass_ms(w, _i == 0 ? 1000 : 11000);
+    ck_assert(raft_role(r) == RAFT_LEADER && !raft_is_transferring(r));
     three_nodes_free(w);
 }
 
