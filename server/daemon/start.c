@@ -25,6 +25,7 @@
 #include "server/base/files.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
+#include "server/base/startup.h"
 #include "server/join/advertise.h"
 #include "server/options/discovery.h"
 #include "server/options/initialcluster.h"
@@ -456,10 +457,12 @@ static char *create_log(struct start *s)
     struct raft_store_options options = {.cluster_id = s->joined.cluster_id,
                                          .member_id = s->joined.member_id};
     bool has_restored_state = s->dir.has_state;
+    char *error;
+
+    startup_report("creating raft.db and state.db");
     /* The wait for the other members may have taken hours, so the files may
      * have changed. */
-    char *error = reprobe_directory(s);
-
+    error = reprobe_directory(s);
     if (error != NULL) {
         return error;
     }
