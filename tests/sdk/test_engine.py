@@ -136,6 +136,19 @@ def test_short_ttl_does_not_starve_the_renewals_of_a_long_one(start, network):
     assert client("held") == "true"
 
 
+def test_short_ttl_does_not_close_the_slow_connection_of_a_long_one(start, cluster, network):
+    """Handshakes and probes are slow too, and take longer than a renewal of the short TTL may."""
+    network.set(reads_requests=True)
+    client, holder = start(), start(endpoints=cluster.members[0].endpoint)
+    assert holder("lock gate ttl=3600").isdigit()
+    assert client("lock job ttl=12").isdigit()
+    assert client("take 0 gate ttl=2") == "ok"
+    until(lambda: len(cluster.queue("gate")) == 2)
+    network.set(reset=False, latency_s=0.8)
+    time.sleep(25)  # two TTLs pass; nothing must happen
+    assert client("held") == "true"
+
+
 def test_lock_is_lost_when_only_its_lease_is_confirmed(start, cluster, network):
     network.set(reads_requests=True)
     client = start(timeout_s=3)

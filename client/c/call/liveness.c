@@ -255,9 +255,16 @@ void liveness_cancel_unneeded_probe(struct liveness *s)
     }
 }
 
+/*
+ * Input on the probe's connection restarts its timeout, as in due_ms(). A probe
+ * that has waited for a slow handshake would otherwise be overdue when it is
+ * sent, and a short attempt would close each new connection.
+ */
 bool liveness_is_probe_overdue(const struct liveness *s)
 {
-    return s->probe != NULL && clock_ms() >= s->probed_ms + probe_timeout_ms(s);
+    uint64_t since_ms = MAX(s->probed_ms, input_ms(s, false));
+
+    return s->probe != NULL && clock_ms() >= since_ms + probe_timeout_ms(s);
 }
 
 /* ---- the attempts that wait ---------------------------------------------- */
