@@ -34,9 +34,10 @@
 #define SLICE_BYTES ((size_t)16 << 10)
 /*
  * A connection is not read while it holds more than this many bytes of
- * pipelined requests.
+ * pipelined requests. After HELD_MS, http1.c drops them and reads again.
  */
 #define HELD_BYTES_MAX ((size_t)64 << 10)
+#define HELD_MS 1000
 
 #define TLS_FIRST_BYTE 0x16 /* the first byte of a TLS handshake */
 
@@ -221,6 +222,7 @@ static void feed_http1(struct h2 *c, const uint8_t *data, size_t size)
     keep_input(c, data + n, size - n);
     if (c->held.size > HELD_BYTES_MAX) {
         event_del(c->readable); /* stop reading until the response was sent */
+        timer_set(c->loop->base, &c->timer, clock_ms() + HELD_MS);
     }
     h2_mark_dirty(c);
 }

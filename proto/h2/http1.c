@@ -455,7 +455,8 @@ static size_t receive(struct h2 *c, const uint8_t *data, size_t size)
         return size;
     }
     if (h->stream != NULL && h->stream->remote_ended) {
-        return 0; /* the next request waits until this response is written */
+        /* The next request waits for this response, unless that is the last. */
+        return h->last ? size : 0;
     }
     result = parser_run(&h->parser, &settings, (const char *)data, size, &n);
     if (result == HPE_PAUSED) {
@@ -470,6 +471,19 @@ static size_t receive(struct h2 *c, const uint8_t *data, size_t size)
     return size;
 }
 
+/*
+ * A connection that is not read does not reveal that its client has gone, and
+ * the present request may run or wait forever. So the pipelined requests are
+ * dropped, and this response becomes the last. A client retries the requests
+ * that have no response on a new connection (RFC 9112 §9.3.2).
+ */
+static void drop_pipeline(struct h2 *c)
+{
+    c->http1->last = true;
+    buffer_release(&c->held);
+    h2_resume_input(c);
+}
+
 static void on_timer(struct h2 *c)
 {
     struct http1 *h = c->http1;
@@ -479,6 +493,8 @@ static void on_timer(struct h2 *c)
         set_timer(c, HALF_CLOSE_MS); /* h2_reset_stalled() limits this */
     } else if (h->is_half_closed) {
         h2_fail(c, "closed by the peer");
+    } else if (h->stream != NULL && h->stream->remote_ended) {
+        drop_pipeline(c);
     } else if (h->stream == NULL || !h->stream->headers_submitted ||
                waits_for_body(h)) {
         if (h->has_headers && idle_ms < c->config.client_timeout_ms) {

@@ -252,6 +252,50 @@ TEST(client_that_disconnects_ends_its_request)
     world_until(&w, n_closed == 1);
 }
 
+/* The server stops reading in the middle of these requests. */
+static void write_long_pipeline(void)
+{
+    char *text = mem_printf("GET /next HTTP/1.1\r\nX: %01000d\r\n\r\n", 0);
+
+    write_text("GET /hold HTTP/1.1\r\n\r\n");
+    for (int i = 0; i < 80; i++) {
+        write_text(text);
+        raw_iteration(&raw);
+    }
+    raw_until(&raw, held != NULL);
+    free(text);
+}
+
+TEST(client_that_disconnects_after_a_long_pipeline_ends_its_request,
+     .setup = setup_large)
+{
+    write_long_pipeline();
+    shutdown(raw.fd, SHUT_RDWR);
+    world_until(&w, n_closed == 1);
+}
+
+TEST(long_pipeline_is_served_after_a_prompt_response, .setup = setup_large)
+{
+    write_long_pipeline();
+    test_clock_advance(500);
+    raw_iteration(&raw);
+    respond(held, "first", 5);
+    held = NULL;
+    raw_until(&raw, n_closed == 81);
+    ck_assert(!received(CLOSE));
+}
+
+TEST(long_pipeline_is_dropped_behind_a_slow_response, .setup = setup_large)
+{
+    write_long_pipeline();
+    test_clock_advance(1000);
+    raw_iteration(&raw);
+    respond(held, "first", 5);
+    raw_until(&raw, raw.eof);
+    ck_assert(received(CLOSE "\r\nfirst"));
+    ck_assert_int_eq(n_closed, 1);
+}
+
 /* The client closes its sending side, as `printf ... | nc` does. */
 TEST(client_that_half_closes_its_connection_gets_its_response)
 {
