@@ -402,6 +402,10 @@ static void finish_connect(struct h2 *c)
         h2_fail(c, strerror(error));
         return;
     }
+    if (c->config.connected_handshake_ms > 0) {
+        timer_set(c->loop->base, &c->timer,
+                  clock_ms() + c->config.connected_handshake_ms);
+    }
     event_add(c->readable, NULL);
     if (c->tls != NULL) {
         c->state = H2_HANDSHAKE;

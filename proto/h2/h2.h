@@ -295,6 +295,9 @@ struct h2_config {
      * on_up.
      */
     uint64_t handshake_ms;
+    /* Client: unless it is 0, this replaces that limit once TCP is connected.
+     */
+    uint64_t connected_handshake_ms;
     /*
      * HTTP/1: how long an incomplete request may send no byte, or a response
      * may stay unread.

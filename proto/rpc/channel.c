@@ -550,6 +550,7 @@ void channel_adopt(struct rpc_channel *ch, evutil_socket_t fd)
         .ping_interval_ms = limits->ping_interval_ms,
         .ping_timeout_ms = limits->ping_timeout_ms,
         .handshake_ms = ch->config.connect_timeout_ms,
+        .connected_handshake_ms = ch->config.handshake_timeout_ms,
     };
 
     connection->channel = ch;

@@ -504,6 +504,8 @@ struct rpc_channel_config {
     const char *address; /* copied */
     struct tls *tls;     /* borrowed; NULL: plaintext */
     uint64_t connect_timeout_ms;
+    /* For TLS and HTTP/2 once TCP is connected; 0: the rest of that timeout. */
+    uint64_t handshake_timeout_ms;
     struct rpc_limits limits;
     void (*on_state)(void *context, bool up, const char *reason);
     void *context;

@@ -61,6 +61,13 @@ struct rpc_channel *peers_channel_new(struct rpc_loop *loop,
     };
 
     rpc_limits_defaults(&config.limits);
+    /*
+     * A member that accepts the connection may lack CPU time, and each
+     * abandoned handshake would add to its work. So wait for as long as that
+     * member does.
+     */
+    config.handshake_timeout_ms =
+        deadline_scaled_ms(config.limits.handshake_ms, election_ms);
     config.limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
     config.limits.has_large_window = true;
     config.limits.ping_interval_ms = PING_INTERVAL_MS;

@@ -82,7 +82,8 @@ enum peers_refusal {
  * Returns the time that one attempt to connect to a member and to receive its
  * Hello may take: four round trips (TCP, TLS, HTTP/2, Hello) of at most an
  * election timeout each. This does not include the first lookup of a host name,
- * which may take any time. Attempts fail until that lookup has a result.
+ * which may take any time. Attempts fail until that lookup has a result. Nor
+ * does it limit the handshake with a member that is reachable but overloaded.
  */
 uint64_t peers_attempt_ms(unsigned election_ms);
 /* Returns a channel to the peer port at address, with deadlines that fit this

@@ -305,10 +305,14 @@ TEST(calls_to_a_server_without_http2_are_not_processed,
     ck_assert_int_eq(w.n_up, 0);
 }
 
-TEST(unresponsive_server_times_out)
+/* In the second run, the handshake has a longer timeout of its own. */
+TEST(unresponsive_server_times_out, .runs = 2)
 {
     struct rpc_channel_config config = {.address = w.address,
-                                        .connect_timeout_ms = 50};
+                                        .connect_timeout_ms = 50,
+                                        .handshake_timeout_ms =
+                                            _i == 0 ? 0 : 500};
+    uint64_t start_ms = clock_ms();
     struct rpc_channel *other = w.channel;
 
     rpc_limits_defaults(&config.limits);
@@ -318,6 +322,7 @@ TEST(unresponsive_server_times_out)
     wait_all(1);
     ck_assert_int_eq(results[0].code, GRPC_UNAVAILABLE);
     ck_assert_str_eq(results[0].text, "the handshake timed out");
+    ck_assert_uint_ge(clock_ms() - start_ms, config.handshake_timeout_ms);
     ck_assert(!results[0].maybe_processed);
     rpc_channel_free(w.channel);
     w.channel = other;
