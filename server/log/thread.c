@@ -43,8 +43,8 @@ struct logthread {
     void *damage_context;
     void (*on_stable)(void *context, uint64_t batch);
     void *context;
-    uint64_t given_batch;  /* the newest appended batch; 0: none yet */
-    uint64_t stable_batch; /* the newest batch passed to on_stable() */
+    _Atomic uint64_t given_batch; /* the newest appended batch; 0: none yet */
+    uint64_t stable_batch;        /* the newest batch passed to on_stable() */
     /* A vote could not be saved, because the data directory is gone. No batch
      * is reported as synced from then on. */
     atomic_bool has_lost_directory;
@@ -53,6 +53,7 @@ struct logthread {
     struct metadata metadata;
     struct raft_store_batch *batches;
     size_t batches_capacity;
+    uint64_t taken_batch; /* the newest batch that run() has seen */
     bool scrub_is_due;
     /* Bytes of entries written since space_measure(). */
     size_t unmeasured_bytes;
@@ -259,6 +260,7 @@ static void run(void *context, const struct job_list *jobs)
             lj->configuration = (struct raft_configuration){0};
             continue;
         }
+        t->taken_batch = lj->batch;
         ARRAY_PUSH(t->batches, n, t->batches_capacity, lj->write);
         if (lj->write.restore != NULL) {
             compact_before_restore(t, lj->write.restore);
@@ -326,7 +328,11 @@ static bool background_step(struct logthread *t)
                        "checkpointing the Raft log");
     if (t->scrub_is_due) {
         t->scrub_is_due = false;
-        write_marker(t);
+        /* A batch that waits will follow the last transaction anyway. On a slow
+         * disk, the empty transaction would take every second sync. */
+        if (t->taken_batch == t->given_batch) {
+            write_marker(t);
+        }
         check(t, raft_store_scrub(t->store, SCRUB_STEP),
               "checking the Raft log");
     }

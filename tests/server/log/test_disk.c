@@ -7,6 +7,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/syscall.h>
+#include <unistd.h>
 
 #include "proto/base/base.h"
 #include "server/log/thread.h"
@@ -54,17 +56,24 @@ static void teardown(void)
     raft_store_close(store);
 }
 
-static void append(uint64_t batch)
+static void submit(uint64_t batch)
 {
-    const struct raft_entry e = {
-        .index = batch, .term = 3, .type = RAFT_ENTRY_NOOP};
+    static struct raft_entry entries[8]; /* the thread borrows them */
     const struct raft_ready rd = {.batch = batch,
-                                  .entries = &e,
+                                  .entries = &entries[batch],
                                   .n_entries = 1,
                                   .hard_state_changed = true,
                                   .hard_state = {3, 7, 0}};
 
+    ck_assert_uint_lt(batch, ARRAY_LENGTH(entries));
+    entries[batch] =
+        (struct raft_entry){.index = batch, .term = 3, .type = RAFT_ENTRY_NOOP};
     logthread_append(thread, &rd);
+}
+
+static void append(uint64_t batch)
+{
+    submit(batch);
     while (synced_batch < batch) {
         ck_assert_int_ge(event_base_loop(base, EVLOOP_ONCE), 0);
     }
@@ -90,6 +99,43 @@ TEST(A1_vote_is_in_both_files_when_it_is_reported)
     ck_assert_int_eq(metadata_read(suite_directory(), &stored), SMALLFILE_OK);
     ck_assert_uint_eq(stored.term, 3);
     ck_assert_uint_eq(stored.voted_for, 7);
+}
+
+/* Syncs are numbered from 1, and each one waits until it is allowed. */
+static atomic_uint n_syncs, n_allowed_syncs = UINT32_MAX;
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+int fdatasync(int fd)
+{
+    unsigned number = ++n_syncs;
+
+    while (number > n_allowed_syncs) {
+        (void)poll(NULL, 0, 1);
+    }
+    return (int)syscall(SYS_fdatasync, fd);
+}
+
+static void run_loop(void)
+{
+    ck_assert_int_ge(event_base_loop(base, EVLOOP_NONBLOCK), 0);
+}
+
+/* On a slow disk, a scrub step and a batch arrive during each sync. */
+TEST(empty_transaction_is_written_only_when_no_batch_waits)
+{
+    append(1);
+    n_syncs = n_allowed_syncs = 0;
+    submit(2);
+    for (unsigned i = 1; i <= 2; i++) {
+        wait_until(n_syncs == i, run_loop());
+        logthread_scrub(thread);
+        submit(2 + i);
+        n_allowed_syncs = i;
+    }
+    n_allowed_syncs = 3;
+    wait_until(synced_batch == 4, run_loop());
+    wait_until(n_syncs == 4, run_loop());
+    n_allowed_syncs = UINT32_MAX;
 }
 
 static const struct {
