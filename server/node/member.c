@@ -277,8 +277,8 @@ static enum status check_and_propose(struct node *n,
         st = confirm(n, change);
     }
     if (st != NODE_TRY_LATER && has_probe(n, change)) {
-        n->probe->term =
-            0; /* the next request need not wait for the deadline */
+        /* The next request need not wait for this probe's deadline. */
+        n->probe->term = 0;
     }
     return st == ST_OK ? propose(n, change) : st;
 }
