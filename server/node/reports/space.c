@@ -89,12 +89,14 @@ bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size)
 bool node_space_expects_transfer(const struct node *n)
 {
     return n->space->is_full && node_majority_has_space(n) &&
-           node_now_ms(n) < n->space->handed_over_ms;
+           (node_now_ms(n) < n->space->handed_over_ms ||
+            raft_is_transferring(n->raft));
 }
 
 bool node_space_wants_transfer(const struct node *n, uint64_t now_ms)
 {
-    return n->space->is_full && now_ms >= n->space->transfer_due_ms;
+    return n->space->is_full && now_ms >= n->space->transfer_due_ms &&
+           !raft_is_transferring(n->raft);
 }
 
 void node_space_delay_transfer(struct node *n, uint64_t until_ms)

@@ -126,6 +126,26 @@ TEST(A10_leader_hands_over_although_the_other_disks_are_slow, .runs = 8)
     three_nodes_free(w);
 }
 
+TEST(A10_put_waits_while_a_full_leader_hands_over_slowly)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    struct node *n = w->members[leader - 1].node;
+    struct fake_write put;
+
+    three_nodes_slow_down_disks(w, 600);
+    node_set_out_of_space(n, true);
+    while (!raft_is_transferring(node_raft(n))) {
+        three_nodes_pass_ms_under_load(w, 50);
+    }
+    three_nodes_start_put(w, leader, &put, "k", "v");
+    while (!put.done) {
+        three_nodes_pass_ms(w, 50);
+    }
+    ck_assert_int_eq(put.st, ST_OK);
+    three_nodes_free(w);
+}
+
 /* In the second run, nothing is committed either. */
 TEST(A10_transfer_to_a_target_whose_disk_hangs_ends, .runs = 2)
 {
