@@ -21,9 +21,10 @@
 #define PATH "/pawl.peer.v1.Peer/Identify"
 /*
  * The deadline of a request, in units of peers_attempt_ms(). The server may
- * need a read index, or a membership change for a rejoin.
+ * need a read index, or a membership change for a rejoin. The deadline also
+ * outlasts the handshake timeout, because a retry needs a new connection.
  */
-#define ASK_ATTEMPTS 2
+#define ASK_ATTEMPTS 3
 #define REJOIN_ATTEMPTS 5
 /* The delay between two rounds while this member needs a member list. */
 #define INTRODUCTION_MS 1000
