@@ -493,7 +493,7 @@ hazards: ## list the known bugs of replicated stores, with the tests and mutants
 bench: ## benchmark pawl against etcd; QUICK=1 takes three minutes; DATA=2G adds a large data set
 	@tests/bench/run
 
-bench-faults: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## benchmark pawl and etcd under faults, from mild to total (20 minutes, needs root); FAULTS=pause selects some
+bench-faults: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## benchmark pawl and etcd under faults, alone and in pairs (half an hour, needs root); FAULTS="pause pairs" selects some
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/faults/sweep.py $(FAULTS)
 
