@@ -642,15 +642,34 @@ static void suspect_leader(struct raft *r)
     campaign_soon(r);
 }
 
+/*
+ * The election timer stands still while this member syncs a vote, and then for
+ * as long again, because the other voters' disks may be equally slow (A24).
+ * Otherwise a candidate that is about to lose would begin the next term just
+ * before its rival gets the last vote, and would then depose that rival. A
+ * healthy disk syncs within a tick, and so delays nothing.
+ */
+static void advance_timer(struct raft *r)
+{
+    struct election *e = &r->election;
+
+    if (is_syncing_vote(r)) {
+        e->vote_sync_ticks += e->vote_sync_ticks < r->config.disk_stall_ticks;
+    } else if (e->vote_sync_ticks > 1 && r->leader_id == 0) {
+        e->vote_sync_ticks--;
+    } else {
+        e->vote_sync_ticks = 0;
+        e->elapsed += e->elapsed < UINT32_MAX;
+    }
+}
+
 void election_tick(struct raft *r)
 {
     if (r->role == RAFT_LEADER) {
         leader_tick(r);
         return;
     }
-    if (r->election.elapsed < UINT32_MAX && !is_syncing_vote(r)) {
-        r->election.elapsed++;
-    }
+    advance_timer(r);
     if (detector_suspects(&r->detector, r->leader_id, r->now)) {
         suspect_leader(r);
     }

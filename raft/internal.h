@@ -409,6 +409,7 @@ struct election {
      * except during a failover.
      */
     unsigned timeout;
+    unsigned vote_sync_ticks; /* see advance_timer() */
     /* tick at which the failover ends; see begin_failover() */
     uint64_t failover_until;
     /* For each server of the configuration: 1 if it granted its vote. */
