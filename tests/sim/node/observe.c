@@ -503,7 +503,11 @@ static void env_state_write(void *context, struct changeset *cs)
 {
     struct process *p = process_of(context);
 
-    check_state_write(p, cs);
+    /* If the log fails during a clean stop, pawld has exited by now. Here the
+     * stop continues on a stopped disk, only to free the memory. */
+    if (!p->failed) {
+        check_state_write(p, cs);
+    }
     if (p->n_saving == p->saving_capacity) {
         p->saving_capacity = 2 * p->saving_capacity + 8;
         p->saving =
