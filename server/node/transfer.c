@@ -257,7 +257,7 @@ static void hand_over_by_priority(struct node *n, uint64_t now_ms)
     raft_id to = successor(n, true);
     bool is_chosen = t->chosen_term == raft_current_term(n->raft) &&
                      now_ms < t->chosen_until_ms;
-    bool must_wait = now_ms < t->hand_over_ms || raft_is_transferring(n->raft);
+    bool must_wait = now_ms < t->hand_over_ms;
 
     if (to == 0 || is_chosen || must_wait) {
         return;
@@ -295,6 +295,9 @@ void node_transfer_tick(struct node *n, uint64_t now_ms)
     if (!node_leads(n)) {
         /* A new leader needs some time to measure which members lag. */
         n->transfers->hand_over_ms = in_elections(n, 1);
+    } else if (raft_is_transferring(n->raft)) {
+        /* If the transfer fails, deletes get some time before the next one. */
+        node_space_delay_transfer(n, in_elections(n, 1));
     } else if (node_space_wants_transfer(n, now_ms)) {
         hand_over_for_space(n);
     } else {

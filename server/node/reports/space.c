@@ -95,8 +95,7 @@ bool node_space_expects_transfer(const struct node *n)
 
 bool node_space_wants_transfer(const struct node *n, uint64_t now_ms)
 {
-    return n->space->is_full && now_ms >= n->space->transfer_due_ms &&
-           !raft_is_transferring(n->raft);
+    return n->space->is_full && now_ms >= n->space->transfer_due_ms;
 }
 
 void node_space_delay_transfer(struct node *n, uint64_t until_ms)
