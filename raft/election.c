@@ -309,6 +309,7 @@ static void become_leader(struct raft *r)
     ASSERT(r->log.stable_index == log_last_index(&r->log));
     set_role(r, RAFT_LEADER);
     r->leader_id = r->config.id;
+    r->election.vote_sync_ticks = 0;
     election_reset_timer(r);
     replication_begin(r);
 }

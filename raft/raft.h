@@ -376,7 +376,9 @@ struct raft_options {
      * A leader whose disk has confirmed no write for this many ticks transfers
      * leadership as soon as a quorum of members shows that it can sync entries;
      * until then it remains the leader. It does not campaign until its disk
-     * confirms a write again. 0 turns this off.
+     * confirms a write again. A member whose vote was slow to sync delays its
+     * next campaign by that time, but by at most this many ticks. 0 turns both
+     * off.
      */
     unsigned disk_stall_ticks;
     /*
