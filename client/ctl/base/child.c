@@ -111,6 +111,26 @@ int ctl_child_block(void)
     return open_signals(&set);
 }
 
+int ctl_child_block_as_standby(void)
+{
+    sigset_t set;
+
+    termination_signals(&set);
+    sigprocmask(SIG_BLOCK, &set, NULL);
+    sigdelset(&set, SIGHUP);
+    return open_signals(&set);
+}
+
+void ctl_child_discard_sighup(void)
+{
+    sigset_t set;
+
+    sigemptyset(&set);
+    sigaddset(&set, SIGHUP);
+    /* This fails if the signal is not pending. */
+    (void)sigtimedwait(&set, NULL, &(struct timespec){0});
+}
+
 void ctl_child_unblock(void)
 {
     sigset_t set;
@@ -147,10 +167,19 @@ static void take_signal(struct child *c, int signal, bool from_kernel)
         }
         terminate(c, signal, from_kernel);
         break;
+    case SIGHUP:
+        /* The kernel sends SIGHUP when the terminal is closed. From a process,
+         * it requests a reload, and would kill the command's workers. */
+        if (from_kernel) {
+            terminate(c, signal, false);
+        } else {
+            ctl_supervisor_signal_command(&c->supervisor, signal);
+        }
+        break;
     case SIGUSR1:
     case SIGUSR2:
     case SIGWINCH:
-        ctl_supervisor_signal(&c->supervisor, signal, false);
+        ctl_supervisor_signal_command(&c->supervisor, signal);
         break;
     default:
         terminate(c, signal, false);

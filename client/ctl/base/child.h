@@ -21,6 +21,10 @@ void ctl_child_init(void);
  * caller closes it.
  */
 int ctl_child_block(void);
+/* As ctl_child_block(), but SIGHUP does not make the descriptor readable. That
+ * signal stays pending until ctl_child_discard_sighup(). */
+int ctl_child_block_as_standby(void);
+void ctl_child_discard_sighup(void);
 /* Undoes ctl_child_block(). If a signal is pending, it terminates pawlctl
  * here. */
 void ctl_child_unblock(void);

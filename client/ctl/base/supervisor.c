@@ -42,7 +42,9 @@
 #include "client/ctl/base/supervisor.h"
 #include "proto/base/base.h"
 
+/* These flags accompany a signal number in a message to the supervisor. */
 #define FROM_TERMINAL 0x100
+#define COMMAND_ONLY 0x200
 #define NO_GROUP (-1) /* for signal_all() */
 /* The name of the supervisor in ps. Neither "pawl" nor "lock" matches it, and
  * it is short enough to overwrite "pawlctl" in argv. */
@@ -282,12 +284,10 @@ static void signal_orphans(int signal)
 
 static void deliver(struct supervision *s, int message)
 {
-    int signal = message & ~FROM_TERMINAL;
+    int signal = message & ~(FROM_TERMINAL | COMMAND_ONLY);
     bool has_job_received_it = (message & FROM_TERMINAL) != 0;
-    bool is_for_all =
-        signal != SIGUSR1 && signal != SIGUSR2 && signal != SIGWINCH;
 
-    if (is_for_all) {
+    if ((message & COMMAND_ONLY) == 0) {
         s->waits_for_all = true;
         signal_all(s, signal, has_job_received_it ? s->job : NO_GROUP);
     } else if (s->is_running) {
@@ -370,7 +370,7 @@ static void supervise(struct supervision *s)
     send_number(s->socket, CTL_SUPERVISOR_DONE);
 }
 
-static bool has_terminal(void)
+bool ctl_has_terminal(void)
 {
     int fd = open("/dev/tty", O_RDONLY | O_NONBLOCK | O_CLOEXEC);
 
@@ -412,7 +412,7 @@ static void run(const struct ctl_command *c, char **argv, int socket, int gate)
     if (pid > 0) {
         /* With a terminal, the command stays in the group of pawlctl, because
          * only the foreground group may read the terminal. */
-        if (!has_terminal()) {
+        if (!ctl_has_terminal()) {
             setpgid(pid, pid);
         }
         setsid();
@@ -507,6 +507,11 @@ void ctl_supervisor_signal(const struct ctl_supervisor *s, int signal,
                            bool from_terminal)
 {
     send_number(s->socket, signal | (from_terminal ? FROM_TERMINAL : 0));
+}
+
+void ctl_supervisor_signal_command(const struct ctl_supervisor *s, int signal)
+{
+    send_number(s->socket, signal | COMMAND_ONLY);
 }
 
 pid_t ctl_supervisor_any_pid(const struct ctl_supervisor *s)

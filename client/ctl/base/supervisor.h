@@ -49,13 +49,14 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
  * Returns false if the socket was closed. */
 bool ctl_supervisor_read(int socket, int *value);
 /*
- * SIGUSR1, SIGUSR2 and SIGWINCH go to the command alone, since they would kill
- * its helpers; after the command has exited, they go to the orphans that it
- * left behind. Any other signal goes to the command and all its descendants;
- * with from_terminal, only to those outside the process group of pawlctl.
+ * Sends a signal to the command and all its descendants; with from_terminal,
+ * only to those outside the process group of pawlctl.
  */
 void ctl_supervisor_signal(const struct ctl_supervisor *s, int signal,
                            bool from_terminal);
+/* Sends a signal to the command alone. After the command has exited, the signal
+ * goes to the orphans that it left behind. */
+void ctl_supervisor_signal_command(const struct ctl_supervisor *s, int signal);
 /* Returns one of the processes that are still running, or 0 if it finds no
  * process. */
 pid_t ctl_supervisor_any_pid(const struct ctl_supervisor *s);
@@ -70,6 +71,9 @@ void ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done);
  * code. Call it before the first thread is started.
  */
 void ctl_supervisor_be_init(void);
+
+/* Returns true if this process has a controlling terminal. */
+bool ctl_has_terminal(void);
 
 /* Returns the exit code for a wait status: as in a shell, 128 + n if signal n
  * killed the process. */

@@ -14,6 +14,7 @@
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/period.h"
+#include "client/ctl/base/supervisor.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
@@ -256,6 +257,9 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
     struct pawl_hold *hold;
     struct notice notice = {.ctl = ctl, .name = name};
     int64_t start_s = clock_wall_ms() / 1000;
+    /* Reloading a service on all machines must not terminate its standbys. At
+     * a terminal, SIGHUP means that the user has left. */
+    bool ignores_sighup = command[0] != NULL && !ctl_has_terminal();
     enum pawl_status st;
     int code, ends;
 
@@ -263,9 +267,12 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
     /* Signals are blocked before the wait. If a signal killed pawlctl just as
      * it acquired the lock, the lock would remain held until the lease
      * expires. */
-    ends = ctl_child_block();
+    ends = ignores_sighup ? ctl_child_block_as_standby() : ctl_child_block();
     st = acquire(ctl, name, value, ends, &hold);
     close(ends);
+    if (ignores_sighup) {
+        ctl_child_discard_sighup();
+    }
     if (st != PAWL_OK) {
         ctl_child_unblock();
         notice_stop(&notice);
@@ -514,8 +521,8 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "A pawlctl started by COMMAND inherits the endpoints and the TLS\n"
      "flags, but not --user and --password.\n\n"
      "The lock is released when COMMAND and all its descendants, including\n"
-     "daemons, have exited. SIGINT, SIGTERM, SIGHUP and SIGQUIT are\n"
-     "forwarded to all of them; SIGUSR1, SIGUSR2 and SIGWINCH only to\n"
+     "daemons, have exited. SIGINT, SIGTERM and SIGQUIT are forwarded to\n"
+     "all of them; SIGHUP, SIGUSR1, SIGUSR2 and SIGWINCH only to\n"
      "COMMAND. With --leave-daemons, the lock is released as soon as\n"
      "COMMAND itself exits. Remaining processes, such as gpg-agent, keep\n"
      "running without the lock if COMMAND succeeded, and are killed\n"

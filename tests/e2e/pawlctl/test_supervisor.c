@@ -7,6 +7,7 @@
  * test and report each signal that they get. The command ends on a signal that
  * asks for that. The worker ends only when the test closes its connection.
  */
+#include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
 #include <pty.h>
@@ -54,8 +55,7 @@ static struct sockaddr_un address_of(const char *name, const char *role)
 
 static bool is_ending(int signal)
 {
-    return signal == SIGTERM || signal == SIGINT || signal == SIGHUP ||
-           signal == SIGQUIT;
+    return signal == SIGTERM || signal == SIGINT || signal == SIGQUIT;
 }
 
 static void report_signals(const char *name, const char *role,
@@ -371,6 +371,7 @@ static int use_terminal(void)
     int keyboard;
 
     ck_assert_int_eq(openpty(&keyboard, &ctl_terminal, NULL, NULL, NULL), 0);
+    ck_assert_int_eq(fcntl(keyboard, F_SETFD, FD_CLOEXEC), 0);
     return keyboard;
 }
 
@@ -473,6 +474,40 @@ TEST(signal_at_a_terminal_reaches_the_whole_tree, .runs = ARRAY_LENGTH(shapes),
     (void)use_terminal();
     start_job("lock", shapes[_i], false);
     send_signal(SIGUSR1, true);
+}
+
+/* The kernel signals only the session leader, which pawlctl is under ssh -t. */
+TEST(closed_terminal_sends_sighup_to_the_whole_tree,
+     .runs = ARRAY_LENGTH(shapes), ONE_CLUSTER)
+{
+    int keyboard = use_terminal();
+
+    start_job("lock", shapes[_i], false);
+    close(keyboard);
+    assert_gets(&command, SIGHUP);
+    assert_gets(&worker, SIGHUP);
+}
+
+TEST(standby_survives_sighup_unless_it_has_a_terminal, .runs = 2, ONE_CLUSTER)
+{
+    bool has_terminal = _i == 1;
+    char *words =
+        mem_printf("elect %s --ttl 1h -- sh -c 'exit %d'", name, COMMAND_CODE);
+    int output[2];
+
+    start_job("elect", "child", false);
+    if (has_terminal) {
+        (void)use_terminal();
+    }
+    ck_assert_int_eq(pipe(output), 0);
+    start_ctl(words, false, output[1]);
+    free(words);
+    await_input(output[0]); /* it says that it is waiting */
+    kill(ctl, SIGHUP);
+    if (!has_terminal) {
+        (void)check_lock("a failover");
+    }
+    assert_ctl_ends_with(has_terminal ? 128 + SIGHUP : COMMAND_CODE);
 }
 
 /* pawlctl is stopped at first, or two signals could merge into one. */
