@@ -272,11 +272,16 @@ static bool needs_comparison(const struct ctl *ctl)
            !ctl->subcommand->checks_cluster_ids_itself && !ctl->options.cluster;
 }
 
-/* argv[0] is the last word of the subcommand. */
-static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
-                          int argc, char **argv)
+/*
+ * Splits the words after the subcommand into flags, arguments and the command
+ * to run. The parser takes flags from anywhere before "--", so this checks that
+ * the command is still the unchanged end of the line that was typed.
+ */
+static int parse_words(struct ctl *ctl, int argc, char **argv)
 {
-    int dashes = 1, code;
+    const struct ctl_subcommand *sub = ctl->subcommand;
+    char **typed;
+    int dashes = 1, n_command = 0, code;
 
     while (dashes < argc && strcmp(argv[dashes], "--") != 0) {
         dashes++;
@@ -286,8 +291,38 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
     if (dashes == argc - 1) {
         return ctl_usage(ctl, sub, "no command after --");
     }
+    typed = mem_alloc((size_t)argc, sizeof(*typed));
+    memcpy(typed, argv, (size_t)argc * sizeof(*typed));
+    code = ctl_parse(ctl, true, argc, argv); /* reorders argv */
+    if (code != CTL_OK) {
+        goto out;
+    }
+    if (sub->has_optional_dashes) {
+        n_command = MAX(ctl->n - sub->max, 0);
+    } else if (sub->takes_command && dashes < argc) {
+        n_command = MIN(argc - 1 - dashes, ctl->n);
+    }
+    ctl->n -= n_command;
+    ctl->command = ctl->arguments + ctl->n;
+    if (n_command > 0 && ctl->command[0] != typed[argc - n_command]) {
+        code = ctl_usage(ctl, sub,
+                         "the flags after '%s' are ambiguous; put pawlctl's "
+                         "flags first, and write -- before COMMAND",
+                         ctl->command[0]);
+    }
+out:
+    free(typed);
+    return code;
+}
+
+/* argv[0] is the last word of the subcommand. */
+static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
+                          int argc, char **argv)
+{
+    int code;
+
     ctl->subcommand = sub;
-    if (ctl_parse(ctl, true, argc, argv) != CTL_OK) {
+    if (parse_words(ctl, argc, argv) != CTL_OK) {
         return CTL_USAGE;
     }
     if (ctl->options.help) {
@@ -297,10 +332,6 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
     if (ctl_options_conflict(&ctl->options) != NULL) {
         return ctl_usage(ctl, NULL, "%s", ctl_options_conflict(&ctl->options));
     }
-    if (sub->takes_command && dashes < argc) {
-        ctl->n -= argc - 1 - dashes;
-    }
-    ctl->command = ctl->arguments + ctl->n;
     code = ctl_count_arguments(ctl);
     if (code == CTL_OK && sub->prepare != NULL) {
         code = sub->prepare(ctl);

@@ -89,7 +89,9 @@ struct ctl_subcommand {
      */
     const char *expected;
     bool takes_command; /* the words after "--" are not arguments */
-    bool is_local;      /* needs no connection */
+    /* The "--" may be omitted: the command begins after max arguments. */
+    bool has_optional_dashes;
+    bool is_local; /* needs no connection */
     /* run() itself checks that the endpoints belong to one cluster, after it
      * has printed their status. Other subcommands do not run if the endpoints
      * belong to different clusters. */

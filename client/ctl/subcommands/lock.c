@@ -324,10 +324,9 @@ static int prepare_lock(struct ctl *ctl)
     return CTL_OK;
 }
 
-/* As in etcdctl, the "--" before the command is optional. */
 static int run_lock(struct ctl *ctl)
 {
-    return hold_lock(ctl, ctl->arguments[0], NULL, ctl->arguments + 1);
+    return hold_lock(ctl, ctl->arguments[0], NULL, ctl->command);
 }
 
 /* ---- unlock, lock-check, lock-break, locks ------------------------------- */
@@ -554,7 +553,8 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "frees it immediately.\n\n"
      "With --try, or when --timeout expires, pawlctl exits with 75 if\n"
      "another client holds the lock.\n",
-     .min = 1, .max = CTL_ANY, .expected = "the name of a lock",
+     .min = 1, .max = 1, .expected = "the name of a lock",
+     .takes_command = true, .has_optional_dashes = true, /* as in etcdctl */
      .prepare = prepare_lock,
      .flags = {CTL_FLAG(ttl_s), CTL_FLAG(wait_ms), CTL_FLAG(try_only),
                CTL_FLAG(quiet), CTL_FLAG(owner), CTL_FLAG(shared),
