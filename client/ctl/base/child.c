@@ -365,6 +365,24 @@ static int run(struct child *c, const struct ctl_command *command)
     return c->terminating ? CTL_LOST : c->code;
 }
 
+static void export_number(struct ctl *ctl, const char *name, int64_t value)
+{
+    setenv(name, ctl_keep(ctl, mem_printf("%" PRId64, value)), 1);
+}
+
+static void export_lock(struct ctl *ctl, const struct pawl_lock_result *lock)
+{
+    setenv("PAWL_LOCK_KEY", lock->key.data, 1);
+    export_number(ctl, "PAWL_FENCING_TOKEN", lock->token);
+    export_number(ctl, "PAWL_HOLDER_TOKEN", lock->holder_token);
+    if (ctl_runs_as_etcdctl(ctl)) {
+        /* etcdctl exports the revision at which it acquired the lock. That of a
+         * waiter is higher than its token. */
+        setenv("ETCD_LOCK_KEY", lock->key.data, 1);
+        export_number(ctl, "ETCD_LOCK_REV", lock->header.revision);
+    }
+}
+
 int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
                          char **words, int *termination_signal)
 {
@@ -386,11 +404,7 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
         ctl_error(ctl, "%s: %s", words[0], strerror(EMFILE));
         return 126;
     }
-    setenv("PAWL_LOCK_KEY", hold->lock->key.data, 1);
-    setenv("PAWL_FENCING_TOKEN",
-           ctl_keep(ctl, mem_printf("%" PRId64, hold->lock->token)), 1);
-    setenv("PAWL_HOLDER_TOKEN",
-           ctl_keep(ctl, mem_printf("%" PRId64, hold->lock->holder_token)), 1);
+    export_lock(ctl, hold->lock);
     command.variables = environ; /* setenv() may have moved it */
     code = run(&c, &command);
     if (termination_signal != NULL) {

@@ -128,6 +128,8 @@ int ctl_wrong_arguments(struct ctl *ctl);
 int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv);
 /* Checks the number of arguments. */
 int ctl_count_arguments(struct ctl *ctl);
+/* Returns true if this program was invoked through a link named etcdctl. */
+bool ctl_runs_as_etcdctl(const struct ctl *ctl);
 
 /* Reads a line from standard input. On a terminal it prints the prompt, and
  * turns the echo off. The caller frees the line. Returns NULL at the end of the

@@ -28,14 +28,6 @@ static int check_urls(struct ctl *ctl)
 
 /* ---- the flags for starting the new member ------------------------------- */
 
-/* Returns true if this program was invoked through a link named etcdctl. */
-static bool runs_as_etcdctl(const struct ctl *ctl)
-{
-    const char *slash = strrchr(ctl->argv[0], '/');
-
-    return strcmp(slash != NULL ? slash + 1 : ctl->argv[0], "etcdctl") == 0;
-}
-
 static void print_urls(FILE *out, const char *prefix, const char *variable,
                        const Etcdserverpb__Member *m)
 {
@@ -52,7 +44,7 @@ static void print_environment(const struct ctl *ctl, const char *name,
                               const Etcdserverpb__Member *added,
                               struct ctl_field members)
 {
-    const char *prefix = runs_as_etcdctl(ctl) ? "ETCD" : "PAWL";
+    const char *prefix = ctl_runs_as_etcdctl(ctl) ? "ETCD" : "PAWL";
     Etcdserverpb__Member *const *all = members.items;
     const char *comma = "";
     FILE *out = ctl->out;
@@ -70,7 +62,7 @@ static void print_environment(const struct ctl *ctl, const char *name,
     print_urls(out, prefix, "INITIAL_ADVERTISE_PEER_URLS", added);
     /* Without this variable, the member would listen on the default URL, to
      * which no other member connects. A script for etcdctl sets it itself. */
-    if (!runs_as_etcdctl(ctl)) {
+    if (!ctl_runs_as_etcdctl(ctl)) {
         print_urls(out, prefix, "LISTEN_PEER_URLS", added);
     }
     fprintf(out, "%s_INITIAL_CLUSTER_STATE=\"existing\"\n", prefix);

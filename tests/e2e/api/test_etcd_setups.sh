@@ -53,6 +53,22 @@ done
 check "del accepts --range" prints_exactly 1 ./etcdctl --command-timeout 100s del --range k l
 check "-d is --discovery-srv" fails_with "either --discovery-srv" ./etcdctl -d a.test --endpoints a:1 get k
 
+# A waiter reads the last write of the previous holder at its ETCD_LOCK_REV.
+has_two_keys() { [ "$(ctl get job/ --prefix --keys-only | grep -c job/)" = 2 ]; }
+for program in etcdctl ./etcdctl; do
+    quietly ctl put job/1 ''
+    "$program" --endpoints "$PAWLCTL_ENDPOINTS" --dial-timeout 100s --command-timeout 100s \
+        lock job --ttl 3600 printenv ETCD_LOCK_KEY ETCD_LOCK_REV >variables 2>/dev/null &
+    until_true has_two_keys
+    quietly ctl put result "$program"
+    quietly ctl del job/1
+    check "$program lock exports both variables" wait $!
+    { read -r key && read -r revision; } <variables
+    check "they are the key and the revision of the grant" \
+        prints_exactly "$program" ctl get result --rev "$revision" --print-value-only
+    check "the key exists at that revision" prints job/ ctl get "$key" --rev "$revision"
+done
+
 mapfile -t ports < <(free_ports 2)
 peer=http://127.0.0.1:${ports[0]}
 ./etcdctl --command-timeout 100s member add n3 --peer-urls "$peer" | grep '=' >n3.env
