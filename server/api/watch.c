@@ -778,6 +778,9 @@ static size_t check_streams(struct task *t, size_t work_max)
     while (work < work_max && (st = ws->next_to_check) != NULL) {
         ws->next_to_check = LIST_NEXT(st, link);
         work += 1 + HASH_COUNT(st->watches);
+        /* The client cannot replace the token of an open stream, and needs it
+         * to add a watch. */
+        caller_keep_token_alive(st->call);
         /* Retry the stream, because other calls may have freed memory. */
         hub_resume(&st->hub_stream);
         for (struct watch *w = st->watches; w != NULL; w = w->hh.next) {

@@ -111,6 +111,13 @@ enum status caller_check_token(struct rpc_call *c)
     return st;
 }
 
+void caller_keep_token_alive(struct rpc_call *c)
+{
+    if (tokens_login_ttl_s(service_of(c)->tokens) > 0) {
+        (void)caller_check_token(c); /* a successful check counts as a use */
+    }
+}
+
 struct tokens_time caller_clock_for_tokens(const struct service *s)
 {
     return (struct tokens_time){

@@ -44,6 +44,9 @@ enum status caller_may_read(struct rpc_call *c, struct slice key,
 /* Checks whether the token of the call is still valid. The call keeps its user
  * in either case. */
 enum status caller_check_token(struct rpc_call *c);
+/* Postpones the expiry of the call's simple token, as a request would. This has
+ * no effect on a JWT, or on a token that is no longer valid. */
+void caller_keep_token_alive(struct rpc_call *c);
 /* Returns the current time, for the functions of tokens.h. */
 struct tokens_time caller_clock_for_tokens(const struct service *s);
 

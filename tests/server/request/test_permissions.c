@@ -77,6 +77,46 @@ TEST(watch_of_another_user_continues_after_a_revocation)
 #define TOKEN_TTL_MS 300000
 #define TOKEN_EXPIRED_MS (TOKEN_TTL_MS * 5 / 4 + 2000) /* docs/operating.md */
 
+TEST(watch_stream_keeps_its_token_alive_until_the_password_changes)
+{
+    static struct call x;
+
+    users_log_in();
+    users_start(&x, WATCH, "anna", WATCH_A);
+    one_node_until(x.n_messages == 1);
+    one_node_pass_ms(TOKEN_EXPIRED_MS);
+    users_send(&x, WATCH, WATCH_A);
+    one_node_until(x.n_messages == 2);
+    ck_assert_str_eq(x.text, "");
+    users_apply("{\"auth\":{\"user_change_password\":"
+                "{\"name\":\"anna\",\"hashedPassword\":<new>}}}");
+    one_node_until(x.n_messages == 4); /* both watches are cancelled */
+    ck_assert_str_ne(x.text, "");
+    users_apply("{\"put\":{\"key\":<a/1>}}");
+    one_node_pass_ms(TOKEN_EXPIRED_MS);
+    ck_assert_int_eq(x.n_messages, 4);
+    ck_assert_uint_eq(auth_login_count(applier_auth(one_node.applier)), 0);
+}
+
+static void ignore_record(void *context, const struct auth_record *r)
+{
+    (void)context;
+    (void)r;
+}
+
+/* Removes the logins although they are in use, as 65,536 newer ones would. */
+static void evict_logins(void)
+{
+    struct arena arena;
+
+    arena_init(&arena);
+    auth_expire_logins((struct auth *)(uintptr_t)applier_auth(one_node.applier),
+                       &(struct auth_login_change){.uptime_s = UINT64_MAX,
+                                                   .arena = &arena,
+                                                   .on_record = ignore_record});
+    arena_release(&arena);
+}
+
 TEST(expired_token_creates_no_watch_and_ends_none)
 {
     static struct call x;
@@ -84,6 +124,7 @@ TEST(expired_token_creates_no_watch_and_ends_none)
     users_log_in();
     users_start(&x, WATCH, "anna", WATCH_A);
     one_node_until(x.n_messages == 1);
+    evict_logins();
     one_node_pass_ms(TOKEN_EXPIRED_MS);
     users_send(&x, WATCH, WATCH_A);
     one_node_until(x.n_messages == 2);
