@@ -23,9 +23,15 @@ $servers
 }
 END
 
-if nginx -t -q -c "$file.new"; then
+# Each reload leaves old workers running, so an unchanged file is not reloaded. FILE.loaded is
+# missing if the previous run failed between the rename and the reload.
+if [ -e "$file.loaded" ] && cmp -s "$file.new" "$file"; then
+    rm "$file.new"
+elif nginx -t -q -c "$file.new"; then
+    rm -f "$file.loaded"
     mv "$file.new" "$file"
     nginx -c "$file" -s reload
+    touch "$file.loaded"
 else
     echo "render-nginx.sh: nginx rejects $file.new, so $file stays as it is" >&2
     exit 1 # The caller retries, because the cause may be transient, such as a DNS failure.

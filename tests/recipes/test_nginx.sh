@@ -58,6 +58,17 @@ check "changes arrive again after the outage" until_true serves one
 kill -- "-$loop"
 until_true fails kill -0 -- "-$loop" 2>/dev/null
 
+# ---- only a change causes a reload -----------------------------------------------
+render() { quietly ./render-nginx.sh web/ "$dir/nginx.conf"; }
+require "the file is up to date" render
+mv front.nginx hidden # without the pid file, a reload fails
+check "an unchanged file is not reloaded" render
+quietly ctl put web/two "127.0.0.1:$two"
+check "a changed file is reloaded" fails render
+mv hidden front.nginx
+check "the next run retries the failed reload" render
+check "nginx then has the change" until_true serves 'one two'
+
 # ---- the script freezes when it has written half of the file ---------------------
 mkdir slow
 cat >slow/cat <<END
