@@ -1,6 +1,7 @@
 """Files, names and networks between a client and a healthy cluster."""
 
 import contextlib
+import re
 import shutil
 import socket
 import ssl
@@ -197,7 +198,10 @@ def test_lock_view_and_calls_go_on_when_a_nat_forgets_all_connections(start, clu
 def proxy_command(program, lines, directory):
     file = directory / "proxy.conf"
     if program == "haproxy":
-        file.write_text(f"global\n    maxconn 100\n{lines}")
+        file.write_text(
+            "global\n    maxconn 100\n    log stderr local0\n"
+            f"{lines}    log global\n    option log-health-checks\n"
+        )
         return ["haproxy", "-db", "-f", file]
     kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     paths = "".join(f"{kind}_temp_path {kind};\n" for kind in kinds)
@@ -208,20 +212,50 @@ def proxy_command(program, lines, directory):
     return ["nginx", "-p", directory, "-c", file, "-e", "stderr"]
 
 
-@pytest.mark.parametrize("program", ["nginx", "haproxy"])
-def test_streams_pass_the_proxy_of_the_guide(start, name, cluster, stack, tmp_path, program):
-    """Only the last of the three members in the guide is up."""
+def start_proxy(program, lines, cluster, stack):
+    """Start a proxy with lines of the guide, and return its endpoints for gRPC and for JSON.
+
+    Only the last of the three members in the guide is up.
+    """
     front, json_front, *down = ("{}:{}".format(*address) for address in free_addresses(4))
-    lines = example("docs/operating.md", program)
     written = ("10.0.0.9:2379", "10.0.0.9:8080", "10.0.0.1:2379", "10.0.0.2:2379", "10.0.0.3:2379")
     for old, new in zip(written, (front, json_front, *down, cluster.endpoints), strict=True):
         lines = lines.replace(old, new)
-    proxy = stack.enter_context(subprocess.Popen(proxy_command(program, lines, tmp_path)))
+    log = cluster.directory / "proxy.log"
+    with log.open("w") as output:
+        command = proxy_command(program, lines, cluster.directory)
+        proxy = stack.enter_context(subprocess.Popen(command, stderr=output))
     stack.callback(proxy.kill)
+    if program == "nginx":
+        return front, json_front
+    # HAProxy also uses a member that it has not checked yet.
+    until(lambda: "pawl/m3 succeeded" in log.read_text())
+    return front, front
+
+
+@pytest.mark.parametrize("program", ["nginx", "haproxy"])
+def test_streams_pass_the_proxy_of_the_guide(start, name, cluster, stack, program):
+    lines = re.sub("default-server.*", "", example("docs/operating.md", program))
+    front, json_front = start_proxy(program, lines, cluster, stack)
     until(lambda: cluster.run("get", "k", endpoints=front).returncode == 0)
-    endpoint = json_front if program == "nginx" and name not in ("c", "go") else front
+    endpoint = front if name in ("c", "go") else json_front
     # With this timeout, no reconnect can make up for a stream that is held back.
     check_lock_and_view(start(endpoints=endpoint, timeout_s=600), cluster)
+
+
+@pytest.mark.cluster(size=1, tls=True)
+def test_haproxy_of_the_guide_serves_members_with_mtls_and_rbac(start, cluster, stack):
+    files = cluster.directory
+    cluster.enable_users()
+    cluster.ctl("cert", "client", "haproxy")
+    pem = (files / "haproxy.crt").read_text() + (files / "haproxy.key").read_text()
+    (files / "haproxy.pem").write_text(pem)
+    lines = example("docs/operating.md", "haproxy").replace("/etc/haproxy", str(files))
+    front, _ = start_proxy("haproxy", lines, cluster, stack)
+    cluster.ctl("cert", "add-host", "server.crt", front.split(":")[0])
+    until(lambda: cluster.run("get", "k", endpoints=front).returncode == 0)
+    client = start(endpoints=front, environment=cluster.certificate("root"), timeout_s=600)
+    check_lock_and_view(client, cluster)
 
 
 def test_only_endpoint_that_leads_back_to_the_old_cluster_is_refused(
