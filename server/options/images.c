@@ -4,7 +4,9 @@
 #include "server/options/images.h"
 
 #include <stdlib.h>
+#include <string.h>
 #include <strings.h>
+#include <unistd.h>
 
 #include "proto/base/base.h"
 #include "server/base/files.h"
@@ -43,6 +45,27 @@ static bool check_no_volume(const struct options *o, const char *path,
     return false;
 }
 
+/*
+ * A container that has its own working directory may rely on etcd's default
+ * data directory, which is relative. But the working directory need not be a
+ * volume, so pawld cannot choose between it and the image's volume.
+ */
+static bool check_working_directory(const struct options *o)
+{
+    char *directory = getcwd(NULL, 0);
+    bool ok = directory == NULL || strcmp(directory, "/") == 0 ||
+              strcmp(directory, images_own_volume()) == 0;
+
+    if (!ok) {
+        char *of_etcd = mem_printf("%s/%s.etcd", directory, o->name);
+
+        ok = check_no_volume(o, directory, of_etcd);
+        free(of_etcd);
+    }
+    free(directory);
+    return ok;
+}
+
 /* etcd's default is the relative path NAME.etcd. The working directory of its
  * image is /var/lib/etcd, or / in older versions. */
 bool images_check_volumes(const struct options *o, bool is_default)
@@ -59,7 +82,8 @@ bool images_check_volumes(const struct options *o, bool is_default)
     ok = check_no_volume(o, in_root, in_root) &&
          check_no_volume(o, "/default.etcd", "/default.etcd") &&
          check_no_volume(o, "/var/lib/etcd", in_var) &&
-         check_no_volume(o, "/bitnami", "/bitnami/etcd/data");
+         check_no_volume(o, "/bitnami", "/bitnami/etcd/data") &&
+         (!is_default || check_working_directory(o));
     free(in_root);
     free(in_var);
     return ok;

@@ -128,6 +128,14 @@ done <<END
 /bitnami/etcd /bitnami/etcd/data
 /bitnami/etcd/data /bitnami/etcd/data
 END
+in_data=("${pawld[@]/#$workdir//data}")
+check "pawld does not start beside a working directory of the container's own" \
+    exits_with 2 "ETCD_DATA_DIR to /data/default.etcd;" in_new_container /data "${in_data[@]}"
+for data in /data/default.etcd default.etcd; do
+    check "with the data directory $data, a restore succeeds" exits_with 0 "created member" \
+        in_new_container /data "ETCD_DATA_DIR=$data" "${in_data[@]}" --restore-from /backup.db
+    check "the data is then in the volume" test -e "$dir/new/data/default.etcd/member/state.db"
+done
 check "without such a volume, no setting is needed" \
     exits_with 0 "created member" in_new_container '' "${pawld[@]}" --restore-from /backup.db
 check "the data is then in the image's volume" test -e "$dir/new$(instruction VOLUME)/member/state.db"
