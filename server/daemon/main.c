@@ -41,6 +41,7 @@
 #include "server/gateway/gateway.h"
 #include "server/node/level.h"
 #include "server/node/transfer.h"
+#include "server/options/images.h"
 #include "server/options/options.h"
 #include "server/options/tls.h"
 #include "server/peers/addresses.h"
@@ -277,6 +278,18 @@ static bool is_exposed_to_clients(const struct options *o, bool only_http)
 {
     return is_exposed(o->listen_client_urls, only_http) ||
            is_exposed(o->listen_client_http_urls, only_http);
+}
+
+/* A container usually has a loopback interface of its own. */
+static void warn_if_container_is_unreachable(const struct options *o)
+{
+    if (images_own_volume() != NULL && !is_exposed_to_clients(o, false)) {
+        log_line(LOG_WARN,
+                 "listening for clients only on %s, so other containers and "
+                 "published ports cannot reach this member over the network; "
+                 "use the host 0.0.0.0 in --listen-client-urls",
+                 o->listen_client_urls);
+    }
 }
 
 static void on_refused(void *context, const char *client, const char *text)
@@ -619,6 +632,7 @@ static void begin(struct pawld *p)
     const char *ca = p->options.trusted_ca_file;
     struct daemon_config config;
 
+    warn_if_container_is_unreachable(&p->options);
     open_audit_log(p);
     daemon_config_defaults(&config, p->start);
     config.is_exposed = is_exposed(p->options.listen_peer_urls, false);

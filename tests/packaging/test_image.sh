@@ -96,6 +96,13 @@ check "pawl-salvage finds its libraries" run n1 pawl-salvage --version
 check "a backup" run n2 pawlctl snapshot save /var/lib/pawl/backup.db
 check "the data belongs to user 65532" test "$(stat -c %u "$dir/n1.data/member/raft.db")" = 65532
 
+warning='other containers and published ports cannot reach'
+check "a member that listens on all addresses does not warn" fails logged n1 "$warning"
+contained n1 pawld --data-dir /var/lib/pawl/alone --listen-client-urls http://127.0.0.1:3379 \
+    --listen-peer-urls http://127.0.0.1:3380 --initial-cluster default=http://127.0.0.1:3380 \
+    >"$dir/alone.log" 2>&1 &
+check "one that listens only on loopback does" until_true logged alone "$warning"
+
 # ---- containers that were set up for an image of etcd ---------------------------
 
 # in_new_container VOLUME WORD...: runs env(1) with these words, which end with a command.
