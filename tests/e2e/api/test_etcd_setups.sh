@@ -56,12 +56,13 @@ check "-d is --discovery-srv" fails_with "either --discovery-srv" ./etcdctl -d a
 # A waiter reads the last write of the previous holder at its ETCD_LOCK_REV.
 has_two_keys() { [ "$(ctl get job/ --prefix --keys-only | grep -c job/)" = 2 ]; }
 for program in etcdctl ./etcdctl; do
-    quietly ctl put job/1 ''
+    lease=$(ctl lease grant 1h | awk '{ print $2 }')
+    quietly ctl put "job/$lease" '' --lease "$lease"
     "$program" --endpoints "$PAWLCTL_ENDPOINTS" --dial-timeout 100s --command-timeout 100s \
         lock job --ttl 3600 printenv ETCD_LOCK_KEY ETCD_LOCK_REV >variables 2>/dev/null &
-    until_true has_two_keys
+    require "$program lock waits" until_true has_two_keys
     quietly ctl put result "$program"
-    quietly ctl del job/1
+    quietly ctl lease revoke "$lease"
     check "$program lock exports both variables" wait $!
     { read -r key && read -r revision; } <variables
     check "they are the key and the revision of the grant" \
