@@ -169,8 +169,10 @@ static void take_signal(struct child *c, int signal, bool from_kernel)
         break;
     case SIGHUP:
         /* The kernel sends SIGHUP when the terminal is closed. From a process,
-         * it requests a reload, and would kill the command's workers. */
-        if (from_kernel) {
+         * it requests a reload, and would kill the command's workers. But a
+         * periodic job is not a service: it may exit with 0 on SIGHUP, which
+         * must not count as a success. */
+        if (from_kernel || c->ctl->options.period_s != 0) {
             terminate(c, signal, false);
         } else {
             ctl_supervisor_signal_command(&c->supervisor, signal);

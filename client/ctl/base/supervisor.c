@@ -314,6 +314,10 @@ static bool reap(struct supervision *s)
         if (s->is_running && pid == s->command) {
             s->is_running = false;
             s->has_failed = ctl_exit_code_of(status) != 0;
+            /* SIGHUP was not a reload then, so it terminates the whole job. */
+            if (WIFSIGNALED(status) && WTERMSIG(status) == SIGHUP) {
+                signal_all(s, SIGHUP, NO_GROUP);
+            }
             send_number(s->socket, status);
         }
     }

@@ -39,13 +39,26 @@ quietly ctl guard remove job/succeeded
 quietly ctl put job/succeeded 17
 check "another value in the key is an error" exits_with 1 'does not contain a time' hourly 06:00:00
 
-stops_gracefully='trap "exit 0" TERM; touch started; while :; do sleep 1; done'
-pawlctl --command-timeout 100s lock stopped --ttl 1h --once-per 1d -- sh -c "$stops_gracefully" 2>stopped.log &
-until_true test -e started
-kill $!
-check "an interrupted run fails, although its command exits with 0" exits_with 1 '' wait $!
-check "it says why" logged stopped 'does not count as done'
+stops_gracefully='trap "exit 0" TERM HUP; touch started; while :; do sleep 1; done'
+for signal in TERM HUP; do
+    rm -f started
+    env --default-signal pawlctl --command-timeout 100s lock stopped --ttl 1h --once-per 1d -- \
+        sh -c "$stops_gracefully" 2>stopped.log &
+    until_true test -e started
+    kill -s $signal $!
+    check "a run that gets SIG$signal fails, although its command exits with 0" exits_with 1 '' wait $!
+    check "it says why" logged stopped 'does not count as done'
+done
 check "the next machine runs the job" prints_exactly ran ctl lock stopped --ttl 1h --once-per 1d -q -- echo ran
+
+# ---- SIGHUP for a command that has no reload ------------------------------------
+env --default-signal pawlctl --command-timeout 100s lock hangup --ttl 1h -- \
+    sh -c 'setsid sh -c "echo \$\$ >>daemons; touch working; exec sleep 1000"; true' &
+until_true test -e working
+kill -s HUP $!
+check "the worker of a command that dies of SIGHUP does not keep the lock" \
+    until_true quietly ctl lock hangup --try -- true
+: >daemons
 
 # ---- time zones -----------------------------------------------------------------
 start_in() { # ZONE LOCK PERIOD LOCAL_TIME: the job prints its period
