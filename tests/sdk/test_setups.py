@@ -50,11 +50,16 @@ def clients(setup, start_driver, cluster, network, stack, first):
     for name, client in clients.items():
         assert client("get k") == "-"  # libpawl's engine then shares the login of its handle
         assert client(f"lock {name} ttl={TTL_S}").isdigit()
-        assert client(f"take 0 gate shared ttl={TTL_S}") == client("view config/") == "ok"
-        client.wait_for_view("")
+        assert client(f"take 0 gate shared ttl={TTL_S}") == "ok"
     until(lambda: len(cluster.queue("gate")) == 1 + len(clients))
+    n_logins = network.count("authenticate")
     if setup == "old_login":
-        time.sleep(TTL_S)  # the logins become older than the TTL of their tokens
+        # An unused token would expire. The views begin later, because a watch counts as a use.
+        time.sleep(TTL_S * 5 / 4 + 2)
+    for client in clients.values():
+        assert client("view config/") == "ok"
+        client.wait_for_view("")
+    assert network.count("authenticate") == n_logins
     network.set(reset=False, refuses=False)
     return clients
 
