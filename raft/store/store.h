@@ -227,10 +227,21 @@ enum raft_store_status raft_store_scrub(struct raft_store *s, size_t n_max);
  */
 const char *raft_store_error(const struct raft_store *s);
 
+/* What raft_store_open() has discarded at the end of the WAL. */
+enum raft_store_tail {
+    RAFT_STORE_TAIL_NONE,
+    /* A transaction without a commit mark, as any crash can leave it. */
+    RAFT_STORE_TAIL_UNCOMMITTED,
+    /* A transaction with a commit mark and an invalid frame. Either its commit
+     * was interrupted, or it was synced and has been corrupted since. */
+    RAFT_STORE_TAIL_INVALID_COMMIT,
+};
+
 /* Stats for status and metrics. */
 struct raft_store_stats {
     uint64_t database_bytes, wal_bytes;
     uint64_t transactions, entries_written, checkpoints;
+    enum raft_store_tail discarded;
 };
 void raft_store_get_stats(const struct raft_store *s,
                           struct raft_store_stats *f);

@@ -143,6 +143,8 @@ struct wal_tail {
      */
     uint32_t page;
     bool has_newer; /* there are frames with newer salts */
+    /* A frame has a commit mark, even if its header is split or corrupt. */
+    bool may_be_committed;
 };
 
 /*
@@ -176,6 +178,17 @@ static bool is_split(sqlite3_int64 at)
     return (at + 8) % SECTOR_SIZE == 0;
 }
 
+/* Both salts change when the WAL restarts. So one salt is enough to recognize a
+ * frame whose other salt is corrupt. */
+static bool looks_like_commit(const uint8_t *frame, const uint8_t *wal_header)
+{
+    const uint8_t *salts = wal_header + WAL_HEADER_SALTS;
+    bool has_a_salt = load_be32(frame + 8) == load_be32(salts) ||
+                      load_be32(frame + 12) == load_be32(salts + 4);
+
+    return has_a_salt && load_be32(frame + 4) != 0;
+}
+
 static int scan_wal_tail(sqlite3_file *file, sqlite3_int64 size,
                          const uint8_t *wal_header, int n_valid,
                          struct wal_tail *tail)
@@ -191,6 +204,7 @@ static int scan_wal_tail(sqlite3_file *file, sqlite3_int64 size,
             return rc;
         }
         tail->page++;
+        tail->may_be_committed |= looks_like_commit(frame, wal_header);
         if (memcmp(frame + 8, wal_header + 16, 8) == 0) {
             inspect_frame(tail, frame, is_split(at));
         } else if (load_be32(frame + 8) == load_be32(wal_header + 16) + 1) {
@@ -240,8 +254,7 @@ static int scan_unused_wal(sqlite3_file *file, sqlite3_int64 size, bool *unused)
  * syncs a new header before the frames after it, so frames without their header
  * are damage too.
  */
-static enum raft_store_status check_wal(struct raft_store *s, int n_valid,
-                                        bool *torn)
+static enum raft_store_status check_wal(struct raft_store *s, int n_valid)
 {
     uint8_t header[WAL_HEADER_SIZE + WAL_FRAME_HEADER_SIZE] = {0};
     struct wal_tail tail = {0};
@@ -251,7 +264,6 @@ static enum raft_store_status check_wal(struct raft_store *s, int n_valid,
     bool unused = false;
     int rc;
 
-    *torn = false;
     if (st != RAFT_STORE_OK || size < (sqlite3_int64)sizeof header) {
         return st;
     }
@@ -283,7 +295,11 @@ static enum raft_store_status check_wal(struct raft_store *s, int n_valid,
             "frame %d of its WAL is damaged, and synced commits follow it",
             n_valid + 1);
     }
-    *torn = tail.n_frames > 0;
+    if (tail.may_be_committed) {
+        s->stats.discarded = RAFT_STORE_TAIL_INVALID_COMMIT;
+    } else if (tail.n_frames > 0) {
+        s->stats.discarded = RAFT_STORE_TAIL_UNCOMMITTED;
+    }
     return RAFT_STORE_OK;
 }
 
@@ -330,7 +346,6 @@ enum raft_store_status store_clear_wal_tail(struct raft_store *s)
 enum raft_store_status store_recover_wal(struct raft_store *s)
 {
     int n_valid = 0;
-    bool torn = false;
     enum raft_store_status st;
     int rc = sql_file_write_wal_again(s->db);
 
@@ -338,11 +353,12 @@ enum raft_store_status store_recover_wal(struct raft_store *s)
         return store_fail_sqlite(s, rc, "recover the WAL");
     }
     if ((st = checkpoint_wal(s, SQLITE_CHECKPOINT_PASSIVE, &n_valid)) ||
-        (st = check_wal(s, n_valid, &torn))) {
+        (st = check_wal(s, n_valid))) {
         return st;
     }
-    return torn ? checkpoint_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &n_valid)
-                : RAFT_STORE_OK;
+    return s->stats.discarded != RAFT_STORE_TAIL_NONE
+               ? checkpoint_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &n_valid)
+               : RAFT_STORE_OK;
 }
 
 /* The zeros are written page by page. Linux may cache a larger write as one

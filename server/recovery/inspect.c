@@ -164,6 +164,28 @@ static void checkpoint_state(const struct datadir *d)
     }
 }
 
+/* The tail is no longer in the file, so this line is its only trace. */
+static void log_discarded_tail(const struct datadir *d)
+{
+    struct raft_store_stats stats;
+
+    raft_store_get_stats(d->store, &stats);
+    if (stats.discarded == RAFT_STORE_TAIL_UNCOMMITTED) {
+        log_line(LOG_INFO,
+                 "%s-wal: discarded an incomplete transaction at its end, "
+                 "which is normal after a crash",
+                 d->raft_path);
+    } else if (stats.discarded == RAFT_STORE_TAIL_INVALID_COMMIT) {
+        log_line(LOG_WARN,
+                 "%s-wal: discarded an invalid transaction at its end. If a "
+                 "crash interrupted its commit, nothing is lost. If the file "
+                 "was corrupt, this member may have lost its last "
+                 "acknowledged writes; see docs/failures.md, \"Corruption "
+                 "that is not detected\"",
+                 d->raft_path);
+    }
+}
+
 /* A missing raft.db is not created here, because a later start would take the
  * empty file for the log of a member that has never voted. */
 struct diagnosis inspect_log_file(struct datadir *d)
@@ -194,6 +216,7 @@ struct diagnosis inspect_log_file(struct datadir *d)
     default:
         return diagnosis_make(DIAG_ERROR, "%s", why);
     }
+    log_discarded_tail(d);
     d->cluster_id = raft_store_cluster_id(d->store);
     d->member_id = raft_store_member_id(d->store);
     if (d->metadata.cluster_id != d->cluster_id ||

@@ -251,7 +251,9 @@ static enum salvage_status finish_verified(const struct salvage *s,
              "and authentication");
     }
     if (r->n_dropped == 0 && !r->may_lack_writes) {
-        puts("No current data is lost.");
+        puts("No current data is lost, unless pawld has already discarded it: "
+             "check the members' logs for \"discarded an invalid "
+             "transaction\".");
     } else if (!accepts_loss) {
         puts("No backup was written. Add the data directories of other "
              "members, or add --accept-loss.");

@@ -64,3 +64,30 @@ check "its file stays in place" test ! -e "$file.damaged-1"
 rm "$dir/one.disk"
 member_restart "$dir" one
 check "the next start has all keys" until_true prints "$all" ctl get k --prefix
+
+# ---- the last transaction of the log's WAL is invalid -------------------------
+# change_last_frame OFFSET PERL: changes $_, which is four bytes of the WAL's newest frame.
+change_last_frame() {
+    perl -0777 -i -spe 'my $at = rindex($_, substr($_, 16, 8)) - 8;
+        eval $change for substr($_, $at + $offset, 4)' \
+        -- -offset="$1" -change="$2" "$dir/one.data/member/raft.db-wal"
+}
+
+start_with_new_log() { rm "$dir/one.log" && restart one && until_true is_healthy; }
+
+member_stop "$dir" one TERM
+start_with_new_log
+check "nothing is discarded after a clean stop" fails logged one discarded
+for offset in 8 12 2000; do # the two salts, and the page
+    member_stop "$dir" one TERM
+    change_last_frame $offset "\$_ ^= chr 1"
+    check "a salvage reports a flipped bit at byte $offset" \
+        exits_with 3 'lost: any later writes' salvage "flipped$offset" "$dir/one.data"
+    start_with_new_log
+    check "the member warns about it" logged one 'warn .*discarded an invalid transaction'
+done
+member_stop "$dir" one TERM
+check "a later salvage refers to that warning" prints 'discarded an invalid transaction' salvage later "$dir/one.data"
+change_last_frame 4 "\$_ = pack 'N', 0" # no commit mark, as after kill -9 between two frames
+start_with_new_log
+check "an incomplete transaction is not a warning" logged one 'info .*discarded an incomplete transaction'
