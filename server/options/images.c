@@ -66,6 +66,15 @@ static bool check_working_directory(const struct options *o)
     return ok;
 }
 
+static bool has_member(const struct options *o)
+{
+    char *path = mem_printf("%s/state.db", o->member_dir);
+    bool exists = files_exist(path);
+
+    free(path);
+    return exists;
+}
+
 /* etcd's default is the relative path NAME.etcd. The working directory of its
  * image is /var/lib/etcd, or / in older versions. */
 bool images_check_volumes(const struct options *o, bool is_default)
@@ -73,7 +82,8 @@ bool images_check_volumes(const struct options *o, bool is_default)
     char *in_root, *in_var;
     bool ok;
 
-    if (images_own_volume() == NULL || (!is_default && o->data_dir[0] == '/')) {
+    if (images_own_volume() == NULL || (!is_default && o->data_dir[0] == '/') ||
+        has_member(o)) {
         return true;
     }
     in_root = is_default ? mem_printf("/%s.etcd", o->name)

@@ -20,6 +20,7 @@
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/log/metadata.h"
+#include "server/recovery/markers.h"
 
 #define MARKER_TEXT                                                            \
     "This is a data directory of pawl. This file keeps etcd from starting "    \
@@ -218,6 +219,31 @@ static char *check_absent(const char *directory, const char *const *names,
     return why;
 }
 
+static bool has_file(const char *directory, const char *name)
+{
+    char *path = mem_printf("%s/%s", directory, name);
+    bool exists = files_exist(path);
+
+    free(path);
+    return exists;
+}
+
+/* Does path have all files of a member, or of a finished restore? A clean stop
+ * removes state.db-wal, so that file counts as missing only if it lies in
+ * data_dir without a database. */
+static bool is_complete(const char *data_dir, const char *path)
+{
+    if (!has_file(path, "state.db") || (has_file(data_dir, "state.db-wal") &&
+                                        !has_file(data_dir, "state.db"))) {
+        return false;
+    }
+    if (!has_file(path, "raft.db")) {
+        return has_file(path, BOOTSTRAP_MARKER);
+    }
+    return has_file(path, "raft.db-wal") && has_file(path, METADATA_FILE) &&
+           has_file(path, "peerkey");
+}
+
 char *claim_check_data_dir(const char *data_dir, const char *path)
 {
     static const char *const misplaced[] = {PAWL_FILES, NULL};
@@ -225,8 +251,12 @@ char *claim_check_data_dir(const char *data_dir, const char *path)
      * subdirectory "member". So --data-dir is probably wrong. */
     static const char *const of_etcd[] = {"*.etcd", "wal", NULL};
     static const char *const of_pawl[] = {"*.pawl", NULL};
-    char *why = check_absent(data_dir, misplaced, none, refuse_layout);
+    char *why;
 
+    if (is_complete(data_dir, path)) {
+        return NULL;
+    }
+    why = check_absent(data_dir, misplaced, none, refuse_layout);
     if (why != NULL || files_exist(path)) {
         return why;
     }

@@ -25,7 +25,8 @@
 
 /*
  * Check that data_dir, the parent of the member directory, has no data in a
- * place where pawld would miss it. Call this before path is created.
+ * place where pawld would miss it. Call this before path is created. The check
+ * is a guess, so it always passes if path has all files of a member.
  */
 char *claim_check_data_dir(const char *data_dir, const char *path);
 

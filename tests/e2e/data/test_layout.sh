@@ -62,6 +62,21 @@ mkdir "$data"
 cp -a "$dir/copy" "$data/member"
 mv "$data/member/raft.db-wal" "$data"
 check "so is a WAL that was left behind" is_refused "contains raft.db-wal"
+mv "$data/raft.db-wal" "$data/member"
+for name in raft.db state.db state.db-wal metadata peerkey; do
+    mv "$data/member/$name" "$data"
+    check "so is $name" is_refused "contains $name"
+    mv "$data/$name" "$data/member"
+done
+cp "$data"/member/state.db* "$data"
+touch "$data"/{metadata.json,raft.db.tar,addresses}
+require "files beside a complete member do not stop it" start
+check "it has its data" value_is key value
+stop
+mapfile -t without_data_dir < <(sed '/^--data-dir$/,+1d' "$dir/one.command")
+server_start image env -C "$dir" PAWLD_IMAGE_VOLUME="$data" "${without_data_dir[@]}" --audit-log "$dir/audit"
+check "nor does a container's working directory" until_true is_healthy
+member_stop "$dir" image
 
 for path in member/snap/db member/wal/0-0.wal wal/0-0.wal n1.etcd/member/snap/db; do
     with_files $path
@@ -97,6 +112,7 @@ for in_member in '' member 'member/snap member/wal member/snapshot'; do
     check "the marker for etcd is written" test -f "$data/member/snap"
     with_empty_directories "${paths[@]}"
     check "they do not prevent a restore" quietly "${command[@]}" --restore-from "$dir/backup"
+    touch "$data/metadata.json"
     start
     check "the member has the data" value_is key value
     stop
