@@ -280,10 +280,8 @@ static const char *find_obstacle(const struct joiner *j,
      * backup to use.
      */
     if (members_find(&j->initial_members, call->server->id) == NULL) {
-        return rs->backup_hash != 0
-                   ? "it was restored as a separate cluster: restore all "
-                     "members with the same --initial-cluster"
-                   : NULL;
+        return rs->backup_hash != 0 ? "it was restored as a separate cluster"
+                                    : NULL;
     }
     if (rs->flags_hash != j->flags_hash) {
         return "it has another --initial-cluster or token";
@@ -315,6 +313,26 @@ find_call(const struct joiner *j, const struct identify_round *r, raft_id id)
     return found;
 }
 
+/* Returns the remedy for a server that keeps a restored member waiting. The
+ * flags of a start cannot change the members that the restore has stored. */
+static const char *advise_restored(const struct joiner *j,
+                                   const struct identify_call *call)
+{
+    if (j->config.restored.revision == 0) {
+        return "";
+    }
+    if (call->response != NULL) {
+        return ". Stop the members, and restore the same backup with the same "
+               "--initial-cluster into a new data directory for each";
+    }
+    if (members_find(&j->initial_members, call->server->id) == NULL) {
+        return ". If that machine is gone, remove it from --initial-cluster";
+    }
+    return ". The restore has stored this list. If that machine is gone, "
+           "remove it from --initial-cluster, and restore the backup again "
+           "into a new data directory for each member";
+}
+
 /* Returns true if all other servers have confirmed that they are in no cluster.
  * Otherwise out->text names one that has not. */
 static bool have_all_confirmed(const struct joiner *j,
@@ -342,9 +360,10 @@ static bool have_all_confirmed(const struct joiner *j,
     if (missing != NULL) {
         (void)report(out, JOIN_WAITING,
                      "waiting for all members of --initial-cluster: %zu of %zu "
-                     "reachable; %s (%s): %s",
+                     "reachable; %s (%s): %s%s",
                      n_ready, c->n_servers - 1, missing->server->name,
-                     missing->address, find_obstacle(j, missing));
+                     missing->address, find_obstacle(j, missing),
+                     advise_restored(j, missing));
     }
     return missing == NULL;
 }
@@ -401,11 +420,12 @@ static enum join_outcome bootstrap(struct joiner *j,
     }
     creator = find_creator(j, r);
     if (creator == NULL) {
-        return report(out, JOIN_WAITING,
-                      "waiting for the operator: no member has data. If there "
-                      "was a cluster, bring its data back or restore a backup. "
-                      "To create a new, empty cluster, run 'pawld --init' for "
-                      "the data directory of one member");
+        return report(
+            out, JOIN_WAITING,
+            "waiting for the operator: no member has data. If there "
+            "was a cluster, bring its data back, or restore a backup into a "
+            "new data directory for each member. To create a new, empty "
+            "cluster, run 'pawld --init' for the data directory of one member");
     }
     if (creator->id != j->config.self.id) {
         return report(out, JOIN_WAITING,
@@ -477,14 +497,15 @@ static enum join_outcome evaluate_bootstrap(struct joiner *j,
         return become(j, f.own, j->config.self.id, out);
     }
     if (j->config.restored.revision != 0) {
-        return report(out, JOIN_FAILED,
-                      "this data directory was restored from a backup, but %s "
-                      "(%s) is a member of cluster %" PRIx64
-                      ". To join that cluster, start with an empty data "
-                      "directory. To replace it, stop all its members first; "
-                      "see docs/recovery.md",
-                      f.with_data->server->name, f.with_data->address,
-                      f.with_data->response->cluster);
+        return report(
+            out, JOIN_FAILED,
+            "this data directory was restored from a backup, but %s "
+            "(%s) is a member of cluster %" PRIx64
+            ". To join that cluster, start with an empty data "
+            "directory. To replace it, stop all its members, and restore the "
+            "backup into a new data directory for each; see docs/recovery.md",
+            f.with_data->server->name, f.with_data->address,
+            f.with_data->response->cluster);
     }
     /*
      * With --initial-cluster-state existing, the operator intends to add this
