@@ -229,8 +229,9 @@ static void warn(const struct node *n)
         log_line(LOG_ERROR,
                  "waiting for a snapshot of entry %" PRIu64
                  " or later, but no reachable member has one; start all "
-                 "members; if all have lost their state.db, stop them and run "
-                 "'pawl-salvage', as docs/recovery.md describes",
+                 "members; if all have lost their state.db, stop them, and run "
+                 "'pawl-salvage' if the files were corrupt, or restore a "
+                 "backup if they were deleted, as docs/recovery.md describes",
                  raft_first_index(n->raft) - 1);
     }
     if (raft_abstains(n->raft) && !raft_has_active_leader(n->raft)) {

@@ -138,8 +138,8 @@ static void advise_restore(struct datadir *d, const struct diagnosis *diag)
     (void)snprintf(
         d->error, sizeof(d->error),
         "%.250s; there is no other member to repair it from. If a read error "
-        "has passed, start again. Otherwise restore a backup, or run "
-        "'pawl-salvage --output NEW %s'",
+        "has passed, start again. Otherwise restore a backup into a new data "
+        "directory, or run 'pawl-salvage --output NEW %s'",
         diag->text, d->path);
 }
 
@@ -149,8 +149,9 @@ static void advise_replacement(struct datadir *d, const struct diagnosis *diag)
                    "%.250s; the file '" METADATA_FILE "' is missing or damaged "
                    "too, so this member does not know its votes. Keep the data "
                    "directory. If the others have a quorum, start with an "
-                   "empty one: they replace the member. If not, use "
-                   "--restore-from with a backup or with its state.db",
+                   "empty one, --initial-cluster-state existing, and all "
+                   "members in --initial-cluster: they replace the member. If "
+                   "not, use --restore-from with a backup or with its state.db",
                    diag->text);
 }
 

@@ -25,7 +25,7 @@
 #include "server/state/members.h"
 #include "server/statedb/statedb.h"
 
-#define DATADIR_ERROR_BYTES 600
+#define DATADIR_ERROR_BYTES 800
 /*
  * The format string of the error for data that is too new. Its arguments are
  * the path and the feature level that this program supports.

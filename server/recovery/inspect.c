@@ -518,12 +518,14 @@ struct diagnosis inspect_histories(struct datadir *d)
     if (!histories_differ(d)) {
         return NO_FAULT;
     }
-    return diagnosis_make(DIAG_ERROR,
-                          "%s and raft.db have different histories at entry "
-                          "%" PRIu64 ": one of the two files is a copy from "
-                          "another time. Move state.db away, and the member "
-                          "builds it again",
-                          d->state_path, applier_index(d->applier));
+    return diagnosis_make(
+        DIAG_ERROR,
+        "%s and raft.db have different histories at entry "
+        "%" PRIu64 ": one of the two files is a copy from "
+        "another time. Move state.db* out of the data directory, and the "
+        "member builds it again. If there is no other member, restore state.db "
+        "or a backup into a new data directory instead",
+        d->state_path, applier_index(d->applier));
 }
 
 struct diagnosis inspect_compaction(struct datadir *d)

@@ -343,7 +343,8 @@ static void warn(const struct repair *r)
             "no quorum of intact logs: %zu of %zu members are being repaired. "
             "If this lasts longer than a minute, they cannot repair each "
             "other: continue with the data of one member, as docs/recovery.md "
-            "describes (--force-new-cluster or --restore-from)",
+            "describes (--force-new-cluster if its log is intact, or else "
+            "--restore-from with its state.db)",
             n_damaged, n);
     }
 }

@@ -70,9 +70,10 @@ enum statedb_status statedb_fail(struct statedb *db, const char *doing)
             doing);
     }
     if (code == SQLITE_IOERR_SHMSIZE) {
-        return statedb_fail_with(
-            db, st, "cannot %s: the disk is full, so its -shm file cannot grow",
-            doing);
+        return statedb_fail_with(db, st,
+                                 "cannot %s: the disk is full, so its -shm "
+                                 "file cannot grow; free some space",
+                                 doing);
     }
     if (code == SQLITE_IOERR_SHMMAP) {
         return statedb_fail_with(
