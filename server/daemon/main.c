@@ -499,9 +499,10 @@ static void log_split_brain(const char *member_dir)
              "conflicts with that of other members. Keep %s: it may have the "
              "only copy of some writes. To join the others, start with another "
              "--data-dir, --initial-cluster-state existing, and those members "
-             "in --initial-cluster. To continue with this data instead, stop "
-             "them and run 'rm %s/rejected'. See docs/members.md, \"Split "
-             "brain\"",
+             "as well as this one in --initial-cluster. To continue with this "
+             "data instead, stop them, run 'rm %s/rejected', and start once "
+             "with --force-new-cluster if that leaves no quorum or a disk was "
+             "rolled back. See docs/members.md, \"Split brain\"",
              member_dir, member_dir);
 }
 
@@ -685,13 +686,15 @@ static int report_refusal(const struct pawld *p, enum peers_refusal why)
                  node_levels(p->daemon->node).supported);
         return EXIT_TOO_OLD;
     case PEERS_LOST_DATA:
-        log_line(LOG_ERROR,
-                 "this member had another data directory before: its votes and "
-                 "acknowledged entries are missing in %s. Put the previous "
-                 "directory back. Or, if the others have a quorum, keep this "
-                 "one and start with another --data-dir: the member then joins "
-                 "as a learner with a new id",
-                 p->options.data_dir);
+        log_line(
+            LOG_ERROR,
+            "this member had another data directory before: its votes and "
+            "acknowledged entries are missing in %s. Put the previous "
+            "directory back. Or, if the others have a quorum, keep this "
+            "one and start with another --data-dir, --initial-cluster-state "
+            "existing, and all members in --initial-cluster: the member then "
+            "joins as a learner with a new id",
+            p->options.data_dir);
         break;
     case PEERS_SPLIT_BRAIN:
         log_split_brain(p->options.member_dir);
@@ -997,7 +1000,7 @@ static int restore(struct options *o)
         error = claim_lock(o->member_dir, true, &lock);
     }
     if (error == NULL) {
-        error = claim_check_writable(o->member_dir, lock);
+        error = claim_check_writable(o->member_dir);
     }
     if (error != NULL) {
         log_die("%s", error);

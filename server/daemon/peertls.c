@@ -8,6 +8,7 @@
 
 #include "server/base/files.h"
 #include "server/base/logger.h"
+#include "server/recovery/claim.h"
 
 /* Returns NULL for a flag that is missing or empty. */
 static const char *given(const char *value)
@@ -195,6 +196,11 @@ bool peertls_init(struct peertls *p, const struct options *o, char **error)
     int failed;
 
     *p = (struct peertls){0};
+    /* The key is the first file that pawld reads in the data directory. */
+    *error = claim_check_writable(o->member_dir);
+    if (*error != NULL) {
+        return false;
+    }
     failed = peer_key_load(&p->key, o->member_dir);
     if (failed != 0) {
         *error = mem_printf("cannot read this member's key in %s: %s",

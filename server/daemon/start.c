@@ -139,13 +139,8 @@ static bool was_restored(const struct start *s)
 static char *lock_directory(struct start *s, bool create)
 {
     const char *path = s->config.options->member_dir;
-    char *error;
 
-    if (s->dir_fd >= 0) {
-        return NULL;
-    }
-    error = claim_lock(path, create, &s->dir_fd);
-    return error != NULL ? error : claim_check_writable(path, s->dir_fd);
+    return s->dir_fd < 0 ? claim_lock(path, create, &s->dir_fd) : NULL;
 }
 
 /* Close any open databases, and find out which files the data directory has

@@ -106,7 +106,7 @@ static char *describe_failure(const char *action, const char *path, int error)
     }
     return mem_printf("cannot %s the data directory %s: %s; pawld runs as user "
                       "%u: give it the directory or its volume with 'chown -R "
-                      "%u:%u', or run pawld as the owner",
+                      "%u:%u' and 'chmod -R u+rwX', or run pawld as the owner",
                       action, path, strerror(error), user, user, group);
 }
 
@@ -163,11 +163,21 @@ char *claim_lock(const char *path, bool create, int *fd)
     return why;
 }
 
-char *claim_check_writable(const char *path, int fd)
+char *claim_check_writable(const char *path)
 {
-    bool is_denied =
-        faccessat(fd, ".", W_OK, AT_EACCESS) != 0 && errno == EACCES;
+    static const char *const names[] = {
+        ".",          "raft.db",      "raft.db-wal",
+        "state.db",   "state.db-wal", "state.db-shm",
+        METADATA_FILE};
+    bool is_denied = false;
 
+    for (size_t i = 0; i < ARRAY_LENGTH(names) && !is_denied; i++) {
+        char *file = mem_printf("%s/%s", path, names[i]);
+
+        is_denied = faccessat(AT_FDCWD, file, R_OK | W_OK, AT_EACCESS) != 0 &&
+                    errno == EACCES;
+        free(file);
+    }
     return is_denied ? describe_failure("write to", path, EACCES) : NULL;
 }
 
@@ -189,6 +199,14 @@ static char *refuse_used(const char *path, const char *name)
                       "files back; for a new member, use another --data-dir "
                       "or move these files away",
                       path, name);
+}
+
+static char *refuse_parent(const char *data_dir, const char *name)
+{
+    return mem_printf("%s contains %s, which looks like a data directory: to "
+                      "start that member, set --data-dir to %s/%s; for a new "
+                      "member, use another --data-dir",
+                      data_dir, name, data_dir, name);
 }
 
 static char *refuse_layout(const char *data_dir, const char *name)
@@ -238,7 +256,8 @@ static bool is_complete(const char *data_dir, const char *path)
         return false;
     }
     if (!has_file(path, "raft.db")) {
-        return has_file(path, BOOTSTRAP_MARKER);
+        return has_file(path, BOOTSTRAP_MARKER) &&
+               !has_file(data_dir, "raft.db");
     }
     return has_file(path, "raft.db-wal") && has_file(path, METADATA_FILE) &&
            has_file(path, "peerkey");
@@ -262,7 +281,7 @@ char *claim_check_data_dir(const char *data_dir, const char *path)
     }
     why = check_absent(data_dir, of_etcd, none, refuse_etcd);
     return why != NULL ? why
-                       : check_absent(data_dir, of_pawl, none, refuse_used);
+                       : check_absent(data_dir, of_pawl, none, refuse_parent);
 }
 
 /* The names "snap" and "wal" prove nothing, because pawl's markers have them

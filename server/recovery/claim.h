@@ -43,9 +43,9 @@ char *claim_create_for_owner(const char *data_dir, const char *path);
 char *claim_lock(const char *path, bool create, int *fd);
 /* Take the same lock, but create and change nothing. */
 char *claim_lock_to_read(const char *path, int *fd);
-/* Check that this user has the permission to create files in the directory. fd
- * is from claim_lock(). */
-char *claim_check_writable(const char *path, int fd);
+/* Check that this user has the permission to create files in the directory, and
+ * to change the databases in it. A missing directory passes. */
+char *claim_check_writable(const char *path);
 
 /*
  * Check that path has no etcd data. Next to the files of a member, such data

@@ -83,7 +83,7 @@ for path in member/snap/db member/wal/0-0.wal wal/0-0.wal n1.etcd/member/snap/db
     check "$path is data of etcd" is_refused "data of etcd"
 done
 with_files n1.pawl/member/raft.db
-check "the parent of a data directory is refused" is_refused "contains n1.pawl"
+check "the parent of a data directory is refused" is_refused "set --data-dir to $data/n1.pawl"
 
 # k3s writes the first two files before the first start.
 with_files config name
