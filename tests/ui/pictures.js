@@ -57,7 +57,7 @@ async function signIn(page) {
   await page.waitForSelector('.verdict.good');
   await page.waitForSelector('[data-tile="Last backup"] time');
   await untilTrue('all links and rates', async () => await page.locator('.link.working').count() === 3 &&
-    await page.locator('[data-label="Disk write"]:has-text("ms")').count() === 3);
+    await page.locator('[data-label="Disk latency"]:has-text("ms")').count() === 3);
   await page.evaluate(() => document.activeElement.blur());
 }
 

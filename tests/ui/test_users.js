@@ -93,10 +93,10 @@ async function testUser(page) {
   });
   await test('a user sees only itself, and why it sees no guards', async () => {
     await goTo(page, '#/users');
-    await page.waitForSelector('.note:has-text("may list the other users")');
+    await page.waitForSelector('.note:has-text("other users requires the root role")');
     equal(await cells(page), ['app you', 'app', 'read and write the prefix /app/']);
     await goTo(page, '#/guards');
-    await page.waitForSelector('.empty:has-text("role root may list the guards")');
+    await page.waitForSelector('.empty:has-text("guards requires the root role")');
   });
 }
 

@@ -103,7 +103,7 @@ async function testCluster(page) {
     equal(await page.locator('.problem').count(), 0);
   });
   await test('the first screen says that the cluster is healthy, and shows its links', async () => {
-    await page.waitForSelector('.verdict:has-text("is healthy"):has-text("survives the failure of 1 voter")');
+    await page.waitForSelector('.verdict:has-text("is healthy"):has-text("tolerate the failure of 1 voting member")');
     await countIs(page, '.link.working', 3);
     const {y, height} = await page.locator('.links').boundingBox();
     check(y + height, y + height < 600, 'the links without scrolling');
@@ -266,7 +266,7 @@ async function testWriting(page) {
     await closed();
     await shows('ü');
     await create('second');
-    await isRefused('exists already');
+    await isRefused('already exists');
     equal((await stored()).value, encode('ü'));
   });
   await test('an edit keeps the lease of the key', async () => {
@@ -290,7 +290,7 @@ async function testWriting(page) {
       await put('édit', 'newer');
       await shows('newer');
       await press(action);
-      await isRefused('changed meanwhile');
+      await isRefused('changed since you opened it');
       equal((await stored()).value, encode('newer'));
     }
   });
@@ -347,7 +347,7 @@ async function testWriting(page) {
     await write('three');
     await shows('three');
     await press('Revert');
-    await isRefused('changed meanwhile');
+    await isRefused('changed since you opened it');
     equal((await stored()).value, encode('three'));
   });
   await test('Delete is red, and far from other buttons', async () => {
@@ -395,7 +395,7 @@ async function testLocks(page) {
     holder.stderr.on('data', text => { told += text; });
     try {
       await page.waitForSelector('[data-lock=db] .kind:has-text("election")');
-      await page.waitForSelector('[data-lock=pool] .kind:has-text("semaphore of 3")');
+      await page.waitForSelector('[data-lock=pool] .kind:has-text("semaphore (3 permits)")');
       await page.click('[data-lock=pool] button:has-text("Break")');
       await page.fill('dialog input', 'it hangs');
       await page.click('dialog button:has-text("Break")');
@@ -465,7 +465,7 @@ async function testManyLocks(page) {
 async function testAccess(page) {
   await test('a guard is shown with a link to its lock', async () => {
     await goTo(page, '#/guards');
-    await page.waitForSelector('.empty:has-text("No prefix is guarded")');
+    await page.waitForSelector('.empty:has-text("no guarded prefixes")');
     await call('pawl/guard/add', {prefix: encode('archive/'), lock: encode('backup')});
     await page.click('tr:has-text("archive/") a');
     await page.waitForSelector('[data-lock=backup]');
@@ -479,9 +479,9 @@ async function testAccess(page) {
     await call('auth/user/add', {name: 'ann', options: {no_password: true}});
     await call('auth/user/grant', {user: 'ann', role: 'ops'});
     await goTo(page, '#/users');
-    await page.waitForSelector('.note:has-text("Authentication is off")');
+    await page.waitForSelector('.note:has-text("Authentication is disabled")');
     equal(await texts(page.locator('[data-label=Permissions] p')), ['read all keys', 'write the key a',
-      'read and write from b up to, but not including, f', 'read all keys from x']);
+      'read and write keys from b up to, but not including, f', 'read all keys starting at x']);
   });
 }
 

@@ -23,14 +23,14 @@ async function readGuards() {
       const prefix = atob(guard.prefix ?? ''), lock = atob(guard.lock ?? '');
       return {id: prefix, text: `${textOf(prefix)}\n${textOf(lock)}`, prefix, lock};
     }),
-    empty: !response ? 'Only a user with the role root may list the guards.'
-      : ['No prefix is guarded. ', h('code', {}, 'pawlctl guard add PREFIX LOCK'), ' adds a guard.'],
+    empty: !response ? 'Listing guards requires the root role.'
+      : ['There are no guarded prefixes. Add one with ', h('code', {}, 'pawlctl guard add PREFIX LOCK'), '.'],
   };
 }
 
 export const showGuards = (view, path, signal) => showList(view, path, signal, {
   title: 'Guards', noun: 'guard', read: readGuards, periodMs: PERIOD_MS,
-  about: 'A write below a guarded prefix needs the fencing token of a holder of its lock.',
+  about: 'Writes under a guarded prefix require a valid fencing token for its lock.',
   columns: [
     {name: 'Prefix', cell: ({prefix}) => h('code', {}, textOf(prefix))},
     {name: 'Lock', cell: ({lock}) => h('a', {href: `#/locks/${pathOf(lock)}`}, h('code', {}, textOf(lock)))},
@@ -48,8 +48,8 @@ function describePermission({permType = 'READ', key = '', range_end: rangeEnd = 
   return end === '' ? [`${verb} the key `, textOf(from)]
     : end === '\0' && from <= '\0' ? [`${verb} all keys`]
       : end === endOf(from) ? [`${verb} the prefix `, textOf(from)]
-        : end === '\0' ? [`${verb} all keys from `, textOf(from)]
-          : [`${verb} from `, textOf(from), ' up to, but not including, ', textOf(end)];
+        : end === '\0' ? [`${verb} all keys starting at `, textOf(from)]
+          : [`${verb} keys from `, textOf(from), ' up to, but not including, ', textOf(end)];
 }
 
 // A user or role that was deleted after the list was read has no roles or permissions.
@@ -77,10 +77,10 @@ async function readUsers() {
   }
   return {
     items: users,
-    note: !enabled ? ['Authentication is off: every client may read and write all keys. ',
-                      h('code', {}, 'pawlctl auth enable'), ' turns it on.']
-      : !all && 'Only a user with the role root may list the other users.',
-    empty: ['There are no users. ', h('code', {}, 'pawlctl user add NAME'), ' adds one.'],
+    note: !enabled ? ['Authentication is disabled: any client can read and write all keys. Enable it with ',
+                      h('code', {}, 'pawlctl auth enable'), '.']
+      : !all && 'Listing other users requires the root role.',
+    empty: ['There are no users. Add one with ', h('code', {}, 'pawlctl user add NAME'), '.'],
   };
 }
 
@@ -88,7 +88,7 @@ const none = text => h('span', {class: 'hint'}, text);
 
 export const showUsers = (view, path, signal) => showList(view, path, signal, {
   title: 'Users', noun: 'user', read: readUsers, periodMs: PERIOD_MS,
-  about: 'A user has the permissions of all its roles.',
+  about: 'Users have the combined permissions of their roles.',
   columns: [
     {name: 'User', cell: ({id}) => [id, id === user && [' ', h('span', {class: 'badge good'}, 'you')]]},
     {name: 'Roles', cell: ({roles}) =>

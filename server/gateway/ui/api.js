@@ -34,7 +34,7 @@ async function send(url, options, signal) {
   try {
     response = await fetch(url, {...options, headers, signal, cache: 'no-store'});
   } catch (error) {
-    throw new Failure(error.name === 'TimeoutError' ? 'no response in time' : 'cannot connect');
+    throw new Failure(error.name === 'TimeoutError' ? 'request timed out' : 'cannot connect');
   }
   if (!response.ok) {
     const {code = 2, message = response.statusText, detail, name} = await response.json().catch(() => ({}));

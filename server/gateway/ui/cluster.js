@@ -83,7 +83,7 @@ async function readStats() {
 function applyReports() {
   for (const member of cluster.members) {
     const report = reports.find(({id}) => id === member.ID);
-    member.failure = member.clientURLs ? report?.failure : 'it has not started yet';
+    member.failure = member.clientURLs ? report?.failure : 'not started yet';
     member.isUp = report !== undefined && !member.failure;
     member.stats = report?.stats;
     if (member.stats) {
@@ -153,10 +153,10 @@ function tiles() {
   const isBackupLate = cluster.problems.some(({check, severity}) => check === 'backup' && severity === 'WARNING');
   return [
     ['Keys', stat('keys'), first && `at revision ${first.stats.header.revision}`],
-    ['Changes', rateText(first?.entryRate), 'in the Raft log'],
+    ['Changes', rateText(first?.entryRate), 'Raft entries applied'],
     ['Read latency', reads.length > 0 ? milliseconds(reads[reads.length >> 1]) : '–', 'from this browser'],
     ['Locks held', stat('locks_held'), first && `${stat('locks_waiting')} waiting`],
-    ['Leases', stat('leases'), 'not yet expired'],
+    ['Leases', stat('leases'), 'active'],
     ['Last backup', h('span', {class: isBackupLate && 'late'}, backupTime > 0 ? timeAgo(backupTime) : first ? 'None' : '–'),
      backupTime > 0 ? new Date(1000 * backupTime).toLocaleString([], {dateStyle: 'medium', timeStyle: 'short'})
        : first && 'since the members started'],
@@ -177,12 +177,12 @@ const statColumn = (name, text) => ({name, isNumber: true, cell: member => membe
 const COLUMNS = [
   {name: 'Member', cell: nameOf},
   {name: 'Role', cell: member => h('span', {class: 'badge role'}, roleOf(member))},
-  {name: 'Client address', cell: member =>
+  {name: 'Client URL', cell: member =>
     (member.clientURLs ?? ['not started yet']).map(url => h('p', {class: 'address'}, url))},
   {name: 'Lag', isNumber: true, cell: lagText},
   statColumn('Requests', ({requestRate}) => rateText(requestRate)),
-  statColumn('Disk write', ({writeMs}) => writeMs === undefined ? '–' : milliseconds(writeMs)),
-  statColumn('Data', ({stats}) => size(stats.db_bytes_in_use ?? 0)),
+  statColumn('Disk latency', ({writeMs}) => writeMs === undefined ? '–' : milliseconds(writeMs)),
+  statColumn('Data size', ({stats}) => size(stats.db_bytes_in_use ?? 0)),
   statColumn('Free disk', ({stats}) => size(stats.disk_free_bytes ?? 0)),
   statColumn('Version', ({stats}) => stats.pawl_version),
 ];

@@ -23,7 +23,7 @@ export function drawDifference(from, to) {
   const edits = difference(textOfVersion(from), textOfVersion(to));
   if (edits.every(([sign]) => sign === ' ')) {
     return drawLimit(from, to) || h('p', {class: 'hint'}, exists(from) && from.value !== to.value
-      ? 'The values differ only in the white space of their JSON, or in how a byte is escaped.' : 'There is no difference.');
+      ? 'The values differ only in JSON whitespace or escaping.' : 'No differences.');
   }
   const isChanged = edit => edit[0] !== ' ';
   const isNear = i => i >= edits.length || edits.slice(Math.max(i - CONTEXT_LINES, 0), i + CONTEXT_LINES + 1).some(isChanged);

@@ -36,8 +36,8 @@ async function write({key, revision}, operation, fields) {
     throw isUnknown ? new Error(`The write may have been applied: ${failure.message}`) : failure;
   });
   if (!succeeded) {
-    throw new Error(revision === 0 ? 'Nothing was written: this key exists already.'
-      : 'Nothing was written: the key has changed meanwhile. Cancel to see its new state.');
+    throw new Error(revision === 0 ? 'Nothing was written: this key already exists.'
+      : 'Nothing was written: the key has changed since you opened it. Cancel to see the latest version.');
   }
 }
 
@@ -88,7 +88,7 @@ function edit(pair) {
 function revert(now, target) {
   const {key, value, lease, revision} = target;
   ask(`Revert ${textOf(key)}?`, [
-    h('p', {}, `The key gets its value of revision ${revision} again. That is a new change, which can be reverted too.`),
+    h('p', {}, `This restores the value from revision ${revision} as a new revision, which you can also revert.`),
     drawDifference(now, target),
   ], 'Revert', () => write({key, revision: exists(now) ? now.revision : 0}, 'request_put',
                            {value: btoa(value), ...exists(now) ? {ignore_lease: true} : {lease}}));
@@ -96,8 +96,8 @@ function revert(now, target) {
 
 function remove(pair) {
   ask(`Delete ${textOf(pair.key)}?`,
-      h('p', {}, pair.lease !== '0' ? 'This key has a lease. If it holds a lock, the lock is released.'
-        : 'You can revert this in the history of the key, until the history is compacted.'),
+      h('p', {}, pair.lease !== '0' ? 'This key is attached to a lease. If it is a lock key, deleting it releases the lock.'
+        : 'You can restore the key from its history until that history is compacted.'),
       'Delete', () => write(pair, 'request_delete_range'));
 }
 
@@ -106,11 +106,12 @@ function remove(pair) {
 function breakLock(name, {key, token}) {
   const reason = h('input', {required: true});
   ask(`Break ${name}?`, [
-    h('p', {}, `The holder with token ${token} loses it at once, and receives the reason. It may keep working for a moment.`),
+    h('p', {}, `The holder (token ${token}) loses the lock immediately and is told the reason. ` +
+      'It may keep running until it notices.'),
     h('label', {}, 'Reason', reason),
   ], 'Break', async () => {
     if (!(await call('pawl/lock/break', {key, token, reason: reason.value})).released) {
-      throw new Error('Nothing was broken: this holder has released or lost the lock meanwhile.');
+      throw new Error('The lock was not broken: this holder has already released or lost it.');
     }
   });
 }

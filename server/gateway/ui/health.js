@@ -14,16 +14,16 @@ function findProblems() {
 
   if (failure?.code === 12) {
     return [{serious: true, title: 'This address serves only health checks and metrics',
-             advice: 'Open the client address of a member instead.'}];
+             advice: 'Open a member’s client URL instead.'}];
   }
   if (failure && !members.some(isUp)) {
-    return [{serious: true, title: 'No member responds to this browser',
-             advice: 'Check the network. If the members are down, start them; their data is on their disks. ' +
-        'If they run, add the address of this page to their --cors.'}];
+    return [{serious: true, title: 'No member is reachable from this browser',
+             advice: 'Check the network. If the members are down, restart them. ' +
+        'If they are running, add this page’s origin to their --cors flag.'}];
   }
   if (failure && !lacksQuorum()) {
-    found.unshift({serious: true, title: `A read of this page has failed: ${failure.message}`,
-                   advice: 'If that lasts, run \'pawlctl doctor\'.'});
+    found.unshift({serious: true, title: `Failed to read from the cluster: ${failure.message}`,
+                   advice: 'If the problem persists, run \'pawlctl doctor\'.'});
   }
   return found;
 }
@@ -37,11 +37,11 @@ export function findHealth() {
   const warnings = count(problems.length, 'warning');
   const [level, word, title] =
     failure && !members.some(isUp) ? ['bad', 'Unreachable', 'The cluster is unreachable']
-      : lacksQuorum() ? ['bad', 'No quorum', 'No quorum is reachable']
+      : lacksQuorum() ? ['bad', 'No quorum', 'No quorum is available']
         : problems.some(({serious}) => serious) ? ['bad', 'Needs attention', 'The cluster needs attention']
           : !members.some(isUp) ? ['unknown', 'Connecting…', 'Connecting…']
             : !leader() ? ['warn', 'No leader', 'The cluster has no leader']
-              : problems.length > 0 ? ['warn', warnings, `The cluster works, with ${warnings}`]
+              : problems.length > 0 ? ['warn', warnings, `The cluster is available, with ${warnings}`]
                 : ['good', 'Healthy', 'The cluster is healthy'];
   return {level, word, title, problems};
 }
@@ -51,10 +51,10 @@ export function findHealth() {
 function describeMembers(isHealthy) {
   const {members} = cluster, voters = members.filter(m => !m.isLearner);
   const spare = voters.filter(isUp).length - (Math.floor(voters.length / 2) + 1);
-  return members.length === 1 ? `Its only member is ${members[0].name}.` : [
-    `${members.filter(isUp).length} of ${members.length} members respond.`,
+  return members.length === 1 ? `${members[0].name} is the only member.` : [
+    `${members.filter(isUp).length} of ${members.length} members are responding.`,
     leader() && `${leader().name} is the leader.`,
-    isHealthy && spare > 0 && `The cluster survives the failure of ${count(spare, 'voter')}.`,
+    isHealthy && spare > 0 && `The cluster can tolerate the failure of ${count(spare, 'voting member')}.`,
   ].filter(Boolean).join(' ');
 }
 

@@ -78,14 +78,14 @@ function describe(key, state, draw) {
       h('h2', {tabindex: -1}, textOf(key)),
       failure && h('p', {class: 'failure'}, failure.message),
       exists(current) ? [drawFacts(current), drawValue(current), changeButtons(current)]
-        : state.known && h('p', {class: 'hint'}, current ? `Deleted at revision ${current.revision}.` : 'There is no such key.')),
+        : state.known && h('p', {class: 'hint'}, current ? `Deleted at revision ${current.revision}.` : 'Key not found.')),
     versions.length > 0 && h('div', {key: 'history', class: 'card'},
       h('div', {class: 'choice'},
         h('h3', {}, 'History'),
-        h('select', {id: 'base', 'aria-label': 'What a change shows', onchange: event => { state.base = event.target.value; draw(); }},
-          h('option', {value: 'before'}, 'What changed'),
-          h('option', {value: 'now'}, 'Changes since then'),
-          h('option', {value: 'none'}, 'Whole value'))),
+        h('select', {id: 'base', 'aria-label': 'History display mode', onchange: event => { state.base = event.target.value; draw(); }},
+          h('option', {value: 'before'}, 'Compare with previous'),
+          h('option', {value: 'now'}, 'Compare with current'),
+          h('option', {value: 'none'}, 'Full value'))),
       h('ol', {class: 'history'}, versions.map((version, i) => drawVersion(state, version, i, draw))),
       !state.isComplete ? h('button', {onclick: state.showMore}, 'Show older changes')
         : first > 0 && h('p', {class: 'hint'}, `Revisions before ${first} were compacted.`)),
@@ -95,7 +95,7 @@ function describe(key, state, draw) {
 const drawFacts = ({value, created, version, lease}) => h('p', {class: 'hint'},
   `${size(value.length)} · created at revision ${created}`,
   version > 1 && ` · changed ${count(version - 1, 'time')} since then`,
-  lease !== '0' && [' · deleted with lease ', h('a', {href: `#/leases/${idOf(lease)}`}, idOf(lease))]);
+  lease !== '0' && [' · attached to lease ', h('a', {href: `#/leases/${idOf(lease)}`}, idOf(lease))]);
 
 function drawVersion(state, version, i, draw) {
   const {open, versions} = state, [now] = versions;
@@ -124,7 +124,7 @@ function drawChange(base, version, before, now) {
     return drawDifference(before, version);
   }
   return [
-    base === 'before' && h('p', {class: 'hint'}, 'The previous value is not in this list.'),
+    base === 'before' && h('p', {class: 'hint'}, 'The previous revision is not loaded or has been compacted.'),
     exists(version) ? drawValue(version) : h('p', {class: 'hint'}, 'The key has no value at this revision.'),
   ];
 }

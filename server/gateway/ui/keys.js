@@ -159,7 +159,7 @@ async function showTree(element, selected = '', signal) {
     }
     return [
       entries.length === 0 && h('p', {class: 'hint'}, readable.length === 0
-        ? 'Your user may not read any keys.' : revision && 'There are no keys.'),
+        ? 'You do not have permission to read any keys.' : revision && 'There are no keys.'),
       h('ul', {}, entries.map(entry => h('li', {key: entry.folder ?? `=${entry.key}`}, entry.folder
         ? h('details', {open: folders.has(entry.folder), ontoggle: event => toggle(entry.folder, event.target.open)},
             h('summary', {}, nameOf(entry.folder, prefix), ' ',

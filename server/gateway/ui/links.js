@@ -44,8 +44,8 @@ function describe(links) {
   const n = state => links.filter(link => link.state === state).length;
   return links.length === 0 ? 'There are no links to other members.'
     : n('broken') > 0 ? `${n('broken')} of ${count(links.length, 'link')} ${n('broken') === 1 ? 'is' : 'are'} broken.`
-      : n('unknown') > 0 ? `Waiting for reports on ${count(n('unknown'), 'link')}.`
-        : links.length === 1 ? 'The link works.' : `All ${links.length} links work.`;
+      : n('unknown') > 0 ? `Waiting for the status of ${count(n('unknown'), 'link')}.`
+        : links.length === 1 ? 'The link is working.' : `All ${links.length} links are working.`;
 }
 
 // members is [{id, name, role, isLearner, links}...]. They are placed on an ellipse.
@@ -59,9 +59,9 @@ export function drawLinks(members) {
   const ys = nodes.map(({y}) => y), top = Math.min(...ys) - BOX_HEIGHT / 2 - 2;
   const width = 2 * radius + BOX_WIDTH + 4, height = Math.max(...ys) + BOX_HEIGHT / 2 + 2 - top;
   return h('figure', {class: 'card links'},
-    h('h3', {}, 'Links'),
+    h('h3', {}, 'Peer links'),
     h('svg', {viewBox: `${-width / 2} ${top} ${width} ${height}`, width, role: 'img',
-              'aria-label': links.filter(({state}) => state === 'broken').map(({text}) => text).join('. ') || 'The members'},
+              'aria-label': links.filter(({state}) => state === 'broken').map(({text}) => text).join('. ') || 'Cluster members'},
       links.map(drawLink), nodes.map(drawMember)),
     h('figcaption', {class: 'hint'}, describe(links)));
 }

@@ -38,13 +38,13 @@ async function readLocks({filter, open}) {
   });
   return {
     items,
-    note: more && `Only the first ${number(LOCKS_MAX)} locks are read. To find another one, type the start of its name.`,
-    empty: 'Nobody holds a lock or leads an election that you may read.',
+    note: more && `Only the first ${number(LOCKS_MAX)} locks are shown. Filter by name prefix to find others.`,
+    empty: 'No active locks or elections are visible to you.',
   };
 }
 
 const kindOf = ({campaign, shared, permits}) => campaign ? 'election'
-  : shared ? 'shared lock' : permits ? `semaphore of ${number(permits)}` : 'lock';
+  : shared ? 'shared lock' : permits ? `semaphore (${count(permits, 'permit')})` : 'lock';
 
 // A client is identified by the value that it stored with its campaign or lock. Many clients store
 // no value; then the lease is shown.
@@ -77,27 +77,27 @@ function drawQueue({name, holder, holders, waiters, lockKeys, lease}) {
     h('ol', {class: 'queue'}, lockKeys.map(lockKey => h('li',
       {key: lockKey.token, class: lockKey.holds ? 'holds' : 'waits'},
       h('span', {class: lockKey.holds ? 'badge good' : 'badge'},
-        !lockKey.holds ? 'waits' : lockKey.campaign ? 'leads' : 'holds'),
+        !lockKey.holds ? 'waiting' : lockKey.campaign ? 'leader' : 'holder'),
       clientLink(lockKey),
       h('span', {class: 'hint'}, kindOf(lockKey) !== kindOf(holder) && `${kindOf(lockKey)} · `,
         `token ${lockKey.token} · `, sinceOf(lockKey)),
       lockKey.holds && holders > 1 && breakButton(name, lockKey)))),
     lockKeys.length === LOCK_KEYS_MAX && unread > 0 &&
       h('p', {class: 'hint'}, `${number(unread)} more: see `, h('code', {}, 'pawlctl lock-check'), '.'),
-    h('p', {class: 'hint'}, `The lease of the ${holders > 1 ? 'first ' : ''}holder expires in ${seconds(lease.left)}, ` +
+    h('p', {class: 'hint'}, `The ${holders > 1 ? 'first ' : ''}holder’s lease expires in ${seconds(lease.left)} ` +
       `unless it is renewed. Its TTL is ${seconds(lease.granted)}.`),
     holder.orphaned && h('p', {class: 'hint'},
-      'The holder is from before the recovery of the cluster. Its token is refused, and its lease cannot be renewed.'),
+      'The holder’s lease was granted before disaster recovery and cannot be renewed. Its fencing token is rejected.'),
   ];
 }
 
 export const showLocks = (view, path, signal) => showList(view, path, signal, {
   title: 'Locks and elections', noun: 'lock', columns: LOCK_COLUMNS, read: readLocks,
-  about: 'Select a name to see the queue and the lease.',
+  about: 'Select a lock or election to see its queue and lease.',
   rows: (lock, state) => [
     drawRow(LOCK_COLUMNS, {...lock, state}, {key: lock.id, 'data-lock': lock.name}),
     state.open.has(lock.id) && h('tr', {key: `${lock.id} details`, class: 'details'},
-      h('td', {colspan: LOCK_COLUMNS.length}, lock.lockKeys ? drawQueue(lock) : h('p', {class: 'hint'}, 'Reading…'))),
+      h('td', {colspan: LOCK_COLUMNS.length}, lock.lockKeys ? drawQueue(lock) : h('p', {class: 'hint'}, 'Loading…'))),
   ],
 });
 
@@ -138,8 +138,8 @@ async function readLeases() {
   return {
     items: leases.sort((a, b) => a.id < b.id ? -1 : 1),
     note: [
-      found.size > LEASES_MAX && `Only ${number(LEASES_MAX)} of ${count(found.size, 'lease')} are read.`,
-      !isAll && 'You see only the leases of keys that your user may read.',
+      found.size > LEASES_MAX && `Only ${number(LEASES_MAX)} of ${count(found.size, 'lease')} are shown.`,
+      !isAll && 'Only leases attached to keys that you can read are shown.',
     ].filter(Boolean).join(' '),
     empty: 'There are no leases.',
   };
@@ -150,7 +150,7 @@ export const showLeases = (view, path, signal) => showList(view, path, signal, {
   about: 'When a lease expires, its keys are deleted.',
   columns: [
     {name: 'Lease', cell: ({id}) => h('code', {}, id)},
-    {name: 'Remaining time', cell: remaining},
+    {name: 'Remaining TTL', cell: remaining},
     {name: 'Keys', cell: ({keys}) => keys.length === 0 ? h('span', {class: 'hint'}, 'none') : [
       keys.slice(0, KEYS_SHOWN).map(key => h('p', {}, keyLink(key))),
       keys.length > KEYS_SHOWN && h('p', {class: 'hint'}, `and ${number(keys.length - KEYS_SHOWN)} more`)]},

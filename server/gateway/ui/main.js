@@ -75,7 +75,7 @@ function showForm(isShown) {
   form.hidden = !isShown;
   view.hidden = health.hidden = summary.hidden = isShown;
   signOut.hidden = isShown || user === undefined;
-  signOut.textContent = hasPassword() ? `Sign out ${user}` : `${user} · Change user`;
+  signOut.textContent = hasPassword() ? `Sign out ${user}` : `${user} · Switch user`;
   error.textContent = '';
 }
 

@@ -77,7 +77,7 @@ export function showList(view, path, signal, list) {
       }),
       h('p', {class: 'pages'},
         h('span', {class: 'hint'}, last > 0 && `${number(first + 1)}–${number(first + shown.length)} of `,
-          count(found.length, noun), wanted !== '' && ` (${number(items.length)} without the filter)`),
+          count(found.length, noun), wanted !== '' && ` (filtered from ${number(items.length)})`),
         last > 0 && [turn('Previous', page - 1), turn('Next', page + 1)]),
     ];
   }
@@ -93,7 +93,7 @@ export function showList(view, path, signal, list) {
                   placeholder: `Filter ${noun}s`, 'aria-label': `Filter ${noun}s`})),
     result?.note && h('p', {key: 'note', class: 'note'}, result.note),
     h('div', {key: 'list', class: 'card list'}, failure ? h('p', {class: 'empty failure'}, failure.message)
-      : result ? drawItems(result) : h('p', {class: 'empty'}, 'Reading…')));
+      : result ? drawItems(result) : h('p', {class: 'empty'}, 'Loading…')));
 
   draw();
   repeat(signal, refresh, periodMs);
