@@ -82,7 +82,7 @@ func call[T any, R response[T]](ctx context.Context, c *Client, r request) (*T, 
 		case ctx.Err() != nil:
 			return nil, fmt.Errorf("%w: %w", ErrMaybeApplied, ctx.Err())
 		default: // err is not wrapped, since it may match ErrNotApplied.
-			return nil, fmt.Errorf("%w: the last attempt ended with: %v", ErrMaybeApplied, err)
+			return nil, fmt.Errorf("%w: last error: %v", ErrMaybeApplied, err)
 		}
 	}
 	for failures := 1; ; failures++ {
@@ -302,13 +302,13 @@ var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 // it. The member makes the same check, but only if the request carried the ID.
 func (c *Client) checkCluster(out headed) *failure {
 	if out.GetHeader() == nil && c.clusterID.Load() != 0 {
-		return &failure{err: errors.New("a response lacks its header"), kind: ErrNotApplied, outcome: outcomeUnknown, mayRetry: true}
+		return &failure{err: errors.New("the response has no header"), kind: ErrNotApplied, outcome: outcomeUnknown, mayRetry: true}
 	}
 	id := out.GetHeader().GetClusterId()
 	c.clusterID.CompareAndSwap(0, id)
 	if id == 0 || c.clusterID.Load() == id {
 		return nil
 	}
-	err := fmt.Errorf("a response is from the cluster %x, not from %x", id, c.clusterID.Load())
+	err := fmt.Errorf("cluster ID mismatch: got %x, expected %x", id, c.clusterID.Load())
 	return &failure{err: err, kind: ErrOtherCluster, outcome: outcomeUnknown}
 }

@@ -70,7 +70,7 @@ func Connect(cfg Config) (*Client, error) {
 // configure validates cfg, and sets the credentials and the endpoints.
 func (c *Client) configure(cfg Config) (err error) {
 	if c.timeout < time.Millisecond {
-		return fmt.Errorf("the timeout %v is shorter than a millisecond", c.timeout)
+		return fmt.Errorf("the timeout must be at least 1ms, not %v", c.timeout)
 	}
 	if c.usesEtcd {
 		c.links.endpoints, err = etcdEndpoints(cfg.Etcd)

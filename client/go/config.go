@@ -61,7 +61,7 @@ func (cfg Config) login() (user, password string, err error) {
 	}
 	user, password, ok := strings.Cut(user, ":")
 	if !ok {
-		return "", "", fmt.Errorf("the user %q has no password", user)
+		return "", "", fmt.Errorf("no password was given for user %q", user)
 	}
 	return user, password, nil
 }
@@ -82,7 +82,7 @@ func endpointURL(endpoint string, hasTLS bool) (string, error) {
 	}
 	u, err := url.Parse(strings.TrimSuffix(text, "/"))
 	if err != nil || !isHostURL(u) {
-		return "", fmt.Errorf("the endpoint %q is not [http[s]://]host[:port] or unix[s]://path", endpoint)
+		return "", fmt.Errorf("invalid endpoint %q: expected [http[s]://]host[:port] or unix[s]://path", endpoint)
 	}
 	return u.Scheme + "://" + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "2379")), nil
 }
@@ -122,8 +122,8 @@ func etcdEndpoints(etcd *clientv3.Client) (endpoints []*endpoint, err error) {
 		return nil, errors.New("the etcd client has no endpoints")
 	}
 	if reflect.TypeOf(etcd.KV) != reflect.TypeOf(clientv3.NewKV(etcd)) {
-		return nil, fmt.Errorf("the KV of the etcd client is a %T, which would be bypassed: "+
-			"pass a client without a wrapper, and put a namespace into the keys", etcd.KV)
+		return nil, fmt.Errorf("an etcd client with a wrapped KV (%T) is not supported: "+
+			"pass an unwrapped client, and add any namespace prefix to the keys yourself", etcd.KV)
 	}
 	return endpoints, nil
 }

@@ -41,7 +41,7 @@ func (c *Client) Lead(ctx context.Context, name, value string, f func(context.Co
 // [Client.Lead] campaigns again, it uses the original value.
 func (l *Lock) Proclaim(ctx context.Context, value string) error {
 	if !l.isLeadership || strings.HasPrefix(value, reservedPrefix) {
-		return fmt.Errorf("%w: only a leader can proclaim a value, which must not begin with %q", ErrNotApplied, reservedPrefix)
+		return fmt.Errorf("%w: only an election leader can proclaim a value, and the value must not begin with %q", ErrNotApplied, reservedPrefix)
 	}
 	_, err := write[pb.PutResponse](ctx, &l.writer, "Put", &pb.PutRequest{Key: []byte(l.key), Value: []byte(value), IgnoreLease: true})
 	return err

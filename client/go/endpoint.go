@@ -149,7 +149,7 @@ func (e *endpoint) resolve(ctx context.Context) ([]*member, error) {
 	case err = <-done:
 	case <-slow:
 	case <-ctx.Done():
-		err = &net.DNSError{Name: e.host, Err: "no response"}
+		err = &net.DNSError{Name: e.host, Err: "timed out waiting for a response"}
 	}
 	if members := e.known(); members != nil {
 		return members, nil

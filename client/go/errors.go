@@ -12,13 +12,13 @@ var (
 	ErrNotApplied error = &kind{text: "not applied"}
 	// ErrMaybeApplied means that a write may have taken effect, or may still
 	// do so, at most once. Read the key to find out.
-	ErrMaybeApplied error = &kind{text: "maybe applied"}
+	ErrMaybeApplied error = &kind{text: "the write may have been applied"}
 	// ErrResultLost means that a write was applied, but its response is no longer available.
 	// For a transaction, the comparisons succeeded.
-	ErrResultLost error = &kind{text: "applied, but the result is lost"}
+	ErrResultLost error = &kind{text: "the write was applied, but its result is no longer available"}
 	// ErrComparisonFailed means that a transaction executed its Else operations, but its
 	// response is no longer available.
-	ErrComparisonFailed error = &kind{text: "the comparison failed, and the result is lost"}
+	ErrComparisonFailed error = &kind{text: "the transaction's comparison failed, and its result is no longer available"}
 )
 
 // These errors are reasons for [ErrNotApplied], and match it too.
@@ -26,16 +26,16 @@ var (
 	// ErrFenced means that a write needs a lock that the writer does not hold.
 	ErrFenced error = &kind{"fenced", ErrNotApplied}
 	// ErrNotAcquired means that a lock was not free in time.
-	ErrNotAcquired error = &kind{"not acquired", ErrNotApplied}
+	ErrNotAcquired error = &kind{"lock not acquired", ErrNotApplied}
 	// ErrDenied means that the login failed, or that the user does not have a required
 	// permission.
-	ErrDenied error = &kind{"denied", ErrNotApplied}
+	ErrDenied error = &kind{"access denied", ErrNotApplied}
 	// ErrUnsupported means that a write cannot be fenced or deduplicated, because the server is
 	// not pawl or a proxy drops request metadata.
 	ErrUnsupported error = &kind{"unsupported", ErrNotApplied}
 	// ErrOtherCluster means that the cluster ID has changed, as it does after disaster
 	// recovery. The client has terminated; create a new one.
-	ErrOtherCluster error = &kind{"other cluster", ErrNotApplied}
+	ErrOtherCluster error = &kind{"wrong cluster", ErrNotApplied}
 	// ErrUnavailable means that no member has served the call in time.
 	ErrUnavailable error = &kind{"unavailable", ErrNotApplied}
 	// ErrCompacted means that the next change for [Client.Changes] has been compacted.

@@ -130,9 +130,9 @@ func classify(err error, trailer metadata.MD) *failure {
 	case code == codes.PermissionDenied, name == "AUTH_FAILED", name == "NO_PASSWORD_USER":
 		f.kind = ErrDenied
 	case code == codes.Unimplemented:
-		f.kind, f.err = ErrUnsupported, fmt.Errorf("the server is not pawl, or a proxy does not pass the request on: %w", f.err)
+		f.kind, f.err = ErrUnsupported, fmt.Errorf("the endpoint does not support this request (it may be etcd or a misconfigured proxy): %w", f.err)
 	case name == "BAD_FENCE":
-		f.kind, f.err = ErrUnsupported, errors.New("a proxy drops the metadata that protect a write: it must pass on all that begin with pawl-")
+		f.kind, f.err = ErrUnsupported, errors.New("the write was rejected because its pawl-* headers are missing; configure the proxy to forward them")
 	case name == "NOT_SUPPORTED_FOR_LEARNER":
 		f.mayRetry = true
 	case code == codes.Unavailable, code == codes.DeadlineExceeded, code == codes.Canceled, code == codes.Internal:

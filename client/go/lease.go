@@ -68,10 +68,10 @@ type lease struct {
 }
 
 var (
-	errExpired     = fmt.Errorf("%w: no member has renewed its lease within the TTL", ErrLockLost)
-	errLeaseGone   = fmt.Errorf("%w: its lease has expired or was revoked", ErrLockLost)
-	errUnconfirmed = fmt.Errorf("%w: no member has recently confirmed that its key exists", ErrLockLost)
-	errKeyGone     = fmt.Errorf("%w: its key was deleted", ErrLockLost)
+	errExpired     = fmt.Errorf("%w: the lease could not be renewed within its TTL", ErrLockLost)
+	errLeaseGone   = fmt.Errorf("%w: the lease expired or was revoked", ErrLockLost)
+	errUnconfirmed = fmt.Errorf("%w: timed out confirming that the lock key still exists", ErrLockLost)
+	errKeyGone     = fmt.Errorf("%w: the lock key was deleted", ErrLockLost)
 )
 
 // recordSendTime returns a request.prepare that stores when the last attempt was sent.
@@ -372,7 +372,7 @@ func (c *Client) revoke(id int64) error {
 		ls.revokedAt.Store(int64(now()))
 		return nil
 	case errors.Is(err, ErrUnavailable):
-		return fmt.Errorf("%w: no member has confirmed the release: %v", ErrMaybeApplied, err)
+		return fmt.Errorf("%w: could not confirm that the lease was revoked: %v", ErrMaybeApplied, err)
 	}
 	return err
 }

@@ -88,7 +88,7 @@ func (ls *links) take(ctx context.Context, class trafficClass, limit time.Durati
 			if time.Since(s.start) >= s.limitMin {
 				s.cancel() // A stream may have started this search, with a timeout too long for a renewal.
 			}
-			return nil, cmp.Or(s.earlier, errors.New("no endpoint responds"))
+			return nil, cmp.Or(s.earlier, errors.New("no endpoint responded"))
 		case <-ctx.Done():
 			return nil, ctx.Err()
 		}
@@ -287,7 +287,7 @@ func (l *link) connect(ctx context.Context, e *endpoint) error {
 		if f := classify(err, trailer); f.mayRetry {
 			conn.Close()
 			if ctx.Err() != nil {
-				return errors.New("no response")
+				return errors.New("timed out waiting for a response")
 			}
 			return f.err
 		}

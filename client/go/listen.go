@@ -50,7 +50,7 @@ func (n *notifier) post(listener func(bool), value bool) {
 func (n *notifier) run(f func()) {
 	defer func() {
 		if p := recover(); p != nil {
-			slog.Error("pawl: a listener has panicked", "panic", p, "stack", string(debug.Stack()))
+			slog.Error("pawl: a listener panicked", "panic", p, "stack", string(debug.Stack()))
 		}
 		n.mu.Lock()
 		defer n.mu.Unlock()
@@ -83,7 +83,7 @@ func (c *Client) OnConnection(listener func(isReachable bool)) {
 
 func warnAboutOutage(isReachable bool) {
 	if !isReachable {
-		slog.Warn("pawl: no member serves the client, so its views are stale and its locks may be lost")
+		slog.Warn("pawl: the cluster is unavailable; views are stale and locks may be lost")
 	}
 }
 

@@ -131,7 +131,7 @@ func (c *Client) Lock(ctx context.Context, name string, options ...LockOption) (
 		option(&o)
 	}
 	if o.ttl <= 0 || o.delay < 0 {
-		return nil, fmt.Errorf("%w: the TTL of a lock must be positive, and its delay must not be negative", ErrNotApplied)
+		return nil, fmt.Errorf("%w: the lock TTL must be positive, and the lock-delay must not be negative", ErrNotApplied)
 	}
 	o.request.TryOnly = o.timeout <= 0
 	o.request.QueueOnly = !o.request.TryOnly
@@ -167,8 +167,8 @@ type waiter struct {
 }
 
 var (
-	errPositionLost = errors.New("the position in the queue was lost")
-	errNoReports    = errors.New("no reports arrive, so only another Acquire can show a grant")
+	errPositionLost = errors.New("the lock request is no longer queued")
+	errNoReports    = errors.New("the lock event stream has stalled; Acquire must be retried")
 )
 
 // wait waits for the lock, using a single lease. If it fails, it revokes the lease, so that a
@@ -241,7 +241,7 @@ func (w *waiter) awaitGrant(ctx context.Context) (*Lock, error) {
 		case l != nil:
 			return l, nil
 		case hasTimedOut && !isGranted: // A granted lock may still be waiting for a renewal.
-			return nil, fmt.Errorf("%w: the lock %q is taken", ErrNotAcquired, w.request.Name)
+			return nil, fmt.Errorf("%w: lock %q is already held", ErrNotAcquired, w.request.Name)
 		case w.lease.needsConfirmation(): // This case is checked after each renewal.
 			return nil, errNoReports
 		}
@@ -264,7 +264,7 @@ func (w *waiter) awaitGrant(ctx context.Context) (*Lock, error) {
 // briefly for a Subscribe report, because only the report says why a lock was broken.
 func (l *Lock) refused() {
 	sleep(l.lease.ctx, min(l.client.timeout/10, 250*time.Millisecond))
-	l.lease.end(fmt.Errorf("%w: the cluster has refused its token", ErrLockLost))
+	l.lease.end(fmt.Errorf("%w: the cluster rejected the fencing token", ErrLockLost))
 }
 
 // A LockKey is a holder or a waiter of a lock.

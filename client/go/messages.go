@@ -14,7 +14,7 @@ import (
 type message struct{}
 
 func (message) Reset()         {}
-func (message) String() string { return "a message of pawl.proto" }
+func (message) String() string { return "pawl.v1 message" }
 func (message) ProtoMessage()  {}
 
 type acquireRequest struct {

@@ -257,7 +257,7 @@ func TestANamespaceIsRefused(t *testing.T) {
 	etcd := connectEtcd(t, server, "")
 	etcd.KV = namespace.NewKV(etcd.KV, "app/")
 	_, err := pawl.Connect(pawl.Config{Etcd: etcd})
-	equal(t, strings.Contains(fmt.Sprint(err), "bypassed"), true)
+	equal(t, strings.Contains(fmt.Sprint(err), "wrapped KV"), true)
 }
 
 func TestASlowLoopMissesNoChangeAndDelaysNoView(t *testing.T) {

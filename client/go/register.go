@@ -37,7 +37,7 @@ type Registration struct {
 // discovery. After Register has returned, ctx has no effect.
 func (c *Client) Register(ctx context.Context, key, value string, ttl time.Duration) (*Registration, error) {
 	if ttl < 0 {
-		return nil, fmt.Errorf("%w: the TTL of a registration must not be negative", ErrNotApplied)
+		return nil, fmt.Errorf("%w: the registration TTL must not be negative", ErrNotApplied)
 	}
 	r := &Registration{client: c, key: key, value: value, ttl: cmp.Or(ttl, defaultTTL), writing: make(semaphore, 1), wake: newSignal()}
 	r.ctx, r.end = context.WithCancelCause(c.ctx)
@@ -91,7 +91,7 @@ func (r *Registration) Update(ctx context.Context, value string) error {
 		}
 		_, stored, _ = r.state()
 		if stored.Lease != lease.id {
-			return fmt.Errorf("%w: the key %q is lost, or belongs to another client", ErrNotApplied, r.key)
+			return fmt.Errorf("%w: key %q is not currently registered by this client", ErrNotApplied, r.key)
 		}
 	}
 	return context.Cause(r.ctx)
@@ -230,6 +230,6 @@ func (r *Registration) recreate() (err error) {
 func (r *Registration) fail(err error) {
 	if r.ctx.Err() == nil && r.client.ctx.Err() == nil {
 		r.end(err)
-		slog.Error("pawl: a registration has ended", "key", r.key, "error", err)
+		slog.Error("pawl: registration failed permanently", "key", r.key, "error", err)
 	}
 }

@@ -60,9 +60,9 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, class trafficC
 			out := new(T)
 			switch err := s.RecvMsg(out); {
 			case ctx.Err() != nil:
-				return &failure{err: errors.New("a stream has reached its idle timeout"), kind: ErrNotApplied, mayRetry: true, isTimeout: true}
+				return &failure{err: errors.New("stream idle timeout exceeded"), kind: ErrNotApplied, mayRetry: true, isTimeout: true}
 			case err == io.EOF:
-				return &failure{err: errors.New("a stream has ended"), kind: ErrNotApplied, mayRetry: true}
+				return &failure{err: errors.New("the server closed the stream"), kind: ErrNotApplied, mayRetry: true}
 			case err != nil:
 				return c.classify(method, err, s.Trailer())
 			}

@@ -60,13 +60,13 @@ func (f *tlsFiles) read() error {
 		}
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM(pem) {
-			return fmt.Errorf("%s does not contain a certificate", f.ca)
+			return fmt.Errorf("%s does not contain a valid certificate", f.ca)
 		}
 	}
 	if f.cert != "" || f.key != "" {
 		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
 		if err != nil {
-			return fmt.Errorf("the client's certificate %q and key %q: %w", f.cert, f.key, err)
+			return fmt.Errorf("cannot load client certificate %q and key %q: %w", f.cert, f.key, err)
 		}
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 	}
@@ -76,7 +76,7 @@ func (f *tlsFiles) read() error {
 
 func (f *tlsFiles) ClientHandshake(ctx context.Context, authority string, conn net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	if err := f.read(); err != nil {
-		slog.Warn("pawl: the TLS files cannot be used, so a connection uses the last good ones", "error", err)
+		slog.Warn("pawl: TLS reload failed; still using the previous certificates", "error", err)
 	}
 	return credentials.NewTLS(f.lastGood.Load()).ClientHandshake(ctx, authority, conn)
 }

@@ -77,7 +77,7 @@ func (c *Client) View(ctx context.Context, prefix string) (*View, error) {
 	go func() {
 		v.end(c.maintain(v.ctx, m, publish))
 		if v.Err() != ErrClosed {
-			slog.Error("pawl: a view has ended", "prefix", prefix, "error", v.Err())
+			slog.Error("pawl: view stopped updating after a permanent error", "prefix", prefix, "error", v.Err())
 		}
 	}()
 	return v, nil

@@ -63,8 +63,8 @@ const (
 const allWatches = -1
 
 var (
-	errAddAgain   = errors.New("the watch must be added again") // is not a failure
-	errWatchEnded = errors.New("the member has ended the watch")
+	errAddAgain   = errors.New("the watch must be re-created") // is not a failure
+	errWatchEnded = errors.New("the server cancelled the watch")
 )
 
 // addWatch watches a span after a revision. The caller must close the watch.
@@ -136,7 +136,7 @@ func (s *watchStream) receive(out *pb.WatchResponse) {
 		s.hasRefused = true
 		s.remove(s.created, errors.New(out.CancelReason))
 	case out.Canceled && out.CompactRevision != 0:
-		s.remove(out.WatchId, fmt.Errorf("%w: the changes before revision %d are gone", ErrCompacted, out.CompactRevision))
+		s.remove(out.WatchId, fmt.Errorf("%w: required revision has been compacted (compact revision %d)", ErrCompacted, out.CompactRevision))
 	case out.Canceled && isAboutLogin(out.CancelReason):
 		s.hasRefused = true
 		s.remove(out.WatchId, errors.New(out.CancelReason))

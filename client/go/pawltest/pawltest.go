@@ -39,7 +39,7 @@ func Start(t testing.TB, flags ...string) *Server {
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			t.Logf("the log of pawld:\n%s", s.log())
+			t.Logf("pawld log:\n%s", s.log())
 		}
 		if err := s.Close(); err != nil {
 			t.Error(err)
@@ -108,9 +108,9 @@ func (s *Server) start(flags []string) error {
 	for !bytes.Contains(s.log(), []byte("serves clients on")) {
 		select {
 		case <-s.exited:
-			return errors.New("pawld has exited")
+			return errors.New("pawld exited during startup")
 		case <-ctx.Done():
-			return errors.New("pawld has not started within a minute")
+			return errors.New("pawld did not start within one minute")
 		case <-time.After(5 * time.Millisecond):
 		}
 	}

@@ -20,7 +20,7 @@ def test_lock_excludes_and_fences(client: pawl.Client, name: str) -> None:
         assert first.holder_token == first.token == client.get_prefix(name)[first.key].mod_revision
         with pytest.raises(pawl.NotAcquired):
             client.try_lock(name)
-        with pytest.raises(pawl.NotAcquired, match=r"within 0\.05 s"):
+        with pytest.raises(pawl.NotAcquired, match=r"timed out after 0\.05 s"):
             client.lock(name, timeout=0.05)
         assert queue_length(client, name) == 1
         first.put(name, "first")
@@ -31,7 +31,7 @@ def test_lock_excludes_and_fences(client: pawl.Client, name: str) -> None:
 
 
 def test_lock_cannot_be_shared_like_a_mutex(client: pawl.Client, name: str) -> None:
-    with client.lock(name) as lock, pytest.raises(RuntimeError, match="one block"), lock:
+    with client.lock(name) as lock, pytest.raises(RuntimeError, match="cannot be reused"), lock:
         pass
     lock = client.lock(name)
     lock.release()
@@ -99,7 +99,7 @@ def test_lock_is_lost_by_the_clock(pawl_server: Server) -> None:
         pawl_server.process.send_signal(signal.SIGSTOP)
         assert lock.wait_lost(60)
         pawl_server.process.send_signal(signal.SIGCONT)
-        assert "no member has renewed" in str(lock.loss)
+        assert "could not be renewed" in str(lock.loss)
         lock.release()
     with pawl_server.connect(timeout=30) as client:
         assert queue_length(client, "job") == 1  # The delay is still running.
@@ -226,7 +226,7 @@ def test_loss_cancels_the_task_in_the_block(server: Server, name: str) -> None:
                     pytest.fail("the block was not cancelled")
             with pytest.raises(pawl.LockLost):
                 async with client.lock(name) as lock:
-                    with pytest.raises(RuntimeError, match="one block"):
+                    with pytest.raises(RuntimeError, match="cannot be reused"):
                         await lock.__aenter__()
                     await client.delete(lock.key)
                     await lock.put(name, "fenced")

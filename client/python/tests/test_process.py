@@ -74,6 +74,6 @@ with client, client.lock(name, ttl=600) as lock, client.view(name) as view:
 """
     assert start(server, name, code).communicate()[0].splitlines() == [
         "False",
-        *["the client belongs to the parent process: connect after the fork"] * 2,
+        *["the client cannot be used after fork(); create a new one in the child process"] * 2,
         "True",
     ]

@@ -27,19 +27,19 @@ def test_endpoints_are_those_of_pawlctl() -> None:
 
 @pytest.mark.parametrize("text", ["::1", "a:0", "a:65536", "ftp://a", "a/b", "a,"])
 def test_bad_endpoint_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match="is not HOST:PORT"):
+    with pytest.raises(ValueError, match="invalid endpoint"):
         settings(PAWLCTL_ENDPOINTS=text)
 
 
 def test_user_may_have_its_password() -> None:
     joined, apart = settings(PAWLCTL_USER="a:b:c"), settings("a:b", "c")
     assert (joined.user, joined.password, apart.user, apart.password) == ("a", "b:c", "a:b", "c")
-    with pytest.raises(ValueError, match="needs a password"):
+    with pytest.raises(ValueError, match="no password was given"):
         settings("a")
 
 
 def test_key_without_its_certificate_does_not_select_plain_text() -> None:
-    with pytest.raises(ValueError, match="needs its certificate"):
+    with pytest.raises(ValueError, match="no certificate was given"):
         settings(PAWLCTL_KEY="client.key")
 
 

@@ -288,7 +288,7 @@ class Client(Writer):
             Exception: Whatever `function` raised while the process was the leader.
         """
         if inspect.iscoroutinefunction(function):
-            raise TypeError("an async function needs the client of pawl.aio.connect()")
+            raise TypeError("async functions require the asyncio client; use pawl.aio.connect()")
 
         def is_stopped() -> bool:
             return stop is not None and stop.is_set()

@@ -94,7 +94,7 @@ class Flag:
                 if inspect.isawaitable(result):
                     await result
             except Exception:
-                log.exception("a listener has failed")
+                log.exception("a listener raised an exception")
 
 
 class Loop:
@@ -129,7 +129,7 @@ class Loop:
             self._start()
         except MemoryError:
             self._on_stream_done(self.task)
-        log.error("the loop for %s has died, and is started again", self._name, exc_info=error)
+        log.error("background task %r stopped unexpectedly; restarting", self._name, exc_info=error)
 
 
 class Connection:
@@ -216,9 +216,9 @@ class Connection:
             if channel:
                 self._idle.append(channel)
         self._record_outage(start)
-        text = f"no member has served the call within {self.timeout:g} s"
+        text = f"the request timed out after {self.timeout:g} s"
         if last:
-            text += f"; the last error was {last}"
+            text += f"; last error: {last}"
         if write.is_uncertain:
             raise errors.MaybeApplied(f"the write may have been applied: {text}")
         raise errors.Unavailable(text)
@@ -254,7 +254,7 @@ class Connection:
                 await channel.stream(route, path, body, headers, self.idle_timeout, accept)
         except errors.PawlError as error:
             channel.failures += 1
-            self.warn(f"the stream {path} is interrupted", error, channel.alive_at)
+            self.warn(f"stream {path} was interrupted", error, channel.alive_at)
             is_refusal = isinstance(error, errors.Denied | errors.Unsupported)
             return error if is_refusal and not is_transient(error) else None
 
@@ -305,7 +305,9 @@ class Connection:
             except errors.PawlError as error:
                 is_gone = name_of(error) == "LEASE_NOT_FOUND" or type(error) is errors.OtherCluster
                 if not is_gone:
-                    log.warning("lease %x was not revoked, and will expire: %s", lease.id, error)
+                    log.warning(
+                        "failed to revoke lease %x; leaving it to expire: %s", lease.id, error
+                    )
 
         self.leases.forget(lease)
         task = self.spawn(run())
@@ -454,7 +456,7 @@ class Connection:
         if number:
             self._cluster_id = self._cluster_id or f"{number:x}"
             if self._cluster_id != f"{number:x}":
-                text = f"pawl: cluster ID mismatch: it has {number:x}, not {self._cluster_id}"
+                text = f"pawl: cluster ID mismatch: got {number:x}, expected {self._cluster_id}"
                 raise Failure(route, Code.FAILED_PRECONDITION, text, "unknown", "OTHER_CLUSTER")
         self._served_at = now()
         self.reachable.set(True)
@@ -481,9 +483,11 @@ class Connection:
 
     def _recover(self, failure: Failure, path: str, token: str | None, write: _Write) -> bool:
         """Prepare the next attempt, and return whether there should be one."""
-        log.debug("an attempt has failed: %s", failure)
+        log.debug("request attempt failed: %s", failure)
         if failure.name == "OTHER_CLUSTER":
-            self.stop(errors.OtherCluster(f"{failure}; after a recovery, connect again"))
+            self.stop(
+                errors.OtherCluster(f"{failure}; create a new client after disaster recovery")
+            )
             return False
         self._allow_for_proxies(failure, path, write)
         if failure.name and not failure.may_retry:  # The member is serving requests.
@@ -521,20 +525,23 @@ class Connection:
         if write.is_uncertain:
             return errors.MaybeApplied(f"the write may have been applied: {failure}")
         if failure.name == "OTHER_CLUSTER":
-            return errors.OtherCluster(f"{failure}; after a recovery, connect again")
+            return errors.OtherCluster(f"{failure}; create a new client after disaster recovery")
         if failure.name in _FENCED:
             return errors.Fenced(failure.text)
         if failure.name == "BAD_FENCE":
             return errors.Unsupported(
-                f"the write reached {failure.route.url} without its metadata, and was refused: "
-                "a proxy must pass on all headers that begin with pawl-"
+                f"the write to {failure.route.url} was rejected because its pawl-* headers are "
+                "missing; configure the proxy to forward them"
             )
         if failure.code == Code.UNIMPLEMENTED:
             return errors.Unsupported(
-                f"{failure}; writes, locks and history need pawld: etcd does not have these calls"
+                "the endpoint does not support this request "
+                f"(it may be etcd or a misconfigured proxy): {failure}"
             )
         if failure.name == "USER_EMPTY":
-            return errors.Denied(f"{failure.text}; pass user and password, or cert and key")
+            return errors.Denied(
+                f"{failure.text}; pass user and password (or cert and key) to connect()"
+            )
         is_denied = failure.code in (Code.PERMISSION_DENIED, Code.UNAUTHENTICATED)
         if is_denied or failure.name in _DENIED:
             return errors.Denied(failure.text)

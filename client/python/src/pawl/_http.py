@@ -283,7 +283,7 @@ class Channel:
                     line += rest
                 if response.status != 200:  # The body is an error, which `_parse()` raises.
                     _parse(route, bytes(line), response)
-        raise Failure(route, Code.UNAVAILABLE, "the stream has ended")
+        raise Failure(route, Code.UNAVAILABLE, "the server closed the stream")
 
     def interrupt(self) -> None:
         """Make the current attempt fail immediately, if it is retryable."""
@@ -407,7 +407,7 @@ class Channel:
         except (asyncio.TimeoutError, aiohttp.ClientError, OSError) as error:
             self._has_timed_out = isinstance(error, asyncio.TimeoutError | TimeoutError)
             if self._is_connected:
-                text = f"the connection failed: {str(error) or 'no response in time'}"
+                text = f"the connection failed: {str(error) or 'timed out waiting for a response'}"
                 raise Failure(route, Code.UNAVAILABLE, text) from None
             cause = str(error.__cause__) if error.__cause__ else ""
             text = f"cannot connect: {cause or str(error) or 'timed out'}"

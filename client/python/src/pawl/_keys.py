@@ -184,5 +184,5 @@ class Mirror(Watch):
         self.close({"canceled": True})  # As after a compaction, `next()` then calls `_skip_gap()`.
 
     async def _skip_gap(self, end: Json) -> None:
-        await self._connection.persist("a view is not current", self.read)
+        await self._connection.persist("failed to refresh a stale view", self.read)
         self._unread.append([])  # A revision without events makes `advance()` return.

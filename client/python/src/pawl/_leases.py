@@ -18,8 +18,8 @@ from ._types import Json
 if TYPE_CHECKING:
     from ._connection import Connection, Loop
 
-ENDED = "its lease has ended"
-UNLISTED = "its key was deleted while no member reported its changes"
+ENDED = "the lease expired or was revoked"
+UNLISTED = "the lock key was deleted while the lock event stream was disconnected"
 _BLOCK = 2**24  # The number of lease IDs that one Subscribe stream covers.
 _BATCH = 1000  # The maximum number of leases in one renewal call.
 _ELECTION = 0.6  # How many seconds a renewal may take during a leader election.
@@ -94,8 +94,8 @@ class Leases:
             for timer in self._timers:
                 timer.stop()
             self._timers = [
-                self._connection.start_loop("the renewals", self._renew_all),
-                self._connection.start_loop("the expiries", self._expire),
+                self._connection.start_loop("lease renewal", self._renew_all),
+                self._connection.start_loop("lease expiry", self._expire),
             ]
         return lease
 
@@ -104,7 +104,7 @@ class Leases:
 
     def track_key(self, lease: Lease, response: Json) -> None:
         """Keep `lease` up to date with the key that Acquire has returned."""
-        self._stream = self._stream or self._connection.start_loop("the reports", self._subscribe)
+        self._stream = self._stream or self._connection.start_loop("lock events", self._subscribe)
         if lease.token != int(response["token"]):  # A retried Acquire may have made a new key.
             lease.holder_token = 0
         lease.token, lease.acquired_at, lease.error = int(response["token"]), now(), None
@@ -139,7 +139,7 @@ class Leases:
                 if due_at <= now():
                     await self._renew([lease for lease in leases if lease.is_due_soon()])
             except PawlError as error:
-                self._connection.warn("leases are not renewed", error, due_at)
+                self._connection.warn("failed to renew leases", error, due_at)
                 # Time spent waiting for an unresponsive member counts towards the backoff.
                 await asyncio.sleep(began + random.uniform(0, backoff) - now())
             else:
@@ -218,7 +218,7 @@ class Leases:
         is_missing_from_list = not report and 0 < lease.token <= self._listed
         if report.get("ended"):
             reason = base64.b64decode(report.get("reason", "")).decode(errors="replace")
-            lease.end = reason or f"its key was deleted, or {ENDED}"
+            lease.end = reason or "the lock key was deleted"
         elif is_missing_from_list:
             lease.end = UNLISTED
         elif report.get("holds"):

@@ -81,9 +81,10 @@ class Lock(Writer):
         # This is a list because any thread may detect the end, and append() is atomic.
         self._ends: list[LockLost | None] = []
         self._ended = asyncio.Event()
-        self._expiry = self._lost(f"no member has renewed its lease for {ttl:g} s")
+        self._expiry = self._lost(f"the lease could not be renewed within its TTL ({ttl:g} s)")
         self._unconfirmed = self._lost(
-            f"no member has reported its key for {ttl + connection.idle_timeout:g} s"
+            "timed out confirming that the lock key still exists "
+            f"(after {ttl + connection.idle_timeout:g} s)"
         )
         self._inside: asyncio.Task[Any] | None = None  # The task in `async with`.
         self._was_entered = False
@@ -118,7 +119,10 @@ class Lock(Writer):
             ValueError: This is not a leadership, or the value begins with "pawl-lock: ".
         """
         if "campaign" not in self._request or to_text(value).startswith(_RESERVED):
-            raise ValueError(f"only a leader has a value, which must not begin with {_RESERVED!r}")
+            raise ValueError(
+                "only an election leader can proclaim a value, "
+                f"and the value must not begin with {_RESERVED!r}"
+            )
         body = {"key": encode(self.key), "value": encode(value), "ignore_lease": True}
         await self._write("kv/put", body)
 
@@ -162,7 +166,9 @@ class Lock(Writer):
     def _enter_once(self) -> None:
         """Refuse a second `with` block on this object, because it would run without exclusion."""
         if self._was_entered:
-            raise RuntimeError(f"lock {self.name!r} serves one block: call lock() for each block")
+            raise RuntimeError(
+                f"lock {self.name!r} cannot be reused; call lock() for each 'with' block"
+            )
         self._was_entered = True
 
     # ---- waiting
@@ -171,7 +177,9 @@ class Lock(Writer):
         if self.token:
             return self
         if self._loop:
-            raise RuntimeError(f"this request for lock {self.name!r} was used: make a new one")
+            raise RuntimeError(
+                f"this request for lock {self.name!r} was already awaited; call lock() again"
+            )
         self._loop = asyncio.get_running_loop()
         self._connection.on_end.add(self._start_release)
         deadline = now() + (math.inf if self._timeout is None else self._timeout)
@@ -188,7 +196,9 @@ class Lock(Writer):
                         self._connection.warn(f"still waiting for lock {self.name!r}", error)
                         await next_change(self._changed, min(random.random(), deadline - now()))
                 if not self.token and now() >= deadline:
-                    raise NotAcquired(f"lock {self.name!r} was not free within {self._timeout:g} s")
+                    raise NotAcquired(
+                        f"timed out after {self._timeout:g} s waiting for lock {self.name!r}"
+                    )
         except BaseException:
             await self.release()
             raise
@@ -204,7 +214,7 @@ class Lock(Writer):
         request = {**self._request, "lease": str(lease.id), manner: True}
         response = await connection.call("pawl/lock/acquire", request, check=check)
         if "token" not in response:
-            raise NotAcquired(f"lock {self.name!r} is not free")
+            raise NotAcquired(f"lock {self.name!r} is already held")
         connection.leases.track_key(lease, response)
         while not lease.end:
             check()
@@ -228,7 +238,7 @@ class Lock(Writer):
     def _check_wanted(self) -> None:
         self._connection.check()
         if self._ends:
-            raise NotAcquired(f"the wait for lock {self.name!r} was given up")
+            raise NotAcquired(f"the request for lock {self.name!r} was cancelled")
 
     # ---- the lease
 
@@ -258,7 +268,7 @@ class Lock(Writer):
 
     def _release_orphan(self) -> None:
         if self.is_held:
-            log.warning("lock %r is released, since the program has dropped it", self.name)
+            log.warning("lock %r was garbage-collected while still held; releasing it", self.name)
         self._start_release()
 
     def _end_hold(self) -> None:
@@ -272,7 +282,9 @@ class Lock(Writer):
     def _report_after_loss(self, error: Exception) -> None:
         """Log the error of a deposed leader. Another store may have refused its token."""
         if not isinstance(error, PawlError):
-            log.warning("the leader of %r has failed after its loss", self.name, exc_info=error)
+            log.warning(
+                "the leader task for %r failed after leadership ended", self.name, exc_info=error
+            )
 
     def _detect_loss(self) -> None:
         """Mark a held lock as lost if there is any sign of a loss. Thread-safe."""

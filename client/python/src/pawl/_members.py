@@ -46,7 +46,7 @@ class Members:
     def _watch(self, route: Route) -> None:
         if route.member not in self._watched:
             self._watched.add(route.member)
-            self._connection.start_loop("the probes", lambda: self._probe_while_waiting(route))
+            self._connection.start_loop("health check", lambda: self._probe_while_waiting(route))
 
     async def _probe_while_waiting(self, route: Route) -> None:
         member = route.member

@@ -66,7 +66,7 @@ class Registration:
             while self.is_registered:
                 if await self._put(self._stored):
                     return
-        raise NotApplied(f"key {self._key!r} is not currently registered")
+        raise NotApplied(f"key {self._key!r} is not currently registered by this client")
 
     async def close(self) -> None:
         """Delete the key. If no member responds, it expires after its TTL."""
@@ -87,7 +87,7 @@ class Registration:
                 self._end()
                 raise
             self._loops = [
-                self._connection.start_loop("a registered key", partial(self._repeat, step))
+                self._connection.start_loop("key registration", partial(self._repeat, step))
                 for step in (self._follow, self._recreate)
             ]
         return self
@@ -98,9 +98,11 @@ class Registration:
     async def _repeat(self, step: Callable[[], Awaitable[None]]) -> None:
         try:
             while not self._is_closed:
-                await self._connection.persist(f"key {self._key!r} is not registered", step)
+                await self._connection.persist(
+                    f"failed to refresh the registration of key {self._key!r}", step
+                )
         except PawlError as error:
-            log.error("the registration of key %r has ended: %s", self._key, error)
+            log.error("registration of key %r failed permanently: %s", self._key, error)
             self._registered.set(False)
             self._end()
 

@@ -41,13 +41,17 @@ def resolve(
         raise ValueError(f"timeout must be a positive number of seconds, not {timeout}")
     ca, cert, key = _option(ca, "CACERT"), _option(cert, "CERT"), _option(key, "KEY")
     if key and not cert:
-        raise ValueError(f"the key {key} needs its certificate: pass cert, or set PAWLCTL_CERT")
+        raise ValueError(
+            f"no certificate was given for TLS key {key}: pass cert, or set PAWLCTL_CERT"
+        )
     user = _option(user, "USER")
     if password is None and ":" in user:
         user, password = user.split(":", 1)
     password = _option(password, "PASSWORD")
     if user and not password:
-        raise ValueError(f"user {user!r} needs a password: pass it, or set PAWLCTL_PASSWORD")
+        raise ValueError(
+            f"no password was given for user {user!r}: pass password, or set PAWLCTL_PASSWORD"
+        )
 
     skips_verify = _is_true("INSECURE_SKIP_TLS_VERIFY", "false")
     wants_tls = bool(ca or cert or skips_verify) or not _is_true("INSECURE_TRANSPORT", "true")
@@ -78,8 +82,8 @@ def _parse_endpoint(text: str, wants_tls: bool) -> str:
     match = _ENDPOINT.fullmatch(text)
     if not match or not 0 < int(match["port"] or _PORT) < 65536:
         raise ValueError(
-            f"endpoint {text!r} is not HOST:PORT, http://HOST:PORT, https://HOST:PORT or "
-            "unix://PATH (write an IPv6 address as [::1]:2379)"
+            f"invalid endpoint {text!r}: expected [http[s]://]host[:port] or "
+            "unix://path (write an IPv6 address as [::1]:2379)"
         )
     default_scheme = "https" if wants_tls else "http"
     return f"{match['scheme'] or default_scheme}://{match['host']}:{match['port'] or _PORT}"
@@ -99,7 +103,7 @@ def _reloading_context(files: list[str], skips_verify: bool) -> ssl.SSLContext:
             if present != loaded:
                 good, loaded = _tls_context(ca, cert, key, skips_verify), present
         except (OSError, ValueError) as error:
-            log.warning("the last good TLS files stay in use: %s", error)
+            log.warning("TLS reload failed; still using the previous certificates: %s", error)
         return good.wrap_bio(*arguments, **options)
 
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # This outer context trusts no CA.

@@ -89,7 +89,9 @@ class LoopThread:
 
     def check_process(self) -> None:
         if self.is_forked:
-            raise NotApplied("the client belongs to the parent process: connect after the fork")
+            raise NotApplied(
+                "the client cannot be used after fork(); create a new one in the child process"
+            )
 
     def post(self, function: Callable[[], object]) -> bool:
         """Have the loop call `function`. Return False if the client is closed or forked."""
@@ -103,7 +105,10 @@ class LoopThread:
         """Return the result of `work`. An exception from a signal handler cancels it."""
         if not self._may_block():
             work.close()
-            raise NotApplied("this destructor or handler has interrupted the client's own thread")
+            raise NotApplied(
+                "cannot call the client from a destructor or signal handler "
+                "that runs on the client's background thread"
+            )
         done = threading.Lock()
         done.acquire()
         task: asyncio.Task[T] | None = None  # It stays None if the loop ends first.
@@ -122,9 +127,7 @@ class LoopThread:
             if is_stuck:
                 may_have_run = task is not None or not self._loop.is_closed()
                 if may_have_run:
-                    raise MaybeApplied(
-                        "the client's thread is blocked, or an exception has ended it"
-                    )
+                    raise MaybeApplied("the client's background thread is blocked or has crashed")
         except BaseException:
             self.post(cancel)
             raise
@@ -216,7 +219,7 @@ class LoopThread:
                 except Exception:  # The event loop itself has failed, as with a MemoryError.
                     time.sleep(0.1)
                     with suppress(MemoryError):
-                        log.exception("the client's event loop has failed")
+                        log.exception("the client's event loop failed")
         finally:
             self._loop.close()
             self._running.release()

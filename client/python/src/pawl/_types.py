@@ -242,10 +242,15 @@ _OPERATORS = {"==": "EQUAL", "!=": "NOT_EQUAL", "<": "LESS", ">": "GREATER"}
 def encode_compare(compare: Compare) -> Json:
     operand = compare.operand
     if compare.field not in _TARGETS or compare.operator not in _OPERATORS:
-        raise ValueError(f"{compare}: use one of {list(_TARGETS)} and one of {list(_OPERATORS)}")
+        raise ValueError(
+            f"{compare}: the field must be one of {list(_TARGETS)}, "
+            f"and the operator one of {list(_OPERATORS)}"
+        )
     needs_number = compare.field != "value"
     if isinstance(operand, int) != needs_number:
-        raise TypeError(f"{compare}: a value is str or bytes, and the other fields are int")
+        raise TypeError(
+            f"{compare}: the operand must be str or bytes for 'value', and int for other fields"
+        )
     return {
         "key": encode(compare.key),
         "target": _TARGETS[compare.field],

@@ -83,9 +83,9 @@ class Watch:
                 raise end
             elif end and _is_refusal(end):
                 self._refusals += 1
-                self._connection.warn("a watch is refused", end.get("cancel_reason"))
+                self._connection.warn("the server rejected a watch", end.get("cancel_reason"))
                 await self._connection.back_off(self._refusals)
-                await self._connection.persist("a watch is refused", self.probe)
+                await self._connection.persist("failed to restart a watch", self.probe)
             elif end:
                 await self._skip_gap(end)
             else:
@@ -126,8 +126,11 @@ class Watch:
     async def _skip_gap(self, end: Json) -> None:
         """Recover from changes that are no longer available. Only a subclass can do so."""
         if "compact_revision" in end:
-            raise Compacted(f"the changes after revision {self.position} are compacted")
-        raise NotApplied(f"the changes end at revision {self.position}: {end.get('cancel_reason')}")
+            raise Compacted(f"required revision {self.position + 1} has been compacted")
+        raise NotApplied(
+            f"the server cancelled the watch after revision {self.position}: "
+            f"{end.get('cancel_reason')}"
+        )
 
 
 class Watches:
@@ -156,7 +159,7 @@ class Watches:
             watch.id = next(self._ids)
             self._watches[watch.id] = watch
             self._outdated.set()
-            self._loop = self._loop or self._connection.start_loop("the watches", self._run)
+            self._loop = self._loop or self._connection.start_loop("watch stream", self._run)
 
     def remove(self, watch: Watch) -> None:
         if self._watches.pop(watch.id, None):

@@ -103,7 +103,7 @@ class Client(_keys.Writer):
                 See `Lock` for errors raised while waiting.
         """
         if permits is not None and (shared or permits < 1):
-            raise ValueError("permits must be at least 1, and a shared lock has none")
+            raise ValueError("permits must be at least 1, and cannot be combined with shared")
         value = encode(default_owner() if owner is None else owner)
         mode = {"shared": shared, "permits": permits or 0, "value": value}
         return Lock(self._connection, name, mode, ttl, timeout, delay)
@@ -197,7 +197,7 @@ class Client(_keys.Writer):
         """
         queue = types.prefix_range(types.to_bytes(name) + b"/")
         with closing(_keys.Mirror(self._connection, queue)) as mirror:
-            await self._connection.persist("an observer has not begun", mirror.read)
+            await self._connection.persist("failed to start observing an election", mirror.read)
             while True:
                 leader = _leader(name, mirror)
                 yield leader
@@ -213,7 +213,7 @@ class Client(_keys.Writer):
                 `OtherCluster`). An outage does not raise.
         """
         with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
-            await self._connection.persist("a watch has not begun", watch.probe)
+            await self._connection.persist("failed to start a watch", watch.probe)
             while True:
                 for event in await watch.next():
                     pair = types.parse_pair(event["kv"])
@@ -352,7 +352,7 @@ class View:
             await self._mirror.read()
             self._connection.check()
             self._snapshot = Snapshot(self._mirror.pairs, self._mirror.revision)
-            self._loop = self._connection.start_loop("a view", self._follow)
+            self._loop = self._connection.start_loop("view updates", self._follow)
             self._connection.on_end.add(self._end)
         return self
 

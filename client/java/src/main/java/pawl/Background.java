@@ -184,7 +184,7 @@ final class Background {
         try {
           task.run();
         } catch (Throwable e) {
-          warn("a task of the thread " + name + " has failed", e);
+          warn("uncaught exception in thread " + name, e);
         }
         Thread.interrupted(); // Clear the interrupt status, so that it cannot affect the next task.
       }

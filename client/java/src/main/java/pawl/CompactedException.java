@@ -8,6 +8,6 @@ public final class CompactedException extends NotAppliedException {
   private static final long serialVersionUID = 1L;
 
   CompactedException(long after) {
-    super("the changes after revision " + after + " are compacted", null);
+    super("required revision " + (after + 1) + " has been compacted", null);
   }
 }

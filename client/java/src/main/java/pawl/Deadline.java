@@ -36,9 +36,9 @@ record Deadline(long nanoTime) {
   }
 
   /** Acquires a lock before this deadline, or throws an exception with the given message. */
-  void lock(ReentrantLock lock, String obstacle) {
+  void lock(ReentrantLock lock, String message) {
     if (!Background.uninterruptibly(() -> lock.tryLock(nanosLeft(), TimeUnit.NANOSECONDS))) {
-      throw new UnavailableException(obstacle + " in time", null);
+      throw new UnavailableException(message, null);
     }
   }
 

@@ -34,7 +34,7 @@ final class Election {
             });
     Thread thread = Background.daemon("pawl-leader", run);
     if (!Background.tryStart(thread)) {
-      Background.warn("the leader resigns, because no thread for its task can be started", null);
+      Background.warn("cannot start a thread for the leader task; resigning leadership", null);
       Thread.sleep(Transport.RETRY_DELAY.toMillis());
       return true;
     }
@@ -57,7 +57,7 @@ final class Election {
       boolean followsFromLoss =
           e.getCause() instanceof InterruptedException || e.getCause() instanceof PawlException;
       if (!followsFromLoss) {
-        Background.warn("the task has failed after the end of its leadership", e.getCause());
+        Background.warn("the leader task failed after leadership ended", e.getCause());
       }
     }
     return wasStopped.get();

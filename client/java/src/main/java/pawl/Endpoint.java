@@ -38,7 +38,7 @@ final class Endpoint {
 
   private static IllegalArgumentException malformed(String text) {
     return new IllegalArgumentException(
-        "the endpoint \"" + text + "\" is not host:port, with or without http:// or https://");
+        "invalid endpoint \"" + text + "\": expected [http[s]://]host[:port]");
   }
 
   /**

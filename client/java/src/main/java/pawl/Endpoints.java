@@ -131,7 +131,7 @@ final class Endpoints {
   private Member search(Deadline deadline, Set<Member> tried)
       throws IOException, InterruptedException {
     if (!searchLock.tryLock(deadline.nanosLeft(), NANOSECONDS)) {
-      throw new IOException("no endpoint responds");
+      throw new IOException("no endpoint responded");
     }
     try {
       if (current.get() == null) {
@@ -176,7 +176,7 @@ final class Endpoints {
       }
     }
     if (found.isEmpty()) {
-      throw new IOException("no host name has an address");
+      throw new IOException("cannot resolve the host name of any endpoint");
     }
     members.values().retainAll(found);
     return found;
@@ -213,7 +213,7 @@ final class Endpoints {
           return winner;
         }
       }
-      throw new IOException("no endpoint responds");
+      throw new IOException("no endpoint responded");
     } finally {
       probes.values().forEach(Probe::close);
     }

@@ -71,7 +71,8 @@ record Failure(
 
   /** Returns the failure of an attempt without a complete response. */
   static Failure of(Exception error, boolean mayHaveArrived) {
-    String text = error instanceof ClosedChannelException ? "no response" : error.toString();
+    String text =
+        error instanceof ClosedChannelException ? "no response from the server" : error.toString();
     String outcome = mayHaveArrived ? "unknown" : "not-applied";
     return new Failure(UNAVAILABLE, "", true, text, outcome, error);
   }
@@ -161,11 +162,15 @@ record Failure(
     }
     if (is("BAD_FENCE")) {
       return new UnsupportedException(
-          "a proxy drops the headers that begin with pawl-, so the write was refused: " + text);
+          "the write was rejected because its pawl-* headers are missing; "
+              + "configure the proxy to forward them: "
+              + text);
     }
     if (code == UNIMPLEMENTED) {
       return new UnsupportedException(
-          "the server is not pawl, or does not serve this call of its JSON API: " + text);
+          "the endpoint does not support this request "
+              + "(it may be etcd or a misconfigured proxy): "
+              + text);
     }
     boolean hasCodeOfDenial = code == PERMISSION_DENIED || code == UNAUTHENTICATED;
     boolean hasBadLogin = needsLogin() || is("AUTH_FAILED", "NO_PASSWORD_USER");

@@ -93,7 +93,7 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
   /** Throws {@link UnsupportedOperationException}. */
   @Override
   public Condition newCondition() {
-    throw new UnsupportedOperationException("a lock of pawl has no conditions");
+    throw new UnsupportedOperationException("FencedLock does not support conditions");
   }
 
   /** Returns whether this thread has locked it, and the lock is not lost. */
@@ -139,7 +139,8 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
       LockOptions first = hold.lock.options;
       boolean isSameMode = first.shared() == chosen.shared() && first.permits() == chosen.permits();
       if (!isSameMode) {
-        throw new IllegalStateException("this thread holds \"" + name + "\" in another mode");
+        throw new IllegalStateException(
+            "the current thread already holds lock \"" + name + "\" in a different mode");
       }
       checkHeld(hold);
       hold.count++;
@@ -158,7 +159,8 @@ public final class FencedLock implements java.util.concurrent.locks.Lock {
   private Hold ownHold() {
     Hold hold = client.holdsByThread.get(owner());
     if (hold == null) {
-      throw new IllegalMonitorStateException("this thread has not locked \"" + name + "\"");
+      throw new IllegalMonitorStateException(
+          "the current thread does not hold lock \"" + name + "\"");
     }
     return hold;
   }

@@ -136,7 +136,7 @@ final class Json {
     try {
       return has(name) ? convert.apply(object.get(name)) : ifMissing;
     } catch (RuntimeException e) {
-      String text = "the field \"" + name + "\" of the response is malformed";
+      String text = "malformed field \"" + name + "\" in the response";
       throw isWriteResponse
           ? new MaybeAppliedException("the write may have been applied: " + text, e)
           : new UnavailableException(text, e);

@@ -147,7 +147,7 @@ final class Leases {
       ttls = transport.callInterruptibly(call).numbers("ttls");
     } catch (RuntimeException e) {
       // Keep retrying; the lease's expiry time decides when it is lost.
-      transport.warn("leases were not renewed", e);
+      transport.warn("failed to renew leases", e);
     }
     for (int i = 0; i < batch.size(); i++) {
       Lease lease = batch.get(i);

@@ -14,8 +14,8 @@ import java.util.concurrent.CompletableFuture;
  */
 public final class Lock extends KeyWriter implements AutoCloseable {
   private static final String BREAK_PREFIX = "pawl-lock: ";
-  private static final String UNCONFIRMED = "no member has recently confirmed that its key exists";
-  private static final String DELETED = "its key was deleted, or its lease has ended";
+  private static final String UNCONFIRMED = "timed out confirming that the lock key still exists";
+  private static final String DELETED = "the lock key was deleted";
 
   /** Completes with the reason when the lock ends. It never runs a callback of the program. */
   final CompletableFuture<String> ended = new CompletableFuture<>();
@@ -86,9 +86,9 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     } else if (end != null) {
       loseAndAskWhy(DELETED);
     } else if (lease.isGone) {
-      lose("its lease has ended");
+      lose("the lease expired or was revoked");
     } else if (!lease.isValid()) {
-      lose("no member has confirmed a renewal within the TTL");
+      lose("the lease could not be renewed within its TTL");
     } else if (client.subscription.confirmedUntil(lease).hasPassed()) {
       lose(UNCONFIRMED);
     }
@@ -123,9 +123,10 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   /** Changes the leader's value with a fenced write. The token does not change. */
   public void proclaim(CharSequence value) {
     if (!isLeader) {
-      throw new IllegalStateException("\"" + name + "\" is a lock, and not an election");
+      throw new IllegalStateException(
+          "only an election leader can proclaim a value, but \"" + name + "\" is a lock");
     } else if (value.toString().startsWith(BREAK_PREFIX)) {
-      throw new IllegalArgumentException("a leader's value must not begin with " + BREAK_PREFIX);
+      throw new IllegalArgumentException("the value must not begin with \"" + BREAK_PREFIX + "\"");
     }
     write("put", Json.key(key).with("value", Bytes.of(value)).with("ignore_lease", true));
   }
@@ -181,7 +182,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   }
 
   private String describe(String reason) {
-    return "the lock \"" + name + "\" is no longer held: " + reason;
+    return "lock \"" + name + "\" is no longer held: " + reason;
   }
 
   /** Returns why the lock is not held. */
@@ -203,7 +204,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     } catch (FencedException | MaybeAppliedException e) {
       Throwable refusal = e instanceof MaybeAppliedException ? e.getCause() : e;
       if (refusal instanceof FencedException fenced && fenced.is("FENCED")) {
-        loseAndAskWhy("the server has refused its token");
+        loseAndAskWhy("the cluster rejected the fencing token");
       }
       throw e;
     }

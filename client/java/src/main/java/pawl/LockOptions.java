@@ -36,11 +36,10 @@ public record LockOptions(
     Objects.requireNonNull(owner, "owner");
     checkTtl(ttl);
     if (timeout.isNegative() || delay.isNegative() || permits < 0) {
-      throw new IllegalArgumentException(
-          "the timeout, the delay and the permits must not be negative");
+      throw new IllegalArgumentException("timeout, delay and permits must not be negative");
     }
     if (shared && permits > 0) {
-      throw new IllegalArgumentException("a lock is shared or has permits, but not both");
+      throw new IllegalArgumentException("shared and permits are mutually exclusive");
     }
   }
 

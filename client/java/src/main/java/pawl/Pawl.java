@@ -64,7 +64,7 @@ public final class Pawl {
      */
     public Builder timeout(Duration timeout) {
       if (timeout.toMillis() <= 0 || timeout.toDays() > 0) {
-        throw new IllegalArgumentException("the timeout must be between a millisecond and a day");
+        throw new IllegalArgumentException("the timeout must be at least 1 ms and less than 1 day");
       }
       this.timeout = timeout;
       return this;
@@ -134,7 +134,7 @@ public final class Pawl {
         Json.parse("{}");
         return new Client(new Transport(endpoints, tls, timeout, credentials()));
       } catch (IOException | OutOfMemoryError e) {
-        throw new UnavailableException("the client cannot start: " + e.getMessage(), e);
+        throw new UnavailableException("cannot create the client: " + e.getMessage(), e);
       }
     }
 
@@ -160,7 +160,8 @@ public final class Pawl {
         case "" -> byDefault;
         case "true", "t", "1" -> true;
         case "false", "f", "0" -> false;
-        default -> throw new IllegalArgumentException(name + " must be true or false: " + value);
+        default ->
+            throw new IllegalArgumentException(name + " must be true or false, not " + value);
       };
     }
 
@@ -190,7 +191,7 @@ public final class Pawl {
       String password = option("PASSWORD");
       String[] parts = password == null ? user.split(":", 2) : new String[] {user, password};
       if (parts.length < 2) {
-        throw new IllegalArgumentException("the user \"" + user + "\" has no password");
+        throw new IllegalArgumentException("no password was given for user \"" + user + "\"");
       }
       return new Json().with("name", parts[0]).with("password", parts[1]);
     }

@@ -72,7 +72,8 @@ public final class Registration implements AutoCloseable {
     } finally {
       writeLock.unlock();
     }
-    throw new NotAppliedException("the key \"" + key + "\" is not registered now", null);
+    throw new NotAppliedException(
+        "key \"" + key + "\" is not currently registered by this client", null);
   }
 
   /**
@@ -91,7 +92,8 @@ public final class Registration implements AutoCloseable {
   }
 
   private void lockWrites() {
-    Deadline.in(client.transport.timeout).lock(writeLock, "an earlier write has not ended");
+    Deadline.in(client.transport.timeout)
+        .lock(writeLock, "timed out waiting for an earlier write to finish");
   }
 
   /** Puts the latest value if the conditions hold. Either way, it records the key's state. */
@@ -151,7 +153,7 @@ public final class Registration implements AutoCloseable {
       if (e instanceof PawlException error && error.is("LEASE_NOT_FOUND")) {
         lease.markGone();
       } else {
-        client.transport.warn("the key \"" + key + "\" is not put back yet", e);
+        client.transport.warn("key \"" + key + "\" has not been re-registered yet", e);
       }
     }
     background.at(Deadline.in(Transport.RETRY_DELAY), this::endRepair);
@@ -182,7 +184,8 @@ public final class Registration implements AutoCloseable {
 
     @Override
     void fail(PawlException error) {
-      client.transport.warn("the key \"" + key + "\" cannot be watched, and will expire", error);
+      client.transport.warn(
+          "registration of key \"" + key + "\" failed permanently; the key will expire", error);
       lease.stop();
       review();
     }

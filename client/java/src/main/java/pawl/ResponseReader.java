@@ -49,7 +49,10 @@ final class ResponseReader {
     private static final long serialVersionUID = 1L;
 
     private TooLargeException() {
-      super("the response exceeds " + MAX_TEXT_BYTES + " bytes (a quarter of the heap, or 1 GiB)");
+      super(
+          "the response exceeds "
+              + MAX_TEXT_BYTES
+              + " bytes (the limit is 25% of the maximum heap size, up to 1 GiB)");
     }
   }
 
@@ -209,7 +212,7 @@ final class ResponseReader {
   private void beginChunk() throws IOException {
     framingBytesLeft = MAX_FRAMING_BYTES;
     if (framing == Framing.CHUNK && !readLine().isEmpty()) {
-      throw malformed("end of a chunk");
+      throw malformed("chunk terminator");
     }
     bytesLeft = Long.parseLong(match(CHUNK_SIZE, readLine(), "chunk size").group(1), 16);
     if (bytesLeft > 0) {
@@ -235,12 +238,12 @@ final class ResponseReader {
   private int readFramingByte() throws IOException {
     if (framingBytesLeft == 0) {
       throw new ProtocolException(
-          "the lines of HTTP in the response exceed " + MAX_FRAMING_BYTES + " bytes");
+          "the HTTP response headers or chunk headers exceed " + MAX_FRAMING_BYTES + " bytes");
     }
     framingBytesLeft--;
     int next = in.read();
     if (next < 0) {
-      throw new EOFException("the server has closed the connection");
+      throw new EOFException("the server closed the connection");
     }
     return next;
   }
@@ -254,6 +257,6 @@ final class ResponseReader {
   }
 
   private static ProtocolException malformed(String part) {
-    return new ProtocolException("the response is not valid HTTP: it has a bad " + part);
+    return new ProtocolException("malformed HTTP response: invalid " + part);
   }
 }

@@ -79,7 +79,8 @@ final class Session {
     if (!Background.uninterruptibly(
         () -> freeSlots.tryAcquire(deadline.nanosLeft(), TimeUnit.NANOSECONDS))) {
       throw new UnavailableException(
-          SLOTS + " other writes were in flight until the timeout", null);
+          "timed out waiting to send the write: too many concurrent writes (limit " + SLOTS + ")",
+          null);
     }
     synchronized (this) {
       int slot = busySlots.nextClearBit(0);
@@ -94,7 +95,7 @@ final class Session {
    * a cluster still accepts deletes.
    */
   private OpenSession open(Deadline deadline) {
-    deadline.lock(openLock, "a session could not be opened");
+    deadline.lock(openLock, "timed out opening a client session");
     try {
       if (opened == null || opened.lease().isGone) {
         opened = openNew(deadline);

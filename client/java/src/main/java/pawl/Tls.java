@@ -89,7 +89,8 @@ final class Tls {
     try {
       reload();
     } catch (IllegalArgumentException e) {
-      Background.warn(e.getMessage() + "; the last good ones stay in use", null);
+      Background.warn(
+          "TLS reload failed; still using the previous certificates: " + e.getMessage(), null);
     }
     var socket =
         (SSLSocket) lastGood.getSocketFactory().createSocket(plain, host, plain.getPort(), true);
@@ -101,7 +102,7 @@ final class Tls {
     socket.startHandshake();
     boolean needsOwnCheck = !skipVerify && jdkRejectsName;
     if (needsOwnCheck && !hasName(socket, host)) {
-      throw new IOException("the certificate of the server lacks the name " + host);
+      throw new IOException("the server certificate is not valid for host " + host);
     }
     return socket;
   }
@@ -151,7 +152,7 @@ final class Tls {
       context.init(cert == null ? null : identity(cert, key), trust, null);
       return context;
     } catch (IOException | GeneralSecurityException e) {
-      throw new IllegalArgumentException("the files for TLS cannot be used: " + e, e);
+      throw new IllegalArgumentException("cannot load the TLS files: " + e, e);
     }
   }
 
@@ -170,7 +171,7 @@ final class Tls {
     Certificate[] chain = certificates(cert);
     PrivateKey secret = privateKey(key, chain[0].getPublicKey());
     if (!isPair(secret, chain[0].getPublicKey())) {
-      throw new IOException(key + " is not the key of " + cert);
+      throw new IOException("private key " + key + " does not match certificate " + cert);
     }
     KeyStore store = emptyStore();
     store.setKeyEntry("client", secret, new char[0], chain);
@@ -204,11 +205,11 @@ final class Tls {
     try (InputStream in = Files.newInputStream(Path.of(file))) {
       var all = CertificateFactory.getInstance("X.509").generateCertificates(in);
       if (all.isEmpty()) {
-        throw new IOException(file + " has no certificate");
+        throw new IOException(file + " does not contain a valid certificate");
       }
       return all.toArray(new Certificate[0]);
     } catch (GeneralSecurityException e) {
-      throw new IOException(file + " has no valid certificate", e);
+      throw new IOException(file + " does not contain a valid certificate", e);
     }
   }
 
@@ -216,7 +217,7 @@ final class Tls {
       throws IOException, GeneralSecurityException {
     Matcher pem = KEY.matcher(Files.readString(Path.of(file), ISO_8859_1));
     if (!pem.find()) {
-      throw new IOException(file + " has no unencrypted private key in the PEM format");
+      throw new IOException(file + " does not contain an unencrypted PEM private key");
     }
     byte[] der = Base64.getMimeDecoder().decode(pem.group(2));
     boolean isPkcs8 =

@@ -202,7 +202,7 @@ final class Transport {
     if (last != null && last.needsLogin()) {
       return markTransient(last.toException());
     }
-    String text = "no member has served the request in time";
+    String text = call.isRetryable() ? "the request timed out" : "the request failed";
     Object where = call.member == null ? endpoints.all : call.member.route.endpoint();
     return last == null
         ? new UnavailableException(text, null)
@@ -245,7 +245,7 @@ final class Transport {
     }
     if (!freeCalls.tryAcquire(call.spareNanos(), TimeUnit.NANOSECONDS)) {
       throw new UnavailableException(
-          "other calls have used all connections until the timeout", null);
+          "timed out waiting for a free connection: too many concurrent requests", null);
     }
     try {
       return attempt(call, token);
@@ -361,7 +361,8 @@ final class Transport {
     clusterId.compareAndSet(0, id);
     if (clusterId.get() != id) {
       call.isUncertain |= call.isWrite();
-      end(() -> new OtherClusterException("the endpoints belong to different clusters"));
+      String text = "cluster ID mismatch: got %x, expected %x".formatted(id, clusterId.get());
+      end(() -> new OtherClusterException(text));
       checkOpen();
     }
   }
@@ -414,7 +415,9 @@ final class Transport {
             try {
               round.run();
             } catch (RuntimeException | InterruptedException e) {
-              warn("the stream " + name + " is down, so changes and grants are late", e);
+              warn(
+                  "stream " + name + " was interrupted; watch events or lock grants may be delayed",
+                  e);
               LockSupport.parkNanos(RETRY_DELAY.toNanos());
             }
           }
@@ -443,7 +446,7 @@ final class Transport {
       return logIn(call);
     }
     if (!loginLock.tryLock(call.deadline.nanosLeft(), TimeUnit.NANOSECONDS)) {
-      throw new UnavailableException("no member has served the login in time", null);
+      throw new UnavailableException("timed out waiting for authentication", null);
     }
     try {
       token = authToken.get(); // The previous holder of the lock may have logged in.
@@ -482,7 +485,7 @@ final class Transport {
   }
 
   private void endAfterFault(Throwable fault) {
-    String text = "the client has ended, because its background work has failed: " + fault;
+    String text = "the client shut down because a background task failed: " + fault;
     end(() -> new NotAppliedException(text, fault));
     Background.warn(text, fault);
   }

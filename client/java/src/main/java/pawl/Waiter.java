@@ -60,7 +60,7 @@ final class Waiter {
       if (lock != null) {
         return lock;
       } else if (deadline.hasPassed()) {
-        throw new NotAcquiredException("the lock \"" + name + "\" is taken");
+        throw new NotAcquiredException("lock \"" + name + "\" is already held");
       }
     }
   }
@@ -128,7 +128,7 @@ final class Waiter {
         if (!e.isTransient() || deadline.hasPassed()) {
           throw e;
         } else if (warnAt.hasPassed()) {
-          transport.warn("still waiting for the lock \"" + name + "\"", e);
+          transport.warn("still waiting for lock \"" + name + "\"", e);
           warnAt = Deadline.in(transport.timeout);
         }
       }

@@ -117,7 +117,7 @@ final class Watches {
         fail(watch, e);
       }
     } catch (RuntimeException | OutOfMemoryError e) { // The response is malformed or too large.
-      Background.warn("the keys of a watch were not read", e);
+      Background.warn("failed to read the watched keys; retrying", e);
       restart(watch, Deadline.in(Transport.RETRY_DELAY));
     }
   }
@@ -261,7 +261,7 @@ final class Watches {
     } else if (end.number("compact_revision") != 0) {
       fail(watch, new CompactedException(watch.position));
     } else {
-      fail(watch, new NotAppliedException("the watch has ended: " + reason, null));
+      fail(watch, new NotAppliedException("the server cancelled the watch: " + reason, null));
     }
   }
 }

@@ -68,7 +68,7 @@ class ConnectTest {
       assertNotNull(Tls.context(cert, cert, directory.resolve("old").toString(), false));
       Exception e =
           assertThrows(IllegalArgumentException.class, () -> Tls.context(cert, cert, cert, false));
-      assertTrue(e.getMessage().contains("no unencrypted private key"));
+      assertTrue(e.getMessage().contains("does not contain an unencrypted PEM private key"));
     }
   }
 

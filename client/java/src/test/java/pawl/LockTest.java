@@ -88,7 +88,7 @@ class LockTest {
                   .withTtl(Duration.ofSeconds(2))
                   .withDelay(Duration.ofSeconds(9)));
       server.close();
-      assertTrue(lock.lost().get().getMessage().contains("within the TTL"));
+      assertTrue(lock.lost().get().getMessage().contains("within its TTL"));
       assertThrows(FencedException.class, () -> lock.update("k", old -> "v"));
     }
   }
@@ -101,7 +101,7 @@ class LockTest {
     try (Client client =
         Pawl.builder().endpoints("127.0.0.1:1").timeout(Duration.ofMillis(100)).connect()) {
       inThread(() -> client.lock("l"));
-      await(() -> warnings.indexOf("still waiting for the lock \"l\": no member") >= 0);
+      await(() -> warnings.indexOf("still waiting for lock \"l\": the request timed out") >= 0);
     } finally {
       logger.setFilter(null);
     }

@@ -53,7 +53,7 @@ public final class TestServer implements AutoCloseable {
       return server;
     } catch (IOException e) {
       throw new UncheckedIOException(
-          "pawld did not start (set PAWLD, or add it to the PATH): " + e.getMessage(), e);
+          "pawld did not start (add it to PATH, or set PAWLD to its path): " + e.getMessage(), e);
     } finally {
       if (server != null && server.client == null) {
         server.close();
@@ -114,7 +114,7 @@ public final class TestServer implements AutoCloseable {
         return;
       }
       if (tries == PORT_TRIES || !Files.readString(log).contains("already in use")) {
-        throw new IOException("its log is:\n" + Files.readString(log));
+        throw new IOException("pawld log:\n" + Files.readString(log));
       }
     }
   }
