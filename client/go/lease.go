@@ -168,7 +168,7 @@ func (l *lease) check(t time.Duration) {
 func (l *lease) remaining() (time.Duration, error) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
-	if l.keyState != nil && l.keyState.isGone {
+	if l.keyState != nil && l.keyState.status == keyMissing {
 		l.end(errKeyGone) // The caller must not wait for explainLoss.
 	}
 	t := now()

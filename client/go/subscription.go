@@ -8,6 +8,23 @@ import (
 	"google.golang.org/grpc"
 )
 
+// A keyStatus is the status of a lease's key in a lock's queue.
+//
+//	             Acquire              report "holds"              not in a stream's list
+//	keyUnqueued --------> keyWaiting ---------------> keyGranted -----------------------> keyMissing
+//
+// Each Acquire response selects one of the first three states, so a free lock is granted
+// immediately. Only a key whose Lock has been returned becomes keyMissing. Any other deletion
+// ends the lease instead.
+type keyStatus int
+
+const (
+	keyUnqueued keyStatus = iota // Acquire has not returned a key.
+	keyWaiting                   // The key is in the queue, and no grant has arrived.
+	keyGranted                   // The key holds the lock.
+	keyMissing                   // The key was deleted, and explainLoss is looking up the reason.
+)
+
 // A keyState is what the client knows about a lease's key in a lock's queue. The Acquire
 // response and the Subscribe reports can arrive in any order: see "Subscribe" in
 // docs/lock-protocol.md.
@@ -17,8 +34,7 @@ type keyState struct {
 	token       int64 // 0 until Acquire has responded
 	holderToken int64
 	queuedAt    time.Duration // when the Acquire response arrived
-	isGranted   bool
-	isGone      bool // The key was deleted, and explainLoss is looking up the reason.
+	status      keyStatus
 }
 
 // reservedPrefix is the prefix of the values that pawl itself writes to a lock key.
@@ -41,7 +57,15 @@ func (l *lease) queued(out *acquireResponse) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
 	p := l.keyState
-	p.key, p.token, p.holderToken, p.isGranted = string(out.Key), out.Token, out.HolderToken, out.Acquired
+	p.key, p.token, p.holderToken = string(out.Key), out.Token, out.HolderToken
+	switch {
+	case out.Acquired:
+		p.status = keyGranted
+	case out.Token != 0:
+		p.status = keyWaiting
+	default: // A TryOnly request for a lock that is held gets no key.
+		p.status = keyUnqueued
+	}
 	p.queuedAt = now()
 	l.applyReport()
 }
@@ -68,8 +92,8 @@ func (l *lease) hold() (_ *Lock, isGranted bool) {
 	defer l.client.leases.mu.Unlock()
 	p := l.keyState
 	isAboutToEnd := min(l.validUntil(), l.confirmedUntil())-now() < l.ttl/3
-	if !p.isGranted || l.ctx.Err() != nil || isAboutToEnd {
-		return nil, p.isGranted
+	if p.status != keyGranted || l.ctx.Err() != nil || isAboutToEnd {
+		return nil, p.status == keyGranted
 	}
 	l.isTimed = true
 	lock := &Lock{lease: l, key: p.key, token: p.token, holderToken: p.holderToken}
@@ -79,20 +103,20 @@ func (l *lease) hold() (_ *Lock, isGranted bool) {
 
 // isQueued reports whether l belongs to a lock, and Acquire has responded. The caller must hold
 // leases.mu.
-func (l *lease) isQueued() bool { return l.keyState != nil && l.keyState.token != 0 }
+func (l *lease) isQueued() bool { return l.keyState != nil && l.keyState.status != keyUnqueued }
 
 // applyReport marks l's lock key, if it has one, as granted or deleted, according to the stored
 // report. The caller must hold leases.mu.
 func (l *lease) applyReport() {
 	p := l.keyState
-	if !l.isQueued() || p.isGone || l.ctx.Err() != nil {
+	if !l.isQueued() || p.status == keyMissing || l.ctx.Err() != nil {
 		return
 	}
 	report := p.reports[p.token]
 	if report == nil {
 		isMissingFromList := p.token <= l.client.leases.listed
 		if isMissingFromList && l.isTimed { // Only a holder needs the reason.
-			p.isGone = true
+			p.status = keyMissing
 			go l.explainLoss(p.key)
 		} else if isMissingFromList {
 			l.end(errKeyGone)
@@ -104,8 +128,8 @@ func (l *lease) applyReport() {
 		l.end(errKeyGone)
 	case report.Ended:
 		l.end(fmt.Errorf("%w: %s", ErrLockLost, report.Reason))
-	case report.Holds && !p.isGranted:
-		p.isGranted, p.holderToken = true, report.HolderToken
+	case report.Holds && p.status == keyWaiting:
+		p.status, p.holderToken = keyGranted, report.HolderToken
 		l.changed.raise()
 	}
 }
