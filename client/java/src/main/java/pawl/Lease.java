@@ -5,18 +5,28 @@ import java.util.concurrent.locks.ReentrantLock;
 
 /** A lease that {@link Leases} renews, together with its local expiry time. */
 final class Lease {
+  /**
+   * The status of a lease. It changes only under the lease's monitor.
+   *
+   * <pre>{@code
+   *           stop()            markGone()
+   * RENEWING --------> STOPPED ------------> GONE
+   *     |                                     ^
+   *     +------------- markGone() ------------+
+   * }</pre>
+   */
+  private enum Status {
+    RENEWING,
+    STOPPED,
+    GONE
+  }
+
   final long id;
   final Duration ttl;
   final Subscription.KeyState keyState = new Subscription.KeyState();
 
   /** Runs in any thread after each change of the validity or the key state. It must not block. */
   volatile Runnable onChange = () -> {};
-
-  /** Whether a member has responded that the lease does not exist. */
-  volatile boolean isGone;
-
-  /** Whether renewal has stopped. */
-  volatile boolean isStopped;
 
   /** One TTL after the last successful grant or renewal was sent. */
   volatile Deadline validUntil;
@@ -28,6 +38,7 @@ final class Lease {
 
   private final Leases leases;
   private final ReentrantLock revokeLock = new ReentrantLock();
+  private volatile Status status = Status.RENEWING;
   private boolean hasLapsed; // whether it has been invalid at any time since startValidity()
   private Timer.Alarm expiry; // runs onChange at validUntil
 
@@ -38,6 +49,16 @@ final class Lease {
     renewed(sentAt);
   }
 
+  /** Returns whether a member has responded that the lease does not exist. */
+  boolean isGone() {
+    return status == Status.GONE;
+  }
+
+  /** Returns whether renewal has stopped. */
+  boolean isStopped() {
+    return status != Status.RENEWING;
+  }
+
   /** Returns whether the lease has been valid without a gap since {@link #startValidity}. */
   synchronized boolean isValid() {
     hasLapsed |= validUntil.hasPassed();
@@ -46,12 +67,12 @@ final class Lease {
 
   /** Returns true unless the lease is known to be gone, or its lock key is known to be deleted. */
   boolean mayBeQueued() {
-    return !isGone && keyState.end == null;
+    return !isGone() && !keyState.status.isGone();
   }
 
   /** Returns whether the lease is valid now, regardless of any earlier lapse. */
   boolean isValidNow() {
-    return !isGone && !validUntil.hasPassed();
+    return !isGone() && !validUntil.hasPassed();
   }
 
   /**
@@ -64,7 +85,7 @@ final class Lease {
   }
 
   synchronized void renewed(Deadline sentAt) {
-    if (isStopped) {
+    if (isStopped()) {
       return;
     }
     Deadline end = sentAt.plus(ttl);
@@ -80,13 +101,15 @@ final class Lease {
 
   /** Stops renewing the lease. */
   synchronized void stop() {
-    isStopped = true;
+    if (status == Status.RENEWING) {
+      status = Status.STOPPED;
+    }
     expiry.cancel();
     leases.byId.remove(id, this);
   }
 
-  void markGone() {
-    isGone = true;
+  synchronized void markGone() {
+    status = Status.GONE;
     stop();
   }
 

@@ -107,7 +107,7 @@ final class Leases {
   /** Waits until a lease is due. Returns those that are due soon, the most urgent first. */
   private synchronized List<Lease> awaitDue() throws InterruptedException {
     do {
-      byId.values().removeIf(lease -> lease.isStopped); // stop() may have run out of memory.
+      byId.values().removeIf(Lease::isStopped); // stop() may have run out of memory.
       shortest = transport.timeout.multipliedBy(3);
       wakeAt = Deadline.in(Duration.ofDays(1));
       for (Lease lease : byId.values()) {

@@ -79,13 +79,13 @@ public final class Lock extends KeyWriter implements AutoCloseable {
 
   /** Returns whether the lock is still held. It reads the clock, and sends no request. */
   public boolean isHeld() {
-    Json end = lease.keyState.end;
-    boolean isEndReported = end != null && end.flag("ended");
-    if (isEndReported) {
-      lose(end.has("reason") ? end.bytes("reason").toString() : DELETED);
-    } else if (end != null) {
+    Subscription.KeyStatus status = lease.keyState.status;
+    if (status == Subscription.KeyStatus.DELETED) {
+      Json report = lease.keyState.deletion;
+      lose(report.has("reason") ? report.bytes("reason").toString() : DELETED);
+    } else if (status == Subscription.KeyStatus.MISSING) {
       loseAndAskWhy(DELETED);
-    } else if (lease.isGone) {
+    } else if (lease.isGone()) {
       lose("the lease expired or was revoked");
     } else if (!lease.isValid()) {
       lose("the lease could not be renewed within its TTL");

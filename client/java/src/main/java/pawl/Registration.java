@@ -129,7 +129,7 @@ public final class Registration implements AutoCloseable {
       boolean isRegistered = isRegistered();
       if (!isClosed && !client.isClosed) {
         signal.set(isRegistered);
-        boolean isLost = stored == null || lease.isGone;
+        boolean isLost = stored == null || lease.isGone();
         if (isLost && !isRepairing && !watch.isClosed) {
           background.repairs.execute(background.guarded(this::recreate));
           isRepairing = true;
@@ -140,7 +140,7 @@ public final class Registration implements AutoCloseable {
 
   private void recreate() {
     try {
-      if (lease.isGone) {
+      if (lease.isGone()) {
         lease = Background.uninterruptibly(() -> client.leases.grant(lease.ttl, Duration.ZERO));
         lease.onChange = this::review;
       }

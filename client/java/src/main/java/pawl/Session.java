@@ -97,7 +97,7 @@ final class Session {
   private OpenSession open(Deadline deadline) {
     deadline.lock(openLock, "timed out opening a client session");
     try {
-      if (opened == null || opened.lease().isGone) {
+      if (opened == null || opened.lease().isGone()) {
         opened = openNew(deadline);
       }
       return opened;

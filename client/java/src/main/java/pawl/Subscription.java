@@ -11,13 +11,69 @@ import java.util.Map;
  * <i>confirmation</i> that every key whose deletion has not been reported still exists.
  */
 final class Subscription {
-  /** What the client knows about a lease's key in a lock's queue. */
+  /**
+   * The status of a lease's key in a lock's queue.
+   *
+   * <pre>{@code
+   *            Acquire            report "holds"
+   * UNQUEUED ----------> WAITING ----------------> GRANTED
+   *                         |                         |
+   *                         +------------+------------+
+   *                                      |
+   *                  report "ended" +----+----+ not in a stream's initial list
+   *                                 v         v
+   *                              DELETED   MISSING
+   * }</pre>
+   *
+   * <p>Each Acquire response selects one of the upper three states, so a free lock is GRANTED
+   * immediately. A key never returns from the lower two, but a later stream can move it from one of
+   * them to the other.
+   */
+  enum KeyStatus {
+    /** Acquire has not returned a key. */
+    UNQUEUED,
+    /** The key is in the queue, and no grant has arrived. */
+    WAITING,
+    /** The key holds the lock. */
+    GRANTED,
+    /** A stream has reported the key's deletion. */
+    DELETED,
+    /** The key was deleted while no stream was open, so the reason is unknown. */
+    MISSING;
+
+    boolean isGone() {
+      return this == DELETED || this == MISSING;
+    }
+  }
+
+  /**
+   * The status of the stream.
+   *
+   * <pre>{@code
+   *              first Acquire            the initial list is complete
+   * NOT_STARTED ---------------> LISTING ------------------------------> LISTED
+   *                                 ^                                      |
+   *                                 +------- the stream is reopened -------+
+   * }</pre>
+   */
+  private enum StreamStatus {
+    NOT_STARTED,
+    LISTING,
+    LISTED
+  }
+
+  /**
+   * What the client knows about a lease's key in a lock's queue. Other threads read it without a
+   * lock, so {@code grant} and {@code deletion} are written before the status, and never cleared.
+   */
   static final class KeyState {
-    /** The response or report with the grant, or null. */
+    volatile KeyStatus status = KeyStatus.UNQUEUED;
+
+    /** The response or report with the grant. It is valid once the key has been GRANTED. */
     volatile Json grant;
 
-    /** The report of the key's deletion, or null. It is empty if no stream was open at the time. */
-    volatile Json end;
+    /** The report of the key's deletion. It is valid once the key has been DELETED. */
+    volatile Json deletion;
 
     /** The error with which the stream was permanently rejected, or null. */
     volatile NotAppliedException refusal;
@@ -25,12 +81,19 @@ final class Subscription {
     private final Map<Long, Json> reports = new HashMap<>(); // by token
     private long token; // 0 until Acquire has responded
     private volatile Deadline queuedAt; // when the Acquire response arrived
+
+    /** Changes the status, except that a late response or report cannot revive a deleted key. */
+    private void moveTo(KeyStatus next) {
+      if (next.isGone() || !status.isGone()) {
+        status = next;
+      }
+    }
   }
 
   private final Transport transport;
   private final Leases leases;
-  private boolean isStarted;
-  private long listed; // the revision of the current stream's list; 0 until it is complete
+  private StreamStatus streamStatus = StreamStatus.NOT_STARTED;
+  private long listed; // the revision of the current stream's initial list, if it is LISTED
   // When a stream with a complete initial list last sent a message.
   private volatile Deadline heardAt = Deadline.now();
 
@@ -41,13 +104,20 @@ final class Subscription {
 
   /** Records the Acquire response. */
   synchronized void queued(Lease lease, Json response) {
-    lease.keyState.queuedAt = Deadline.now();
-    lease.keyState.token = response.number("token");
-    lease.keyState.grant = response.flag("acquired") ? response : null;
+    KeyState keyState = lease.keyState;
+    keyState.queuedAt = Deadline.now();
+    keyState.token = response.number("token");
+    if (response.flag("acquired")) {
+      keyState.grant = response;
+      keyState.moveTo(KeyStatus.GRANTED);
+    } else {
+      // A try_only request for a lock that is held gets no key.
+      keyState.moveTo(keyState.token == 0 ? KeyStatus.UNQUEUED : KeyStatus.WAITING);
+    }
     decide(lease);
-    if (!isStarted) {
+    if (streamStatus == StreamStatus.NOT_STARTED) {
       transport.repeat("pawl-subscribe", this::subscribe);
-      isStarted = true;
+      streamStatus = StreamStatus.LISTING;
     }
   }
 
@@ -58,7 +128,7 @@ final class Subscription {
 
   private void subscribe() throws InterruptedException {
     synchronized (this) {
-      listed = 0;
+      streamStatus = StreamStatus.LISTING;
       leases.byId.values().forEach(lease -> lease.keyState.reports.clear());
     }
     try {
@@ -85,11 +155,12 @@ final class Subscription {
     }
     if (message.number("listed_revision") != 0) {
       listed = message.number("listed_revision");
+      streamStatus = StreamStatus.LISTED;
       leases.byId.values().forEach(this::decide);
       heardAt = Deadline.now();
       // A grant may be waiting for this confirmation.
       leases.byId.values().forEach(lease -> lease.onChange.run());
-    } else if (listed != 0) {
+    } else if (streamStatus == StreamStatus.LISTED) {
       heardAt = Deadline.now();
     }
   }
@@ -99,14 +170,19 @@ final class Subscription {
     KeyState keyState = lease.keyState;
     Json report = keyState.reports.get(keyState.token);
     if (report == null) {
-      boolean isMissingFromList = keyState.token != 0 && keyState.token <= listed;
+      boolean isMissingFromList =
+          streamStatus == StreamStatus.LISTED
+              && keyState.status != KeyStatus.UNQUEUED
+              && keyState.token <= listed;
       if (isMissingFromList) {
-        keyState.end = new Json();
+        keyState.moveTo(KeyStatus.MISSING);
       }
     } else if (report.flag("ended")) {
-      keyState.end = report;
+      keyState.deletion = report;
+      keyState.moveTo(KeyStatus.DELETED);
     } else if (report.flag("holds")) {
       keyState.grant = report;
+      keyState.moveTo(KeyStatus.GRANTED);
     }
     lease.onChange.run();
   }

@@ -76,7 +76,7 @@ final class Waiter {
     Json queued = enqueue(lease);
     while (queued != null && lease.mayBeQueued()) {
       client.checkOpen();
-      boolean isGranted = lease.keyState.grant != null;
+      boolean isGranted = lease.keyState.status == Subscription.KeyStatus.GRANTED;
       boolean isConfirmed =
           client.subscription.confirmedUntil(lease).nanosLeft() > lease.ttl.toNanos() / 3;
       if (isGranted && isConfirmed && lease.startValidity()) {
