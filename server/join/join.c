@@ -21,12 +21,50 @@
 
 typedef Pawl__Peer__V1__IdentifyResponse response;
 
+/*
+ * The joiner sends rounds of Identify requests. Its phase determines what a
+ * round asks for, and how the responses are evaluated.
+ *
+ *               no server has data, and this
+ *               one is to create the cluster
+ *     DISCOVER ------------------------------> CONFIRM_EMPTY
+ *       |  ^   <------ the round ends --------
+ *       |  |
+ *       |  '--------------------------.
+ *       | a cluster exists, but this  | no member
+ *       | server cannot start as one  | responds
+ *       | of its initial members      |
+ *       v                             |
+ *      JOIN --------------------------'
+ *       |  ^
+ *       |  '--------------------------.
+ *       | the member with this        | the round
+ *       | server's URLs has lost      | ends
+ *       v its log                     |
+ *     REJOIN -------------------------'
+ *
+ * The rounds of DISCOVER and JOIN are repeated until they lead to a decision.
+ */
+enum phase {
+    /* Ask all servers whether they have data. If their cluster was created with
+     * this server's key, it can start as an initial member. */
+    PHASE_DISCOVER,
+    /* Ask again, and announce the bootstrap. If nothing has changed, this
+     * server creates the cluster. */
+    PHASE_CONFIRM_EMPTY,
+    /* Ask all servers for a linearizable member list. This server starts as the
+     * member that was added with its URLs. */
+    PHASE_JOIN,
+    /* Ask one server to replace that member with a new learner. */
+    PHASE_REJOIN,
+};
+
 struct joiner {
     struct join_config config;
+    enum phase phase;
     uint64_t flags_hash; /* the hash of config.initial_members */
     /* The initial members, with the keys from their last responses. */
     struct members initial_members;
-    Pawl__Peer__V1__IdentifyRequest request;
     struct identify_round *round; /* NULL: the next round begins at next_ms */
     uint64_t next_ms;
     uint64_t n_creates; /* config.identify->n_creates when the round began */
@@ -41,14 +79,43 @@ struct joiner {
 
 /* ---- rounds -------------------------------------------------------------- */
 
+static bool phase_change_is_valid(enum phase from, enum phase to)
+{
+    switch (to) {
+    case PHASE_DISCOVER:
+        return from != PHASE_REJOIN;
+    case PHASE_CONFIRM_EMPTY:
+        return from == PHASE_DISCOVER;
+    case PHASE_JOIN:
+        return from == PHASE_DISCOVER || from == PHASE_REJOIN;
+    case PHASE_REJOIN:
+        return from == PHASE_JOIN;
+    }
+    return false;
+}
+
+static void set_phase(struct joiner *j, enum phase to)
+{
+    ASSERT(j->round == NULL);
+    ASSERT(phase_change_is_valid(j->phase, to));
+    j->phase = to;
+}
+
 static enum join_outcome ask(struct joiner *j, const struct member *servers,
                              size_t n)
 {
     const struct join_config *c = &j->config;
+    Pawl__Peer__V1__IdentifyRequest rq = PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
 
     ASSERT(j->round == NULL);
+    rq.member = c->self.id;
+    rq.peer_urls = c->self.peer_urls;
+    rq.n_peer_urls = c->self.n_peer_urls;
+    rq.creates = j->phase == PHASE_CONFIRM_EMPTY;
+    rq.linearizable = j->phase == PHASE_JOIN || j->phase == PHASE_REJOIN;
+    rq.rejoin = j->phase == PHASE_REJOIN;
     j->n_creates = c->identify->n_creates;
-    j->round = identify_ask(c->identify, servers, n, c->self.name, &j->request);
+    j->round = identify_ask(c->identify, servers, n, c->self.name, &rq);
     return JOIN_WAITING;
 }
 
@@ -126,7 +193,7 @@ static enum join_outcome become(const struct joiner *j, const response *rs,
     out->cluster_id = rs->cluster;
     out->member_id = id;
     members_put_all(&out->members, rs->members, rs->n_members);
-    if (!j->request.linearizable) {
+    if (j->phase == PHASE_DISCOVER) {
         bootstrap_copy(&out->bootstrap, rs->bootstrap_entries,
                        rs->n_bootstrap_entries);
     }
@@ -150,7 +217,7 @@ static enum join_outcome rejoin(struct joiner *j, raft_id id)
                  "to join again, as a learner with a new id",
                  id);
     }
-    j->request.rejoin = true;
+    set_phase(j, PHASE_REJOIN);
     return ask(j, &c->servers[j->n_rejoins++ % c->n_servers], 1);
 }
 
@@ -181,7 +248,7 @@ static enum join_outcome wait_for_members(struct joiner *j,
                                           const struct identify_round *r,
                                           struct join_result *out)
 {
-    j->request.linearizable = false;
+    set_phase(j, PHASE_DISCOVER);
     j->unlisted_ms = 0;
     return report(
         out, JOIN_WAITING, "waiting for the members of the cluster: %s: %s",
@@ -404,10 +471,10 @@ static const struct member *find_creator(const struct joiner *j,
 }
 
 /*
- * This is the only way to create a cluster, apart from --force-new-cluster. It
- * needs a request from the operator, and two rounds in a row in which the other
- * servers had no data. Unchanged member keys prove that no initial member had
- * data between the rounds.
+ * Create the cluster if the operator has requested it, and the other servers
+ * had no data in two rounds in a row. Unchanged member keys prove that no
+ * initial member had data between the rounds. A server that lists only itself
+ * needs no rounds; see joiner_step().
  */
 static enum join_outcome bootstrap(struct joiner *j,
                                    const struct identify_round *r,
@@ -435,7 +502,7 @@ static enum join_outcome bootstrap(struct joiner *j,
     if (collect_keys(j, r) && is_second) {
         return create(j, out);
     }
-    j->request.creates = true;
+    set_phase(j, PHASE_CONFIRM_EMPTY);
     return ask_all(j);
 }
 
@@ -514,7 +581,7 @@ static enum join_outcome evaluate_bootstrap(struct joiner *j,
     if (f.is_removed && !f.has_successor && !j->config.joins_existing) {
         return JOIN_REMOVED;
     }
-    j->request.linearizable = true; /* this server joins as a new member */
+    set_phase(j, PHASE_JOIN);
     return ask_all(j);
 }
 
@@ -544,10 +611,7 @@ struct joiner *joiner_new(const struct join_config *config)
     }
     member_set_key(members_find(&j->initial_members, self->id),
                    member_key(self));
-    pawl__peer__v1__identify_request__init(&j->request);
-    j->request.member = self->id;
-    j->request.peer_urls = self->peer_urls;
-    j->request.n_peer_urls = self->n_peer_urls;
+    j->phase = PHASE_DISCOVER;
     j->logged_ms = clock_ms();
     startup_report("waiting for the responses of the other members");
     config->identify->flags_hash = j->flags_hash;
@@ -570,11 +634,14 @@ static enum join_outcome evaluate_round(struct joiner *j,
                                         const struct identify_round *r,
                                         struct join_result *out)
 {
-    const Pawl__Peer__V1__IdentifyRequest asked = j->request;
+    bool is_second = j->phase == PHASE_CONFIRM_EMPTY;
 
-    j->request.rejoin = j->request.creates = false;
+    if (is_second) {
+        set_phase(j, PHASE_DISCOVER);
+    }
     /* After a request to rejoin, only the next round shows the new member. */
-    if (asked.rejoin) {
+    if (j->phase == PHASE_REJOIN) {
+        set_phase(j, PHASE_JOIN);
         return r->n > 0 && r->calls[0].response == NULL
                    ? report(out, JOIN_WAITING, "waiting to join again: %s: %s",
                             r->calls[0].address, r->calls[0].error)
@@ -589,8 +656,8 @@ static enum join_outcome evaluate_round(struct joiner *j,
     if (j->n_creates != j->config.identify->n_creates) {
         return JOIN_WAITING;
     }
-    return asked.linearizable ? evaluate_join(j, r, out)
-                              : evaluate_bootstrap(j, r, asked.creates, out);
+    return j->phase == PHASE_JOIN ? evaluate_join(j, r, out)
+                                  : evaluate_bootstrap(j, r, is_second, out);
 }
 
 enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
