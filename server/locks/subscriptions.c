@@ -60,6 +60,18 @@ struct notification {
 
 TAILQ_HEAD(subscription_queue, subscription);
 
+/*
+ * The life cycle of a stream. It can end in any state.
+ *
+ *     READING --> STARTING --> LISTING --> NOTIFYING
+ */
+enum subscription_state {
+    READING,   /* it waits for its read index */
+    STARTING,  /* that read has ended, and start() is running */
+    LISTING,   /* it sends the initial list, and notifications */
+    NOTIFYING, /* the list is complete */
+};
+
 /* A Subscribe call. It lives in the call's arena. */
 struct subscription {
     struct index_item item; /* must be first, for casts; its key is id */
@@ -74,14 +86,12 @@ struct subscription {
     struct subscriptions *owner;
     struct rpc_call *call;
     uint64_t user; /* auth_user_id(); 0 without authentication */
+    enum subscription_state state;
     struct node_read read;
-    bool is_reading;        /* that read is in progress */
-    bool is_started;        /* it has succeeded, and item is in the index */
     int64_t start_revision; /* the revision of the store at the start */
     struct heartbeat heartbeat;
     STAILQ_HEAD(, notification) notifications;
-    /* While is_listing, the list continues at this key of this lease. */
-    bool is_listing;
+    /* While LISTING, the list continues at this key of this lease. */
     int64_t next_lease;
     struct buffer next_key;
     enum status failure; /* if not ST_OK, the next slice ends the stream */
@@ -145,9 +155,15 @@ static void set_ready(struct subscription *sub)
     set_queue(sub, &sub->owner->ready);
 }
 
+/* Returns true if the stream is in the index subscriptions.started. */
+static bool is_started(const struct subscription *sub)
+{
+    return sub->state == LISTING || sub->state == NOTIFYING;
+}
+
 static bool has_more(const struct subscription *sub)
 {
-    return sub->is_listing || !STAILQ_EMPTY(&sub->notifications);
+    return sub->state == LISTING || !STAILQ_EMPTY(&sub->notifications);
 }
 
 static void drop_first_notification(struct subscription *sub)
@@ -162,10 +178,10 @@ static void drop_first_notification(struct subscription *sub)
 
 static void release(struct subscription *sub)
 {
-    if (sub->is_started) {
+    if (is_started(sub)) {
         index_remove(sub->owner->started, &sub->item);
     }
-    if (sub->is_reading) {
+    if (sub->state == READING) {
         node_read_cancel(&sub->read);
     }
     while (!STAILQ_EMPTY(&sub->notifications)) {
@@ -225,7 +241,7 @@ static void queue_notification(struct subscription *sub,
     bool is_plain_end = e->has_ended && e->reason.size == 0;
     bool can_wait = is_plain_end && sub->end_tick == sub->owner->tick;
 
-    ASSERT(sub->is_started);
+    ASSERT(is_started(sub));
     n->lock_number = e->key.lock_number;
     n->token = e->key.token;
     n->lease = e->key.lease;
@@ -273,7 +289,7 @@ static void on_replaced(void *context)
 
     LIST_FOREACH(sub, &subs->all, link)
     {
-        if (sub->is_started) {
+        if (is_started(sub)) {
             fail_soon(sub, ST_NOT_CAUGHT_UP);
         }
     }
@@ -340,7 +356,7 @@ static void list_next_lease(struct subscription *sub, struct buffer *out)
 
     sub->next_key.size = 0;
     if (!has_lease || sub->next_lease >> LEASE_BLOCK_SHIFT != sub->id.block) {
-        sub->is_listing = false;
+        sub->state = NOTIFYING;
         end.listed_revision = sub->start_revision;
         pack_fields(out, &end.base);
     }
@@ -354,7 +370,7 @@ static size_t list_next_key(struct subscription *sub, struct buffer *out)
     struct kv_change pair;
     struct lock_key k;
 
-    ASSERT(sub->is_listing);
+    ASSERT(sub->state == LISTING);
     if (lease_keys_from(applier_leases(applier), sub->next_lease,
                         slice_of_buffer(&sub->next_key), &key, 1) == 0) {
         list_next_lease(sub, out);
@@ -397,7 +413,7 @@ static size_t run_slice(struct subscription *sub)
     struct buffer out = {0};
     size_t work = 1, list_work = 0;
 
-    ASSERT(sub->is_started);
+    ASSERT(is_started(sub));
     set_queue(sub, NULL);
     if (sub->failure != ST_OK) {
         fail(sub, sub->failure);
@@ -410,7 +426,7 @@ static size_t run_slice(struct subscription *sub)
     while (work < SLICE_WORK && !STAILQ_EMPTY(&sub->notifications)) {
         work += add_first_notification(sub, &out);
     }
-    while (list_work < SLICE_WORK && sub->is_listing) {
+    while (list_work < SLICE_WORK && sub->state == LISTING) {
         list_work += list_next_key(sub, &out);
     }
     if (has_more(sub)) {
@@ -470,8 +486,8 @@ static void start(struct node_read *r, enum status st)
     const char *user = caller_subject(sub->call).user;
     uint64_t heartbeat_ms = metadata_progress_ms(sub->call);
 
-    ASSERT(sub->is_reading && !sub->is_started);
-    sub->is_reading = false;
+    ASSERT(sub->state == READING);
+    sub->state = STARTING;
     if (st != ST_OK) {
         fail(sub, st);
         return;
@@ -481,7 +497,7 @@ static void start(struct node_read *r, enum status st)
     sub->item = (struct index_item){(const uint8_t *)&sub->id, sizeof(sub->id),
                                     .live = true};
     index_insert(sub->owner->started, &sub->item);
-    sub->is_started = sub->is_listing = true;
+    sub->state = LISTING;
     sub->start_revision = kv_revision(applier_kv(s->applier));
     ASSERT(sub->start_revision > 0); /* listed_revision marks the list's end */
     sub->next_lease = sub->id.block << LEASE_BLOCK_SHIFT;
@@ -514,7 +530,7 @@ static void on_subscribe(struct rpc_call *c, const void *m)
     buffer_count_in(&sub->next_key, rpc_call_memory(c));
     LIST_INSERT_HEAD(&sub->owner->all, sub, link);
     rpc_call_set_context(c, sub);
-    sub->is_reading = true;
+    sub->state = READING;
     sub->read.done = start;
     sub->read.give_up_ms = service_give_up_ms(c);
     node_read(service_of(c)->node, &sub->read);
