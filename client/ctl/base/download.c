@@ -27,6 +27,13 @@
  * disk. On a small file system the reserve is an eighth of its size. */
 #define SPARE_BYTES (64 * MIB)
 
+/* Each attempt passes through these states in order. */
+enum save_state {
+    SAVE_DATABASE, /* the database is being received */
+    SAVE_HASH,     /* the next message is its hash */
+    SAVE_COMPLETE, /* the hash has arrived, and is correct */
+};
+
 struct save {
     struct pawl *p;
     const struct ctl_download_options *options;
@@ -34,8 +41,7 @@ struct save {
     EVP_MD_CTX *hash; /* the SHA-256 of all bytes so far */
     uint64_t bytes;
     uint64_t next_check; /* the value of bytes at the next check of space */
-    bool has_database;   /* the database is complete; its hash is next */
-    bool is_complete;    /* the last message arrived, and its hash is right */
+    enum save_state state;
     enum pawl_status failed; /* a local failure; PAWL_OK: none */
     char error[PAWL_ERROR_BYTES];
 };
@@ -84,10 +90,10 @@ static bool check_hash(struct save *s, const ProtobufCBinaryData *blob)
 {
     uint8_t digest[EVP_MAX_MD_SIZE];
     unsigned size = 0;
+    bool matches = EVP_DigestFinal_ex(s->hash, digest, &size) == 1 &&
+                   size == blob->len && memcmp(digest, blob->data, size) == 0;
 
-    s->is_complete = EVP_DigestFinal_ex(s->hash, digest, &size) == 1 &&
-                     size == blob->len && memcmp(digest, blob->data, size) == 0;
-    return s->is_complete ||
+    return matches ||
            fail(s, PAWL_INTERNAL,
                 "the snapshot was damaged in transfer: its SHA-256 is wrong");
 }
@@ -98,7 +104,7 @@ static bool take(void *context, const ProtobufCMessage *message)
     const Etcdserverpb__SnapshotResponse *m =
         (const Etcdserverpb__SnapshotResponse *)message;
 
-    if (s->is_complete) {
+    if (s->state == SAVE_COMPLETE) {
         return fail(s, PAWL_INTERNAL,
                     "the server sent data after the end of the snapshot");
     }
@@ -119,15 +125,19 @@ static bool take(void *context, const ProtobufCMessage *message)
         return fail(s, PAWL_LIMIT, "cannot write the snapshot: %s",
                     strerror(errno));
     }
-    if (s->has_database && !check_hash(s, &m->blob)) {
+    if (s->state == SAVE_HASH && !check_hash(s, &m->blob)) {
         return false;
     }
-    if (!s->has_database &&
+    if (s->state == SAVE_DATABASE &&
         EVP_DigestUpdate(s->hash, m->blob.data, m->blob.len) != 1) {
         return fail(s, PAWL_INTERNAL, "no SHA-256");
     }
     s->bytes += m->blob.len;
-    s->has_database = m->remaining_bytes == 0;
+    if (s->state == SAVE_HASH) {
+        s->state = SAVE_COMPLETE;
+    } else if (m->remaining_bytes == 0) {
+        s->state = SAVE_HASH;
+    }
     if (s->options->progress != NULL) {
         s->options->progress(s->options->context, s->bytes, m->remaining_bytes);
     }
@@ -163,9 +173,9 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
         return s->failed;
     }
     s->bytes = s->next_check = 0;
-    s->has_database = s->is_complete = false;
+    s->state = SAVE_DATABASE;
     reply = call_run(s->p, &r);
-    if (reply.status == PAWL_OK && !s->is_complete) {
+    if (reply.status == PAWL_OK && s->state != SAVE_COMPLETE) {
         (void)fail(s, PAWL_INTERNAL, "the snapshot is incomplete");
     }
     return s->failed != PAWL_OK ? s->failed : reply.status;
