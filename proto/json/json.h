@@ -19,15 +19,25 @@
 
 /* ---- values in a stream of text ------------------------------------------ */
 
+/*
+ *     START --> VALUE <--> STRING <--> ESCAPE
+ *                 |
+ *                 '--> COMPLETE
+ */
+enum json_scan_state {
+    JSON_SCAN_START, /* only white space was read */
+    JSON_SCAN_VALUE, /* in the value, but outside of its strings */
+    JSON_SCAN_STRING,
+    JSON_SCAN_ESCAPE, /* after a backslash in a string */
+    JSON_SCAN_COMPLETE,
+};
+
 /* Finds the end of a value that arrives in parts. Initialise it with zeros for
  * each value. */
 struct json_scan {
     size_t depth;    /* open brackets */
     size_t n_values; /* values so far; each needs memory when it is parsed */
-    bool in_string;
-    bool is_escaped; /* the previous character was a backslash in a string */
-    bool has_begun;  /* a character other than white space was read */
-    bool is_complete;
+    enum json_scan_state state;
 };
 
 /* Returns how many bytes of data belong to the value. */

@@ -22,11 +22,16 @@
 
 static void scan_byte(struct json_scan *s, uint8_t byte)
 {
-    if (s->in_string) {
-        s->in_string = s->is_escaped || byte != '"';
-        s->is_escaped = !s->is_escaped && byte == '\\';
+    if (s->state == JSON_SCAN_ESCAPE) {
+        s->state = JSON_SCAN_STRING;
+    } else if (s->state == JSON_SCAN_STRING) {
+        if (byte == '"') {
+            s->state = JSON_SCAN_VALUE;
+        } else if (byte == '\\') {
+            s->state = JSON_SCAN_ESCAPE;
+        }
     } else if (byte == '"') {
-        s->in_string = true;
+        s->state = JSON_SCAN_STRING;
     } else if (byte == '{' || byte == '[') {
         s->depth++;
         s->n_values++;
@@ -46,7 +51,7 @@ static size_t skip_string(const struct json_scan *s, const uint8_t *data,
 {
     size_t n = 0;
 
-    if (s->in_string && !s->is_escaped) {
+    if (s->state == JSON_SCAN_STRING) {
         while (n < size && data[n] != '"' && data[n] != '\\') {
             n++;
         }
@@ -70,7 +75,7 @@ size_t json_scan(struct json_scan *s, const uint8_t *data, size_t size)
 {
     size_t n = 0;
 
-    while (n < size && !s->is_complete) {
+    while (n < size && s->state != JSON_SCAN_COMPLETE) {
         uint8_t byte;
 
         n += skip_string(s, data + n, size - n);
@@ -78,15 +83,19 @@ size_t json_scan(struct json_scan *s, const uint8_t *data, size_t size)
             break;
         }
         byte = data[n++];
-        if (is_space(byte) && !s->has_begun) {
-            continue;
+        if (s->state == JSON_SCAN_START) {
+            if (is_space(byte)) {
+                continue;
+            }
+            s->state = JSON_SCAN_VALUE;
         }
-        s->has_begun = true;
         scan_byte(s, byte);
-        s->is_complete =
-            !s->in_string &&
-            (byte == '\'' || (s->depth == 0 && (byte == '}' || byte == ']' ||
-                                                byte == '\n' || byte == '\r')));
+        if (s->state == JSON_SCAN_VALUE &&
+            (byte == '\'' ||
+             (s->depth == 0 &&
+              (byte == '}' || byte == ']' || byte == '\n' || byte == '\r')))) {
+            s->state = JSON_SCAN_COMPLETE;
+        }
     }
     return n;
 }

@@ -391,7 +391,7 @@ void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size)
         buffer_append(&j->value, data, n);
         data += n;
         size -= n;
-        if (j->scan.is_complete) {
+        if (j->scan.state == JSON_SCAN_COMPLETE) {
             pass_message(j);
         }
     }
@@ -405,7 +405,7 @@ void json_call_end(struct rpc_call *c)
     if (j == NULL) {
         return;
     }
-    if (j->scan.has_begun) {
+    if (j->scan.state != JSON_SCAN_START) {
         rpc_call_abort(j->call, GRPC_INVALID_ARGUMENT, "unexpected EOF");
         return;
     }

@@ -194,7 +194,7 @@ TEST(end_of_a_value_is_found_in_parts)
     for (size_t i = 0; i < ARRAY_LENGTH(ends); i++) {
         struct json_scan s = {0};
 
-        while (!s.is_complete) {
+        while (s.state != JSON_SCAN_COMPLETE) {
             ck_assert_uint_lt(at, sizeof(stream) - 1);
             at += json_scan(&s, (const uint8_t *)stream + at, 1);
         }
@@ -211,7 +211,7 @@ TEST(single_quotes_do_not_hide_values_from_the_scan)
     struct json_scan s = {0};
 
     body[json_scan(&s, (const uint8_t *)body, sizeof(body) - 1)] = '\0';
-    ck_assert(s.is_complete);
+    ck_assert(s.state == JSON_SCAN_COMPLETE);
     ck_assert(!read_text(RANGE, body));
 }
 
