@@ -452,7 +452,7 @@ static void on_timer(struct timer *t)
         c->config.http1->on_timer(c);
         return;
     }
-    if (c->drain_ping) {
+    if (c->goaway == H2_GOAWAY_NOTICE) {
         h2_finish_drain(c);
         h2_mark_dirty(c);
     }

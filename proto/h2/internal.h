@@ -31,6 +31,18 @@ enum h2_state {
     H2_LINGER,
 };
 
+/*
+ * The GOAWAY frames that h2_drain() has submitted.
+ *
+ *     NONE --> NOTICE -- ping response or timeout --> FINAL
+ *       '--------- no request can be in flight ---------^
+ */
+enum h2_goaway {
+    H2_GOAWAY_NONE,
+    H2_GOAWAY_NOTICE, /* the shutdown notice, followed by a ping */
+    H2_GOAWAY_FINAL,  /* the GOAWAY with the last stream id */
+};
+
 /* The frame that is being received; see h2_feed_session(). */
 struct h2_input {
     /* The frame header, of which head_size bytes have arrived. */
@@ -66,12 +78,11 @@ struct h2 {
     struct h2_loop *loop;
     struct h2_config config;
     enum h2_state state;
+    enum h2_goaway goaway;
     bool server;
-    bool up;         /* client: the server's SETTINGS came */
-    bool draining;   /* no new streams: this side or the peer sent GOAWAY */
-    bool drain_ping; /* a drain waits for the response to its ping */
-    bool last_named; /* the final GOAWAY, with the last stream id, was sent */
-    bool paused;     /* not reading, because the socket accepts no output */
+    bool up;       /* client: the server's SETTINGS came */
+    bool draining; /* no new streams: this side or the peer sent GOAWAY */
+    bool paused;   /* not reading, because the socket accepts no output */
     /*
      * The connection is congested because the peer does not open its flow
      * control windows.

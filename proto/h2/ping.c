@@ -91,14 +91,14 @@ void h2_drain(struct h2 *c)
     }
     (void)nghttp2_submit_shutdown_notice(c->session);
     (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
-    c->drain_ping = true;
+    c->goaway = H2_GOAWAY_NOTICE;
     timer_set(c->loop->base, &c->timer, clock_ms() + c->config.ping_timeout_ms);
 }
 
 void h2_finish_drain(struct h2 *c)
 {
-    c->drain_ping = false;
-    c->last_named = true;
+    ASSERT(c->draining && c->goaway != H2_GOAWAY_FINAL);
+    c->goaway = H2_GOAWAY_FINAL;
     (void)nghttp2_submit_goaway(
         c->session, NGHTTP2_FLAG_NONE,
         nghttp2_session_get_last_proc_stream_id(c->session), NGHTTP2_NO_ERROR,
@@ -110,7 +110,7 @@ void h2_on_ping_response(struct h2 *c, const uint8_t *data)
     if (c->timed_us != 0 && memcmp(data, &c->timed_us, 8) == 0) {
         c->round_trip_us = clock_us() - c->timed_us;
     }
-    if (c->drain_ping) {
+    if (c->goaway == H2_GOAWAY_NOTICE) {
         h2_finish_drain(c);
     }
 }

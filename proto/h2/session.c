@@ -51,7 +51,7 @@ static int on_begin_headers(nghttp2_session *session,
     if (!c->server || frame->headers.cat != NGHTTP2_HCAT_REQUEST) {
         return 0;
     }
-    if (!c->last_named) {
+    if (c->goaway != H2_GOAWAY_FINAL) {
         s = c->config.events->on_request(c);
     }
     if (s == NULL) {
