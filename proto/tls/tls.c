@@ -18,6 +18,14 @@
  */
 #define UNREAD_BYTES_MAX ((size_t)64 << 10)
 
+/* A session passes through these states in order. An error or a close_notify
+ * leaves the state as it is. */
+enum session_state {
+    SESSION_NEW,       /* nothing was received yet */
+    SESSION_HANDSHAKE, /* the first byte was received */
+    SESSION_OPEN,      /* the handshake is complete */
+};
+
 struct tls_session {
     SSL *ssl;
     const struct tls *owner;
@@ -27,9 +35,8 @@ struct tls_session {
      */
     struct slice in;
     struct buffer out; /* bytes to be written to the socket */
-    bool has_begun;    /* something was received */
-    bool is_open;      /* the handshake is complete */
-    bool is_ended;     /* the other side has sent close_notify */
+    enum session_state state;
+    bool is_ended; /* the other side has sent close_notify */
     /* The handshake failed because one side does not know the other's CA. */
     bool has_unknown_ca;
     /* The common name in the other side's certificate, or NULL. */
@@ -289,7 +296,7 @@ static char *describe_error(struct tls_session *s)
         s->has_unknown_ca = true;
         return mem_strdup(s->owner->unknown_ca_error);
     }
-    if (text == NULL && verified != X509_V_OK && !s->is_open) {
+    if (text == NULL && verified != X509_V_OK && s->state != SESSION_OPEN) {
         return describe_certificate(s, verified);
     }
     return text != NULL ? mem_strdup(text)
@@ -341,7 +348,7 @@ static bool continue_handshake(struct tls_session *s)
         return check_result(s, n);
     }
     cert = SSL_get0_peer_certificate(s->ssl);
-    s->is_open = true;
+    s->state = SESSION_OPEN;
     if (SSL_is_server(s->ssl) && cert != NULL &&
         s->owner->check == TLS_CHECK_CA) {
         s->peer_name = tls_common_name(cert);
@@ -384,7 +391,8 @@ static const char clear_text_answer[] = "HTTP/1.1 400 Bad Request\r\n"
 /* A plaintext client gets a response that it can read. */
 static bool check_first_byte(struct tls_session *s, const uint8_t *received)
 {
-    s->has_begun = true;
+    ASSERT(s->state == SESSION_NEW);
+    s->state = SESSION_HANDSHAKE;
     if (received[0] == SSL3_RT_HANDSHAKE || !SSL_is_server(s->ssl)) {
         return true;
     }
@@ -401,10 +409,11 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
     int n;
 
     ASSERT(size < INT_MAX / 2);
-    if (!s->has_begun && size > 0 && !check_first_byte(s, received)) {
+    if (s->state == SESSION_NEW && size > 0 && !check_first_byte(s, received)) {
         return -1;
     }
-    if (s->is_open && s->error == NULL && s->out.size > UNREAD_BYTES_MAX) {
+    if (s->state == SESSION_OPEN && s->error == NULL &&
+        s->out.size > UNREAD_BYTES_MAX) {
         s->error = mem_strdup("the other side does not read the answers to its "
                               "requests for new keys");
     }
@@ -412,14 +421,15 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
         return -1;
     }
     s->in = (struct slice){received, size};
-    if (!s->is_open && !continue_handshake(s)) {
+    if (s->state != SESSION_OPEN && !continue_handshake(s)) {
         return -1;
     }
     /*
      * Do not call SSL_read() only to learn that it needs more input: that costs
      * as much as decrypting a short record.
      */
-    while (s->is_open && (s->in.size > 0 || SSL_pending(s->ssl) > 0)) {
+    while (s->state == SESSION_OPEN &&
+           (s->in.size > 0 || SSL_pending(s->ssl) > 0)) {
         clear_errors();
         begin_counting(s);
         n = SSL_read(s->ssl, (char *)data + n_data,
@@ -436,7 +446,7 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
 void tls_encrypt(struct tls_session *s, const void *data, size_t size,
                  struct buffer *out)
 {
-    ASSERT(size == 0 || s->is_open);
+    ASSERT(size == 0 || s->state == SESSION_OPEN);
     ASSERT(size < INT_MAX);
     if (size > 0 && s->error == NULL) {
         int n;
@@ -470,7 +480,7 @@ bool tls_has_output(const struct tls_session *s)
 
 void tls_shutdown(struct tls_session *s)
 {
-    if (s->is_open && s->error == NULL) {
+    if (s->state == SESSION_OPEN && s->error == NULL) {
         clear_errors();
         (void)SSL_shutdown(s->ssl);
     }
@@ -497,12 +507,12 @@ bool tls_check_again(struct tls_session *s)
 
 bool tls_has_begun(const struct tls_session *s)
 {
-    return s->has_begun;
+    return s->state != SESSION_NEW;
 }
 
 bool tls_is_open(const struct tls_session *s)
 {
-    return s->is_open;
+    return s->state == SESSION_OPEN;
 }
 
 bool tls_is_ended(const struct tls_session *s)
