@@ -28,6 +28,13 @@
 
 LIST_HEAD(read_list, node_read);
 
+/* A batch passes through these states in order, and can be removed in each. */
+enum batch_state {
+    BATCH_REQUESTED, /* the read index is not known yet */
+    BATCH_CONFIRMED, /* the reads with needs_only_index are being served */
+    BATCH_APPLYING,  /* the other reads wait until the index is applied */
+};
+
 /* The reads that share one read index. */
 struct read_batch {
     TAILQ_ENTRY(read_batch) link;
@@ -35,9 +42,8 @@ struct read_batch {
     uint64_t requested_ms; /* the time of its last request */
     raft_id leader;        /* the leader at the time of the first request */
     bool is_slow;          /* there was more than one request */
-    bool confirmed;        /* the read index is known */
-    bool has_served_index; /* no read with needs_only_index is left */
-    /* The read index, if confirmed. */
+    enum batch_state state;
+    /* The read index, from BATCH_CONFIRMED on. */
     raft_index index;
     /* The batch never had reads. It is not retried, and it does not count for
      * READ_BATCHES_MAX, so it delays no read. */
@@ -71,6 +77,11 @@ struct node_reads {
      */
     uint64_t unconfirmed_ticks;
 };
+
+static bool has_index(const struct read_batch *b)
+{
+    return b->state != BATCH_REQUESTED;
+}
 
 struct node_reads *node_reads_new(uint64_t seed)
 {
@@ -241,7 +252,7 @@ static void update_in_sync(struct node *n)
 
     TAILQ_FOREACH(b, &rs->batches, link)
     {
-        if (b->confirmed && b->expiry_ms > rs->in_sync_until_ms &&
+        if (has_index(b) && b->expiry_ms > rs->in_sync_until_ms &&
             confirms_in_sync(n, b)) {
             rs->in_sync_until_ms = b->expiry_ms;
         }
@@ -264,7 +275,7 @@ static void update_in_sync(struct node *n)
 /* Does the batch count in n_unconfirmed? */
 static bool is_unconfirmed(const struct read_batch *b)
 {
-    return !b->confirmed && !b->is_probe;
+    return !has_index(b) && !b->is_probe;
 }
 
 /*
@@ -344,7 +355,10 @@ static void serve_index(struct node_reads *rs, struct read_batch *b)
             rs->n_served++;
         }
     }
-    b->has_served_index = r == NULL;
+    ASSERT(b->state == BATCH_CONFIRMED);
+    if (r == NULL) {
+        b->state = BATCH_APPLYING;
+    }
     end_reads(&served, ST_OK);
 }
 
@@ -373,7 +387,7 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
 
     for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
-        if (b->confirmed || b->context > result->context) {
+        if (has_index(b) || b->context > result->context) {
             continue;
         }
         if (result->ok) {
@@ -381,7 +395,7 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
                 ASSERT(n->reads->n_unconfirmed > 0);
                 n->reads->n_unconfirmed--;
             }
-            b->confirmed = true;
+            b->state = BATCH_CONFIRMED;
             b->index = result->index;
             b->applied_elsewhere = applied_elsewhere(n);
         } else if (b->context == result->context) {
@@ -420,7 +434,7 @@ void node_reads_serve(struct node *n)
 
     TAILQ_FOREACH(b, &n->reads->batches, link)
     {
-        if (b->confirmed && !b->has_served_index) {
+        if (b->state == BATCH_CONFIRMED) {
             serve_index(n->reads, b);
         }
     }
@@ -430,7 +444,7 @@ void node_reads_serve(struct node *n)
     }
     for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
-        if (b->confirmed && b->index <= applied) {
+        if (has_index(b) && b->index <= applied) {
             serve_state(n->reads, b);
         }
     }
@@ -484,7 +498,7 @@ static bool expire_reads(struct node *n, struct read_list *list,
  */
 static bool is_obsolete(const struct node *n, const struct read_batch *b)
 {
-    bool has_expired = b->confirmed && b->expiry_ms <= node_boot_ms(n);
+    bool has_expired = has_index(b) && b->expiry_ms <= node_boot_ms(n);
     bool is_kept =
         !node_has_caught_up(n) && b == TAILQ_FIRST(&n->reads->batches);
 
@@ -519,7 +533,7 @@ void node_reads_tick(struct node *n, uint64_t now_ms)
     }
     for (b = TAILQ_FIRST(&n->reads->batches); b != NULL; b = next) {
         next = TAILQ_NEXT(b, link);
-        if (b->confirmed && node_cannot_apply(n)) {
+        if (has_index(b) && node_cannot_apply(n)) {
             end_reads(&b->reads, ST_NOT_CAUGHT_UP);
         }
         (void)expire_reads(n, &b->reads, now_ms, true);
