@@ -16,9 +16,20 @@
  * small steps would need a fetch for every few events. */
 #define STEP_WORK 512
 
+/*
+ *     FINDING --> ENCODING <--> RETURNED
+ *        ^                         |
+ *        '-------------------------' `found` is used up, but revisions remain
+ */
+enum catchup_state {
+    FINDING,  /* `found` is not complete */
+    ENCODING, /* the next batch of events is being built */
+    RETURNED, /* the caller has received that batch */
+};
+
 struct catchup {
     struct catchup_config config;
-    bool finding; /* found is not complete */
+    enum catchup_state state;
     /* The changes that the watcher has missed. */
     struct changes found;
     /* Positions in found.list. The changes before `at` are encoded. The batch
@@ -39,7 +50,6 @@ struct catchup {
     struct shared *shared;
     /* The number of events that are encoded. */
     size_t n_packed;
-    bool returned; /* the caller has received the events */
 };
 
 /* ---- new, free ----------------------------------------------------------- */
@@ -49,7 +59,7 @@ static void find_from(struct catchup *cu, int64_t first)
 {
     const struct catchup_config *c = &cu->config;
 
-    cu->finding = true;
+    cu->state = FINDING;
     cu->at = cu->collected = 0;
     changes_init(&cu->found, c->from, c->to, c->to.data == NULL, first,
                  c->last);
@@ -195,13 +205,15 @@ static void return_batch(struct catchup *cu, struct event_batch *batch)
     batch->n = cu->n_packed;
     events_set_packed(batch, &cu->packed);
     cu->shared = batch->shared;
-    cu->returned = true;
+    ASSERT(cu->state == ENCODING);
+    cu->state = RETURNED;
 }
 
 /* Discard the events that the caller has sent, and prepare the next batch. */
 static void drop_batch(struct catchup *cu)
 {
-    cu->returned = false;
+    ASSERT(cu->state == RETURNED);
+    cu->state = ENCODING;
     shared_release(cu->shared);
     cu->shared = NULL;
     cu->packed.size = cu->n_packed = 0;
@@ -226,12 +238,13 @@ enum catchup_result catchup_step(struct catchup *cu, struct event_batch *batch,
     size_t size_before;
     bool has_values;
 
-    if (cu->returned) {
+    if (cu->state == RETURNED) {
         drop_batch(cu);
     }
-    if (cu->finding) {
-        cu->finding =
-            changes_walk(&cu->found, applier_kv(cu->config.applier), work);
+    if (cu->state == FINDING) {
+        if (!changes_walk(&cu->found, applier_kv(cu->config.applier), work)) {
+            cu->state = ENCODING;
+        }
         return CATCHUP_MORE;
     }
     if (!history_batch_is_valid(cu->batch, is_compacted(cu))) {
@@ -264,6 +277,6 @@ size_t catchup_bytes(const struct catchup *cu)
 
 bool catchup_is_done(const struct catchup *cu)
 {
-    return cu->returned && cu->at == cu->found.n &&
+    return cu->state == RETURNED && cu->at == cu->found.n &&
            cu->found.to == cu->config.last;
 }
