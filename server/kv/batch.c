@@ -6,13 +6,19 @@
 /* One fetch stops after it has read about this many bytes. */
 #define FETCH_BYTES ((size_t)256 << 10)
 
+/* A pair begins as absent or present. Each batch_fetch() may advance it by one
+ * state. */
+enum pair_state {
+    PAIR_ABSENT,  /* it has to be fetched from state.db */
+    PAIR_FETCHED, /* the last batch_fetch() has read it */
+    PAIR_PRESENT, /* it came from memory, or from an earlier fetch */
+};
+
 struct batch_pair {
     Mvccpb__KeyValue pair;
     /* The sub-revision: the position of the change within its revision. */
     uint32_t sub;
-    /* The pair has to be fetched from state.db. */
-    bool is_absent;
-    bool is_fetched; /* the last batch_fetch() has read this pair */
+    enum pair_state state;
 };
 
 void batch_init(struct batch *b)
@@ -53,7 +59,8 @@ void batch_add(struct batch *b, const Mvccpb__KeyValue *pair, bool is_absent,
     struct batch_pair *p = arena_alloc(&b->copied, sizeof(*p));
 
     ASSERT(b->n < BATCH_PAIRS_MAX && b->n_taken == 0);
-    *p = (struct batch_pair){*pair, sub, is_absent, false};
+    *p =
+        (struct batch_pair){*pair, sub, is_absent ? PAIR_ABSENT : PAIR_PRESENT};
     p->pair.key.data = arena_copy(&b->copied, pair->key.data, pair->key.len);
     p->pair.value.data =
         arena_copy(&b->copied, pair->value.data, pair->value.len);
@@ -63,7 +70,7 @@ void batch_add(struct batch *b, const Mvccpb__KeyValue *pair, bool is_absent,
 bool batch_has(const struct batch *b, size_t n)
 {
     for (size_t i = b->n_taken; i < b->n_taken + n; i++) {
-        if (i >= b->n || b->pairs[i]->is_absent) {
+        if (i >= b->n || b->pairs[i]->state == PAIR_ABSENT) {
             return false;
         }
     }
@@ -82,20 +89,21 @@ bool batch_fetch(struct batch *b, batch_reader *read, void *context,
     arena_reset(&b->fetched);
     b->has_fetched = true;
     for (size_t i = 0; i < b->n; i++) {
-        b->pairs[i]->is_fetched = false;
+        if (b->pairs[i]->state == PAIR_FETCHED) {
+            b->pairs[i]->state = PAIR_PRESENT;
+        }
     }
     for (size_t i = b->n_taken;
          i < b->n && (b->fetched.bytes < FETCH_BYTES || i % 2 == 1); i++) {
         struct batch_pair *p = b->pairs[i];
 
-        if (!p->is_absent) {
+        if (p->state != PAIR_ABSENT) {
             continue;
         }
         if (!read(context, p->sub, &b->fetched, &p->pair)) {
             return false;
         }
-        p->is_absent = false;
-        p->is_fetched = true;
+        p->state = PAIR_FETCHED;
         *work += kv_pair_work(&p->pair);
     }
     return true;
@@ -107,7 +115,7 @@ const Mvccpb__KeyValue *batch_next_fetched(const struct batch *b, size_t *at,
     while (*at < b->n) {
         const struct batch_pair *p = b->pairs[(*at)++];
 
-        if (p->is_fetched) {
+        if (p->state == PAIR_FETCHED) {
             *sub = p->sub;
             return &p->pair;
         }
