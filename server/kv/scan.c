@@ -22,12 +22,19 @@
 #define FIELD_KVS 2      /* RangeResponse.kvs, PutResponse.prev_kv */
 #define FIELD_PREV_KVS 3 /* DeleteRangeResponse.prev_kvs */
 
+/* A scan passes through these states in order. */
+enum scan_state {
+    SCAN_WALKING,   /* it selects pairs from the index */
+    SCAN_FINISHING, /* it sorts and encodes the remaining pairs */
+    SCAN_DONE,
+};
+
 struct scan {
     const Etcdserverpb__RangeRequest *rq;
     struct moment shown; /* the point in history that the scan reads */
     enum kv_encoding encoding;
+    enum scan_state state;
     bool is_pinned;     /* see struct kv_pin */
-    bool walked;        /* the walk has reached its end */
     bool counted;       /* count is final: the walk may end early */
     size_t count;       /* keys in the range (RNG7) */
     size_t take;        /* the most pairs that are still needed */
@@ -39,7 +46,6 @@ struct scan {
     /* The number of pairs that are encoded so far. */
     size_t n_packed;
     bool more; /* the range has more pairs than the limit */
-    bool is_done;
 };
 
 /* ---- new, free ----------------------------------------------------------- */
@@ -138,12 +144,12 @@ bool scan_is_compacted(const struct scan *s, const struct kv *kv)
 
 bool scan_has_walked(const struct scan *s)
 {
-    return s->walked;
+    return s->state != SCAN_WALKING;
 }
 
 bool scan_is_done(const struct scan *s)
 {
-    return s->is_done;
+    return s->state == SCAN_DONE;
 }
 
 size_t scan_bytes(const struct scan *s)
@@ -285,8 +291,10 @@ static size_t walk(struct scan *s, const struct kv *kv, struct batch *b,
     if (r != NULL && s->take == 0 && work < work_max) {
         r = count_part(s, kv, rest, r, &work, work_max);
     }
-    s->walked = r == NULL;
-    if (r != NULL) {
+    ASSERT(s->state == SCAN_WALKING);
+    if (r == NULL) {
+        s->state = SCAN_FINISHING;
+    } else {
         s->next.size = 0;
         buffer_append(&s->next, r->key, r->item.key_size);
     }
@@ -384,8 +392,10 @@ static size_t finish(struct scan *s, struct buffer *out, size_t work_max)
             free_copy(s, pair);
         }
     }
-    s->is_done = sorter_count(&s->sorter) == 0;
-    if (s->is_done && s->encoding == KV_AS_RANGE) {
+    if (sorter_count(&s->sorter) == 0) {
+        s->state = SCAN_DONE;
+    }
+    if (s->state == SCAN_DONE && s->encoding == KV_AS_RANGE) {
         end.more = s->more;
         end.count = (int64_t)s->count;
         pack_fields(out, &end.base);
@@ -398,8 +408,8 @@ size_t scan_step(struct scan *s, const struct kv *kv, struct batch *b,
 {
     size_t walked = 0, work;
 
-    ASSERT(!s->is_done && work_max > 0);
-    if (!s->walked && batch_count(b) == 0) {
+    ASSERT(s->state != SCAN_DONE && work_max > 0);
+    if (s->state == SCAN_WALKING && batch_count(b) == 0) {
         walked = walk(s, kv, b, work_max);
     }
     work = take_pairs(s, b, out);
@@ -410,7 +420,7 @@ size_t scan_step(struct scan *s, const struct kv *kv, struct batch *b,
     work = work > walked ? work : walked;
     if (batch_count(b) == 0) {
         batch_reset(b);
-        if (s->walked) {
+        if (s->state == SCAN_FINISHING) {
             work += finish(s, out, work < work_max ? work_max - work : 0);
         }
     }
