@@ -253,7 +253,7 @@ static bool evict_one(struct kv *kv)
     struct cached *v = TAILQ_FIRST(&c->lists[SAVED]);
     size_t size;
 
-    if (v == NULL || cache_bytes(c) <= c->bytes_max || kv->writing) {
+    if (v == NULL || cache_bytes(c) <= c->bytes_max || kv->state != KV_IDLE) {
         return false;
     }
     if (v->record->is_wanted) {
@@ -352,7 +352,7 @@ static void take_fetched(struct kv *kv, struct batch *b)
             continue;
         }
         kv->cache->misses++;
-        if (kv->writing) {
+        if (kv->state != KV_IDLE) {
             /* Do not cache the value: nothing can be evicted during a write. */
             continue;
         }
@@ -392,7 +392,7 @@ void cache_want(struct kv *kv, struct record *r)
 {
     struct cache *c = kv->cache;
 
-    ASSERT(r->item.live && !kv->writing);
+    ASSERT(r->item.live && kv->state == KV_IDLE);
     if (!r->is_wanted) {
         r->is_wanted = true;
         ARRAY_PUSH(c->wanted, c->n_wanted, c->wanted_capacity, r);
@@ -455,7 +455,7 @@ void kv_add_wanted(const struct kv *kv, struct batch *b)
 
 void kv_supply_wanted(struct kv *kv, struct batch *b)
 {
-    ASSERT(!kv->writing);
+    ASSERT(kv->state == KV_IDLE);
     take_fetched(kv, b);
     count_ready(kv->cache);
 }

@@ -222,7 +222,7 @@ bool kv_trim(struct kv *kv, size_t n_max)
 {
     size_t n = 0;
 
-    ASSERT(!kv->writing);
+    ASSERT(kv->state == KV_IDLE);
     kv->n_changes = kv->n_removed = 0;
     while (n < n_max && (kv->n_untrimmed > 0 || start_walk(kv))) {
         size_t before = kv->n_removed;
@@ -250,7 +250,8 @@ bool kv_is_trimmed(const struct kv *kv)
 
 uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes)
 {
-    if (kv->writing || kv->compacted != kv->revision || !kv_is_trimmed(kv)) {
+    if (kv->state != KV_IDLE || kv->compacted != kv->revision ||
+        !kv_is_trimmed(kv)) {
         return bytes;
     }
     return bytes > kv->deleted_bytes ? bytes - kv->deleted_bytes : 0;

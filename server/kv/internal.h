@@ -143,6 +143,14 @@ struct interval {
     bool open;   /* no end; to is unused */
 };
 
+/*
+ *           kv_begin()           a range delete exceeds its step
+ *     IDLE -----------> WRITING ---------------------------------> DELETING
+ *          <-----------         <---------------------------------
+ *            kv_end()             kv_step() deletes its last key
+ */
+enum kv_state { KV_IDLE, KV_WRITING, KV_DELETING };
+
 struct kv {
     struct index *index;
     int64_t revision;
@@ -153,12 +161,11 @@ struct kv {
     size_t deleted_bytes;   /* sum of record_deleted_bytes() */
     size_t tombstone_bytes; /* sum of record_tombstone_bytes() */
     int64_t persisted;      /* state.db has all changes up to this revision */
-    bool writing;           /* between kv_begin() and kv_end() */
-    size_t work, work_max;  /* work (task.h) done in this step, and its limit */
+    enum kv_state state;
+    size_t work, work_max; /* work (task.h) done in this step, and its limit */
     /* The range of a delete that the next step continues; its keys are borrowed
      * from the request. */
     struct interval deleting;
-    bool is_deleting;
     struct kv_change *changes; /* the changes of this step */
     size_t n_changes, changes_capacity;
     uint32_t n_subs; /* number of changes in the revision being written */

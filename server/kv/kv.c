@@ -185,7 +185,7 @@ static struct record *record_new(struct kv *kv, struct slice key, bool live,
 static void free_later(struct kv *kv, void *value)
 {
     /* No write: the store is being loaded. */
-    if (!kv->writing || value == NULL) {
+    if (kv->state == KV_IDLE || value == NULL) {
         free(value);
         return;
     }
@@ -306,7 +306,7 @@ void kv_get_loaded(const struct record *key, struct kv_change *out)
 
 void kv_load_value(struct kv *kv, struct record *key, struct slice value)
 {
-    ASSERT(!kv->writing && key->is_cold);
+    ASSERT(kv->state == KV_IDLE && key->is_cold);
     value_attach(kv, key, value_copy(value), value.size);
 }
 
@@ -344,22 +344,22 @@ enum status kv_check_delete_range(const Etcdserverpb__DeleteRangeRequest *rq)
 
 void kv_begin(struct kv *kv)
 {
-    ASSERT(!kv->writing && !kv_is_waiting(kv));
+    ASSERT(kv->state == KV_IDLE && !kv_is_waiting(kv));
     cache_release_wanted(kv); /* nothing is evicted during a write */
-    kv->writing = true;
+    kv->state = KV_WRITING;
     kv->n_subs = 0;
     kv_step(kv, SIZE_MAX);
 }
 
 bool kv_is_writing(const struct kv *kv)
 {
-    return kv->writing;
+    return kv->state != KV_IDLE;
 }
 
 int64_t kv_end(struct kv *kv)
 {
-    ASSERT(kv->writing && !kv->is_deleting);
-    kv->writing = false;
+    ASSERT(kv->state == KV_WRITING);
+    kv->state = KV_IDLE;
     if (kv->n_subs > 0) {
         kv->revision++;
     }
@@ -376,7 +376,7 @@ const struct kv_change *kv_changes(const struct kv *kv, size_t *n)
 static void write_change(struct kv *kv, struct record *r,
                          struct kv_change *change)
 {
-    ASSERT(kv->writing && kv->n_subs < UINT32_MAX);
+    ASSERT(kv->state != KV_IDLE && kv->n_subs < UINT32_MAX);
     change->mod_revision = kv->revision + 1;
     change->sub = kv->n_subs++;
     change->previous_lease = r != NULL ? r->lease : 0;
@@ -479,14 +479,14 @@ enum status kv_put(struct kv *kv, const Etcdserverpb__PutRequest *rq,
     if (rq->ignore_lease) {
         change.lease = live->lease;
     }
-    ASSERT(!kv->is_deleting);
+    ASSERT(kv->state != KV_DELETING);
     write_change(kv, r, &change);
     return ST_OK;
 }
 
 void kv_delete(struct kv *kv, struct slice key)
 {
-    ASSERT(!kv->is_deleting);
+    ASSERT(kv->state != KV_DELETING);
     record_delete(kv, record_find(kv, key));
 }
 
@@ -506,7 +506,8 @@ static void continue_delete(struct kv *kv)
         record_delete(kv, r);
         r = next;
     } while (r != NULL && !kv_step_is_full(kv));
-    kv->is_deleting = r != NULL;
+    ASSERT(kv->state != KV_IDLE);
+    kv->state = r != NULL ? KV_DELETING : KV_WRITING;
 }
 
 enum status kv_delete_range(struct kv *kv,
@@ -523,7 +524,7 @@ enum status kv_delete_range(struct kv *kv,
     }
     count = interval_count(kv, &interval);
     rs->deleted = (int64_t)count;
-    ASSERT(!kv->is_deleting);
+    ASSERT(kv->state != KV_DELETING);
     if (count == 0) {
         return ST_OK;
     }
@@ -539,7 +540,7 @@ enum status kv_delete_range(struct kv *kv,
 
 void kv_step(struct kv *kv, size_t work_max)
 {
-    ASSERT(kv->writing && work_max > 0);
+    ASSERT(kv->state != KV_IDLE && work_max > 0);
     free_unused(kv);
     kv->n_changes = 0;
     if (kv->changes_capacity > CHANGES_KEPT) {
@@ -549,7 +550,7 @@ void kv_step(struct kv *kv, size_t work_max)
     }
     kv->work = 0;
     kv->work_max = work_max;
-    if (kv->is_deleting) {
+    if (kv->state == KV_DELETING) {
         continue_delete(kv);
     }
 }
@@ -566,7 +567,7 @@ bool kv_step_is_full(const struct kv *kv)
 
 bool kv_is_deleting(const struct kv *kv)
 {
-    return kv->is_deleting;
+    return kv->state == KV_DELETING;
 }
 
 /* ---- reading ------------------------------------------------------------- */

@@ -182,7 +182,8 @@ bool kv_range(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
               struct arena *arena, Etcdserverpb__RangeResponse *rs,
               size_t *work, size_t work_max)
 {
-    return !kv->writing && range_read(kv, rq, arena, rs, work, work_max);
+    return kv->state == KV_IDLE &&
+           range_read(kv, rq, arena, rs, work, work_max);
 }
 
 void range_keep(Etcdserverpb__RangeResponse *rs, struct arena *arena)

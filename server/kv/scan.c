@@ -58,7 +58,7 @@ struct scan {
 static bool shows_the_present(const struct scan *s, const struct kv *kv)
 {
     return s->shown.revision == kv->revision &&
-           s->shown.sub == KV_WHOLE_REVISION && !kv->writing;
+           s->shown.sub == KV_WHOLE_REVISION && kv->state == KV_IDLE;
 }
 
 static struct moment moment_of(const struct kv_read *read, const struct kv *kv)
@@ -68,7 +68,7 @@ static struct moment moment_of(const struct kv_read *read, const struct kv *kv)
                                                       : kv->revision,
                                KV_WHOLE_REVISION};
     }
-    if (!kv->writing && read->revision == kv->revision &&
+    if (kv->state == KV_IDLE && read->revision == kv->revision &&
         read->sub == kv->n_subs) {
         /*
          * The read is after the last change of the newest revision, so it shows

@@ -510,7 +510,7 @@ static void execute_range(struct txn_execution *x,
     }
     /* A read-only transaction must not see the newest key-value pairs while a
      * write is only partly applied. */
-    if (is_past || (!x->txn.writes && x->kv->writing) ||
+    if (is_past || (!x->txn.writes && x->kv->state != KV_IDLE) ||
         !range_read(x->kv, rq, x->txn.arena, rs, &x->read_work,
                     x->txn.read_work_max)) {
         read_later(x, rs, read);
@@ -655,8 +655,8 @@ enum status txn_execute(const struct txn *t, const txn_request *rq,
         .last = &x->left,
         .deferred = &out->deferred,
     };
-    ASSERT(!t->writes || (t->kv->writing && t->check_put != NULL));
-    ASSERT(t->writes || !t->kv->writing || rq->n_compare == 0);
+    ASSERT(!t->writes || (t->kv->state != KV_IDLE && t->check_put != NULL));
+    ASSERT(t->writes || t->kv->state == KV_IDLE || rq->n_compare == 0);
     *out = (struct txn_result){0};
     st = check_values(t, rq, out);
     if (st != ST_OK) {
