@@ -1,9 +1,39 @@
 /*
  * transfer.c - decides when a leader transfers its leadership, and to whom.
  *
- * Priorities do not affect votes, so they cannot prevent an election. Members
- * report their priorities to each other, and the winner of an election hands
- * over afterwards.
+ * A leader transfers its leadership in three cases:
+ *
+ * - It cannot continue, because it is stopping or cannot write to its disk.
+ *   Any active voter with free disk space will do; successor() picks the best.
+ * - An operator names the next leader: node_move_leader().
+ * - Another voter has a higher --leader-priority.
+ *
+ * Most of this file is about the last case. Priorities do not affect votes, so
+ * they cannot prevent an election. Members report their priorities to each
+ * other, and the winner of an election hands over afterwards. Each transfer
+ * pauses writes, so the target must pass three tests, each of which includes
+ * the one before:
+ *
+ * willing    The target reports that it is fit to lead: it has not just started
+ *            or had a disk problem, needs no repair, and has no apply backlog.
+ * eligible   That report is recent, and the target is not in a backoff.
+ * preferred  The target has a higher priority than the leader, does not lag,
+ *            and can reach all active followers.
+ *
+ * The backoff keeps an unstable member from causing one election after another.
+ * Each new leader, and each target of a transfer by priority, begins a trial
+ * period. It fails the trial if a member with a lower priority is the leader
+ * before that period ends. For example, S1 has priority 2, S2 has priority 1,
+ * and the election timeout is 1 s:
+ *
+ *      0 s  S2 hands over to S1, whose trial lasts until 600 s.
+ *     40 s  S1 has paused, and S2 is elected. S1 gets a backoff of 5 s.
+ *     45 s  S1 is healthy again, so S2 hands over. A new trial begins.
+ *     70 s  The same happens again. The backoff is now 20 s, then 80 s, and
+ *           at most 320 s. It is reset once S1 has led for a whole trial.
+ *
+ * A leader that an operator has chosen ignores priorities for ten minutes.
+ * Otherwise it would undo the operator's transfer immediately.
  */
 #include "server/node/transfer.h"
 
@@ -19,21 +49,21 @@
 
 /* A member does not ask for leadership for this time after its start, so that a
  * member in a crash loop never gets it. */
-#define START_ELECTIONS 3
+#define WARMUP_TIMEOUTS 3
 /* A member does not ask for leadership for this time after its disk was full or
  * stalled, or after it began to stop. */
-#define ABSTAIN_ELECTIONS 30
+#define COOLDOWN_TIMEOUTS 30
 /* A preferred member has failed if it does not take over, or if it loses
  * leadership within this trial period. */
-#define TRIAL_ELECTIONS 600
+#define TRIAL_TIMEOUTS 600
 /* After a failure, that member is not preferred during a backoff, which grows
  * by a factor with each failure in a row. */
-#define BACKOFF_ELECTIONS_MIN 5u
-#define BACKOFF_ELECTIONS_MAX 320u
+#define BACKOFF_TIMEOUTS_MIN 5u
+#define BACKOFF_TIMEOUTS_MAX 320u
 #define BACKOFF_FACTOR 4
 
 /* Priorities do not apply for this time to a leader that an operator chose. */
-#define CHOSEN_MS 600000
+#define OPERATOR_CHOICE_MS 600000
 /* A member with more committed entries to apply would be a slow leader. */
 #define UNAPPLIED_ENTRIES_MAX 5000
 
@@ -42,28 +72,28 @@
 
 struct node_transfers {
     /* From this time on, this member asks for leadership. */
-    uint64_t willing_ms;
+    uint64_t willing_from_ms;
     uint64_t hand_over_ms; /* the earliest time for a handover by this member */
-    /* An operator has chosen this member for that term; see CHOSEN_MS. */
+    /* The term for which an operator has chosen this member as the leader. */
     raft_term chosen_term;
     uint64_t chosen_until_ms;
     /* The member whose leadership evaluate_trial() observes: the last known
      * leader, or the member to which this one has handed over. */
     raft_id on_trial;
-    uint64_t trial_end_ms; /* see TRIAL_ELECTIONS */
+    uint64_t trial_end_ms; /* see TRIAL_TIMEOUTS */
 };
 
 /* Returns the time that is this number of election timeouts from now. */
-static uint64_t in_elections(const struct node *n, unsigned elections)
+static uint64_t after_timeouts(const struct node *n, unsigned timeouts)
 {
-    return node_now_ms(n) + (uint64_t)elections * n->config.election_ms;
+    return node_now_ms(n) + (uint64_t)timeouts * n->config.election_ms;
 }
 
 struct node_transfers *node_transfers_new(const struct node *n)
 {
     struct node_transfers *t = mem_alloc(1, sizeof(*t));
 
-    t->willing_ms = in_elections(n, START_ELECTIONS);
+    t->willing_from_ms = after_timeouts(n, WARMUP_TIMEOUTS);
     return t;
 }
 
@@ -74,8 +104,8 @@ bool node_is_willing(const struct node *n)
     bool has_backlog = raft_commit_index(n->raft) >
                        applier_index(n->applier) + UNAPPLIED_ENTRIES_MAX;
 
-    return node_now_ms(n) >= n->transfers->willing_ms && !is_being_repaired &&
-           !has_backlog;
+    return node_now_ms(n) >= n->transfers->willing_from_ms &&
+           !is_being_repaired && !has_backlog;
 }
 
 /* ---- the successor ------------------------------------------------------- */
@@ -182,7 +212,7 @@ raft_id node_transfer_leadership(struct node *n)
 {
     raft_id to = successor(n, false);
 
-    n->transfers->willing_ms = in_elections(n, ABSTAIN_ELECTIONS);
+    n->transfers->willing_from_ms = after_timeouts(n, COOLDOWN_TIMEOUTS);
     return to != 0 && raft_transfer(n->raft, to) == RAFT_OK ? to : 0;
 }
 
@@ -202,7 +232,7 @@ enum raft_status node_move_leader(struct node *n, raft_id to)
 void node_on_chosen(struct node *n, raft_term term)
 {
     n->transfers->chosen_term = term;
-    n->transfers->chosen_until_ms = node_now_ms(n) + CHOSEN_MS;
+    n->transfers->chosen_until_ms = node_now_ms(n) + OPERATOR_CHOICE_MS;
 }
 
 bool node_has_other_leader(const struct node *n)
@@ -219,17 +249,17 @@ bool node_has_other_leader(const struct node *n)
 static void begin_trial(struct node *n, raft_id id)
 {
     n->transfers->on_trial = id;
-    n->transfers->trial_end_ms = in_elections(n, TRIAL_ELECTIONS);
+    n->transfers->trial_end_ms = after_timeouts(n, TRIAL_TIMEOUTS);
 }
 
 /* The sender of r has failed as leader, so it is not preferred for a while. */
 static void begin_backoff(const struct node *n, struct member_report *r)
 {
     unsigned longer =
-        MAX(BACKOFF_FACTOR * r->backoff_elections, BACKOFF_ELECTIONS_MIN);
+        MAX(BACKOFF_FACTOR * r->backoff_timeouts, BACKOFF_TIMEOUTS_MIN);
 
-    r->backoff_elections = MIN(longer, BACKOFF_ELECTIONS_MAX);
-    r->backoff_end_ms = in_elections(n, r->backoff_elections);
+    r->backoff_timeouts = MIN(longer, BACKOFF_TIMEOUTS_MAX);
+    r->backoff_end_ms = after_timeouts(n, r->backoff_timeouts);
 }
 
 /* Every member counts the failures of the others, because any member may win
@@ -244,7 +274,7 @@ static void evaluate_trial(struct node *n, uint64_t now_ms)
         return;
     }
     if (r != NULL && now_ms >= t->trial_end_ms) {
-        r->backoff_elections = 0; /* it has passed its trial */
+        r->backoff_timeouts = 0; /* it has passed its trial */
     } else if (r != NULL && priority_of(n, leader) < priority_of(n, r->id)) {
         begin_backoff(n, r);
     }
@@ -283,21 +313,21 @@ static void hand_over_for_space(struct node *n)
              node_state_is_stuck(n) ? "state.db accepts no writes"
                                     : "out of disk space",
              members_label(applier_member_set(n->applier), to).text);
-    node_space_delay_transfer(n, in_elections(n, 2));
+    node_space_delay_transfer(n, after_timeouts(n, 2));
 }
 
 void node_transfer_tick(struct node *n, uint64_t now_ms)
 {
     if (node_reports_full(n, n->config.id) || raft_disk_is_stalled(n->raft)) {
-        n->transfers->willing_ms = in_elections(n, ABSTAIN_ELECTIONS);
+        n->transfers->willing_from_ms = after_timeouts(n, COOLDOWN_TIMEOUTS);
     }
     evaluate_trial(n, now_ms);
     if (!node_leads(n)) {
         /* A new leader needs some time to measure which members lag. */
-        n->transfers->hand_over_ms = in_elections(n, 1);
+        n->transfers->hand_over_ms = after_timeouts(n, 1);
     } else if (raft_is_transferring(n->raft)) {
         /* If the transfer fails, deletes get some time before the next one. */
-        node_space_delay_transfer(n, in_elections(n, 1));
+        node_space_delay_transfer(n, after_timeouts(n, 1));
     } else if (node_space_wants_transfer(n, now_ms)) {
         hand_over_for_space(n);
     } else {

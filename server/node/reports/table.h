@@ -25,8 +25,8 @@ struct member_report {
         raft_index differs_at; /* 0 unless the last comparison has failed */
     } check;
 
-    /* Only transfer.c uses these fields: see BACKOFF_ELECTIONS_MIN. */
-    unsigned backoff_elections;
+    /* Only transfer.c uses these fields: see BACKOFF_TIMEOUTS_MIN. */
+    unsigned backoff_timeouts;
     uint64_t backoff_end_ms;
 };
 
