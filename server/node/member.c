@@ -99,7 +99,7 @@ static bool is_ready_for_change(const struct node *n)
 }
 
 /* Append the configuration that change leads to. */
-static enum status propose(struct node *n, const member_change *change)
+static enum status propose_change(struct node *n, const member_change *change)
 {
     struct raft_configuration target;
     raft_index index; /* unused: the entry itself names its request */
@@ -125,7 +125,8 @@ static enum status propose(struct node *n, const member_change *change)
 }
 
 /* Check a change against the members' recent activity. */
-static enum status check(const struct node *n, const member_change *change)
+static enum status check_change(const struct node *n,
+                                const member_change *change)
 {
     const struct members *ms = applier_member_set(n->applier);
     bool *active = mem_alloc(ms->n, sizeof(*active));
@@ -164,8 +165,8 @@ static bool has_stored(const struct node *n, raft_id id, raft_index index)
  * Returns true if the leader and the voters that have stored this entry would
  * be a quorum after the change. Pass UNSTORED_INDEX to test the leader alone.
  */
-static bool is_confirmed(const struct node *n, const member_change *change,
-                         raft_index index)
+static bool new_quorum_has_stored(const struct node *n,
+                                  const member_change *change, raft_index index)
 {
     const struct members *ms = applier_member_set(n->applier);
     bool *active = mem_alloc(ms->n, sizeof(*active));
@@ -195,7 +196,7 @@ static bool needs_probe(const struct node *n, const member_change *change)
         change->kind == PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD ||
         change->kind == PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REMOVE;
 
-    return may_cost_quorum && !is_confirmed(n, change, UNSTORED_INDEX);
+    return may_cost_quorum && !new_quorum_has_stored(n, change, UNSTORED_INDEX);
 }
 
 /*
@@ -244,12 +245,12 @@ static bool has_probe(const struct node *n, const member_change *change)
 }
 
 /*
- * A voter that has just failed still counts as active for check(). So this
- * function probes the voters. The request is retried on each tick while this
- * function returns NODE_TRY_LATER. One probe runs at a time, and serves only
- * its own request.
+ * A voter that has just failed still counts as active for check_change(), so
+ * this function probes the voters. The request is retried on each tick while
+ * the result is NODE_TRY_LATER. One probe runs at a time, and serves only its
+ * own request.
  */
-static enum status confirm(struct node *n, const member_change *change)
+static enum status await_quorum(struct node *n, const member_change *change)
 {
     const struct node_probe *p = n->probe;
     bool exists = p->term == raft_current_term(n->raft);
@@ -261,7 +262,7 @@ static enum status confirm(struct node *n, const member_change *change)
         }
         return NODE_TRY_LATER;
     }
-    if (is_running && !is_confirmed(n, change, p->index)) {
+    if (is_running && !new_quorum_has_stored(n, change, p->index)) {
         return NODE_TRY_LATER;
     }
     /* The voters have confirmed the probe, or its deadline has passed. */
@@ -271,16 +272,16 @@ static enum status confirm(struct node *n, const member_change *change)
 static enum status check_and_propose(struct node *n,
                                      const member_change *change)
 {
-    enum status st = check(n, change);
+    enum status st = check_change(n, change);
 
     if (st == ST_OK && needs_probe(n, change)) {
-        st = confirm(n, change);
+        st = await_quorum(n, change);
     }
     if (st != NODE_TRY_LATER && has_probe(n, change)) {
         /* The next request need not wait for this probe's deadline. */
         n->probe->term = 0;
     }
-    return st == ST_OK ? propose(n, change) : st;
+    return st == ST_OK ? propose_change(n, change) : st;
 }
 
 enum status node_append_change(struct node *n, const uint8_t *data, size_t size)
