@@ -99,6 +99,13 @@ struct h2_part {
     struct shared_reference reference;
 };
 
+/* The headers of our side of a stream pass through these states in order. */
+enum h2_headers_state {
+    H2_HEADERS_NONE,
+    H2_HEADERS_SUBMITTED, /* they are queued */
+    H2_HEADERS_SENT,      /* HTTP/2: taken from the session for the socket */
+};
+
 /*
  * A stream is embedded in the owner's request struct. A zeroed stream belongs
  * to no connection.
@@ -110,9 +117,7 @@ struct h2_stream {
     struct h2 *h2; /* NULL: not on a connection, or the stream is closed */
     TAILQ_ENTRY(h2_stream) link;
     int32_t id;
-    bool headers_submitted; /* our headers are queued in the session */
-    /* Our headers were taken from the session for the socket. */
-    bool headers_sent;
+    enum h2_headers_state headers_state;
     bool deferred;     /* the session waits until more output is queued */
     bool ended;        /* no output follows what is in out */
     bool remote_ended; /* the peer has half-closed the stream */

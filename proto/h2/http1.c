@@ -201,7 +201,7 @@ static int on_complete(parser_state *parser)
 
     set_timer(c, 0);
     s->remote_ended = true;
-    if (s->headers_submitted) {
+    if (s->headers_state != H2_HEADERS_NONE) {
         h2_mark_dirty(c); /* see waits_for_body() */
     }
     c->config.events->on_end(s);
@@ -427,7 +427,7 @@ static size_t gather(struct h2 *c, uint8_t *out)
     struct http1 *h = c->http1;
     size_t n = 0;
 
-    if (h->stream != NULL && h->stream->headers_submitted) {
+    if (h->stream != NULL && h->stream->headers_state != H2_HEADERS_NONE) {
         return waits_for_body(h) ? 0 : put_body(c, out);
     }
     if (h->stream == NULL && h->head.size > 0) { /* the response of refuse() */
@@ -495,7 +495,8 @@ static void on_timer(struct h2 *c)
         h2_fail(c, "closed by the peer");
     } else if (h->stream != NULL && h->stream->remote_ended) {
         drop_pipeline(c);
-    } else if (h->stream == NULL || !h->stream->headers_submitted ||
+    } else if (h->stream == NULL ||
+               h->stream->headers_state == H2_HEADERS_NONE ||
                waits_for_body(h)) {
         if (h->has_headers && idle_ms < c->config.client_timeout_ms) {
             set_timer(c, c->config.client_timeout_ms - idle_ms);

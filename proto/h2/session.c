@@ -215,7 +215,7 @@ static int on_frame_sent(nghttp2_session *session, const nghttp2_frame *frame,
     if (s == NULL) {
         return 0;
     }
-    s->headers_sent = true;
+    s->headers_state = H2_HEADERS_SENT;
     /*
      * The response ended before the request did. Reset the stream, so that the
      * client need not send the rest.

@@ -270,11 +270,11 @@ void h2_stream_headers(struct h2_stream *s, const struct h2_header *headers,
     nghttp2_data_provider provider = {.source.ptr = s,
                                       .read_callback = read_output};
 
-    ASSERT(!s->headers_submitted && n <= RESPONSE_HEADERS_MAX);
+    ASSERT(s->headers_state == H2_HEADERS_NONE && n <= RESPONSE_HEADERS_MAX);
     if (s->h2 == NULL) {
         return;
     }
-    s->headers_submitted = true;
+    s->headers_state = H2_HEADERS_SUBMITTED;
     s->ended = end;
     if (s->h2->http1 != NULL) {
         s->h2->config.http1->send_headers(s->h2, headers, n);
@@ -436,7 +436,7 @@ bool h2_request(struct h2 *c, struct h2_stream *s,
     if (id < 0) {
         return false;
     }
-    s->headers_submitted = true;
+    s->headers_state = H2_HEADERS_SUBMITTED;
     h2_add_stream(c, s, id);
     if (!c->timer.is_set) {
         /* Restart the pings, which stop while there is no call. */

@@ -235,7 +235,8 @@ static uint8_t *begin_message(struct rpc_call *c, size_t message_size,
     ASSERT(message_size <= UINT32_MAX);
     out = h2_stream_reserve(&c->stream, GRPC_PREFIX_BYTES + size);
     grpc_put_prefix(out, message_size);
-    if (c->side->send_headers != NULL && !c->stream.headers_submitted) {
+    if (c->side->send_headers != NULL &&
+        c->stream.headers_state == H2_HEADERS_NONE) {
         c->side->send_headers(c);
     }
     return out + GRPC_PREFIX_BYTES;

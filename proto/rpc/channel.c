@@ -99,7 +99,7 @@ static void end_call(struct rpc_call *c, enum grpc_code code, const char *text,
 static void abort_call(struct rpc_call *c, enum grpc_code code,
                        const char *text)
 {
-    bool sent = c->stream.headers_sent;
+    bool sent = c->stream.headers_state == H2_HEADERS_SENT;
 
     h2_stream_reset(&c->stream, H2_CANCEL);
     end_call(c, code, text, sent);
@@ -309,7 +309,8 @@ static enum grpc_code code_of(uint32_t error)
 
 static void report_closed(struct rpc_call *c, uint32_t error)
 {
-    bool maybe = c->stream.headers_sent && error != H2_REFUSED_STREAM;
+    bool maybe = c->stream.headers_state == H2_HEADERS_SENT &&
+                 error != H2_REFUSED_STREAM;
     char text[80];
 
     if (c->client.channel->freeing) {

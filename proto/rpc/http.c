@@ -80,7 +80,7 @@ void rpc_http_respond(struct rpc_call *c, int status,
     ASSERT(c->state == CALL_NEW || call_has_ended(c));
     server_call_end(c, END_WITHOUT_STATUS, GRPC_OK, NULL);
     c->stream.translate = NULL;
-    if (c->stream.h2 == NULL || c->stream.headers_submitted) {
+    if (c->stream.h2 == NULL || c->stream.headers_state != H2_HEADERS_NONE) {
         return; /* the client has disconnected */
     }
     send_headers(c, status, headers, n);

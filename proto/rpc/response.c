@@ -126,7 +126,7 @@ void server_call_send_headers(struct rpc_call *c)
 void rpc_call_touch(struct rpc_call *c)
 {
     if (c->http == NULL && c->connection != NULL && !call_has_ended(c) &&
-        !c->stream.headers_submitted) {
+        c->stream.headers_state == H2_HEADERS_NONE) {
         server_call_send_headers(c);
     }
     h2_stream_touch(&c->stream);
@@ -190,7 +190,7 @@ static void send_status(struct rpc_call *c, enum grpc_code code,
 
     if (c->http != NULL) {
         c->http->on_finish(c, code, text);
-    } else if (!c->stream.headers_submitted) {
+    } else if (c->stream.headers_state == H2_HEADERS_NONE) {
         send_trailers_only(c, code, text);
     } else {
         h2_stream_end(&c->stream, trailers,
@@ -290,7 +290,7 @@ void rpc_call_reply_packed(struct rpc_call *c, const ProtobufCMessage *head,
         start -= GRPC_PREFIX_BYTES;
         grpc_put_prefix(rest->data + start, size);
         h2_stream_give(&c->stream, rest, start);
-        if (!c->stream.headers_submitted) {
+        if (c->stream.headers_state == H2_HEADERS_NONE) {
             server_call_send_headers(c);
         }
     }
