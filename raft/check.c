@@ -12,7 +12,7 @@ static void check_past(const struct raft *r)
     ASSERT(r->commit_index >= past->commit_index);
     ASSERT(r->last_applied >= past->last_applied);
     if (r->current_term == past->current_term && past->voted_for != 0) {
-        ASSERT(r->voted_for == past->voted_for); /* one vote per term: 3.4 */
+        ASSERT(r->voted_for == past->voted_for); /* one vote per term: §3.4 */
     }
 }
 

@@ -123,7 +123,7 @@ size_t config_find(const struct raft_configuration *c, raft_id id)
 
 /*
  * A joint configuration has two sets of voters, each of which needs a separate
- * majority (4.3); any other configuration has the same set twice.
+ * majority (§4.3); any other configuration has the same set twice.
  */
 enum half { OLD_HALF, NEW_HALF };
 

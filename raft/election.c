@@ -1,11 +1,11 @@
 /*
- * election.c - roles, terms, votes, timers (3.4), pre-vote and check quorum
- * (9.6, 6.2), leadership transfer (3.10).
+ * election.c - roles, terms, votes, timers (§3.4), pre-vote and check quorum
+ * (§9.6, §6.2), leadership transfer (§3.10).
  *
  *                    timer                      quorum of pre-votes
  *      FOLLOWER -------------> PRE_CANDIDATE -----------------------+
  *        ^  |                    ^                                  v
- *        |  | TimeoutNow (3.10)  +---------- timer ------------ CANDIDATE
+ *        |  | TimeoutNow (§3.10) +---------- timer ------------ CANDIDATE
  *        |  +---------------------------------------------------->  |
  *        |                                                          |
  *        |   a newer term, a leader, too many rejections   quorum   |
@@ -193,7 +193,7 @@ void election_committed(struct raft *r)
 
 /*
  * Returns true if the sender's log is up-to-date enough to get our vote
- * (3.6.1), and this member does not abstain.
+ * (§3.6.1), and this member does not abstain.
  */
 static bool log_allows_vote(const struct raft *r, const struct raft_message *m)
 {
@@ -207,7 +207,7 @@ static bool log_allows_vote(const struct raft *r, const struct raft_message *m)
  * Is this member a voter in the latest configuration, or in an earlier one that
  * no committed configuration has replaced yet? In the second case its removal
  * is not committed. It must campaign, as it may have the only log that can win
- * (4.2.2); but it does not count its own vote.
+ * (§4.2.2); but it does not count its own vote.
  */
 static bool is_voter(const struct raft *r)
 {
@@ -446,7 +446,7 @@ static bool is_syncing_vote(const struct raft *r)
 }
 
 /*
- * Would we vote for the sender? Term and vote do not change here (9.6, A4). A
+ * Would we vote for the sender? Term and vote do not change here (§9.6, A4). A
  * rejection has our own term, so that a candidate with an older term updates
  * its own instead of retrying requests for an old term (A7).
  */
@@ -593,7 +593,7 @@ static void leader_tick(struct raft *r)
         r->election.stall_probe = 0;
     }
     /*
-     * Check quorum (6.2): a leader that is partitioned from a quorum steps
+     * Check quorum (§6.2): a leader that is partitioned from a quorum steps
      * down. The check runs at every tick, so the leader steps down n ticks
      * after the last response (A14).
      */

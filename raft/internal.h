@@ -105,7 +105,8 @@ raft_term log_term(const struct log *l, raft_index i);
 uint64_t log_checksum(const struct log *l, raft_index i);
 /* Entry i, which must be in the log. */
 const struct raft_entry *log_at(const struct log *l, raft_index i);
-/* Is a log that ends with (index, term) at least as up-to-date as l (3.6.1)? */
+/* Is a log that ends with (index, term) at least as up-to-date as l? See
+ * §3.6.1. */
 bool log_is_up_to_date(const struct log *l, raft_index index, raft_term term);
 /*
  * Returns the highest index in [prev_index, min(from, last)] whose term is <=
@@ -168,7 +169,7 @@ void config_copy(struct raft_configuration *to,
                  const struct raft_configuration *from);
 /* The position in c->servers, or CONFIG_NOT_FOUND. */
 size_t config_find(const struct raft_configuration *c, raft_id id);
-/* In a joint configuration, both the old and the new voters count (4.3). */
+/* In a joint configuration, both the old and the new voters count (§4.3). */
 bool config_is_voter(const struct raft_configuration *c, raft_id id);
 /* Is id a voter that remains one after the joint configuration, if any? */
 bool config_stays_voter(const struct raft_configuration *c, raft_id id);
@@ -685,7 +686,7 @@ void replication_heartbeat_response(struct raft *r,
 /* The lowest match index of all members. */
 raft_index replication_min_match_index(const struct raft *r);
 /*
- * Check quorum (6.2): returns true if this member has received messages from a
+ * Check quorum (§6.2): returns true if this member has received messages from a
  * quorum within an election timeout.
  */
 bool replication_quorum_is_active(const struct raft *r);

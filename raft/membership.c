@@ -1,11 +1,11 @@
 /*
- * membership.c - membership changes (4).
+ * membership.c - membership changes (§4).
  *
  * There is one change at a time: the last one must be committed and applied,
  * and this leader must have committed an entry of its own term. Otherwise two
  * leaders could each commit a change, with majorities that do not overlap (C1).
  * A change of one voter is one entry, since all majorities of the old and the
- * new voters overlap (4.2). Other changes use a joint configuration (4.3):
+ * new voters overlap (§4.2). Other changes use a joint configuration (§4.3):
  *
  *       old  ---- proposed ----> joint ---- committed ----> target
  *                                  |                          ^
@@ -131,7 +131,7 @@ void membership_continue_change(struct raft *r)
     if (raft_configuration_is_joint(raft_members(r))) {
         leave_joint(r);
     } else if (!config_is_voter(raft_members(r), r->config.id)) {
-        election_step_down(r); /* our removal is committed (C5, 4.2.2) */
+        election_step_down(r); /* our removal is committed (C5, §4.2.2) */
     }
 }
 

@@ -1,7 +1,7 @@
 /*
  * raft.c - life cycle of a struct raft; passes received messages to their
  * handlers, and builds each raft_get_ready(). The rules of Raft are in
- * election.c, replication.c and read.c, except the persistence rule of 3.8,
+ * election.c, replication.c and read.c, except the persistence rule of §3.8,
  * which is here: no message is sent before the state that it depends on is on
  * disk.
  */
@@ -163,7 +163,7 @@ void raft_append(struct raft *r, const struct raft_entry *e)
     }
     /*
      * A member uses the latest configuration immediately, committed or not
-     * (4.1).
+     * (§4.1).
      */
     ok = raft_configuration_decode(&c, e->data, e->size);
     ASSERT(ok); /* replication_append_is_sane() has checked the entry */
@@ -520,10 +520,10 @@ static bool is_from_leader(const struct raft_message *m)
  * configuration?
  *
  * Vote requests and appends are, because the sender's configuration is the one
- * that matters (4.1). Ours may be older than the one that added the sender; if
+ * that matters (§4.1). Ours may be older than the one that added the sender; if
  * we rejected its entries we could never catch up. A removed member cannot
  * disturb us with vote requests: its pre-vote fails while there is an active
- * leader (4.2.3). All other messages are responses that would be counted, or
+ * leader (§4.2.3). All other messages are responses that would be counted, or
  * requests that would be served, so they are accepted only from members.
  */
 static bool may_come_from_non_member(const struct raft_message *m)
@@ -642,7 +642,7 @@ static bool has_started_term(const struct raft_message *m)
 }
 
 /*
- * Compare terms (3.3). Returns false if the message needs no further handling.
+ * Compare terms (§3.3). Returns false if the message needs no further handling.
  */
 static bool update_term(struct raft *r, const struct raft_message *m)
 {

@@ -11,7 +11,7 @@
  * I/O, reads no clock, starts no thread and keeps no globals: the same calls in
  * the same order give the same result. Time is the number of raft_tick() calls.
  *
- * The core enforces Raft's rule on persistent state (dissertation, 3.8): a
+ * The core enforces Raft's rule on persistent state (dissertation, §3.8): a
  * vote, an acknowledgement, or any message of a new term except a heartbeat
  * response stays in the core until raft_stable() confirms that the state it
  * depends on is synced. So the driver may start the disk write and send
@@ -32,7 +32,7 @@
  * structs by name, and start from zeros or from raft_options_defaults().
  *
  * Compile and link with `pkg-config --cflags --libs pawl-raft`. Numbers such as
- * "3.6" refer to sections of Ongaro's dissertation.
+ * §3.6 refer to sections of Ongaro's dissertation.
  */
 #ifndef RAFT_RAFT_H
 #define RAFT_RAFT_H
@@ -118,7 +118,7 @@ void raft_mem_free(void *p);
 
 enum raft_election_role {
     RAFT_FOLLOWER,
-    RAFT_PRE_CANDIDATE, /* sent pre-votes; its term is unchanged (9.6) */
+    RAFT_PRE_CANDIDATE, /* sent pre-votes; its term is unchanged (§9.6) */
     RAFT_CANDIDATE,
     RAFT_LEADER,
 };
@@ -127,7 +127,7 @@ enum raft_election_role {
 
 enum raft_entry_type {
     RAFT_ENTRY_COMMAND = 1, /* for the state machine */
-    /* No data. It begins a term (6.4), or tests whether a quorum can sync. */
+    /* No data. It begins a term (§6.4), or tests whether a quorum can sync. */
     RAFT_ENTRY_NOOP = 2,
     RAFT_ENTRY_CONFIG = 3, /* an encoded raft_configuration */
 };
@@ -153,7 +153,7 @@ struct raft_entry {
 uint64_t raft_entry_checksum(uint64_t before, const struct raft_entry *e);
 
 /* Persistent state: must be synced before a message that depends on it is sent.
- * Written as one record (3.8). */
+ * Written as one record (§3.8). */
 struct raft_hard_state {
     raft_term term;
     raft_id voted_for; /* 0: no vote in this term */
@@ -167,8 +167,8 @@ struct raft_hard_state {
 /* ---- the configuration (membership), carried by the log ------------------ */
 
 /*
- * The last three roles occur in joint configurations only (4.3), which the core
- * enters and leaves automatically. They determine in which of the two
+ * The last three roles occur in joint configurations only (§4.3), which the
+ * core enters and leaves automatically. They determine in which of the two
  * majorities a server counts.
  *
  *                         counts in the old   in the new   becomes
@@ -251,14 +251,14 @@ struct raft_snapshot {
  * APPEND_ENTRIES_RESPONSE    ok: log_index = match index. reject: log_index =
  *                            the rejected prev_log_index; reject_hint,
  *                            log_term: the last entry of the follower that may
- *                            match (the optimization at the end of 3.5)
+ *                            match (the optimization at the end of §3.5)
  * HEARTBEAT                  commit: min(match, leader's commit_index);
  *                            context: newest read round; log_index: lowest
  *                            match index of all members (see
  *                            raft_min_match_index())
  * HEARTBEAT_RESPONSE         context: that of the heartbeat; reject: the sender
  *                            cannot campaign now, but the response counts
- * TIMEOUT_NOW                (leadership transfer: campaign now, 3.10)
+ * TIMEOUT_NOW                (leadership transfer: campaign now, §3.10)
  * READ_INDEX                 context: chosen by the sender
  * READ_INDEX_RESPONSE        context: that of the request; log_index: the read
  *                            index; reject: not confirmed, send another request
@@ -459,7 +459,7 @@ void raft_tick(struct raft *r);
 /*
  * Handle a received message. m is borrowed, with its entries and their data.
  * Requests for votes, appends and heartbeats are accepted from servers that are
- * not in this member's configuration, which may be older than theirs (4.1).
+ * not in this member's configuration, which may be older than theirs (§4.1).
  *
  * RAFT_BAD_MESSAGE, RAFT_TOO_FAR_AHEAD, RAFT_BAD_CHECKSUM, RAFT_TWO_LEADERS
  *     the message was dropped; the driver should log it
@@ -482,7 +482,7 @@ enum raft_status raft_propose(struct raft *r, const void *data, size_t size,
                               raft_index *index);
 
 /*
- * Request a read index (6.4) for linearizable reads. The result comes later in
+ * Request a read index (§6.4) for linearizable reads. The result comes later in
  * rd.reads, with the same context. Works on any member: a follower forwards the
  * request to its leader. One request can serve any number of reads that arrived
  * before it.
@@ -529,7 +529,7 @@ void raft_report_receiving(struct raft *r, raft_id id);
 void raft_report_disk_stall(struct raft *r, bool is_stalled);
 
 /*
- * Transfer leadership to a voter (3.10). Proposals get RAFT_BUSY until the
+ * Transfer leadership to a voter (§3.10). Proposals get RAFT_BUSY until the
  * other member leads, or one election timeout has passed. For slow disks, that
  * time is extended by four times as long as the pending entries take to commit,
  * but at most by twice disk_stall_ticks.
@@ -544,10 +544,10 @@ enum raft_status raft_transfer(struct raft *r, raft_id to);
 /*
  * Change the membership. Leader only. target has all members after the change,
  * voters and learners; it is copied. A configuration is used as soon as it is
- * in the log (4.1); it is final when raft_get_ready() returns it as committed.
+ * in the log (§4.1); it is final when raft_get_ready() returns it as committed.
  *
  * If at most one server gains or loses its vote, the change is one entry.
- * Otherwise it is two (4.3): first a joint configuration, which needs a
+ * Otherwise it is two (§4.3): first a joint configuration, which needs a
  * majority of the old and one of the new voters; when it is committed the core
  * appends target. Both entries have target's extra, which should also describe
  * removed members. *index gets the index of the first entry.
@@ -716,7 +716,7 @@ const struct raft_entry *raft_entry_at(const struct raft *r, raft_index i);
  */
 raft_term raft_term_at(const struct raft *r, raft_index i);
 uint64_t raft_checksum_at(const struct raft *r, raft_index i);
-/* The newest configuration in the log, committed or not (4.1). */
+/* The newest configuration in the log, committed or not (§4.1). */
 const struct raft_configuration *raft_configuration_now(const struct raft *r);
 /*
  * The configuration as of that entry: it belongs to a snapshot at index, or to
@@ -777,7 +777,7 @@ bool raft_disk_is_stalled(const struct raft *r);
 bool raft_is_transferring(const struct raft *r);
 /*
  * Returns true on a leader that has committed an entry of its own term. So it
- * knows all committed entries (6.4).
+ * knows all committed entries (§6.4).
  */
 bool raft_has_committed_in_term(const struct raft *r);
 /*

@@ -1,5 +1,5 @@
 /*
- * read.c - read index: linearizable reads without a log entry (6.4).
+ * read.c - read index: linearizable reads without a log entry (§6.4).
  *
  * A leader returns its commit_index as the read index if two things are true.
  * It has committed an entry of its own term, so commit_index is up to date. And

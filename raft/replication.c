@@ -1,11 +1,11 @@
 /*
  * replication.c - appends and heartbeats, their responses, and when an entry is
- * committed (3.5, 3.6).
+ * committed (§3.5, §3.6).
  *
  * Appends are built in raft_get_ready() only, as far as the progress of each
  * follower allows. So proposals that arrive together are sent together, and a
  * message points into the log. Appends do not wait for the leader's own disk
- * (10.2.1): it counts itself when its entries are synced.
+ * (§10.2.1): it counts itself when its entries are synced.
  */
 #include "raft/internal.h"
 
@@ -76,7 +76,7 @@ raft_index replication_append_noop(struct raft *r)
 
 /*
  * A leader does not know which entries are committed until it has committed one
- * of its own term: so it appends a no-op (6.4).
+ * of its own term: so it appends a no-op (§6.4).
  */
 void replication_begin(struct raft *r)
 {
@@ -219,7 +219,7 @@ void replication_commit_to(struct raft *r, raft_index index)
  * not be the newest (B7).
  *
  * Only an entry of our own term commits by counting: an older one can sit on a
- * majority and still be overwritten by a leader that never saw it (3.6.2,
+ * majority and still be overwritten by a leader that never saw it (§3.6.2,
  * figure 3.7; B1). Committing one of ours commits all before it.
  */
 void replication_commit(struct raft *r)

@@ -1,6 +1,6 @@
 /*
  * snapshot.c - members that need compacted entries, and so a snapshot;
- * restoring from a snapshot (5). The driver transfers the data and reports the
+ * restoring from a snapshot (§5). The driver transfers the data and reports the
  * result.
  *
  *                 raft_restore_begin()        raft_restore_end()
