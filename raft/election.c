@@ -93,8 +93,14 @@ static void campaign_soon(struct raft *r)
         r->election.elapsed + 1 + (unsigned)rng_below(&r->rng, half);
 }
 
-/* During a failover, a follower waits for another member's campaign only as
- * long as it would wait for an unresponsive leader (A23). */
+/*
+ * During a failover, a follower waits for another member's campaign only as
+ * long as it would wait for an unresponsive leader (A23).
+ *
+ * For example, S1 leads five servers and crashes. S3 votes for S2, which then
+ * pauses. S3 campaigns after the minimum suspicion timeout and a short random
+ * delay, instead of leaving the cluster leaderless for an election timeout.
+ */
 void election_reset_timer(struct raft *r)
 {
     unsigned n = r->config.election_ticks;
@@ -108,7 +114,14 @@ void election_reset_timer(struct raft *r)
     }
 }
 
-/* Term and vote change together or not at all (A2). */
+/*
+ * Term and vote change together or not at all (A2).
+ *
+ * For example, S1 has voted for S2 in term 4, and now votes for S3 in term 5.
+ * If S1 crashed after storing only the vote, it would restart in term 4 with a
+ * vote for S3. It could then grant a delayed request of S3 for term 4, and both
+ * S2 and S3 could win that term.
+ */
 static void set_term(struct raft *r, raft_term term, raft_id voted_for)
 {
     ASSERT(term > r->current_term ||
@@ -248,6 +261,10 @@ bool election_may_campaign(const struct raft *r)
  * Send vote requests for that term to all voters. The requests and our own vote
  * wait until batch is stable. Then our whole log is synced, so the last entry
  * in the requests is a synced one (A5).
+ *
+ * For example, S1 times out when it has received entry 8 but synced only entry
+ * 7. If its requests did not wait, S2 could vote for S1 because of an entry
+ * that S1 would lose in a crash.
  */
 static void request_votes(struct raft *r, enum raft_message_type type,
                           raft_term term, uint64_t batch)
@@ -328,6 +345,10 @@ static void campaign(struct raft *r, bool skips_pre_vote)
  * A sole voter that has learners waits for its timer like any other member. It
  * may have been started from a disk image that is older than their promotions,
  * and their leader should reach it before it begins a history of its own (F4).
+ *
+ * For example, the image of S1 was taken while S2 and S3 were learners. They
+ * are voters now, and S2 leads. If S1 elected itself at startup, it would
+ * commit writes alone while S2 and S3 commit different ones.
  */
 void election_campaign_if_alone(struct raft *r)
 {
@@ -449,6 +470,10 @@ static bool is_syncing_vote(const struct raft *r)
  * Would we vote for the sender? Term and vote do not change here (§9.6, A4). A
  * rejection has our own term, so that a candidate with an older term updates
  * its own instead of retrying requests for an old term (A7).
+ *
+ * For example, S3 is down, S1 is in term 3, and S2 is in term 5 with an older
+ * log. Only S1 can win, but S2 rejects its pre-vote for term 4. That rejection
+ * moves S1 to term 5, so its next pre-vote, for term 6, succeeds.
  */
 void election_pre_vote(struct raft *r, const struct raft_message *m)
 {
@@ -531,6 +556,11 @@ static void begin_transfer(struct raft *r, const struct progress *p)
  * only if the election can succeed (F8). That needs a quorum of working disks.
  * An idle disk may hang unnoticed, so the leader tests the disks with a no-op
  * entry.
+ *
+ * For example, the disks of the leader S1 and of S3 both hang. After a
+ * transfer, S2 would depose S1, but neither S1 nor S3 could sync a vote, so
+ * reads would fail too. Because only S2 acknowledges the no-op, S1 remains the
+ * leader.
  */
 static void hand_over_if_others_sync(struct raft *r)
 {
@@ -649,6 +679,10 @@ static void suspect_leader(struct raft *r)
  * Otherwise a candidate that is about to lose would begin the next term just
  * before its rival gets the last vote, and would then depose that rival. A
  * healthy disk syncs within a tick, and so delays nothing.
+ *
+ * For example, a sync takes 3 s, and S1 and S2 both begin term 5 at 0 s. They
+ * send their requests at 3 s, and the vote of S3 reaches S1 at 6 s. If S2 timed
+ * out at 4.5 s, it would get the pre-vote of S1 and begin term 6.
  */
 static void advance_timer(struct raft *r)
 {
@@ -799,8 +833,13 @@ void election_transfer_caught_up(struct raft *r, const struct progress *p)
     }
 }
 
-/* Our leader transfers leadership to us: campaign without pre-vote, which
- * would fail because there is an active leader (A9). */
+/*
+ * Our leader transfers leadership to us: campaign without pre-vote, which would
+ * fail because there is an active leader (A9).
+ *
+ * For example, S1 hands over to S2. S1 would reject the pre-vote of S2 because
+ * it still leads, and S3 because it has just received a heartbeat from S1.
+ */
 void election_timeout_now(struct raft *r, const struct raft_message *m)
 {
     if (r->role == RAFT_FOLLOWER && r->leader_id == m->from &&

@@ -4,6 +4,17 @@
  * There is one change at a time: the last one must be committed and applied,
  * and this leader must have committed an entry of its own term. Otherwise two
  * leaders could each commit a change, with majorities that do not overlap (C1).
+ *
+ * For example, with the voters S1 to S4:
+ *
+ *   1. The leader S1 adds S5, but the entry reaches only S5.
+ *   2. S2 is elected by S3 and S4, and immediately removes S1. S2 and S3 are a
+ *      majority of the remaining three, so the change is committed.
+ *   3. S1 is elected by S4 and S5, which makes three of its five voters. It
+ *      overwrites the committed change.
+ *
+ * If S2 first commits a no-op, S4 has that entry, and does not vote for S1.
+ *
  * A change of one voter is one entry, since all majorities of the old and the
  * new voters overlap (§4.2). Other changes use a joint configuration (§4.3):
  *

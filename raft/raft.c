@@ -219,6 +219,10 @@ static bool merge(struct outgoing *last, const struct outgoing *next)
  * a crash cannot make false. So it is the one message that does not wait until
  * the term is synced. Otherwise a new leader would get no response from a
  * follower with a slow disk, and could step down for lack of a quorum (A24).
+ *
+ * For example, S1 wins term 5 with the vote of S2, which then crashes. S3 needs
+ * 3 s to sync the new term. Its heartbeat responses keep S1 from stepping down
+ * meanwhile.
  */
 static bool depends_on_disk(const struct raft_message *m)
 {
@@ -280,6 +284,17 @@ void raft_drop_vote_requests(struct raft *r)
 /*
  * A message is stale if it belongs to an older term, or to a role that has
  * ended (A6).
+ *
+ * Messages wait for the disk, so they can become false before they are sent.
+ * For example, with five servers:
+ *
+ *   1. S2 receives entry 8 from S1, the leader of term 2. Its acknowledgement
+ *      waits for the sync.
+ *   2. S3 wins term 3 with the votes of S4 and S5, and replaces entry 8 on S2.
+ *   3. The sync of step 1 completes.
+ *
+ * If S2 sent the acknowledgement now, S1 would count it for an entry that S2 no
+ * longer has.
  */
 static bool is_stale(const struct raft *r, const struct outgoing *o)
 {
@@ -410,6 +425,10 @@ static void gather_messages(struct raft *r, struct raft_ready *rd)
  * crash, the state machine must not have the effect of an entry that is missing
  * from the log (B8 in tests/hazards.txt). So the entry waits for the local
  * sync, unless the driver enforces that order itself.
+ *
+ * For example, S1 and S2 have committed entry 8 while S3 is still syncing it.
+ * If S3 applied the entry, saved its state machine and lost power, it would
+ * restart with a state at index 8 and a log that ends at 7.
  */
 static void gather_committed(struct raft *r, struct raft_ready *rd)
 {

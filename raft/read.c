@@ -11,6 +11,14 @@
  * across terms, so a late response to an older round confirms no newer read
  * (E2). A response to round n confirms all rounds before it. When the leader
  * changes, waiting reads fail: no read is confirmed across terms (E3).
+ *
+ * For example, without round numbers this read would be stale:
+ *
+ *   1. The leader S1 sends round 7. The response of S2 is delayed.
+ *   2. S3 is elected with the vote of S2, and commits a write.
+ *   3. A read arrives at S1, which still considers itself the leader.
+ *   4. The response of S2 arrives. It confirms round 7, but the read waits for
+ *      round 8, which neither S2 nor S3 will confirm.
  */
 #include "raft/internal.h"
 
@@ -131,8 +139,14 @@ void read_index_add(struct raft *r, raft_id from, uint64_t context)
                    .context = context, .from = from, .requested_at = r->now});
 }
 
-/* Start a round for all requests since the last one. They wait until an entry
- * of this term is committed (E1). */
+/*
+ * Start a round for all requests since the last one. They wait until an entry
+ * of this term is committed (E1).
+ *
+ * For example, S1 commits entry 8, responds to its client, and crashes. The new
+ * leader S2 has that entry, but its commit_index is still 7. A read at index 7
+ * would miss the write. Committing the no-op at index 9 commits entry 8 too.
+ */
 void read_begin_round(struct raft *r)
 {
     struct reads *reads = &r->reads;

@@ -221,6 +221,16 @@ void replication_commit_to(struct raft *r, raft_index index)
  * Only an entry of our own term commits by counting: an older one can sit on a
  * majority and still be overwritten by a leader that never saw it (§3.6.2,
  * figure 3.7; B1). Committing one of ours commits all before it.
+ *
+ * For example, with five servers:
+ *
+ *   1. S1 leads term 2, and replicates entry 8 only to S2.
+ *   2. S5 wins term 3 with the votes of S3 and S4. It stores a different entry
+ *      8, and crashes before sending it.
+ *   3. S1 wins term 4, and replicates its entry 8 to S3. A majority has it now.
+ *      S1 crashes before it has replicated an entry of term 4.
+ *   4. S5 wins term 5, because its last entry has a higher term than those of
+ *      S2, S3 and S4. It overwrites entry 8 on S2 and S3.
  */
 void replication_commit(struct raft *r)
 {
@@ -237,7 +247,13 @@ void replication_commit(struct raft *r)
     }
 }
 
-/* The leader counts itself only up to its last synced entry (B6). */
+/*
+ * The leader counts itself only up to its last synced entry (B6).
+ *
+ * For example, S2 acknowledges entry 8 while the leader S1 is still syncing it.
+ * If S1 committed the entry and lost power, only S2 would have it. S3 could
+ * then win with the vote of S1, and overwrite a committed entry.
+ */
 void replication_stable(struct raft *r)
 {
     struct progress *self = replication_progress(r, r->config.id);
@@ -426,6 +442,10 @@ void replication_append_response(struct raft *r, const struct raft_message *m)
  * The append may also still be in transit, because heartbeats overtake appends.
  * So not even a probe is resent with its entries: on a slow link, the copies
  * would be queued faster than they are sent.
+ *
+ * For example, S1 sends entry 8 to S2, the message is lost, and no further
+ * write follows. S2 rejects the empty append, which names entry 8 as the
+ * previous one, and S1 then sends the entry again.
  */
 static void detect_lost_append(struct raft *r, struct progress *p)
 {
@@ -509,6 +529,10 @@ static void recognize_leader(struct raft *r, const struct raft_message *m)
 /*
  * Does our log match the leader's at prev_log_index? Committed entries always
  * do, even if they are compacted here (B3).
+ *
+ * For example, S2 has compacted its log up to entry 100, and S1 sends it
+ * entries 91 to 110. S2 cannot look up the term of entry 90. A rejection would
+ * make S1 go further back, to entries that S2 cannot compare either.
  */
 static bool matches(const struct raft *r, const struct raft_message *m)
 {
@@ -592,6 +616,10 @@ static void reject_append(struct raft *r, const struct raft_message *m)
  * Append missing entries. Entries that the log has are skipped, so a late or
  * duplicate append truncates nothing. The log is truncated from the first
  * conflict on, which is never at or below commit_index (B2).
+ *
+ * For example, S2 has acknowledged entries 8 and 9, and S1 has committed them
+ * on that basis. Then a delayed append with only entry 8 arrives. If S2
+ * truncated its log after that entry, a majority would no longer have entry 9.
  */
 static void append_new_entries(struct raft *r, const struct raft_message *m)
 {
