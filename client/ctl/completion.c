@@ -171,7 +171,8 @@ static void offer_text(FILE *out, struct pawl_bytes name, const char *word)
 
 /* Offers keys up to their next slash, as shells do with directories. Each
  * request begins after the last candidate, so it skips the rest of a large
- * directory. Returns false if the list of keys is incomplete. */
+ * directory. Returns false if it has offered only a part of the keys. If the
+ * first request fails, it offers nothing and returns true. */
 static bool offer_keys(struct ctl *ctl, const char *word)
 {
     /* UTF-8 has no byte 0xff, so the range up to this end has all text keys. */
@@ -207,7 +208,8 @@ static bool offer_keys(struct ctl *ctl, const char *word)
     return false;
 }
 
-/* Returns false if the list of locks is incomplete. */
+/* Returns false if it has offered only a part of the locks. If the request
+ * fails, it offers nothing and returns true. */
 static bool offer_locks(struct ctl *ctl, const char *word)
 {
     struct pawl_lock_list_result *r;

@@ -2,7 +2,7 @@
  * owner.h - keeps a command that root runs from writing through the links of
  * another user.
  *
- * Whoever owns a directory can replace anything below it with a link, also
+ * The owner of a directory can replace anything below it with a link, also
  * between a check and the open() that follows it. So the command does not look
  * for links: it becomes that user, and the kernel refuses each write that the
  * user could not make. This also covers the files that SQLite opens.

@@ -38,7 +38,7 @@ static struct pawl_hold *hold;
 static char fence_key[2 * TEXT_BYTES];
 static struct pawl_fence fence; /* of the last lock, also after its release */
 static struct background loss_reporter, leader;
-/* Whoever uses the handle holds this mutex. */
+/* A thread holds this mutex while it uses the handle. */
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 static _Atomic int n_own_threads = 1;
 
