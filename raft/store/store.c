@@ -67,9 +67,7 @@ static const char *advice(enum raft_store_status st)
         return "check the data directory and the ids of the member and the "
                "cluster";
     case RAFT_STORE_VERSION:
-        return "check the path, or use the version of pawl that wrote the "
-               "file; to change to this version, save a backup with that one, "
-               "and restore it with --restore-from into another --data-dir";
+        return "check the path, or use the version of pawl that wrote the file";
     case RAFT_STORE_MISSING:
         return "check the data directory";
     case RAFT_STORE_CORRUPT:

@@ -214,10 +214,9 @@ static char *refuse_layout(const char *data_dir, const char *name)
     return mem_printf(
         "%s contains %s, but pawld keeps its files in the subdirectory "
         "'member' of --data-dir. If this is such a subdirectory, set "
-        "--data-dir to its parent. If a version before 1.0 wrote the files, "
-        "move all of them into %s/member. If the file is a copy, move it out "
-        "of the data directory",
-        data_dir, name, data_dir);
+        "--data-dir to its parent. If the file is a copy, move it out of the "
+        "data directory",
+        data_dir, name);
 }
 
 /* Returns the error from refuse() if the directory has an entry that matches a

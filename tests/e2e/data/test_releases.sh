@@ -19,11 +19,6 @@ is_applied_once() { # a or b
         [ "$(as_root get "$1/once" -w json | jq '.kvs[0].version')" = 1 ]
 }
 
-is_refused() { # STATUS TEXT
-    exits_with "$1" "$2" timeout 120 pawld --data-dir "$dir/kept.data" \
-        --listen-client-urls http://127.0.0.1:0 --listen-peer-urls http://127.0.0.1:0
-}
-
 for release in tests/releases/*/; do
     rm -rf "$dir/kept.data" "$dir/kept.log"
     tar -C "$dir" -xf "$release/files.tar.gz"
@@ -44,17 +39,3 @@ for release in tests/releases/*/; do
     check "it has all data but alarms" still_has <(grep -v ^alarm "$release/data.txt") data_facts
     cluster_stop "$dir"
 done
-
-# The layout and the formats of this release differ from those of 1.0.
-rm -rf "$dir/kept.data" "$dir/kept.log"
-tar -C "$dir" -xf tests/releases/before-1.0.tar.gz
-check "files outside the member directory are refused" is_refused 1 'move all of them into'
-mv "$dir"/kept.data/{*.db*,metadata,peerkey*} "$dir/kept.data/member"
-check "a format from before 1.0 is refused, with the way to go on" \
-    is_refused 7 'version is 3*save a backup*--restore-from'
-rm -rf "$dir/kept.data"
-check "its backup is restored" pawld --restore-from "$dir/backup.db" --keep-revisions \
-    --name kept --data-dir "$dir/kept.data" 2>>"$dir/restore.log"
-check "the restored member starts" start_kept
-check "it has all data but alarms" still_has <(grep -v ^alarm "$dir/data.txt") data_facts
-cluster_stop "$dir"
