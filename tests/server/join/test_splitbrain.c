@@ -12,15 +12,20 @@
 #define CLUSTER 7
 #define COOKIE 6
 
-/* All false: a member without data, which has a leader, is called by a
- * member of another cluster that has data and lists it. */
+/*
+ * The member under test receives a Hello from a peer. By default, the member
+ * has a leader but no data. The peer belongs to another cluster with the same
+ * token, has data, and has dialled this member's address. Each flag after
+ * `stops` changes one of these conditions.
+ */
 struct situation {
     const char *why;
-    bool stops;
-    bool has_data, lacks_leader;
+    bool stops;                  /* the expected result: the member stops */
+    bool has_data, lacks_leader; /* these describe the member */
     bool peer_is_empty, has_other_token, has_other_address;
-    bool was_rolled_back; /* the peer is an unknown member of its cluster */
-    bool lacks_cookie;
+    /* The peer is in the same cluster, but the member does not know it. */
+    bool was_rolled_back;
+    bool lacks_cookie; /* that peer cannot prove its membership */
 };
 
 static struct fake_node me;
@@ -94,7 +99,7 @@ static const struct situation situations[] = {
     {"both have data", .has_data = true},
     {"both are empty", .peer_is_empty = true},
     {"a new cluster was intended", .has_other_token = true},
-    {"the call is for another server", .has_other_address = true},
+    {"the Hello is for another server", .has_other_address = true},
     {"it was rolled back", .stops = true, .was_rolled_back = true,
      .has_data = true},
     {"it may only lag behind the member that was added",
@@ -102,7 +107,7 @@ static const struct situation situations[] = {
     {"the peer is not a member", .was_rolled_back = true, .lacks_cookie = true},
 };
 
-static void call(const struct situation *x)
+static void receive_hello(const struct situation *x)
 {
     Pawl__Peer__V1__Hello h = PAWL__PEER__V1__HELLO__INIT;
 
@@ -133,7 +138,7 @@ TEST(F06_peer_stops_a_member_only_with_proof, .runs = ARRAY_LENGTH(situations))
     const struct situation *x = &situations[_i];
 
     start(x);
-    call(x);
+    receive_hello(x);
     ck_assert_str_eq(
         splitbrain.foreign_peer,
         x->was_rolled_back ? "" : "member 9 of cluster 8 at 10.0.0.9:1234");
@@ -147,7 +152,7 @@ TEST(F06_member_continues_if_a_write_arrives_before_its_decision)
     raft_index index;
 
     start(&empty);
-    call(&empty);
+    receive_hello(&empty);
     put = encode_put();
     ck_assert_int_eq(raft_propose((struct raft *)node_raft(me.node), put.data,
                                   put.size, &index),
@@ -160,7 +165,7 @@ TEST(F06_member_continues_if_the_peer_has_gone_before_its_decision)
     const struct situation empty = {0};
 
     start(&empty);
-    call(&empty);
+    receive_hello(&empty);
     splitbrain.foreign_peer_ms -= 60000;
     ck_assert(!stops());
 }
@@ -170,13 +175,13 @@ TEST(F06_first_clients_wait_until_a_suspicion_is_decided)
     const struct situation x = {.lacks_leader = true};
 
     start(&x);
-    call(&x);
+    receive_hello(&x);
     ck_assert(!stops());
     ck_assert(splitbrain_is_waiting(&splitbrain));
 }
 
-/* A member of the real cluster calls every second, and pawlctl waits for 5 s.
- */
+/* A member of the original cluster tries to connect every second, and pawlctl
+ * times out after 5 s. The delay must be between the two. */
 TEST(F06_first_clients_wait_for_a_peer_but_not_until_their_timeout)
 {
     unsigned waited_ms = 0;

@@ -1,5 +1,7 @@
 /*
- * test_scrub.c - a pass of the scrub, and its time, continue after a restart.
+ * test_scrub.c - the scrub checks state.db in small steps. A pass is one
+ * complete scan of the file. After a restart, the scrub must resume the pass at
+ * its saved position, and keep counting its duration.
  */
 #include "server/recovery/scrub.h"
 
@@ -8,7 +10,8 @@
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
-#define PASS_STEPS 4 /* for the 1,750 revisions of setup() */
+/* The number of steps that scan the 1,750 revisions of setup(). */
+#define STEPS_PER_PASS 4
 #define MINUTE_MS 60000
 
 static struct event_base *base;
@@ -74,29 +77,32 @@ static void teardown(void)
     event_base_free(base);
 }
 
-/* The member stops cleanly after a second (_i 0), or crashes after a minute. */
+/* Each process runs one step. It then either stops cleanly after a second, or
+ * crashes after a minute, by which time it has saved its position. */
 TEST(F2_pass_ends_although_the_member_restarts_after_each_step, .runs = 2)
 {
-    uint64_t life_ms = _i == 0 ? 1000 : MINUTE_MS;
+    bool is_crash = _i == 1;
+    uint64_t uptime_ms = is_crash ? MINUTE_MS : 1000;
 
-    for (uint64_t i = 1; i < PASS_STEPS; i++) {
-        test_clock_advance((int64_t)life_ms);
+    for (uint64_t i = 1; i < STEPS_PER_PASS; i++) {
+        test_clock_advance((int64_t)uptime_ms);
         step();
         ck_assert_uint_eq(statedb_scrubbed_ms(dir.statedb), 0);
-        stop(_i == 1);
+        stop(is_crash);
         start();
-        ck_assert_uint_ge(statedb_scrub_run_ms(dir.statedb), i * life_ms);
+        ck_assert_uint_ge(statedb_scrub_run_ms(dir.statedb), i * uptime_ms);
         ck_assert_int_eq(statedb_scrub_pass(dir.statedb).last_revision, 1751);
     }
+    /* The last step completes the pass, so the next process begins anew. */
     step();
     ck_assert_uint_ne(statedb_scrubbed_ms(dir.statedb), 0);
-    stop(_i == 1);
+    stop(is_crash);
     start();
-    ck_assert_uint_lt(statedb_scrub_run_ms(dir.statedb), life_ms);
+    ck_assert_uint_lt(statedb_scrub_run_ms(dir.statedb), uptime_ms);
     ck_assert_int_eq(statedb_scrub_pass(dir.statedb).last_revision, 0);
 }
 
-/* On a low disk, each step of the log thread checkpoints the WAL. */
+/* With little disk space, each step of the log thread checkpoints the WAL. */
 TEST(F7_log_thread_gets_its_step_while_the_state_thread_waits)
 {
     struct space *space = space_new(suite_directory(), 1 << 20);
@@ -119,7 +125,7 @@ TEST(F7_log_thread_gets_its_step_while_the_state_thread_waits)
 
 TEST(short_pass_writes_no_file)
 {
-    for (int i = 0; i < 20 * PASS_STEPS; i++) {
+    for (int i = 0; i < 20 * STEPS_PER_PASS; i++) {
         test_clock_advance(1000);
         step();
         ck_assert(!damaged_dir_exists("scrub"));
