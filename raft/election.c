@@ -241,7 +241,8 @@ static bool is_voter(const struct raft *r)
 /*
  * A member does not campaign if
  * - it is a learner (A16)
- * - it has not applied a committed configuration: its quorum may be old (A11)
+ * - it has not applied a committed configuration (A11). This is a precaution:
+ *   votes are counted with the newest configuration in the log anyway
  * - it needs a snapshot, or is restoring from one (A11, D9)
  * - its disk is stalled (F8)
  * - it lost the tail of its log, even if the rest makes it the sole voter (F2)

@@ -1,9 +1,10 @@
 /*
  * transfer.c - decides when a leader transfers its leadership, and to whom.
  *
- * A leader transfers its leadership in three cases:
+ * The Raft core hands over by itself if the leader's disk stalls, or if it is
+ * no longer a voter. This file starts a transfer in three more cases:
  *
- * - It cannot continue, because it is stopping or cannot write to its disk.
+ * - The leader is stopping, its disk is full, or state.db accepts no writes.
  *   Any active voter with free disk space will do; successor() picks the best.
  * - An operator names the next leader: node_move_leader().
  * - Another voter has a higher --leader-priority.
