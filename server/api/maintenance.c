@@ -45,7 +45,7 @@ static bool has_no_space_alarm(const struct alarm *alarms, size_t n,
 
 /*
  * Lists the alarms that clients have activated, and NOSPACE for each member
- * that reports that it is out of space. The type NONE selects all alarms. The
+ * that service_member_is_full() selects. The type NONE selects all alarms. The
  * list needs no read index, because such a member may be unable to get one.
  */
 static void list_alarms(const struct service *s, struct rpc_call *c,

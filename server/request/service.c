@@ -61,8 +61,10 @@ enum status service_check_local(const struct service *s)
 bool service_member_is_full(const struct service *s, raft_id id)
 {
     struct node_memory memory = node_memory(s->node);
+    bool affects_this_member =
+        id == s->config.member_id || !node_majority_has_space(s->node);
 
-    return node_member_is_full(s->node, id) ||
+    return (affects_this_member && node_member_is_full(s->node, id)) ||
            (memory.is_full && memory.member == id);
 }
 

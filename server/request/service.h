@@ -117,8 +117,11 @@ bool service_is_joining(const struct service *s);
  *                   (D12).
  */
 enum status service_check_local(const struct service *s);
-/* Returns true if the member with this id has the alarm NOSPACE, because of its
- * disk or of a quota. */
+/*
+ * Returns true if this member reports the NOSPACE alarm for the member with
+ * this id. Health checks, including that of etcdctl, fail on any alarm. So the
+ * disk or quota of another member counts only if it makes writes fail here.
+ */
 bool service_member_is_full(const struct service *s, raft_id id);
 
 /* ---- requests and responses ---------------------------------------------- */

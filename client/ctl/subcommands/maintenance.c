@@ -50,7 +50,7 @@ static int run_status(struct ctl *ctl)
         ctl, report_all(ctl, ctl_query_stats, ctl_status_answer));
 }
 
-/* As in etcdctl, an alarm of any member makes each endpoint unhealthy. */
+/* As in etcdctl, an endpoint is unhealthy if it lists any alarm. */
 static enum pawl_status query_health_and_alarms(const struct ctl *ctl,
                                                 struct pawl *p,
                                                 struct ctl_answer *a)
@@ -238,8 +238,8 @@ const struct ctl_subcommand ctl_endpoint_subcommands[] = {
      .run = run_status},
     {"endpoint", "health", "", "check the health of each endpoint",
      "Sends a linearizable read to each of --endpoints. To serve it, a\n"
-     "member needs a leader and a quorum. While 'alarm list' shows an\n"
-     "alarm, all endpoints are unhealthy. Exits with 5 if any endpoint is\n"
+     "member needs a leader and a quorum. An endpoint that lists an\n"
+     "alarm in 'alarm list' is unhealthy. Exits with 5 if any endpoint is\n"
      "unhealthy.\n",
      .flags = {CTL_FLAG(cluster)}, .checks_cluster_ids_itself = true,
      .run = run_health},

@@ -232,7 +232,7 @@ static void print_errors(FILE *out, const Etcdserverpb__Member *m,
             fprintf(out, "%s: %s\n", m->name, a->status->errors[i]);
         } else if (e.kind == CTL_NO_SPACE && e.member == m->id) {
             fprintf(out,
-                    "%s: out of space, so the cluster refuses puts. Delete "
+                    "%s: out of space, so puts may be rejected. Delete "
                     "keys, or free disk space.\n",
                     m->name);
         } else if (e.kind == CTL_OTHER_ALARM && e.member == m->id) {

@@ -21,14 +21,14 @@ void node_set_out_of_space(struct node *n, bool out_of_space);
 /* Returns true if the member has a full disk, and is either a voter or this
  * member. The report of another member is valid for a few seconds. */
 bool node_member_is_full(const struct node *n, raft_id id);
+/* Does a majority of the voters have free space for new entries? */
+bool node_majority_has_space(const struct node *n);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
 struct node_space *node_space_new(void); /* release it with free() */
 /* Like node_member_is_full(), but for learners too. */
 bool node_reports_full(const struct node *n, raft_id id);
-/* Does a majority of the voters have free space for new entries? */
-bool node_majority_has_space(const struct node *n);
 /* Must the leader reject this encoded command, because disks or the memory are
  * full? */
 bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size);
