@@ -354,7 +354,8 @@ static void print_locks(struct buffer *out, const struct service *s,
           "For how long the oldest waiter of any lock has waited.",
           (double)oldest_ms / 1000);
     counter(out, "pawl_fenced_writes_refused_total",
-            "Writes with a fencing token whose lock has another holder now.",
+            "Writes received by this member that were rejected because their "
+            "fencing token no longer holds the lock.",
             node_stats(s->node).fenced_writes);
     gauge(out, "pawl_leases", "Leases that exist.",
           (double)leases_count(applier_leases(s->applier)));

@@ -154,7 +154,6 @@ static void complete_entry(struct node *n, const struct node_apply *a,
     }
     digests_applied(n->digests, index, applier_digest(n->applier));
     node_check_apply_time(n, a->started_ms, "applying entry", index);
-    n->stats.fenced_writes += a->result.status == ST_FENCED;
     node_proposal_applied(n, &a->result);
 }
 

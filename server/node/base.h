@@ -164,7 +164,7 @@ struct node_stats {
      * timed out. */
     uint64_t failed_proposals;
 
-    uint64_t fenced_writes; /* refused because the lock had another holder */
+    uint64_t fenced_writes; /* own proposals that ended with ST_FENCED */
     uint64_t slow_applies;  /* see node_check_apply_time() */
 
     /* Heartbeats sent after more than two intervals. */
