@@ -262,7 +262,7 @@ extern const struct h2_http1 h2_http1;
 
 struct h2_config {
     const struct h2_events *events;
-    struct net_traffic *traffic; /* borrowed */
+    struct net_traffic *traffic; /* borrowed; may be NULL */
     struct budget *memory;       /* the budget of this connection; borrowed */
     /* the kernel's socket buffers are charged to that budget */
     bool counts_socket;

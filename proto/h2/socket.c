@@ -103,7 +103,9 @@ static ssize_t socket_read(struct h2 *c, uint8_t *data)
         n = recv(c->fd, data, read_bytes_max(c), 0);
     } while (n < 0 && errno == EINTR);
     if (n > 0) {
-        c->config.traffic->received += (uint64_t)n;
+        if (c->config.traffic != NULL) {
+            c->config.traffic->received += (uint64_t)n;
+        }
         c->unmeasured_bytes += (size_t)n;
         c->loop->n_bulk_readers +=
             c->config.shares_input && (size_t)n >= OWN_READ_BYTES;
@@ -211,7 +213,9 @@ static ssize_t socket_write(struct h2 *c, const uint8_t *data, size_t size)
         return 0;
     }
     if (n > 0) {
-        c->config.traffic->sent += (uint64_t)n;
+        if (c->config.traffic != NULL) {
+            c->config.traffic->sent += (uint64_t)n;
+        }
         c->unmeasured_bytes += (size_t)n;
     }
     return n;

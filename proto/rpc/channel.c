@@ -541,7 +541,6 @@ void channel_adopt(struct rpc_channel *ch, evutil_socket_t fd)
     struct h2_config config = {
         .events = &events,
         .memory = &ch->memory,
-        .traffic = &ch->loop->channels,
         .owner = connection,
         .tls = ch->config.tls,
         .tls_host = host,

@@ -29,7 +29,6 @@ TAILQ_HEAD(call_list, rpc_call);
 
 struct rpc_loop {
     struct h2_loop h2;
-    struct net_traffic channels; /* the traffic of all channels */
     /* Memory for a stream's message while its handler runs. */
     struct arena scratch;
     struct dns_cache *dns_cache; /* last known addresses */

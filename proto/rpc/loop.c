@@ -28,11 +28,6 @@ struct dns_cache *rpc_loop_dns_cache(struct rpc_loop *l)
     return l->dns_cache;
 }
 
-struct net_traffic rpc_loop_channel_traffic(const struct rpc_loop *l)
-{
-    return l->channels;
-}
-
 void rpc_loop_flush(struct rpc_loop *l)
 {
     h2_loop_flush(&l->h2);

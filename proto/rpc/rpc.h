@@ -352,8 +352,6 @@ void rpc_server_each_method(const struct rpc_server *s,
                                          const struct rpc_method *m,
                                          const struct rpc_method_stats *f),
                             void *context);
-/* Bytes on the connections of all channels. */
-struct net_traffic rpc_loop_channel_traffic(const struct rpc_loop *l);
 
 /* Call each() for all calls that a handler holds. each() may abort its call. */
 void rpc_server_each_call(const struct rpc_server *s,

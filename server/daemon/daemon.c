@@ -444,7 +444,6 @@ static void build_service(struct daemon *d)
                   .bcrypt_cost = o->bcrypt_cost},
         .parts = {.statethread = d->statethread,
                   .logthread = d->logthread,
-                  .members = s->config.members,
                   .space = s->space,
                   .peers = d->peers,
                   .snapshots = d->snapshots,

@@ -575,21 +575,13 @@ static void print_largest_connections(struct buffer *out,
 static void print_network(struct buffer *out, const struct service *s)
 {
     const struct rpc_server *clients = s->server;
-    struct net_traffic channels = rpc_loop_channel_traffic(s->loop);
-    struct rpc_stats f, members;
+    struct rpc_stats f;
 
     rpc_server_get_stats(clients, &f);
-    rpc_server_get_stats(s->parts->members, &members);
     counter(out, "etcd_network_client_grpc_received_bytes_total",
             "Bytes received from clients.", f.traffic.received);
     counter(out, "etcd_network_client_grpc_sent_bytes_total",
             "Bytes sent to clients.", f.traffic.sent);
-    counter(out, "pawl_peer_received_bytes_total",
-            "All bytes received from other members, including snapshots.",
-            members.traffic.received + channels.received);
-    counter(out, "pawl_peer_sent_bytes_total",
-            "All bytes sent to other members, including snapshots.",
-            members.traffic.sent + channels.sent);
     gauge(out, "pawl_client_connections", "Connections of clients.",
           (double)f.connections_now);
     print_largest_connections(out, clients);
