@@ -19,8 +19,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is down"
           description: "The cluster works as long as a majority of its members runs."
+      # Learners do not count. A member that is down has the role that it last reported.
       - alert: PawlQuorumAtRisk
-        expr: count by (job) (up{job="pawl"} == 1) <= floor(count by (job) (up{job="pawl"}) / 2) + 1 and count by (job) (up{job="pawl"} == 0) > 0
+        expr: >-
+          count by (job) (up{job="pawl"} == 1 unless on (job, instance) last_over_time(etcd_server_is_learner{job="pawl"}[1w]) == 1)
+          <= floor(count by (job) (up{job="pawl"} unless on (job, instance) last_over_time(etcd_server_is_learner{job="pawl"}[1w]) == 1) / 2) + 1
+          and count by (job) (up{job="pawl"} == 0 unless on (job, instance) last_over_time(etcd_server_is_learner{job="pawl"}[1w]) == 1) > 0
         for: 3m
         labels:
           severity: critical
@@ -107,14 +111,14 @@ groups:
         annotations:
           summary: "The data of {{ $labels.instance }} nearly fills its memory quota"
           description: "At the limit, only reads and deletes work. Delete keys and compact, or give the members more memory."
-      - alert: PawlFilesNearlyUsedUp
-        expr: process_open_fds{job="pawl"} / process_max_fds{job="pawl"} > 0.9
-        for: 5m
+      # pawld rejects connections long before it runs out of file descriptors.
+      - alert: PawlConnectionsRejected
+        expr: increase(pawl_client_connections_refused_total{job="pawl"}[5m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} can open few more connections"
-          description: "Find clients that do not close their connections, or raise the limit of open files."
+          summary: "{{ $labels.instance }} has reached its limit of client connections"
+          description: "Find clients that do not close their connections, or raise --client-memory-bytes and the limit of open files."
       # The metric is 0 after a restart, so this looks at all values of a day.
       - alert: PawlBackupIsOld
         expr: time() - max by (job) (max_over_time(pawl_last_backup_timestamp_seconds{job="pawl"}[1d])) > 24 * 3600

@@ -1,5 +1,5 @@
-# `promtool test rules` reads this file: one alert that fires, and one that must
-# not, for each kind of rule that is more than a comparison.
+# `promtool test rules` reads this file. Each alert has a case in which it fires, and
+# one in which it is quiet.
 rule_files:
   - ../../../examples/alerts.yml
 evaluation_interval: 1m
@@ -141,3 +141,113 @@ tests:
             exp_annotations:
               summary: "state.db of b is nearly full"
               description: "At the limit, only reads and deletes work. Delete keys and compact, free space on the disk, or raise --quota-backend-bytes."
+  # For 20 minutes, a is healthy or has only brief faults. Then its faults persist.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="pawl", instance="a"}', values: '1x17 0 0 1 0x10'}
+      - {series: 'etcd_server_has_leader{job="pawl", instance="a"}', values: '1x18 0 1 0x10'}
+      - {series: 'etcd_server_leader_changes_seen_total{job="pawl", instance="a"}', values: '1x9 3x10 4+1x20'}
+      - {series: 'pawl_member_lag_entries{job="pawl", instance="a", member="b2"}', values: '9000x20 11000x10'}
+      - {series: 'pawl_cluster_id_mismatch{job="pawl", instance="a"}', values: '0x20 1x10'}
+      - {series: 'pawl_data_memory_bytes{job="pawl", instance="a"}', values: '89x20 91x10'}
+      - {series: 'pawl_data_memory_quota_bytes{job="pawl", instance="a"}', values: '100x31'}
+      - {series: 'etcd_mvcc_db_total_size_in_bytes{job="pawl", instance="a"}', values: '89x31'}
+      - {series: 'etcd_server_quota_backend_bytes{job="pawl", instance="a"}', values: '100x31'}
+      - {series: 'pawl_client_connections_refused_total{job="pawl", instance="a"}', values: '7x20 8+1x10'}
+      - {series: 'pawl_fenced_writes_refused_total{job="pawl", instance="a"}', values: '7x20 8+1x10'}
+    alert_rule_test:
+      - eval_time: 19m
+        alertname: PawlDatabaseNearlyFull
+      - eval_time: 19m
+        alertname: PawlMemberDown
+      - eval_time: 30m
+        alertname: PawlMemberDown
+        exp_alerts:
+          - exp_labels: {job: pawl, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a is down"
+              description: "The cluster works as long as a majority of its members runs."
+      - eval_time: 19m
+        alertname: PawlNoLeader
+      - eval_time: 30m
+        alertname: PawlNoLeader
+        exp_alerts:
+          - exp_labels: {job: pawl, instance: a, severity: critical}
+            exp_annotations:
+              summary: "a has no leader"
+              description: "Writes and linearizable reads fail on this member. `pawlctl endpoint status` says which members cannot be reached."
+      - eval_time: 19m
+        alertname: PawlLeaderChanges
+      - eval_time: 40m
+        alertname: PawlLeaderChanges
+        exp_alerts:
+          - exp_labels: {job: pawl, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a saw 15 leaders in 15 minutes"
+              description: "A slow disk or an overloaded network or machine causes elections."
+      - eval_time: 19m
+        alertname: PawlMemberLags
+      - eval_time: 30m
+        alertname: PawlMemberLags
+        exp_alerts:
+          - exp_labels: {job: pawl, instance: a, member: b2, severity: warning}
+            exp_annotations:
+              summary: "Member b2 lags by 11k entries"
+              description: "It cannot follow the leader, or it is down."
+      - eval_time: 19m
+        alertname: PawlClusterIDMismatch
+      - eval_time: 30m
+        alertname: PawlClusterIDMismatch
+        exp_alerts:
+          - exp_labels: {job: pawl, instance: a, severity: critical}
+            exp_annotations:
+              summary: "A member of another cluster keeps connecting to a"
+              description: "This may be a split brain. `pawlctl doctor` names the caller."
+      - eval_time: 19m
+        alertname: PawlMemoryNearlyFull
+      - eval_time: 30m
+        alertname: PawlMemoryNearlyFull
+        exp_alerts:
+          - exp_labels: {job: pawl, instance: a, severity: warning}
+            exp_annotations:
+              summary: "The data of a nearly fills its memory quota"
+              description: "At the limit, only reads and deletes work. Delete keys and compact, or give the members more memory."
+      - eval_time: 19m
+        alertname: PawlConnectionsRejected
+      - eval_time: 30m
+        alertname: PawlConnectionsRejected
+        exp_alerts:
+          - exp_labels: {job: pawl, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a has reached its limit of client connections"
+              description: "Find clients that do not close their connections, or raise --client-memory-bytes and the limit of open files."
+      - eval_time: 19m
+        alertname: PawlFencedWrites
+      - eval_time: 30m
+        alertname: PawlFencedWrites
+        exp_alerts:
+          - exp_labels: {job: pawl, instance: a, severity: info}
+            exp_annotations:
+              summary: "5 writes came from former lock holders"
+              description: "The store refused them, so nothing is damaged. Their clients paused for longer than the TTL of their lease."
+  # Three voters and two read replicas. First both replicas are down, and then one voter.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="pawl", instance="a"}', values: '1x30'}
+      - {series: 'up{job="pawl", instance="b"}', values: '1x30'}
+      - {series: 'up{job="pawl", instance="c"}', values: '1x20 0x9'}
+      - {series: 'etcd_server_is_learner{job="pawl", instance="c"}', values: '0x20 stale'}
+      - {series: 'up{job="pawl", instance="r1"}', values: '1 0x18 1x10'}
+      - {series: 'etcd_server_is_learner{job="pawl", instance="r1"}', values: '1 stale _x18 1x10'}
+      - {series: 'up{job="pawl", instance="r2"}', values: '1 0x18 1x10'}
+      - {series: 'etcd_server_is_learner{job="pawl", instance="r2"}', values: '1 stale _x18 1x10'}
+    alert_rule_test:
+      - eval_time: 19m
+        alertname: PawlQuorumAtRisk
+      - eval_time: 30m
+        alertname: PawlQuorumAtRisk
+        exp_alerts:
+          - exp_labels: {job: pawl, severity: critical}
+            exp_annotations:
+              summary: "The cluster does not survive another failure"
+              description: "Just a majority of the members runs. Start or replace the others."
