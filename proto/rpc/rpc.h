@@ -308,6 +308,8 @@ void rpc_server_set_accepting(struct rpc_server *s, bool accepts);
 void rpc_server_set_detail(struct rpc_server *s,
                            const char *(*detail)(void *context), void *context);
 
+#define SHARE_TEXT_BYTES (192 + CLIENT_NAME_BYTES)
+
 struct rpc_stats {
     /* The fields with _now count what is open now; the other two are totals. */
     uint64_t connections, connections_now, calls, calls_now;
@@ -322,6 +324,7 @@ struct rpc_stats {
     uint64_t over_share;
     /* The address or user of the last such client. */
     char last_over_share[CLIENT_NAME_BYTES];
+    char over_share_reason[SHARE_TEXT_BYTES]; /* for that client */
     size_t queued_bytes;     /* bytes of responses that are not yet written */
     size_t memory_bytes;     /* all memory that the server holds for clients */
     uint64_t at_streams_max; /* how often a connection reached streams_max */

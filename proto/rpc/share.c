@@ -11,7 +11,7 @@ void server_call_count(struct rpc_call *c)
                  sizeof(*c) + c->held_bytes);
 }
 
-/* Record a refused request for the metrics and the log. */
+/* Record a refused request for monitoring and the log. */
 static void report_refused(const struct server_connection *connection,
                            const char *text)
 {
@@ -19,6 +19,7 @@ static void report_refused(const struct server_connection *connection,
     char *client = s->stats.last_over_share;
 
     s->stats.over_share++;
+    snprintf(s->stats.over_share_reason, SHARE_TEXT_BYTES, "%s", text);
     (void)clients_memory(&connection->client, client);
     if (s->on_refused != NULL) {
         s->on_refused(s->refused_context, client, text);
@@ -29,8 +30,6 @@ void rpc_call_report_refused(struct rpc_call *c, const char *text)
 {
     report_refused(c->connection, text);
 }
-
-#define SHARE_TEXT_BYTES (192 + CLIENT_NAME_BYTES)
 
 static void report_over_share(const struct server_connection *connection,
                               char *text)

@@ -187,6 +187,8 @@ struct password_call {
     enum status deferred_error;
 };
 
+#define TOO_MANY_LOGINS "too many logins are waiting for a password check"
+
 static void cancel_hashing(struct call_context *w)
 {
     passwords_cancel(((struct password_call *)w)->task);
@@ -203,6 +205,7 @@ static void start_hashing(struct password_call *p,
         passwords_hash(l->passwords, login, password, p->expected, done, p);
     explicit_bzero(password, strlen(password));
     if (p->task == NULL) {
+        rpc_call_report_refused(p->call, TOO_MANY_LOGINS);
         rpc_call_fail(p->call, ST_OVERLOADED);
         return;
     }
@@ -327,6 +330,7 @@ static void check_password(void *context, const char *hash)
 
     rpc_call_set_context(p->call, NULL);
     if (hash == NULL) {
+        rpc_call_report_refused(p->call, TOO_MANY_LOGINS);
         st = ST_OVERLOADED;
     }
     if (st == ST_OK && (hash[0] == '\0' || strcmp(hash, p->expected) != 0)) {

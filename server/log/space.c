@@ -26,6 +26,8 @@
 /* The reserve is allocated in pieces, because btrfs frees only whole pieces
  * when a file shrinks. */
 #define PIECE_BYTES ((uint64_t)4 << 20)
+/* Backups, snapshots and a restart each create a few files. */
+#define FREE_INODES_MIN 100
 
 struct space {
     char *directory;
@@ -42,6 +44,7 @@ struct space {
      */
     bool is_limited;
     atomic_bool low;                   /* the member is out of disk space */
+    atomic_bool lacks_inodes;          /* as last measured */
     atomic_uint_fast64_t free_bytes;   /* as last measured */
     atomic_uint_fast64_t usable_bytes; /* free_bytes + held_bytes */
     atomic_uint_fast64_t delete_bytes, unwritten_bytes; /* see space_expect() */
@@ -62,6 +65,9 @@ static bool measure(struct space *s, uint64_t *free_bytes, uint64_t *all_bytes)
     }
     *free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
     *all_bytes = (uint64_t)fs.f_blocks * fs.f_frsize;
+    /* A file system without a limit, such as btrfs, reports 0 inodes. */
+    atomic_store(&s->lacks_inodes,
+                 fs.f_files > 0 && fs.f_favail < FREE_INODES_MIN);
     atomic_store(&s->free_bytes, *free_bytes);
     atomic_store(&s->usable_bytes, *free_bytes + s->held_bytes);
     return true;
@@ -318,6 +324,11 @@ void space_expect(struct space *s, uint64_t delete_bytes,
 bool space_is_low(const struct space *s)
 {
     return s != NULL && atomic_load(&s->low);
+}
+
+bool space_lacks_inodes(const struct space *s)
+{
+    return s != NULL && atomic_load(&s->lacks_inodes);
 }
 
 uint64_t space_free_bytes(const struct space *s)

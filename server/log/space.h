@@ -69,6 +69,8 @@ void space_expect(struct space *s, uint64_t delete_bytes,
                   uint64_t unwritten_bytes);
 
 bool space_is_low(const struct space *s);
+/* Returns true if few or no inodes were free at the last measurement. */
+bool space_lacks_inodes(const struct space *s);
 
 /* The free space of the file system, without the reserve, as last measured. */
 uint64_t space_free_bytes(const struct space *s);

@@ -253,17 +253,21 @@ static void print_cache(struct buffer *out, struct kv_cache_stats f)
             f.misses);
 }
 
-static void print_store(struct buffer *out, const struct service *s)
+static void print_syncs(struct buffer *out, const struct service *s)
 {
-    const struct kv *kv = applier_kv(s->applier);
-    double size = (double)statedb_bytes(s->config.statedb);
-
     histogram(out, "etcd_disk_wal_fsync_duration_seconds",
               "Writes to the Raft log on disk, with their sync.",
               logthread_write_times(s->parts->logthread));
     histogram(out, "etcd_disk_backend_commit_duration_seconds",
               "Transactions that write state.db, with their sync.",
               statethread_write_times(s->parts->statethread));
+}
+
+static void print_store(struct buffer *out, const struct service *s)
+{
+    const struct kv *kv = applier_kv(s->applier);
+    double size = (double)statedb_bytes(s->config.statedb);
+
     gauge(out, "etcd_mvcc_db_total_size_in_bytes", "The size of state.db.",
           size);
     gauge(out, "etcd_mvcc_db_total_size_in_use_in_bytes",
@@ -546,7 +550,7 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
     }
     counter(out, "pawl_client_requests_refused_total",
             "Requests and responses that exceeded their client's share of the "
-            "memory, leases or writes.",
+            "memory, leases, writes, logins or backups.",
             f->over_share);
     if (f->over_share > 0) {
         describe(out, "pawl_client_last_refused_info", "gauge",
@@ -745,6 +749,9 @@ void metrics_print(struct buffer *out, const struct metrics_sources *from)
     print_server(out, s);
     print_delays(out, s, from->health);
     print_lag(out, s, from->stats);
+    if (s->parts->logthread != NULL) {
+        print_syncs(out, s);
+    }
     print_store(out, s);
     print_operations(out, s);
     print_watches(out, from->watches);
@@ -753,7 +760,9 @@ void metrics_print(struct buffer *out, const struct metrics_sources *from)
     print_backups(out, s);
     print_scrub(out, s);
     print_network(out, s);
-    print_certificates(out, from->client_tls, peers_tls(s->parts->peers));
-    print_peers(out, s);
+    if (s->parts->peers != NULL) {
+        print_certificates(out, from->client_tls, peers_tls(s->parts->peers));
+        print_peers(out, s);
+    }
     print_process(out, from->start_time);
 }

@@ -18,11 +18,11 @@ struct service_ports {
 /* All pointers are borrowed. */
 struct member_parts {
     struct statethread *statethread;
-    const struct logthread *logthread;
-    const struct space *space;   /* the free bytes on disk */
-    struct quorum *quorum;       /* if NULL, errors have no details */
-    struct peers *peers;         /* NULL only in tests */
-    struct snapshots *snapshots; /* if NULL, backups are refused */
+    const struct logthread *logthread; /* NULL only in tests */
+    const struct space *space;         /* the free bytes on disk */
+    struct quorum *quorum;             /* if NULL, errors have no details */
+    struct peers *peers;               /* NULL only in tests */
+    struct snapshots *snapshots;       /* if NULL, backups are refused */
     struct service_ports ports;
     /*
      * These strings are described in StatsResponse. They change in place, and

@@ -376,6 +376,18 @@ static void check_space(struct health_check *c, raft_id id, const stats *f)
     }
 }
 
+static void check_inodes(struct health_check *c, raft_id id, const stats *f)
+{
+    if (f->lacks_inodes) {
+        add(c, SEVERITY(WARNING), "space", id,
+            TEXT("The file system of %s has few or no free inodes",
+                 name_of(c, id)),
+            "Without inodes, backups, snapshots and the next start can fail. "
+            "Delete other files on that file system. 'df -i' shows how many "
+            "inodes are free.");
+    }
+}
+
 static void check_memory(struct health_check *c)
 {
     struct node_memory m = node_memory(c->service->node);
@@ -409,6 +421,37 @@ static void check_alarms(struct health_check *c)
     }
 }
 
+/* ---- limits for clients -------------------------------------------------- */
+
+static void check_limits(struct health_check *c, raft_id id, const stats *f)
+{
+    if (f->limited_client[0] != '\0') {
+        add(c, SEVERITY(WARNING), "limit", id,
+            TEXT("%s has rejected requests from %s in the last minute: %s",
+                 name_of(c, id), f->limited_client, f->limit_reason),
+            "Check that client for a leak or for too many concurrent requests. "
+            "If it needs more memory, leases or pending writes, raise "
+            "--client-memory-bytes. See docs/limits.md.");
+    }
+    if (f->lacks_connections) {
+        add(c, SEVERITY(WARNING), "limit", id,
+            TEXT("%s has rejected or closed client connections in the last "
+                 "minute",
+                 name_of(c, id)),
+            "Its log names the client that uses most. Check that client for a "
+            "connection leak, or raise --client-memory-bytes and 'ulimit -Hn'. "
+            "See docs/limits.md.");
+    }
+    if (f->has_write_backlog) {
+        add(c, SEVERITY(WARNING), "limit", id,
+            TEXT("%s has rejected writes in the last minute, because too many "
+                 "were pending",
+                 name_of(c, id)),
+            "Writes arrive faster than the cluster stores them. Send fewer at "
+            "a time, or look for a slow disk or network.");
+    }
+}
+
 /* ---- security ------------------------------------------------------------ */
 
 static void check_certificates(struct health_check *c, raft_id id,
@@ -424,17 +467,16 @@ static void check_certificates(struct health_check *c, raft_id id,
                          : "The certificate %s of %s expires in %s",
                  f->certificate_file, name_of(c, id),
                  duration_text(c, llabs(expires - c->now_s))),
-            "New connections fail once it expires. Run 'pawlctl cert renew' in "
-            "the "
-            "directory of the CA, also for the certificates of clients, and "
-            "copy the files. No restart is needed.");
+            "New connections fail once it expires. Run 'pawlctl cert renew "
+            "FILE' in the directory of the CA, also for the certificates of "
+            "clients, and copy the files. No restart is needed.");
     }
     if (f->uncertified_url[0] != '\0') {
         add(c, SEVERITY(WARNING), "certificate", id,
             TEXT("The certificate of %s lacks the host of its URL %s",
                  name_of(c, id), f->uncertified_url),
             "Connections to that URL fail. Add the host with 'pawlctl cert "
-            "add-host', or advertise another URL.");
+            "add-host FILE HOST' and copy the file, or advertise another URL.");
     }
 }
 
@@ -460,15 +502,16 @@ static void check_ports(struct health_check *c)
             TEXT("Other machines can read and write all keys without "
                  "authentication, at the client port of %s",
                  any_client),
-            "Require client certificates (--trusted-ca-file), or create users "
-            "and "
-            "run 'pawlctl auth enable'. See SECURITY.md.");
+            "Use https:// and require client certificates (--cert-file, "
+            "--key-file and --trusted-ca-file), or create users and run "
+            "'pawlctl auth enable'. See SECURITY.md.");
     } else if (clear_text != NULL) {
         add(c, SEVERITY(WARNING), "ports", 0,
             TEXT("Passwords and data cross the network in clear text, at the "
                  "client port of %s",
                  clear_text),
-            "Use https:// in --listen-client-urls. See docs/tls.md.");
+            "Use https:// in --listen-client-urls and --advertise-client-urls, "
+            "and set --cert-file and --key-file. See docs/tls.md.");
     }
     if (any_peer != NULL) {
         add(c, SEVERITY(NOTE), "ports", 0,
@@ -535,8 +578,9 @@ static void check_backup(struct health_check *c, struct backup_times times)
 {
     int64_t age_s =
         c->now_s - (times.backup_s != 0 ? times.backup_s : times.start_s);
-    const char *advice = "Run 'pawlctl snapshot save' every day. If a timer "
-                         "does that, look at its last error.";
+    const char *advice =
+        "Run 'pawlctl snapshot save FILE' every day. If a timer "
+        "does that, look at its last error.";
 
     if (age_s > BACKUP_AGE_S_MAX) {
         add(c, SEVERITY(WARNING), "backup", 0,
@@ -573,6 +617,8 @@ void problems_find(const struct service *s, struct backup_times times,
             check_other_clusters(&c, c.members[i].id, f);
             check_links(&c, c.members[i].id, f);
             check_space(&c, c.members[i].id, f);
+            check_inodes(&c, c.members[i].id, f);
+            check_limits(&c, c.members[i].id, f);
             check_reader(&c, c.members[i].id, f);
             check_disk(&c, c.members[i].id, f);
             check_scrub(&c, c.members[i].id, f);

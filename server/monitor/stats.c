@@ -30,7 +30,7 @@
 #include "server/snapshot/snapshot.h"
 #include "server/state/members.h"
 
-/* How often the links and the log writes are measured. */
+/* How often the links, the log writes and the rejections are measured. */
 #define MEASURE_MS 1000
 /*
  * A link (the connection to another member) is reported only after it has been
@@ -42,6 +42,14 @@
 /* The duration of the last writes is reported for this time. Otherwise an idle
  * member would report one slow write forever. */
 #define LOG_WRITE_KEPT_MS 60000
+/* A limit is reported for this time after it has made a request fail. */
+#define REJECTION_KEPT_MS 60000
+
+/* The requests or connections that one kind of limit has rejected. */
+struct rejections {
+    uint64_t count;
+    uint64_t reported_until_ms;
+};
 
 struct link_state {
     raft_id id;
@@ -62,6 +70,7 @@ struct member_stats {
      */
     uint64_t log_writes, log_writes_us, log_written_ms, log_write_ms;
     struct backup_times times;
+    struct rejections over_share, connections, busy_writes;
 };
 
 /* ---- links to the other members ------------------------------------------ */
@@ -300,6 +309,21 @@ const char *stats_catch_up_message(const struct service *s, struct arena *arena)
                         applier_index(s->applier));
 }
 
+static void add_limits(const struct member_stats *stats, struct arena *arena,
+                       Pawl__V1__StatsResponse *f)
+{
+    f->lacks_inodes = space_lacks_inodes(stats->service->parts->space);
+    f->lacks_connections = f->clock_ms < stats->connections.reported_until_ms;
+    f->has_write_backlog = f->clock_ms < stats->busy_writes.reported_until_ms;
+    if (f->clock_ms < stats->over_share.reported_until_ms) {
+        struct rpc_stats *clients = arena_alloc(arena, sizeof(*clients));
+
+        rpc_server_get_stats(stats->service->server, clients);
+        f->limited_client = clients->last_over_share;
+        f->limit_reason = clients->over_share_reason;
+    }
+}
+
 /* Adds the stats that only problems.c needs. */
 static void add_condition(const struct member_stats *stats, struct arena *arena,
                           Pawl__V1__StatsResponse *f)
@@ -333,6 +357,7 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
     if (s->parts->foreign_peer != NULL) {
         f->foreign_peer = (char *)(uintptr_t)s->parts->foreign_peer;
     }
+    add_limits(stats, arena, f);
     add_clocks(stats, f);
     if (s->parts->peers != NULL) {
         add_links(stats, arena, f);
@@ -400,6 +425,26 @@ static void measure_log_writes(struct member_stats *stats)
     }
 }
 
+static void record_rejections(struct rejections *r, uint64_t count,
+                              uint64_t now_ms)
+{
+    if (count > r->count) {
+        *r = (struct rejections){count, now_ms + REJECTION_KEPT_MS};
+    }
+}
+
+static void measure_rejections(struct member_stats *stats, uint64_t now_ms)
+{
+    const struct service *s = stats->service;
+    struct rpc_stats f;
+
+    rpc_server_get_stats(s->server, &f);
+    record_rejections(&stats->over_share, f.over_share, now_ms);
+    record_rejections(&stats->connections, f.refused + f.evicted, now_ms);
+    record_rejections(&stats->busy_writes, node_stats(s->node).busy_proposals,
+                      now_ms);
+}
+
 /*
  * Records the time of the newest backup. The members send it to each other, so
  * it survives the restart of any one of them. A time in the future comes from a
@@ -453,14 +498,17 @@ void stats_tick(struct member_stats *stats)
     struct arena arena;
 
     record_backups(stats);
-    if (s->parts->peers == NULL || now_ms - stats->measured_ms < MEASURE_MS) {
+    if (now_ms - stats->measured_ms < MEASURE_MS) {
         return;
     }
     stats->measured_ms = now_ms;
     measure_log_writes(stats);
-    arena_init(&arena);
-    watch_links(stats, &arena);
-    arena_release(&arena);
+    measure_rejections(stats, now_ms);
+    if (s->parts->peers != NULL) {
+        arena_init(&arena);
+        watch_links(stats, &arena);
+        arena_release(&arena);
+    }
 }
 
 void stats_free(struct member_stats *stats)

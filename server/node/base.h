@@ -163,6 +163,7 @@ struct node_stats {
     /* Proposals that failed because there was no leader or no quorum, or that
      * timed out. */
     uint64_t failed_proposals;
+    uint64_t busy_proposals; /* those that ended with ST_TOO_MANY_REQUESTS */
 
     uint64_t fenced_writes; /* own proposals that ended with ST_FENCED */
     uint64_t slow_applies;  /* see node_check_apply_time() */

@@ -224,6 +224,7 @@ static void end_proposal(struct node *n, struct node_proposal *p,
      */
     n->stats.failed_proposals +=
         result == NULL && status_code(st) == GRPC_UNAVAILABLE;
+    n->stats.busy_proposals += st == ST_TOO_MANY_REQUESTS;
     n->stats.fenced_writes += st == ST_FENCED;
     p->done(p, st, result);
 }

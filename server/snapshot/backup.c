@@ -330,6 +330,9 @@ void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
     share = budget_open_client(&s->backup_shares, NULL, rpc_call_peer(c));
     if (s->stopping || budget_available(share) == 0) {
         budget_close(share);
+        if (!s->stopping) {
+            rpc_call_report_refused(c, "too many backups are in progress");
+        }
         rpc_call_fail(c, s->stopping ? ST_STOPPED : ST_OVERLOADED);
         return;
     }

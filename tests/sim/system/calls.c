@@ -975,6 +975,12 @@ void rpc_channel_free(struct rpc_channel *ch)
     raft_mem_free(ch);
 }
 
+void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *f)
+{
+    (void)s;
+    *f = (struct rpc_stats){0};
+}
+
 void rpc_server_each_method(const struct rpc_server *s,
                             void (*each)(void *context,
                                          const struct rpc_method *m,
