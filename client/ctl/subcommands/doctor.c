@@ -13,6 +13,7 @@
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/arena.h"
 #include "proto/base/array.h"
+#include "proto/base/status.h"
 
 #define COLUMNS 80
 #define INDENT "    "
@@ -327,6 +328,11 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
 
     if (a->status != NULL ? d->source != NULL && has(d, "quorum", 0)
                           : is_down && s == N_SYMPTOMS) {
+        return;
+    }
+    /* A learner rejects logins, which is not a fault. */
+    if (d->source != NULL &&
+        strstr(a->error, status_text(ST_NOT_SUPPORTED_FOR_LEARNER)) != NULL) {
         return;
     }
     /*
