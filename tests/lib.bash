@@ -230,6 +230,11 @@ encode() { printf %s "$1" | base64 -w 0; }
 metric() { http /metrics | awk -v name="$1" '$1 == name { print $2 }'; }
 metric_is() { prints_exactly "$2" metric "$1"; } # NAME VALUE
 
+# check_metric SERIES CONDITION checks that awk's condition becomes true for the value v.
+# scripts/check-monitoring looks for these two functions.
+check_metric() { check "$1: $2" until_true metric_meets "$@"; }
+metric_meets() { capture metric "$1" && awk -v v="$printed" "BEGIN { exit !(v != \"\" && ($2)) }"; }
+
 log_in() { # USER PASSWORD: prints the token
     auth_token='' post auth/authenticate "{\"name\":\"$1\",\"password\":\"$2\"}" |
         grep -oP '"token":"\K[^"]+'

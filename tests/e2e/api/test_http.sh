@@ -120,11 +120,6 @@ check "at localhost, it reaches the client URLs of the members" \
 
 # ---- values of metrics -------------------------------------------------------
 
-metric_meets() { # NAME CONDITION: of its value v, for awk
-    gets 200 "$url/metrics" &&
-        awk -v name="$1" "\$1 == name { v = \$2; ok = ($2) } END { exit !ok }" "$dir/body"
-}
-becomes() { check "$1: $2" until_true metric_meets "$@"; }
 call() { gets 200 "$url/v3/$1" -d "$2"; }
 keep_calling() {
     curl -sN -o /dev/null "$url/v3/$1" -d "$2" &
@@ -140,35 +135,35 @@ lacks_missing_metrics() {
         ! grep -f <(missing_metrics) "$dir/body"
 }
 check "no metric that docs/migrating.md lists as missing is served" lacks_missing_metrics
-becomes process_start_time_seconds "v >= $begin - 1 && v <= $(date +%s)"
-becomes 'etcd_cluster_version{cluster_version="3.7"}' 'v == 1'
-becomes "pawl_server_version{server_version=\"$(cat VERSION)\"}" 'v == 1'
+check_metric process_start_time_seconds "v >= $begin - 1 && v <= $(date +%s)"
+check_metric 'etcd_cluster_version{cluster_version="3.7"}' 'v == 1'
+check_metric "pawl_server_version{server_version=\"$(cat VERSION)\"}" 'v == 1'
 for key in Yg== Yw== ZA==; do # b, c, d
     call kv/txn '{"success":[{"request_put":{"key":"'$key'"}}]}'
 done
 call kv/range '{"key":"YQ=="}'
 call kv/deleterange '{"key":"YQ==","range_end":"Yw=="}'
-becomes etcd_mvcc_put_total 'v == 4'
-becomes etcd_mvcc_txn_total 'v == 3'
-becomes etcd_mvcc_delete_total 'v == 2'
-becomes etcd_mvcc_range_total 'v == 1'
+check_metric etcd_mvcc_put_total 'v == 4'
+check_metric etcd_mvcc_txn_total 'v == 3'
+check_metric etcd_mvcc_delete_total 'v == 2'
+check_metric etcd_mvcc_range_total 'v == 1'
 
 keep_calling watch '{"create_request":{"key":"YQ=="}} {"create_request":{"key":"Yg=="}}'
-becomes etcd_debugging_mvcc_watcher_total 'v == 2'
-becomes etcd_debugging_mvcc_watch_stream_total 'v == 1'
-becomes etcd_debugging_mvcc_slow_watcher_total 'v == 0'
+check_metric etcd_debugging_mvcc_watcher_total 'v == 2'
+check_metric etcd_debugging_mvcc_watch_stream_total 'v == 1'
+check_metric etcd_debugging_mvcc_slow_watcher_total 'v == 0'
 
 call lease/grant '{"TTL":1}'
 asked=$SECONDS
 for lease in 1 2 3; do # for the lock "l"
     call lease/grant '{"TTL":6000,"ID":'$lease'}'
     keep_calling lock/lock '{"name":"bA==","lease":'$lease'}'
-    becomes pawl_locks_held 'v == 1'
-    becomes pawl_locks_waiting "v == $lease - 1"
+    check_metric pawl_locks_held 'v == 1'
+    check_metric pawl_locks_waiting "v == $lease - 1"
 done
-becomes etcd_debugging_server_lease_expired_total 'v == 1'
-becomes pawl_locks_oldest_wait_seconds 'v >= 1'
-waited=$(awk '/^pawl_locks_oldest_wait/ { print int($2) }' "$dir/body")
+check_metric etcd_debugging_server_lease_expired_total 'v == 1'
+check_metric pawl_locks_oldest_wait_seconds 'v >= 1'
+waited=$(metric pawl_locks_oldest_wait_seconds | cut -d . -f 1)
 check "the wait is in seconds" test "$waited" -le $((SECONDS - asked + 1))
 
 token=$(ctl lock-check l | sed -n 2p)
@@ -176,21 +171,21 @@ put_fenced() {
     PAWL_LOCK_KEY=l/1 PAWL_FENCING_TOKEN=$token ctl put --fenced a 1 >/dev/null 2>&1
 }
 check "the holder writes" put_fenced
-becomes pawl_fenced_writes_refused_total 'v == 0'
+check_metric pawl_fenced_writes_refused_total 'v == 0'
 call lease/revoke '{"ID":1}'
 call lease/revoke '{"ID":2}'
 put_fenced
-becomes pawl_fenced_writes_refused_total 'v == 1'
-becomes pawl_locks_waiting 'v == 0'
-becomes pawl_locks_oldest_wait_seconds 'v == 0'
+check_metric pawl_fenced_writes_refused_total 'v == 1'
+check_metric pawl_locks_waiting 'v == 0'
+check_metric pawl_locks_oldest_wait_seconds 'v == 0'
 # Each of the two puts of pawlctl had a lease as its session.
-becomes etcd_debugging_lease_granted_total 'v == 4 + 2'
-becomes etcd_debugging_lease_revoked_total 'v == 3 + 2'
-becomes etcd_debugging_server_lease_expired_total 'v == 1'
+check_metric etcd_debugging_lease_granted_total 'v == 4 + 2'
+check_metric etcd_debugging_lease_revoked_total 'v == 3 + 2'
+check_metric etcd_debugging_server_lease_expired_total 'v == 1'
 
-becomes pawl_last_backup_timestamp_seconds 'v == 0'
+check_metric pawl_last_backup_timestamp_seconds 'v == 0'
 ctl snapshot save "$dir/backup.db" >"$dir/backup.log" 2>&1
-becomes pawl_last_backup_timestamp_seconds "v >= $begin && v <= $(date +%s) + 120"
+check_metric pawl_last_backup_timestamp_seconds "v >= $begin && v <= $(date +%s) + 120"
 
 # ---- paths -------------------------------------------------------------------
 
@@ -243,9 +238,7 @@ done
 # ---- metrics name a client that exceeds its share ----------------------------
 
 start --client-memory-bytes $((32 << 20)) # 16384 leases for one address
-check "the client with most connections is named" \
-    metric_meets 'pawl_client_largest_connections{client="127.0.0.1"}' 'v >= 1'
+check_metric 'pawl_client_largest_connections{client="127.0.0.1"}' 'v >= 1'
 curl -s --parallel --interface 127.0.0.2 -d '{"TTL":6000}' \
     "$url/v3/lease/grant?[1-17000]" >/dev/null 2>&1
-check "the client with too many leases is named" \
-    metric_meets 'pawl_client_last_refused_info{client="127.0.0.2"}' 'v == 1'
+check_metric 'pawl_client_last_refused_info{client="127.0.0.2"}' 'v == 1'

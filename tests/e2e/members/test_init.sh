@@ -82,10 +82,10 @@ mv "$dir/old" "$dir/n3.data"
 start n3
 require "the old member calls" until_true logged n3 'no quorum.*cluster'
 check "doctor names the peer" until_true at n1 prints 'rejects connections from another cluster' doctor
-check "the metric shows it" until_true at n1 prints 'pawl_cluster_id_mismatch 1' http /metrics
+at n1 check_metric pawl_cluster_id_mismatch 'v == 1'
 check "the cluster with data goes on" quietly at n1 ctl put colour new
 member_stop "$dir" n3
-check "the report ends with the calls" until_true at n1 prints 'pawl_cluster_id_mismatch 0' http /metrics
+at n1 check_metric pawl_cluster_id_mismatch 'v == 0'
 check "none of its members is marked" test ! -e "$dir/n1.data/member/rejected" -a ! -e "$dir/n2.data/member/rejected"
 
 wipe n1 n2

@@ -55,8 +55,8 @@ check "no wait is logged as slow" test "$(grep -cE 'slow request.*took (19|[2-9]
 fill='100 * sum("^etcd_mvcc_db_total_size_in_bytes") / sum("^etcd_server_quota_backend_bytes")'
 check "an empty store is not full" metrics "$fill < 50"
 quietly http "/health?serializable=true"
-check "a health check succeeds" \
-    metrics 'sum("^etcd_server_health_success") == 1 && sum("^etcd_server_health_failures") == 0'
+check_metric etcd_server_health_success 'v == 1'
+check_metric etcd_server_health_failures 'v == 0'
 head -c 1000000 /dev/zero >"$dir/value"
 # The value of a lock key counts for the memory quota, although it is long.
 call lease/grant '{"TTL":6000,"ID":9}'
@@ -67,14 +67,14 @@ for i in {1..25}; do
 done
 check "the store is full when puts are refused" metrics "$fill > 95"
 quietly http "/health"
-check "a health check fails" metrics 'sum("^etcd_server_health_failures") == 1'
+check_metric etcd_server_health_failures 'v == 1'
 
 reads_slowly() { # a range of 20 MB, which takes more than a millisecond
     quietly ctl get big/ --prefix && logged one 'slow apply: reading a response at revision'
 }
 restart one # an earlier line of this kind would delay the next one
 check "a slow range is logged" until_true reads_slowly
-check "a slow range is counted" metrics 'sum("^etcd_server_slow_apply_total") > 0'
+check_metric etcd_server_slow_apply_total 'v > 0'
 quietly ctl del big/ --prefix
 quietly ctl compaction "$(revision)"
 check "the store is not full after a delete" until_true metrics "$fill < 50"
@@ -148,7 +148,7 @@ both_ends='"The link from n1 to n2 is broken", "The link from n2 to n1 is broken
 
 pauses_leader() {
     lead n3 && cluster_kill "$dir" n3 STOP && sleep 0.3 && cluster_kill "$dir" n3 CONT &&
-        metrics 'sum("^etcd_server_heartbeat_send_failures_total") >= 2'
+        metric_meets etcd_server_heartbeat_send_failures_total 'v >= 2'
 }
 check "the heartbeats of a paused leader are late" until_true pauses_leader
 check "and that is logged" until_true logged n3 'slow leader: it sent no heartbeat for'
@@ -179,15 +179,15 @@ names_secret 'is missing' --cluster-secret-file ''
 
 use_endpoints n1
 call kv/range '{"key":"YQ=="}' -H 'Grpc-Timeout: 500m'
-check "a read without a leader counts as a slow read index" \
-    metrics 'sum("^etcd_server_slow_read_indexes_total") > 0 && sum("^etcd_server_has_leader") == 0'
+check_metric etcd_server_has_leader 'v == 0'
+check_metric etcd_server_slow_read_indexes_total 'v > 0'
 
 fails_read_index() { # the leader loses its quorum while a read waits for it
     lead n3 || return
     cluster_kill "$dir" n2 STOP
     call kv/range '{"key":"YQ=="}' -H 'Grpc-Timeout: 3S'
     cluster_kill "$dir" n2 CONT
-    metrics 'sum("^etcd_server_read_indexes_failed_total") > 0'
+    metric_meets etcd_server_read_indexes_failed_total 'v > 0'
 }
 use_endpoints n3
 check "a read index fails when the leader steps down" until_true fails_read_index
