@@ -3,9 +3,9 @@
  * entries that were written together. Used by the files of this folder only.
  *
  * Inserting a row is expensive, so entries that are written together share a
- * row, called a run. A run fits in one page, so a damaged page destroys no more
- * entries than it would with one row per entry. Each entry has its own
- * checksum.
+ * row, called a run. Each entry has its own checksum, so a changed byte in its
+ * data affects no other entry. A corrupt page may make the whole run
+ * unreadable; its entries are then fetched from other members (salvage.h).
  *
  *     column     of one entry   of a run
  *     index      its own        the first one's; the others follow
@@ -22,8 +22,12 @@
 
 #include "raft/raft.h"
 
-/* The largest run, chosen so that its row fits in a page. */
-#define STORE_RUN_BYTES_MAX 4000
+/*
+ * The largest run. SQLite fills the overflow pages of a large row completely,
+ * whereas a row of just over half a page leaves the rest of its page unused.
+ * Runs of any size can be read, so this limit is not part of the format.
+ */
+#define STORE_RUN_BYTES_MAX (128 * 1024)
 /* Must not be reduced: compaction relies on it, also for older files. */
 #define STORE_RUN_ENTRIES_MAX 64
 

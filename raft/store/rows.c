@@ -126,9 +126,7 @@ enum raft_store_status store_put_meta(struct raft_store *s)
 enum raft_store_status store_check_meta(struct raft_store *s)
 {
     sqlite3_stmt *stmt = s->statements[SQL_GET_META];
-    const struct raft_store wanted = {.cluster_id = s->cluster_id,
-                                      .member_id = s->member_id};
-    struct raft_store found_in = {0};
+    uint64_t cluster_id, member_id;
     bool found;
     enum raft_store_status st =
         store_fetch_row(s, SQL_GET_META, "read the member's id", &found);
@@ -140,22 +138,21 @@ enum raft_store_status store_check_meta(struct raft_store *s)
         return store_fail(s, RAFT_STORE_CORRUPT,
                           "the row with the member's id is missing");
     }
-    found_in.cluster_id = sql_column_u64(stmt, 0);
-    found_in.member_id = sql_column_u64(stmt, 1);
-    if (sql_column_u64(stmt, 2) != store_origin(&found_in)) {
+    cluster_id = sql_column_u64(stmt, 0);
+    member_id = sql_column_u64(stmt, 1);
+    if (sql_column_u64(stmt, 2) != store_format_origin(cluster_id, member_id)) {
         return store_fail(s, RAFT_STORE_CORRUPT,
                           "the row with the member's id is damaged");
     }
     if (s->ids_from_file) {
-        s->cluster_id = found_in.cluster_id;
-        s->member_id = found_in.member_id;
-    } else if (store_origin(&found_in) != store_origin(&wanted)) {
+        s->cluster_id = cluster_id;
+        s->member_id = member_id;
+    } else if (cluster_id != s->cluster_id || member_id != s->member_id) {
         return store_fail(s, RAFT_STORE_MISMATCH,
                           "it is the log of member %" PRIx64
                           " of cluster %" PRIx64 ", not of member %" PRIx64
                           " of cluster %" PRIx64,
-                          found_in.member_id, found_in.cluster_id, s->member_id,
-                          s->cluster_id);
+                          member_id, cluster_id, s->member_id, s->cluster_id);
     }
     return store_finish_row(s, SQL_GET_META);
 }

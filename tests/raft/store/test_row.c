@@ -5,6 +5,7 @@
  */
 #include "raft/store/row.h"
 
+#include <fcntl.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -138,23 +139,25 @@ static void flip(raft_index row, int byte, int bit)
 
 /* ---- writing and reading back -------------------------------------------- */
 
+#define FULL (STORE_RUN_BYTES_MAX - 24) /* an entry that fills a run */
+
 static const struct {
     size_t sizes[3]; /* by turns */
     size_t n, n_rows;
 } mixtures[] = {
-    {{0, 0, 0}, 200, 4},        /* 64 at most share a row */
-    {{276, 276, 276}, 40, 4},   /* 13 fit in a page */
-    {{3976, 3976, 3976}, 6, 6}, /* one fills it */
-    {{3952, 0, 3952}, 6, 4},    /* ... or with an empty one */
-    {{3952, 1, 0}, 6, 4},       /* one byte too much */
-    {{15000, 10, 10}, 9, 6},    /* large ones stay alone */
-    {{10, 10, 15000}, 9, 6},
+    {{0, 0, 0}, 200, 4},               /* 64 at most share a row */
+    {{4000, 4000, 4000}, 65, 3},       /* 32 fit in a row */
+    {{FULL, FULL, FULL}, 6, 6},        /* one fills it */
+    {{FULL - 24, 0, FULL - 24}, 6, 4}, /* ... or with an empty one */
+    {{FULL - 24, 1, 0}, 6, 4},         /* one byte too much */
+    {{FULL + 1, 10, 10}, 9, 6},        /* large ones stay alone */
+    {{10, 10, FULL + 1}, 9, 6},
 };
 
-TEST(entries_of_a_transaction_share_rows_of_a_page,
+TEST(entries_of_a_transaction_share_rows,
      .runs = (sizeof mixtures / sizeof mixtures[0]))
 {
-    static uint8_t data[20000];
+    static uint8_t data[STORE_RUN_BYTES_MAX];
     struct raft_entry entries[200];
     struct raft_store_batch b = {.entries = entries,
                                  .n_entries = mixtures[_i].n};
@@ -180,10 +183,34 @@ TEST(entries_of_a_transaction_share_rows_of_a_page,
     raft_store_content_release(&content);
     ck_assert_int_eq(sql("SELECT count(*) FROM entry"),
                      (int64_t)mixtures[_i].n_rows);
-    /* A row with several entries needs no overflow page. */
-    ck_assert_int_eq(sql("SELECT count(*) FROM entry WHERE type = 0"
-                         " AND length(data) > 4000"),
-                     0);
+}
+
+/* Appends n entries with this many bytes each, in one transaction. */
+static void append_sized(raft_index first, size_t n, size_t size)
+{
+    static const uint8_t data[8192] = {1};
+    struct raft_entry entries[200];
+    struct raft_store_batch b = {.entries = entries, .n_entries = n};
+
+    for (size_t i = 0; i < n; i++) {
+        entries[i] = (struct raft_entry){first + i, 1,    RAFT_ENTRY_COMMAND,
+                                         size,      data, 0};
+    }
+    write_ok(&b, 1);
+}
+
+/* With a row for each page, entries of 2,100 bytes needed twice their size. */
+TEST(entries_of_any_size_fill_their_pages, .first = 1, .runs = 10)
+{
+    int64_t size = 700 * _i, n = 200, n_empty;
+
+    open_ok();
+    n_empty = sql("PRAGMA page_count");
+    open_ok();
+    append_sized(1, (size_t)n, (size_t)size);
+    ck_assert_int_le((sql("PRAGMA page_count") - n_empty) *
+                         RAFT_STORE_PAGE_SIZE,
+                     n * size * 115 / 100);
 }
 
 /* The log is truncated at each index, inside a row or between two rows. */
@@ -365,6 +392,38 @@ TEST(F3_salvage_loses_one_entry_of_a_shared_row)
     raft_store_salvage_give_up(&salvage);
     ck_assert_uint_eq(salvage.log.n_entries, 24);
     raft_store_content_release(&salvage.log);
+}
+
+TEST(F3_row_with_a_lost_overflow_page_is_repaired_from_another_log)
+{
+    static const uint8_t zeros[RAFT_STORE_PAGE_SIZE];
+    const struct raft_store_options options = {
+        .path = path, .cluster_id = 1, .member_id = 2};
+    struct raft_store_salvage salvage;
+    int64_t page;
+    int fd;
+
+    open_ok();
+    append_sized(1, 50, 2048);
+    append_sized(51, 50, 2048);
+    page = sql("PRAGMA page_count") - 12; /* the middle of the second row */
+    open_ok();
+    append_sized(101, 50, 2048);
+    reopen_and_load(150);
+    (void)sql("PRAGMA wal_checkpoint(TRUNCATE)");
+    fd = open(path, O_WRONLY);
+    ck_assert_int_eq(
+        pwrite(fd, zeros, sizeof zeros, page * RAFT_STORE_PAGE_SIZE),
+        sizeof zeros);
+    close(fd);
+    ck_assert(
+        raft_store_salvage_read(&options, true, &salvage, error, sizeof error));
+    ck_assert_uint_ge(salvage.wanted, 100);
+    ck_assert(raft_store_salvage_offer(&salvage, &content.entries[49], 51));
+    ck_assert_uint_eq(salvage.wanted, 0);
+    ck_assert_uint_eq(salvage.log.n_entries, 150);
+    raft_store_content_release(&salvage.log);
+    raft_store_content_release(&content);
 }
 
 int main(void)
