@@ -1,39 +1,43 @@
 #!/usr/bin/python3 -B
-"""Measure pawl and etcd, and draw docs/benchmarks.png, the chart in the project's README.
+"""Measure pawl and etcd, and draw the chart in the project's README and the plot of value sizes.
 
-The chart takes its rows from three benchmarks, which README.md describes. Their output is kept
-in build/bench/chart, and --redraw draws the chart again without measuring.
+The numbers come from four benchmarks, which README.md describes. Their output is kept in
+build/bench/chart, and --redraw draws the images again without measuring.
 """
 
 import argparse
 import os
 import re
 import subprocess
+from decimal import Decimal
 from io import BytesIO
 from pathlib import Path
 from typing import NamedTuple
 
 from faults import results
 from matplotlib.figure import Figure
+from matplotlib.ticker import LogLocator
 from PIL import Image
 
 TOP = Path(__file__).resolve().parents[2]
 OUTPUT = TOP / "build/bench/chart"
 COLOURS = {"pawl": "#0060a8", "etcd": "#e69f00"}
+MARGIN_INCHES = 0.25
 
 # Each row is a label and a point of the fault sweep. The selection includes faults under which
 # pawl is no faster than etcd.
 FAULT_ROWS = (
     ("the leader's fsync takes 400 ms", results.Point("fsync", "leader", 1, 400)),
-    ("the leader pauses for 1.5 s at a time", results.Point("pause", "leader", 1, 1500)),
     ("every member's fsync takes 50 ms", results.Point("fsync", "all", 1, 50)),
     ("all packets are delayed by 20 ms", results.Point("delay", "all", 1, 20)),
     ("all disks write at most 64 KiB/s", results.Point("io", "all", 1, 64)),
 )
+# Most puts fall between two pauses, so this row shows the longest gap instead of the median.
+PAUSE = results.Point("pause", "leader", 1, 1500)
 
 
 class Row(NamedTuple):
-    """One pair of bars. unit is a format string for a value."""
+    """One pair of bars. unit follows each value."""
 
     label: str
     unit: str
@@ -53,7 +57,8 @@ def measure():
     OUTPUT.mkdir(parents=True, exist_ok=True)
     run("run", QUICK="1", ROUNDS="3", SECONDS_EACH="2", TRIALS="10")
     run("kubernetes", SIZES="16", MEMBERS="1", ROUNDS="3")
-    points = [str(point) for _, point in FAULT_ROWS]
+    run("sizes")
+    points = [str(PAUSE), *(str(point) for _, point in FAULT_ROWS)]
     sweep = [TOP / "tests/bench/faults/sweep.py", "--output", OUTPUT, *points]
     subprocess.run(sweep, check=True)
 
@@ -70,8 +75,12 @@ def cells(script, name, column, scale=1):
 
 def panels():
     """Return the rows of each panel, by its title."""
-    rate, ms, kube = "{:,.0f}/s", "{:,.0f} ms", "16 KB +1"
+    rate, ms, kube = "/s", " ms", "16 KB +1"
     faults = results.load(OUTPUT)
+
+    def under_fault(point, result):
+        return (faults[point][server]["healthy"][result] for server in results.SERVERS)
+
     return {
         "Throughput (longer is better)": [
             Row("gets, 3 members, 64 clients", rate, *cells("run", "3-node get 64x1", 0)),
@@ -83,19 +92,41 @@ def panels():
         ],
         "Latency and resources (shorter is better)": [
             Row("wait for a lock, 16 clients", ms, *cells("run", "1-node lock 16x1", 1, 0.001)),
-            Row("CPU time per put, 3 members", "{:.0f} µs", *cells("run", "3-node put 64x1", 3)),
-            Row("Kubernetes: write amplification", "{:.1f} ×", *cells("kubernetes", kube, 3)),
-            Row("Kubernetes: private memory", "{:.0f} MB", *cells("kubernetes", kube, 5)),
+            Row("CPU time per put, 3 members", " µs", *cells("run", "3-node put 64x1", 3)),
+            Row("Kubernetes: write amplification", " ×", *cells("kubernetes", kube, 3)),
+            Row("Kubernetes: private memory", " MB", *cells("kubernetes", kube, 5)),
         ],
         "Failover: time without writes (shorter is better)": [
             Row("the leader is killed", ms, *cells("run", "the leader is killed", 0)),
             Row("the leader hangs or loses power", ms, *cells("run", "the leader is hung", 0)),
+            Row("the leader pauses for 1.5 s: longest gap", ms, *under_fault(PAUSE, "gap_ms")),
         ],
         "Median latency of a put under a fault (shorter is better)": [
-            Row(label, ms, *(faults[point][s]["healthy"]["put_ms"] for s in results.SERVERS))
-            for label, point in FAULT_ROWS
+            Row(label, ms, *under_fault(point, "put_ms")) for label, point in FAULT_ROWS
         ],
     }
+
+
+def rounded(value):
+    """Format a number with two significant digits. Further digits would show only noise."""
+    return f"{Decimal(f'{value:.1e}'):,f}"
+
+
+def new_figure(width, height):
+    """Return a figure with a margin on each side. The size is in inches."""
+    x, y = MARGIN_INCHES / width, MARGIN_INCHES / height
+    figure = Figure(figsize=(width, height))
+    figure.set_layout_engine("constrained", rect=(x, y, 1 - 2 * x, 1 - 2 * y))
+    return figure
+
+
+def save(figure, path):
+    """Write a PNG image. A palette makes the file much smaller."""
+    image = BytesIO()
+    figure.savefig(image)
+    Image.open(image).convert("RGB").quantize(64, Image.Quantize.MAXCOVERAGE).save(
+        path, optimize=True
+    )
 
 
 def draw_panel(axes, title, rows):
@@ -108,7 +139,7 @@ def draw_panel(axes, title, rows):
             color=COLOURS[server],
             label=server,
         )
-        values = [row.unit.format(getattr(row, server)) for row in rows]
+        values = [rounded(getattr(row, server)) + row.unit for row in rows]
         axes.bar_label(bars, values, padding=3, fontsize=8.5)
     axes.set_yticks(range(len(rows)), [row.label for row in rows])
     axes.set(xlim=(0, 1.2), xticks=[], ylim=(len(rows) - 0.5, -0.5))
@@ -117,21 +148,39 @@ def draw_panel(axes, title, rows):
     axes.set_title(title, loc="left", fontsize=10, fontweight="bold")
 
 
-def draw(path):
+def draw_chart(path):
     """Write the chart as a PNG image."""
     content = panels()
-    figure = Figure(figsize=(8.6, 8), layout="constrained")
+    figure = new_figure(9, 8.5)
     column = figure.subplots(len(content), height_ratios=[len(rows) for rows in content.values()])
     for axes, (title, rows) in zip(column, content.items(), strict=True):
         draw_panel(axes, title, rows)
-    figure.legend(handles=column[0].containers, loc="upper left", ncols=2, frameon=False)
-
-    # A palette makes the file much smaller.
-    image = BytesIO()
-    figure.savefig(image)
-    Image.open(image).convert("RGB").quantize(64, Image.Quantize.MAXCOVERAGE).save(
-        path, optimize=True
+    figure.legend(
+        handles=column[0].containers, loc="upper left", ncols=2, frameon=False, borderaxespad=1.6
     )
+    save(figure, path)
+
+
+def draw_sizes(path):
+    """Write the plot of the value sizes as a PNG image, with a panel for each column."""
+    sizes = [int(s) for s in re.findall(r"(\d+) +pawl", (OUTPUT / "sizes.txt").read_text())]
+    titles = ("Puts per second", "CPU time per put, µs", "Write amplification")
+    figure = new_figure(11, 3.8)
+    row = figure.subplots(ncols=len(titles))
+    for column, (axes, title) in enumerate(zip(row, titles, strict=True)):
+        lines = zip(*(cells("sizes", size, column) for size in sizes), strict=True)
+        for server, values in zip(results.SERVERS, lines, strict=True):
+            axes.loglog(sizes, values, "o-", color=COLOURS[server], label=server, markersize=3.5)
+        axes.set_xticks([64 * 4**i for i in range(6)], ["64", "256", "1K", "4K", "16K", "64K"])
+        axes.yaxis.set_major_locator(LogLocator(subs=(1, 2, 5)))
+        axes.yaxis.set_major_formatter("{x:,.0f}")
+        axes.minorticks_off()
+        axes.grid(color="0.92")
+        axes.spines[["top", "right"]].set_visible(False)
+        axes.set_xlabel("value size, bytes")
+        axes.set_title(title, loc="left", fontsize=10, fontweight="bold")
+    row[0].legend(frameon=False)
+    save(figure, path)
 
 
 def main():
@@ -141,7 +190,8 @@ def main():
     os.chdir(TOP)
     if not parser.parse_args().redraw:
         measure()
-    draw(TOP / "docs/benchmarks.png")
+    draw_chart(TOP / "docs/benchmarks.png")
+    draw_sizes(TOP / "docs/value-sizes.png")
 
 
 if __name__ == "__main__":
