@@ -7,7 +7,7 @@
 #define RAFT_BASE_H
 
 #ifdef NDEBUG
-#error "assertions stay on: stopping beats a wrong log"
+#error "assertions must stay enabled: do not define NDEBUG"
 #endif
 #include <assert.h>
 #include <stddef.h>

@@ -15,27 +15,27 @@ const char *raft_status_text(enum raft_status st)
     case RAFT_NOT_LEADER:
         return "not the leader";
     case RAFT_BUSY:
-        return "busy: try again later";
+        return "busy; try again later";
     case RAFT_NOT_READY:
         return "no leader is known";
     case RAFT_BAD_MESSAGE:
-        return "bad message";
+        return "invalid message";
     case RAFT_TOO_FAR_AHEAD:
-        return "no working member can have reached that term or index";
+        return "the term or index is implausibly far ahead";
     case RAFT_BAD_CHECKSUM:
-        return "the logs of the two members have different histories";
+        return "the two members' logs have diverged";
     case RAFT_TWO_LEADERS:
-        return "that term has two leaders";
+        return "two leaders exist in the same term";
     case RAFT_BAD_MEMBER:
         return "no such voter";
     case RAFT_CHANGE_PENDING:
-        return "a membership change is in progress: try again later";
+        return "a membership change is in progress; try again later";
     case RAFT_BAD_CONFIGURATION:
-        return "bad configuration";
+        return "invalid configuration";
     case RAFT_STALE_SNAPSHOT:
         return "stale snapshot";
     case RAFT_BAD_SNAPSHOT:
-        return "bad snapshot";
+        return "invalid snapshot";
     case RAFT_TOO_LARGE:
         return "the entry is too large";
     }

@@ -135,7 +135,7 @@ enum raft_store_status store_put_version(struct raft_store *s)
     (void)snprintf(sql, sizeof sql,
                    "PRAGMA application_id=%d; PRAGMA user_version=%d;",
                    APPLICATION_ID, SCHEMA_VERSION);
-    return store_execute(s, sql, "write its version");
+    return store_execute(s, sql, "write the format version");
 }
 
 static enum raft_store_status create_tables(struct raft_store *s)
@@ -176,7 +176,7 @@ static enum raft_store_status check_version(struct raft_store *s, bool *empty)
         return st;
     }
     if (sql_file_format_is_damaged(s->db)) {
-        return store_fail(s, RAFT_STORE_CORRUPT, "its header is damaged");
+        return store_fail(s, RAFT_STORE_CORRUPT, "the file header is corrupt");
     }
     *empty = application_id == 0 && version == 0 && n_tables == 0;
     if (*empty) {
@@ -184,13 +184,13 @@ static enum raft_store_status check_version(struct raft_store *s, bool *empty)
     }
     if (application_id != APPLICATION_ID) {
         return store_fail(s, RAFT_STORE_VERSION,
-                          "it is not a Raft log of pawl");
+                          "the file is not a pawl Raft log");
     }
     if (version != SCHEMA_VERSION) {
-        return store_fail(
-            s, RAFT_STORE_VERSION,
-            "its version is %lld, but this version of pawl needs %d",
-            (long long)version, SCHEMA_VERSION);
+        return store_fail(s, RAFT_STORE_VERSION,
+                          "the file has format version %lld, but this version "
+                          "of pawl requires %d",
+                          (long long)version, SCHEMA_VERSION);
     }
     return RAFT_STORE_OK;
 }
@@ -205,7 +205,7 @@ static enum raft_store_status read_rows(struct raft_store *s)
     }
     if (s->last_index < s->compacted.index) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the log ends at entry %" PRIu64
+                          "invalid log range: the log ends at entry %" PRIu64
                           ", but starts after entry %" PRIu64,
                           s->last_index, s->compacted.index);
     }
@@ -238,11 +238,11 @@ open_file(struct raft_store *s, const struct raft_store_options *options)
 
     if (vfs == NULL) {
         return store_fail(s, RAFT_STORE_IO,
-                          "there is no SQLite VFS with that name");
+                          "the requested SQLite VFS does not exist");
     }
     rc = vfs->xAccess(vfs, options->path, SQLITE_ACCESS_EXISTS, &exists);
     if (rc != SQLITE_OK) {
-        return store_fail_sqlite(s, rc, "look for the file");
+        return store_fail_sqlite(s, rc, "check whether the file exists");
     }
     if (!exists && !options->create) {
         return store_fail(s, RAFT_STORE_MISSING, "the file does not exist");

@@ -44,7 +44,7 @@ enum raft_store_status store_scan(struct raft_store *s, raft_index first,
 static enum raft_store_status fail_damaged(struct raft_store *s,
                                            raft_index index)
 {
-    return store_fail(s, RAFT_STORE_CORRUPT, "entry %" PRIu64 " is damaged",
+    return store_fail(s, RAFT_STORE_CORRUPT, "entry %" PRIu64 " is corrupt",
                       index);
 }
 
@@ -125,7 +125,7 @@ load_entry(struct raft_store *s, struct store_cursor *place, raft_index wanted,
     *checksum = raft_entry_checksum(*checksum, e);
     if (*checksum != stored) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "entry %" PRIu64 " is damaged: its checksum is wrong",
+                          "entry %" PRIu64 " is corrupt: checksum mismatch",
                           wanted);
     }
     return RAFT_STORE_OK;
@@ -173,7 +173,7 @@ static enum raft_store_status load_entries(struct raft_store *s,
     if (st == RAFT_STORE_OK && (more || checksum != s->last_checksum)) {
         st = store_fail(
             s, RAFT_STORE_CORRUPT,
-            "the end of the log is damaged: it should be entry %" PRIu64,
+            "the end of the log is corrupt: the last entry should be %" PRIu64,
             s->last_index);
     }
     return st == RAFT_STORE_OK ? store_finish_row(s, SQL_SCAN) : st;
@@ -183,9 +183,8 @@ static enum raft_store_status check_free_list(struct raft_store *s)
 {
     int rc = sql_file_check_free_list(s->db);
 
-    return rc == SQLITE_OK
-               ? RAFT_STORE_OK
-               : store_fail_sqlite(s, rc, "use its list of free pages");
+    return rc == SQLITE_OK ? RAFT_STORE_OK
+                           : store_fail_sqlite(s, rc, "use the freelist");
 }
 
 enum raft_store_status raft_store_load(struct raft_store *s,
@@ -285,7 +284,8 @@ static enum raft_store_status scrub_rows(struct raft_store *s, raft_index at,
         checksum != s->last_checksum) {
         st = store_fail(
             s, RAFT_STORE_CORRUPT,
-            "the end of the log is damaged: it should be entry %" PRIu64, at);
+            "the end of the log is corrupt: the last entry should be %" PRIu64,
+            at);
     }
     s->scrubbed = at;
     return st == RAFT_STORE_OK ? store_finish_row(s, SQL_SCAN) : st;

@@ -35,7 +35,7 @@ enum raft_store_status store_put_state(struct raft_store *s)
 
     return st != RAFT_STORE_OK
                ? st
-               : store_run(s, SQL_PUT_STATE, "write term and vote");
+               : store_run(s, SQL_PUT_STATE, "write the term and vote");
 }
 
 enum raft_store_status store_get_state(struct raft_store *s)
@@ -43,14 +43,14 @@ enum raft_store_status store_get_state(struct raft_store *s)
     sqlite3_stmt *stmt = s->statements[SQL_GET_STATE];
     bool found;
     enum raft_store_status st =
-        store_fetch_row(s, SQL_GET_STATE, "read term and vote", &found);
+        store_fetch_row(s, SQL_GET_STATE, "read the term and vote", &found);
 
     if (st != RAFT_STORE_OK) {
         return st;
     }
     if (!found || !sql_row_is_well_typed(stmt, 0)) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the row with term and vote is missing");
+                          "the term and vote record is missing");
     }
     s->hard_state.term = sql_column_u64(stmt, 0);
     s->hard_state.voted_for = sql_column_u64(stmt, 1);
@@ -60,7 +60,7 @@ enum raft_store_status store_get_state(struct raft_store *s)
     s->abstain_term = sql_column_u64(stmt, 5);
     if (sql_column_u64(stmt, 6) != state_checksum(s)) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the row with term and vote is damaged");
+                          "the term and vote record is corrupt");
     }
     return store_finish_row(s, SQL_GET_STATE);
 }
@@ -78,7 +78,7 @@ enum raft_store_status store_put_compacted(struct raft_store *s,
     }
     return sql_bind_bytes(stmt, 4, c->configuration, c->configuration_size) &&
                    sql_bind_u64(stmt, 5, compacted_checksum(s, c))
-               ? store_run(s, SQL_PUT_COMPACTED, "write the start of the log")
+               ? store_run(s, SQL_PUT_COMPACTED, "write the log start record")
                : store_fail_statement(s, "bind a value");
 }
 
@@ -88,14 +88,14 @@ enum raft_store_status store_get_compacted(struct raft_store *s)
     struct compacted *c = &s->compacted;
     bool found;
     enum raft_store_status st = store_fetch_row(
-        s, SQL_GET_COMPACTED, "read the start of the log", &found);
+        s, SQL_GET_COMPACTED, "read the log start record", &found);
 
     if (st != RAFT_STORE_OK) {
         return st;
     }
     if (!found || !sql_row_is_well_typed(stmt, 1 << 3)) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the row with the start of the log is missing");
+                          "the log start record is missing");
     }
     c->index = sql_column_u64(stmt, 0);
     c->term = sql_column_u64(stmt, 1);
@@ -108,7 +108,7 @@ enum raft_store_status store_get_compacted(struct raft_store *s)
     }
     if (sql_column_u64(stmt, 4) != compacted_checksum(s, c)) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the row with the start of the log is damaged");
+                          "the log start record is corrupt");
     }
     return store_finish_row(s, SQL_GET_COMPACTED);
 }
@@ -120,7 +120,7 @@ enum raft_store_status store_put_meta(struct raft_store *s)
 
     return st != RAFT_STORE_OK
                ? st
-               : store_run(s, SQL_PUT_META, "write the member's id");
+               : store_run(s, SQL_PUT_META, "write the member ID");
 }
 
 enum raft_store_status store_check_meta(struct raft_store *s)
@@ -129,28 +129,28 @@ enum raft_store_status store_check_meta(struct raft_store *s)
     uint64_t cluster_id, member_id;
     bool found;
     enum raft_store_status st =
-        store_fetch_row(s, SQL_GET_META, "read the member's id", &found);
+        store_fetch_row(s, SQL_GET_META, "read the member ID", &found);
 
     if (st != RAFT_STORE_OK) {
         return st;
     }
     if (!found || !sql_row_is_well_typed(stmt, 0)) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the row with the member's id is missing");
+                          "the member ID record is missing");
     }
     cluster_id = sql_column_u64(stmt, 0);
     member_id = sql_column_u64(stmt, 1);
     if (sql_column_u64(stmt, 2) != store_format_origin(cluster_id, member_id)) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the row with the member's id is damaged");
+                          "the member ID record is corrupt");
     }
     if (s->ids_from_file) {
         s->cluster_id = cluster_id;
         s->member_id = member_id;
     } else if (cluster_id != s->cluster_id || member_id != s->member_id) {
         return store_fail(s, RAFT_STORE_MISMATCH,
-                          "it is the log of member %" PRIx64
-                          " of cluster %" PRIx64 ", not of member %" PRIx64
+                          "the log belongs to member %" PRIx64
+                          " of cluster %" PRIx64 ", not to member %" PRIx64
                           " of cluster %" PRIx64,
                           member_id, cluster_id, s->member_id, s->cluster_id);
     }
@@ -169,7 +169,7 @@ enum raft_store_status store_put_identity(struct raft_store *s)
     (void)snprintf(sql, sizeof sql,
                    "REPLACE INTO identity VALUES (1, %d, %" PRId64 ")",
                    s->removed, (int64_t)identity_checksum(s));
-    return store_execute(s, sql, "write whether the member is removed");
+    return store_execute(s, sql, "write the member's removal status");
 }
 
 enum raft_store_status store_get_identity(struct raft_store *s)
@@ -186,9 +186,8 @@ enum raft_store_status store_get_identity(struct raft_store *s)
     }
     s->removed = removed != 0;
     if ((uint64_t)checksum != identity_checksum(s)) {
-        return store_fail(
-            s, RAFT_STORE_CORRUPT,
-            "the row of the table identity is missing or damaged");
+        return store_fail(s, RAFT_STORE_CORRUPT,
+                          "the identity record is missing or corrupt");
     }
     return RAFT_STORE_OK;
 }

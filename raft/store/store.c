@@ -35,7 +35,7 @@ const char *raft_store_status_text(enum raft_store_status st)
         [RAFT_STORE_OK] = "ok",
         [RAFT_STORE_IO] = "I/O error",
         [RAFT_STORE_FULL] = "no space left",
-        [RAFT_STORE_CORRUPT] = "damaged",
+        [RAFT_STORE_CORRUPT] = "corrupt",
         [RAFT_STORE_LOCKED] = "in use by another process",
         [RAFT_STORE_MISMATCH] = "belongs to another member or cluster",
         [RAFT_STORE_VERSION] = "unknown version",
@@ -58,14 +58,13 @@ static const char *advice(enum raft_store_status st)
 {
     switch (st) {
     case RAFT_STORE_IO:
-        return "check the disk, then start again";
+        return "check the disk, then restart";
     case RAFT_STORE_FULL:
-        return "free some space, then start again";
+        return "free some space, then restart";
     case RAFT_STORE_LOCKED:
         return "is another pawld running on this data directory?";
     case RAFT_STORE_MISMATCH:
-        return "check the data directory and the ids of the member and the "
-               "cluster";
+        return "check the data directory, the member ID and the cluster ID";
     case RAFT_STORE_VERSION:
         return "check the path, or use the version of pawl that wrote the file";
     case RAFT_STORE_MISSING:

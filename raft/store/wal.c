@@ -275,8 +275,7 @@ static enum raft_store_status check_wal(struct raft_store *s, int n_valid)
         }
     }
     if (rc == SQLITE_OK && !wal_header_is_valid(header)) {
-        return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the header of its WAL is damaged");
+        return store_fail(s, RAFT_STORE_CORRUPT, "the WAL header is corrupt");
     }
     if (rc == SQLITE_OK) {
         rc = scan_wal_tail(file, size, header, n_valid, &tail);
@@ -286,13 +285,13 @@ static enum raft_store_status check_wal(struct raft_store *s, int n_valid)
     }
     if (tail.has_newer) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the header of its WAL is older than its frames");
+                          "the WAL header is older than the WAL frames");
     }
     if (tail.is_several || tail.n_commits > 1 ||
         (tail.n_commits == 1 && !tail.ends_in_commit)) {
         return store_fail(
             s, RAFT_STORE_CORRUPT,
-            "frame %d of its WAL is damaged, and synced commits follow it",
+            "WAL frame %d is corrupt, and is followed by synced commits",
             n_valid + 1);
     }
     if (tail.may_be_committed) {

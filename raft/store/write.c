@@ -448,7 +448,7 @@ enum raft_store_status raft_store_shrink(struct raft_store *s, bool *more)
     (void)snprintf(sql, sizeof sql, "PRAGMA incremental_vacuum(%" PRId64 ")",
                    step);
     if ((st = begin(s)) == RAFT_STORE_OK) {
-        st = store_execute(s, sql, "return free pages");
+        st = store_execute(s, sql, "release free pages");
     }
     if ((st = finish(s, st)) || (st = raft_store_checkpoint(s, true)) ||
         (st = store_query_number(s, "PRAGMA freelist_count", &n_left))) {
