@@ -12,7 +12,7 @@
 #define BACKUP_STALE_METADATA "pawl-stale"
 
 #define BACKUP_NOTE                                                            \
-    "this backup may be stale: it was saved without asking a quorum, so it "   \
-    "may lack acknowledged writes"
+    "this backup may be stale: it was saved without a quorum check, so it "    \
+    "may be missing acknowledged writes"
 
 #endif

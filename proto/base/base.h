@@ -7,7 +7,7 @@
 #define PAWL_BASE_H
 
 #ifdef NDEBUG
-#error "assertions stay on: stopping beats a wrong answer"
+#error "assertions must stay enabled: do not define NDEBUG"
 #endif
 #include <assert.h>
 #include <stdbool.h>

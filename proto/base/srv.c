@@ -76,9 +76,9 @@ static char *look_up(const char *name, const char *scheme, struct buffer *urls)
     int size = res_search(name, ns_c_in, ns_t_srv, response, NS_MAXMSG);
 
     if (size >= 0 && !add_urls(response, size, scheme, urls)) {
-        error = mem_printf("the SRV records of %s are malformed", name);
+        error = mem_printf("the SRV records for %s are malformed", name);
     } else if (size < 0 && h_errno != HOST_NOT_FOUND && h_errno != NO_DATA) {
-        error = mem_printf("the DNS lookup of %s has failed", name);
+        error = mem_printf("DNS lookup for %s failed", name);
     }
     free(response);
     return error;
@@ -104,7 +104,7 @@ char *srv_lookup(const struct srv_query *q, char **error)
     }
     if (*error == NULL && urls.size == 0) {
         *error =
-            mem_printf("there is no SRV record %s%s%s", with_tls,
+            mem_printf("no SRV records found for %s%s%s", with_tls,
                        q->tls_only ? "" : " or ", q->tls_only ? "" : without);
     }
     buffer_append(&urls, "", 1);

@@ -74,11 +74,11 @@ enum status_class {
     X(REQUEST_TOO_LARGE, INVALID_ARGUMENT, REFUSED,                            \
       "etcdserver: request is too large")                                      \
     X(NOT_CAUGHT_UP, UNAVAILABLE, BUSY,                                        \
-      "pawl: not applied: this member has not caught up: use another "         \
+      "pawl: not applied: this member has not caught up yet; use another "     \
       "endpoint")                                                              \
     X(RESPONSE_TOO_LARGE, RESOURCE_EXHAUSTED, REFUSED,                         \
-      "pawl: the response needs more than 256 MiB of memory: read fewer keys " \
-      "per request, with limit")                                               \
+      "pawl: the response needs more than 256 MiB of memory; set a limit to "  \
+      "read fewer keys per request")                                           \
     X(TOO_MANY_REQUESTS, UNAVAILABLE, BUSY, "etcdserver: too many requests")   \
     X(NO_SPACE, RESOURCE_EXHAUSTED, REFUSED,                                   \
       "etcdserver: mvcc: database space exceeded")                             \
@@ -116,42 +116,43 @@ enum status_class {
     X(MEMBER_REPLACED, FAILED_PRECONDITION, REFUSED,                           \
       "pawl: this member is already being replaced")                           \
     X(MEMBER_ALIVE, FAILED_PRECONDITION, REFUSED,                              \
-      "pawl: the member with these peer URLs runs and has its data")           \
+      "pawl: the member with these peer URLs is still running and has not "    \
+      "lost its data")                                                         \
     X(REMOVED, FAILED_PRECONDITION, BUSY,                                      \
       "pawl: this member was removed from the cluster")                        \
     X(FENCED, FAILED_PRECONDITION, REFUSED,                                    \
-      "pawl: fencing token is not the holder's: write refused")                \
+      "pawl: stale or invalid fencing token: write rejected")                  \
     X(BAD_FENCE, INVALID_ARGUMENT, REFUSED,                                    \
-      "pawl: pawl-fence-key-bin and pawl-fence-token must come together, the " \
-      "token as a decimal number")                                             \
+      "pawl: pawl-fence-key-bin and pawl-fence-token must be sent together, "  \
+      "and the token must be a decimal number")                                \
     X(CANNOT_FENCE, FAILED_PRECONDITION, REFUSED,                              \
       "pawl: this request does not accept a fencing token")                    \
     X(LOCK_LOST, FAILED_PRECONDITION, REFUSED,                                 \
-      "pawl: the lease ended while waiting for the lock, or the key was "      \
-      "removed from the queue")                                                \
+      "pawl: the lease expired or was revoked, or the lock key was deleted, "  \
+      "while waiting for the lock")                                            \
     X(LOCK_NEEDS_LEASE, INVALID_ARGUMENT, REFUSED,                             \
-      "pawl: a lock needs a lease: grant one first")                           \
+      "pawl: a lock requires a lease; grant one first")                        \
     X(LOCK_KEY_TAKEN, FAILED_PRECONDITION, REFUSED,                            \
-      "pawl: the lock's key for this lease exists, but is not attached to "    \
-      "the "                                                                   \
-      "lease: delete the key, or use another lease")                           \
-    X(BAD_LOCK_NAME, INVALID_ARGUMENT, REFUSED, "pawl: a lock needs a name")   \
+      "pawl: the lock key for this lease already exists, but is not attached " \
+      "to the lease; delete the key, or use another lease")                    \
+    X(BAD_LOCK_NAME, INVALID_ARGUMENT, REFUSED,                                \
+      "pawl: lock name is not provided")                                       \
     X(NOT_APPLIED, FAILED_PRECONDITION, BUSY,                                  \
-      "pawl: not applied: the command is not valid here")                      \
+      "pawl: not applied: the command is not valid in the current state")      \
     X(NO_HELLO, FAILED_PRECONDITION, REFUSED,                                  \
-      "pawl: a peer stream must begin with a Hello")                           \
+      "pawl: a peer stream must begin with a Hello message")                   \
     X(OTHER_CLUSTER, FAILED_PRECONDITION, REFUSED,                             \
       "pawl: cluster ID mismatch")                                             \
     X(OTHER_MEMBER, FAILED_PRECONDITION, REFUSED,                              \
       "pawl: member ID mismatch: the request is for another member")           \
     X(OWN_MEMBER_ID, FAILED_PRECONDITION, REFUSED,                             \
-      "pawl: the caller uses the member ID of this member")                    \
+      "pawl: the caller has the same member ID as this member")                \
     X(PEER_PROTOCOL, FAILED_PRECONDITION, REFUSED,                             \
-      "pawl: unknown version of the peer protocol")                            \
+      "pawl: unsupported peer protocol version")                               \
     X(NOT_A_MEMBER, FAILED_PRECONDITION, REFUSED,                              \
       "pawl: the caller is not a member of this cluster")                      \
     X(RUNS_TWICE, FAILED_PRECONDITION, REFUSED,                                \
-      "pawl: another process runs as this member")                             \
+      "pawl: another process is running with the same member ID")              \
     X(TOO_MANY_OPS, INVALID_ARGUMENT, REFUSED,                                 \
       "etcdserver: too many operations in txn request")                        \
     X(DUPLICATE_KEY, INVALID_ARGUMENT, REFUSED,                                \
@@ -168,8 +169,8 @@ enum status_class {
     X(CORRUPT, DATA_LOSS, REFUSED, "etcdserver: corrupt cluster")              \
     X(LEADER_MISSING, UNKNOWN, REFUSED, "\"leader\" field must be provided")   \
     X(COMPARE_TOO_LARGE, INVALID_ARGUMENT, REFUSED,                            \
-      "pawl: the comparisons of the transaction need to look at more than "    \
-      "50000 keys: compare smaller ranges")                                    \
+      "pawl: the transaction's comparisons cover more than 50000 keys; "       \
+      "compare smaller ranges")                                                \
     X(ROOT_USER_NOT_EXIST, FAILED_PRECONDITION, REFUSED,                       \
       "etcdserver: root user does not exist")                                  \
     X(ROOT_ROLE_NOT_EXIST, FAILED_PRECONDITION, REFUSED,                       \
@@ -207,96 +208,98 @@ enum status_class {
     X(AUTH_OLD_REVISION, INVALID_ARGUMENT, REFUSED,                            \
       "etcdserver: revision of auth store is old")                             \
     X(OTHER_KEY, FAILED_PRECONDITION, REFUSED,                                 \
-      "pawl: key mismatch: another server, or the member's data directory "    \
-      "was lost or replaced")                                                  \
+      "pawl: member key mismatch: this is a different server, or the "         \
+      "member's data directory was lost or replaced")                          \
     X(UNKNOWN_KEY, UNAVAILABLE, BUSY,                                          \
-      "pawl: unknown key: no server at the peer URL of a member has it")       \
+      "pawl: unknown member key: it does not match the server at any "         \
+      "member's peer URL")                                                     \
     X(VALUES_TOO_LARGE, INVALID_ARGUMENT, REFUSED,                             \
-      "pawl: the stored values that the transaction compares, or keeps with "  \
-      "ignore_value, exceed 8 MiB: compare revisions, or use several "         \
-      "transactions")                                                          \
+      "pawl: the transaction reads more than 8 MiB of stored values for "      \
+      "comparisons or ignore_value; compare revisions instead, or split the "  \
+      "transaction")                                                           \
     X(LOCK_KEY_LEASE, FAILED_PRECONDITION, REFUSED,                            \
-      "pawl: a put cannot add an existing key NAME/<lease in hex> to a lock "  \
-      "queue or remove it from one: use ignore_lease, or delete the key "      \
-      "first")                                                                 \
+      "pawl: a put cannot move an existing key (NAME/<lease in hex>) into or " \
+      "out of a lock queue; use ignore_lease, or delete the key first")        \
     X(LOCK_KEY_TWICE, INVALID_ARGUMENT, REFUSED,                               \
-      "pawl: a transaction cannot put two keys of one lock queue "             \
-      "(NAME/<lease in hex>, with that lease): they would have the same "      \
-      "token")                                                                 \
+      "pawl: a transaction cannot add two keys (NAME/<lease in hex>) to the "  \
+      "same lock queue, because they would get the same fencing token")        \
     X(OVERLOADED, UNAVAILABLE, BUSY,                                           \
-      "pawl: this member is overloaded: try again later")                      \
+      "pawl: this member is overloaded; try again later")                      \
     X(BAD_LOCK_MODE, INVALID_ARGUMENT, REFUSED,                                \
-      "pawl: a lock is shared or has up to 1000000 permits; a campaign has "   \
-      "neither, and its value must not begin with \"pawl-lock: \"")            \
+      "pawl: invalid lock mode: a lock can either be shared or have up to "    \
+      "1000000 permits; a campaign allows neither, and its value must not "    \
+      "begin with \"pawl-lock: \"")                                            \
     X(LOCK_MODE, FAILED_PRECONDITION, REFUSED,                                 \
-      "pawl: this lease is in the queue of the lock with another mode: "       \
-      "release the lock first, or use another lease")                          \
+      "pawl: this lease already holds or is waiting for the lock in a "        \
+      "different mode; release the lock first, or use another lease")          \
     X(SHARED_TOKEN, FAILED_PRECONDITION, REFUSED,                              \
-      "pawl: the token of a shared lock fences only reads: write refused")     \
+      "pawl: a shared lock's token can only fence reads: write rejected")      \
     X(BAD_REASON, INVALID_ARGUMENT, REFUSED,                                   \
-      "pawl: a break needs a reason of 1 to 1024 bytes")                       \
+      "pawl: breaking a lock requires a reason of 1 to 1024 bytes")            \
     X(GUARDED, FAILED_PRECONDITION, REFUSED,                                   \
-      "pawl: the key is below a guarded prefix: write refused")                \
+      "pawl: the key is under a guarded prefix: write rejected")               \
     X(BAD_GUARD, INVALID_ARGUMENT, REFUSED,                                    \
-      "pawl: a guard needs a prefix of 1 to 1024 bytes")                       \
+      "pawl: a guard's prefix must be 1 to 1024 bytes long")                   \
     X(GUARD_OVERLAP, FAILED_PRECONDITION, REFUSED,                             \
-      "pawl: the prefix overlaps a guarded prefix")                            \
+      "pawl: the prefix overlaps an existing guarded prefix")                  \
     X(TOO_MANY_GUARDS, FAILED_PRECONDITION, REFUSED,                           \
-      "pawl: there are 1000 guards already")                                   \
+      "pawl: too many guards (the limit is 1000)")                             \
     X(BAD_SEQUENCE, INVALID_ARGUMENT, REFUSED,                                 \
-      "pawl: pawl-session and pawl-sequence must come together, the session "  \
-      "as LeaseGrant has returned it, the sequence as a decimal number")       \
+      "pawl: pawl-session and pawl-sequence must be sent together; the "       \
+      "session must be the value returned by LeaseGrant, and the sequence "    \
+      "must be a decimal number")                                              \
     X(CANNOT_SEQUENCE, FAILED_PRECONDITION, REFUSED,                           \
-      "pawl: this request cannot have pawl-session and pawl-sequence")         \
+      "pawl: this request does not accept pawl-session and pawl-sequence")     \
     X(SESSION_ENDED, FAILED_PRECONDITION, REFUSED,                             \
-      "pawl: unknown session: its lease has ended, or belongs to another "     \
-      "user")                                                                  \
+      "pawl: unknown session: its lease has expired, was revoked, or belongs " \
+      "to another user")                                                       \
     X(OLD_SEQUENCE, FAILED_PRECONDITION, REFUSED,                              \
-      "pawl: the session has used a higher sequence in this slot")             \
+      "pawl: the session has already used a higher sequence number in this "   \
+      "slot")                                                                  \
     X(REUSED_SEQUENCE, FAILED_PRECONDITION, REFUSED,                           \
-      "pawl: the session has used this sequence for another request")          \
+      "pawl: the session has already used this sequence number for a "         \
+      "different request")                                                     \
     X(RESPONSE_LOST, ALREADY_EXISTS, APPLIED,                                  \
       "pawl: the write was applied, but its response cannot be replayed")      \
     X(BAD_MIN_REVISION, INVALID_ARGUMENT, REFUSED,                             \
       "pawl: pawl-min-revision must be a decimal number")                      \
     X(KEY_TOO_LONG, INVALID_ARGUMENT, REFUSED,                                 \
-      "pawl: a key may have at most 32768 bytes")                              \
+      "pawl: key is too long (the limit is 32768 bytes)")                      \
     X(LOCK_NAME_TOO_LONG, INVALID_ARGUMENT, REFUSED,                           \
-      "pawl: the name of a lock or an election may have at most 4096 bytes")   \
+      "pawl: lock or election name is too long (the limit is 4096 bytes)")     \
     X(NOT_UPGRADED, FAILED_PRECONDITION, REFUSED,                              \
-      "pawl: the first use of this feature needs all voters running, with a "  \
-      "version that has it: see 'pawlctl top'")                                \
+      "pawl: all voting members must be running a version that supports this " \
+      "feature before its first use; see 'pawlctl top'")                       \
     X(TOO_OLD, FAILED_PRECONDITION, REFUSED,                                   \
-      "pawl: the version of this member is too old for its cluster")           \
+      "pawl: this member's version is too old for the cluster")                \
     X(COMPARISON_FAILED, FAILED_PRECONDITION, APPLIED,                         \
-      "pawl: the comparison of the transaction failed, and its response "      \
-      "cannot be replayed")                                                    \
+      "pawl: the transaction's comparison failed, and its response cannot be " \
+      "replayed")                                                              \
     X(BAD_GUARD_LOCK, INVALID_ARGUMENT, REFUSED,                               \
-      "pawl: a guard needs a lock name of 1 to 1024 bytes")                    \
+      "pawl: a guard's lock name must be 1 to 1024 bytes long")                \
     X(GUARD_COVERS_LOCK, INVALID_ARGUMENT, REFUSED,                            \
-      "pawl: the prefix overlaps the keys of its own lock, which are below "   \
-      "LOCK/, so nobody could take the lock: choose a lock name outside the "  \
-      "prefix")                                                                \
+      "pawl: the prefix overlaps the lock's own keys (under LOCK/), so the "   \
+      "lock could never be acquired; choose a lock name outside the prefix")   \
     X(STARTING, UNAVAILABLE, BUSY, "pawl: this member is starting")            \
     X(RESPONSE_DROPPED, RESOURCE_EXHAUSTED, APPLIED,                           \
-      "pawl: done, but the response was dropped")                              \
+      "pawl: the request was executed, but its response was dropped")          \
     X(OVER_SHARE, RESOURCE_EXHAUSTED, REFUSED,                                 \
       "pawl: too many requests, watches or unread responses")                  \
     X(TOO_MANY_LEASES, RESOURCE_EXHAUSTED, REFUSED, "pawl: too many leases")   \
     X(MESSAGE_TOO_LARGE, RESOURCE_EXHAUSTED, REFUSED,                          \
       "grpc: received message larger than max")                                \
     X(HEADERS_TOO_LARGE, RESOURCE_EXHAUSTED, REFUSED,                          \
-      "pawl: the request's headers are larger than max")                       \
+      "pawl: the request headers are too large")                               \
     X(BAD_AUTH_NAME, INVALID_ARGUMENT, REFUSED,                                \
-      "pawl: the name of a user or role must be UTF-8 without control "        \
-      "characters, and have at most 32768 bytes")                              \
+      "pawl: a user or role name must be valid UTF-8 without control "         \
+      "characters, and at most 32768 bytes long")                              \
     X(CANNOT_SIGN, UNKNOWN, REFUSED,                                           \
       "auth: token signing attempted with verify-only key")                    \
     X(CALLER_NOT_FOUND, PERMISSION_DENIED, REFUSED,                            \
       "etcdserver: permission denied")                                         \
-    X(BACKUP_FAILED, UNAVAILABLE, BUSY, "pawl: the backup has failed")         \
+    X(BACKUP_FAILED, UNAVAILABLE, BUSY, "pawl: backup failed")                 \
     X(FILES_LOST, UNAVAILABLE, BUSY,                                           \
-      "pawl: not applied: the files of this member were deleted or moved: "    \
+      "pawl: not applied: this member's data files were deleted or moved; "    \
       "see 'pawlctl doctor'")
 
 #define STATUS_ENUM(name, code, class, text) ST_##name,

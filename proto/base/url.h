@@ -13,7 +13,7 @@
 #define URL_PATH_BYTES_MAX 107
 /* For error messages: what url_client_address() requires of a Unix socket. */
 #define URL_PATH_RULE                                                          \
-    "a path of 1 to 107 ASCII characters without spaces, '%', '?' and '#'"
+    "a path of 1 to 107 ASCII characters without spaces, '%', '?' or '#'"
 
 /*
  * Convert "http://127.0.0.1:2379" or "https://..." to "127.0.0.1:2379"; the

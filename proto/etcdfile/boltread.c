@@ -67,14 +67,14 @@ static bool read_meta(struct bolt *b, struct slice file, uint64_t offset,
                       struct meta_page *m)
 {
     if (!get_struct(file, offset, m, sizeof(*m))) {
-        return fail(b, "it is cut off");
+        return fail(b, "unexpected end of file");
     }
     if (m->magic != BOLT_MAGIC || m->checksum != meta_checksum(m) ||
         m->page_bytes < PAGE_BYTES_MIN) {
         return fail(b, "a meta page is invalid");
     }
     return m->version == BOLT_VERSION ||
-           fail(b, "it has an unknown version of bbolt's format");
+           fail(b, "unsupported bbolt format version");
 }
 
 /*
@@ -93,7 +93,7 @@ bool bolt_open(struct bolt *b, struct slice file)
     }
     m = second.transaction > first.transaction ? &second : &first;
     if (m->n_pages > file.size / m->page_bytes) {
-        return fail(b, "it is cut off");
+        return fail(b, "unexpected end of file");
     }
     b->page_bytes = m->page_bytes;
     b->pages = (struct slice){file.data, (size_t)m->n_pages * b->page_bytes};
@@ -118,13 +118,13 @@ static bool walk_leaf_element(struct walk *w, struct slice node)
     if (!get_part(node, e.key_offset, e.key_size, &key) ||
         !get_part(node, (uint64_t)e.key_offset + e.key_size, e.value_size,
                   &value)) {
-        return fail(w->bolt, "a key or value is outside its page");
+        return fail(w->bolt, "a key or value extends beyond its page");
     }
     if (e.flags != (w->has_buckets ? LEAF_IS_BUCKET : 0)) {
-        return fail(w->bolt, "a key has wrong flags");
+        return fail(w->bolt, "a key has invalid flags");
     }
     if (slice_compare(key, w->last_key) <= 0) {
-        return fail(w->bolt, "its keys are out of order");
+        return fail(w->bolt, "keys are out of order");
     }
     w->last_key = key;
     return w->visit(w->context, key, value);
@@ -168,7 +168,7 @@ static bool walk_page(struct walk *w, uint64_t id, int depth)
     struct slice node;
 
     if (id < BOLT_META_PAGES || id >= b->pages.size / b->page_bytes) {
-        return fail(b, "it refers to a page that it does not have");
+        return fail(b, "a page reference is out of range");
     }
     if (!get_struct(b->pages, id * b->page_bytes, &h, sizeof(h)) ||
         h.id != id ||
@@ -177,7 +177,7 @@ static bool walk_page(struct walk *w, uint64_t id, int depth)
         return fail(b, "a page has an invalid header");
     }
     if (depth > DEPTH_MAX || node.size > w->bytes_left) {
-        return fail(b, "its pages do not form a tree");
+        return fail(b, "the pages do not form a valid B+tree");
     }
     w->bytes_left -= node.size;
     return walk_node(w, node, depth);

@@ -126,13 +126,17 @@ bool etcdfile_each(struct etcdfile *f, enum etcdfile_bucket bucket,
     case BOLT_OK:
         return true;
     case BOLT_STOPPED:
-        return fail(f, "it is damaged: the bucket %s has an invalid row", name);
+        return fail(f,
+                    "the file is corrupt: bucket %s contains an invalid record",
+                    name);
     case BOLT_NO_BUCKET:
         return bucket == BUCKET_PAWL ||
-               fail(f, "it is damaged, or not of etcd: it has no bucket %s",
+               fail(f,
+                    "the file is corrupt or is not an etcd snapshot: bucket %s "
+                    "is missing",
                     name);
     default:
-        return fail(f, "it is damaged: %s", f->bolt.error);
+        return fail(f, "the file is corrupt: %s", f->bolt.error);
     }
 }
 
@@ -147,8 +151,8 @@ static bool check_version(struct etcdfile *f, struct slice text)
     }
     arena_init(&arena);
     (void)fail(f,
-               "it was written by etcd %s, but this version of pawl reads the "
-               "files of etcd up to 3.%d",
+               "the file was written by etcd %s, but this version of pawl only "
+               "supports files up to etcd 3.%d",
                arena_printable(&arena, text), MINOR_VERSION_MAX);
     arena_release(&arena);
     return false;
@@ -197,7 +201,7 @@ static bool read_marks(void *context, struct slice key, struct slice value)
 
     if (slice_is(key, ETCDFILE_FORMAT) &&
         !slice_is(value, ETCDFILE_FORMAT_NOW)) {
-        return fail(f, "it was written by a newer version of pawl");
+        return fail(f, "the file was written by a newer version of pawl");
     }
     f->is_stale |= slice_is(key, ETCDFILE_STALE);
     return true;
@@ -211,12 +215,12 @@ static bool check_hash(struct etcdfile *f, struct slice database)
 
     if (EVP_Digest(database.data, database.size, digest, NULL, EVP_sha256(),
                    NULL) != 1) {
-        return fail(f, "it cannot be checked: SHA-256 is not available");
+        return fail(f, "cannot verify the file: SHA-256 is not available");
     }
     f->hash =
         (struct slice){database.data + database.size, ETCDFILE_HASH_BYTES};
     return memcmp(digest, f->hash.data, f->hash.size) == 0 ||
-           fail(f, "it is damaged: its SHA-256 is wrong");
+           fail(f, "the file is corrupt: SHA-256 mismatch");
 }
 
 static bool check(struct etcdfile *f)
@@ -225,13 +229,13 @@ static bool check(struct etcdfile *f)
     struct slice database = {f->bytes.data, f->bytes.size - rest};
 
     if (!bolt_has_magic(f->bytes)) {
-        return fail(f, "it is not a backup of pawl or etcd");
+        return fail(f, "the file is not a pawl backup or an etcd snapshot");
     }
     if (rest != 0 && rest != ETCDFILE_HASH_BYTES) {
-        return fail(f, "it is damaged: it is cut off");
+        return fail(f, "the file is corrupt: unexpected end of file");
     }
     if (!bolt_open(&f->bolt, database)) {
-        return fail(f, "it is damaged: %s", f->bolt.error);
+        return fail(f, "the file is corrupt: %s", f->bolt.error);
     }
     /* read_meta() clears this if etcd has opened the file. */
     f->is_of_pawl = true;
@@ -244,8 +248,9 @@ static bool check(struct etcdfile *f)
 /* A failed read of a mapped file is reported only by SIGBUS. */
 static void on_failed_read(int signal_number)
 {
-    static const char text[] = "Error: cannot read the backup: its disk has "
-                               "failed, or it was truncated meanwhile\n";
+    static const char text[] =
+        "Error: cannot read the backup: the disk failed, or the file was "
+        "truncated while being read\n";
     ssize_t n = write(STDERR_FILENO, text, sizeof(text) - 1);
 
     (void)signal_number;
@@ -259,21 +264,22 @@ static bool map_descriptor(struct etcdfile *f, int fd)
     void *data;
 
     if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode)) {
-        return fail(f, "it is not a regular file");
+        return fail(f, "not a regular file");
     }
     /*
      * A running etcd holds this lock. This process keeps it while the file is
      * mapped.
      */
     if (flock(fd, LOCK_SH | LOCK_NB) != 0 && errno == EWOULDBLOCK) {
-        return fail(f, "it is in use: stop etcd, or save a snapshot of it");
+        return fail(f,
+                    "the file is in use; stop etcd, or use a snapshot instead");
     }
     if (st.st_size == 0) {
-        return fail(f, "it is empty");
+        return fail(f, "the file is empty");
     }
     data = mmap(NULL, (size_t)st.st_size, PROT_READ, MAP_PRIVATE, fd, 0);
     if (data == MAP_FAILED) {
-        return fail(f, "cannot read it: %s", strerror(errno));
+        return fail(f, "cannot read the file: %s", strerror(errno));
     }
     f->bytes = (struct slice){data, (size_t)st.st_size};
     f->is_mapped = true;
@@ -289,7 +295,7 @@ static bool map(struct etcdfile *f, const char *path)
 
     *f = (struct etcdfile){.revision = 1, .compacted = -1};
     if (fd < 0) {
-        return fail(f, "cannot open it: %s", strerror(errno));
+        return fail(f, "cannot open the file: %s", strerror(errno));
     }
     ok = map_descriptor(f, fd);
     close(fd);
@@ -375,7 +381,7 @@ static bool read_change(void *context, struct slice key, struct slice value)
     }
     /* Without a hash, a gap in the revisions is the only sign of a lost row. */
     if (f->hash.size == 0 && c.revision > f->revision + 1) {
-        return fail(f, "it is damaged: revision %" PRId64 " is missing",
+        return fail(f, "the file is corrupt: revision %" PRId64 " is missing",
                     f->revision + 1);
     }
     arena_reset(&walk->arena);
@@ -386,9 +392,8 @@ static bool read_change(void *context, struct slice key, struct slice value)
     }
     if (!c.deleted && !is_valid_put(&c)) {
         return fail(f,
-                    "it is damaged: the put of revision %" PRId64
-                    " has impossible "
-                    "numbers: create_revision %" PRId64
+                    "the file is corrupt: the put at revision %" PRId64
+                    " has inconsistent metadata: create_revision %" PRId64
                     ", mod_revision %" PRId64 ", version %" PRId64,
                     c.revision, c.pair->create_revision, c.pair->mod_revision,
                     c.pair->version);

@@ -132,7 +132,7 @@ void h2_evict(struct h2 *c)
         (void)nghttp2_session_terminate_session(c->session, NGHTTP2_NO_ERROR);
         send_pending(c);
     }
-    h2_fail(c, "closed to accept another client");
+    h2_fail(c, "connection closed to make room for another client");
 }
 
 /* Does data start like an HTTP/1 method? */
@@ -163,7 +163,7 @@ static void keep_input(struct h2 *c, const uint8_t *data, size_t size)
      */
     if (size > 0 && !h2_is_congested(c) &&
         !budget_allows(c->config.memory, 1)) {
-        c->close_reason = "too many requests wait on this connection";
+        c->close_reason = "too many pending requests on this connection";
         h2_mark_dirty(c);
     }
 }
@@ -267,10 +267,10 @@ static void receive_first(struct h2 *c, const uint8_t *data, size_t size)
             (void)h2_write(c, (const uint8_t *)http1_answer,
                            sizeof(http1_answer) - 1);
             c->rejected = true;
-            h2_fail(c, "the client uses TLS, but this port does not: its URL "
-                       "must begin with http://");
+            h2_fail(c, "the client uses TLS, but this port does not; connect "
+                       "with http://");
         } else {
-            h2_fail(c, "not HTTP/2");
+            h2_fail(c, "the client does not speak HTTP/2");
         }
         return;
     }
@@ -310,8 +310,10 @@ static bool continue_handshake(struct h2 *c, bool ok)
          * rejected.
          */
         c->rejected = tls_has_begun(c->tls);
-        h2_fail(c, errno != 0 ? strerror(errno)
-                              : "closed by the peer during the TLS handshake");
+        h2_fail(c,
+                errno != 0
+                    ? strerror(errno)
+                    : "connection closed by the peer during the TLS handshake");
     } else if (tls_is_open(c->tls) && c->server) {
         c->state = H2_PREFACE;
         return true;
@@ -351,7 +353,8 @@ static void read_input(struct h2 *c)
         return;
     }
     if (n < 0) {
-        h2_fail(c, errno != 0 ? strerror(errno) : "closed by the peer");
+        h2_fail(c,
+                errno != 0 ? strerror(errno) : "connection closed by the peer");
         return;
     }
     if (n == 0) {
@@ -369,7 +372,7 @@ static void read_input(struct h2 *c)
                memcmp(data, "HTTP/", 5) == 0) {
         h2_fail(c, c->tls != NULL ? "the server does not speak HTTP/2"
                                   : "the server does not speak HTTP/2 without "
-                                    "TLS: its URL may begin with https://");
+                                    "TLS; check the port, or try https://");
     } else if (c->state == H2_OPEN) {
         (void)feed(c, data, (size_t)n);
     } else if (c->state == H2_PREFACE) {
@@ -462,7 +465,7 @@ static void on_timer(struct timer *t)
         return;
     }
     if (c->pinged) {
-        h2_fail(c, "no response to a ping");
+        h2_fail(c, "keepalive ping timed out");
         return;
     }
     if (!c->server && c->n_streams == 0) {

@@ -492,7 +492,7 @@ static void on_timer(struct h2 *c)
     if (h->is_half_closed && h2_queued(c) > 0) {
         set_timer(c, HALF_CLOSE_MS); /* h2_reset_stalled() limits this */
     } else if (h->is_half_closed) {
-        h2_fail(c, "closed by the peer");
+        h2_fail(c, "connection closed by the peer");
     } else if (h->stream != NULL && h->stream->remote_ended) {
         drop_pipeline(c);
     } else if (h->stream == NULL ||

@@ -551,7 +551,7 @@ void h2_reset_stalled(struct h2 *c)
     }
     if (c->http1 != NULL) {
         if (is_http1_stalled(c)) {
-            c->close_reason = "the client does not read the response";
+            c->close_reason = "the client is not reading the response";
             h2_mark_dirty(c);
         }
         return;

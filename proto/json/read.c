@@ -363,8 +363,8 @@ static bool read_fields(struct reader *r,
             /* One variable is enough: no message of etcd has two oneofs. */
             if (variant != NULL) {
                 snprintf(r->error, JSON_ERROR_BYTES,
-                         "proto: %s and %s exclude each other", variant->name,
-                         f->name);
+                         "proto: %s and %s are mutually exclusive",
+                         variant->name, f->name);
                 return false;
             }
             variant = f;
@@ -403,7 +403,7 @@ bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
                  json_tokener_error_desc(result));
     } else if (!json_object_is_type(object, json_type_object)) {
         snprintf(error, JSON_ERROR_BYTES,
-                 "proto: the message is not an object");
+                 "proto: the message is not a JSON object");
     } else {
         is_read = read_fields(&r, type, object);
     }

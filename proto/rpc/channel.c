@@ -27,7 +27,7 @@
  * Wait this long for DNS if older addresses are known. Working DNS is faster.
  */
 #define KNOWN_ADDRESS_MS 100
-#define NO_DNS_RESPONSE "the DNS lookup of its host name has no response yet"
+#define NO_DNS_RESPONSE "DNS lookup is still pending"
 
 struct channel_connection {
     LIST_ENTRY(channel_connection) link;
@@ -213,11 +213,11 @@ static void on_headers(struct h2_stream *stream, bool trailers)
      * status.
      */
     if (stream->headers_too_large > 0) {
-        snprintf(text, sizeof(text),
-                 "the headers of the response are larger than max (%zu vs. %zu "
-                 "bytes)",
-                 stream->headers_too_large,
-                 c->client.channel->config.limits.header_bytes_max);
+        snprintf(
+            text, sizeof(text),
+            "the response headers exceed the maximum size (%zu vs. %zu bytes)",
+            stream->headers_too_large,
+            c->client.channel->config.limits.header_bytes_max);
         abort_call(c, GRPC_RESOURCE_EXHAUSTED, text);
         return;
     }
@@ -423,7 +423,7 @@ static void fail_attempt(struct rpc_channel *ch, const char *reason)
 
     if (ch->unresolved && !ch->up && ch->addresses != NULL) {
         snprintf(text, sizeof(text),
-                 "%s at %s (its last known address; DNS fails or is slow)",
+                 "%s at %s (last known address; DNS is failing or slow)",
                  reason, ch->addresses);
         reason = text;
     }
@@ -497,7 +497,7 @@ static void on_goaway(struct h2 *h2)
     if (ch->current != connection) {
         return;
     }
-    retire(ch, "the server is going away");
+    retire(ch, "the server is closing the connection (GOAWAY)");
     if (!TAILQ_EMPTY(&ch->waiting)) {
         /* The waiting calls were not sent, so they can use a new connection. */
         connect_if_needed(ch);
@@ -627,8 +627,7 @@ static void on_resolved(struct resolve_waiter *w, bool resolved)
         ch->unresolved = !resolved;
         use_addresses(ch, known);
     } else {
-        snprintf(ch->fail_reason, sizeof(ch->fail_reason),
-                 "the DNS lookup of its host name has failed");
+        snprintf(ch->fail_reason, sizeof(ch->fail_reason), "DNS lookup failed");
         fail_soon(ch, 0);
     }
 }
@@ -641,7 +640,7 @@ static void look_up(struct rpc_channel *ch)
     snprintf(ch->fail_reason, sizeof(ch->fail_reason), NO_DNS_RESPONSE);
     if (!resolve_wait(l, ch->config.address, &ch->lookup)) {
         snprintf(ch->fail_reason, sizeof(ch->fail_reason),
-                 "the DNS lookup of its host name could not be started");
+                 "cannot start the DNS lookup");
         fail_soon(ch, 0);
     } else if (dns_cache_find(l->dns_cache, ch->config.address) != NULL) {
         timer_set(l->h2.base, &ch->fail,
@@ -667,8 +666,8 @@ static void connect_if_needed(struct rpc_channel *ch)
     } else if (error == EADDRNOTAVAIL) {
         look_up(ch);
     } else {
-        snprintf(ch->fail_reason, sizeof(ch->fail_reason), "bad address: %s",
-                 strerror(error));
+        snprintf(ch->fail_reason, sizeof(ch->fail_reason),
+                 "invalid address: %s", strerror(error));
         fail_soon(ch, 0);
     }
 }
@@ -685,7 +684,7 @@ static void pump(struct rpc_channel *ch)
             call_set_state(c, CALL_SENT);
             continue;
         }
-        retire(ch, "too many calls on the connection");
+        retire(ch, "too many concurrent requests on the connection");
         connect_if_needed(ch);
     }
 }
@@ -787,10 +786,11 @@ static void copy_metadata(struct rpc_call *c, const struct rpc_metadata *from,
 
 static void refuse_size(struct rpc_call *c, size_t size)
 {
-    rpc_call_abort(c, GRPC_RESOURCE_EXHAUSTED,
-                   arena_printf(&c->arena,
-                                "the response is larger than max (%zu vs. %zu)",
-                                size, c->message_bytes_max));
+    rpc_call_abort(
+        c, GRPC_RESOURCE_EXHAUSTED,
+        arena_printf(&c->arena,
+                     "the response exceeds the maximum size (%zu vs. %zu)",
+                     size, c->message_bytes_max));
 }
 
 static void on_deadline(struct rpc_call *c)

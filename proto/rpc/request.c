@@ -354,7 +354,7 @@ static void on_headers(struct h2_stream *stream, bool trailers)
 
     if (c->http != NULL) {
         if (c->stream.headers_too_large > 0) {
-            respond_with_text(c, 431, "the headers are too large\n");
+            respond_with_text(c, 431, "the request headers are too large\n");
         } else if (c->bad_status != 0) {
             respond_with_text(c, 400, c->bad_text);
         } else if (server_call_exceeds_share(c)) {

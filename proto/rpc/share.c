@@ -42,8 +42,8 @@ static void report_over_share(const struct server_connection *connection,
                  "pawl: too many requests before authentication");
     } else {
         snprintf(text, SHARE_TEXT_BYTES,
-                 "%s: %s uses %zu of the %zu bytes that this member has for "
-                 "all clients (--client-memory-bytes)",
+                 "%s: %s is using %zu of the %zu bytes available to all "
+                 "clients (--client-memory-bytes)",
                  status_text(ST_OVER_SHARE), client, bytes,
                  connection->server->clients.memory->max);
     }

@@ -103,7 +103,7 @@ static X509 *read_certificate(const char *text, char **error)
 
     BIO_free(bio);
     if (x == NULL) {
-        *error = mem_strdup("no certificate in PEM format");
+        *error = mem_strdup("no PEM certificate found");
         ERR_clear_error();
     }
     return x;
@@ -123,8 +123,7 @@ static EVP_PKEY *read_key(const char *text, char **error)
 
     BIO_free(bio);
     if (key == NULL) {
-        *error =
-            mem_strdup("no private key in PEM format, or an encrypted one");
+        *error = mem_strdup("no unencrypted PEM private key found");
         ERR_clear_error();
     }
     return key;
@@ -156,7 +155,8 @@ static bool issuer_read(struct issuer *i, const struct cert *from, char **error)
         return false;
     }
     if (X509_check_private_key(i->certificate, i->key) != 1) {
-        *error = mem_strdup("the issuer's key is not that of its certificate");
+        *error = mem_strdup(
+            "the issuer's private key does not match its certificate");
         ERR_clear_error();
         return false;
     }
@@ -167,11 +167,11 @@ static bool issuer_read(struct issuer *i, const struct cert *from, char **error)
 static bool issuer_is_valid_ca(const struct issuer *i, char **error)
 {
     if (X509_check_ca(i->certificate) != 1) {
-        *error = mem_strdup("the issuer's certificate is not that of a CA");
+        *error = mem_strdup("the issuer's certificate is not a CA certificate");
         return false;
     }
     if (X509_cmp_current_time(X509_get0_notAfter(i->certificate)) < 0) {
-        *error = mem_strdup("the certificate of the CA has expired");
+        *error = mem_strdup("the CA certificate has expired");
         return false;
     }
     return true;
@@ -311,12 +311,12 @@ static const char *check_request(const struct cert_request *r)
     for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
         if (names[i] != NULL &&
             (names[i][0] == '\0' || strlen(names[i]) > NAME_BYTES_MAX)) {
-            return "a name must have 1 to 64 bytes";
+            return "the subject name must be 1 to 64 bytes long";
         }
     }
     for (size_t i = 0; i < r->n_hosts; i++) {
         if (!cert_is_host(r->hosts[i])) {
-            return "a host is neither a name nor an IP address";
+            return "invalid host name or IP address";
         }
     }
     return NULL;
@@ -443,7 +443,7 @@ char *cert_add_hosts(const char *certificate, const struct cert *issuer,
         goto out;
     }
     if (!is_signed_by_one(x, issuer->certificate)) {
-        *error = mem_strdup("the certificate was signed by another issuer");
+        *error = mem_strdup("the certificate was signed by a different issuer");
         goto out;
     }
     has_old_issuer = X509_verify(x, by.key) != 1;
@@ -574,8 +574,7 @@ char *cert_revoke(const char *lists, const struct cert *issuer,
         list = find_list(lists, X509_get_subject_name(by.certificate), all);
     }
     if (ok && list == NULL) {
-        *error =
-            mem_strdup("no revocation list in PEM format, or a damaged one");
+        *error = mem_strdup("no valid PEM revocation list found");
     }
     ok = list != NULL;
     for (size_t i = 0; ok && i < n; i++) {

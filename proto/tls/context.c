@@ -33,7 +33,7 @@ const char *tls_last_error(void)
     if (ERR_GET_LIB(error) == ERR_LIB_X509 &&
         (ERR_GET_REASON(error) == X509_R_KEY_VALUES_MISMATCH ||
          ERR_GET_REASON(error) == X509_R_KEY_TYPE_MISMATCH)) {
-        return "this key does not belong to the certificate";
+        return "the private key does not match the certificate";
     }
     return text != NULL ? text : "unknown error";
 }
@@ -146,8 +146,9 @@ static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
     ERR_clear_error();
     ok = use(ctx, pem, expires);
     if (!ok) {
-        *error = mem_printf("%s: %s", file != NULL ? file : "in memory",
-                            tls_last_error());
+        *error =
+            mem_printf("%s: %s", file != NULL ? file : "in-memory PEM data",
+                       tls_last_error());
     }
     BIO_free(pem);
     return ok;

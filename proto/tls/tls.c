@@ -170,7 +170,7 @@ static void on_alert(const SSL *ssl, int what, int alert)
 
     if (what == SSL_CB_WRITE_ALERT &&
         (alert & 0xff) == SSL_AD_NO_RENEGOTIATION && s->error == NULL) {
-        s->error = mem_strdup("the other side tried to renegotiate");
+        s->error = mem_strdup("the peer attempted TLS renegotiation");
     }
 }
 
@@ -211,24 +211,25 @@ static const char *explain(int reason, bool is_server)
 {
     switch (reason) {
     case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
-        return "the client has sent no certificate";
+        return "the client did not send a certificate";
     case SSL_R_WRONG_VERSION_NUMBER:
         return is_server ? NULL : "the server does not use TLS on this port";
     case SSL_R_UNSUPPORTED_PROTOCOL:
     case SSL_R_TLSV1_ALERT_PROTOCOL_VERSION:
-        return "the two sides have no version of TLS in common";
+        return "the client and server have no TLS version in common";
     case SSL_R_TLSV13_ALERT_CERTIFICATE_REQUIRED:
         return "the server requires a client certificate";
     case SSL_R_TLSV1_ALERT_UNKNOWN_CA:
-        return is_server
-                   ? "the client does not trust the CA of our certificate"
-                   : "the server does not trust the CA of our certificate";
+        return is_server ? "the client does not trust the CA that signed the "
+                           "server certificate"
+                         : "the server does not trust the CA that signed the "
+                           "client certificate";
     case SSL_R_SSLV3_ALERT_CERTIFICATE_EXPIRED:
-        return "the other side rejected our certificate: it has expired";
+        return "the peer rejected our certificate as expired";
     case SSL_R_SSLV3_ALERT_CERTIFICATE_REVOKED:
-        return "the other side rejected our certificate: it has been revoked";
+        return "the peer rejected our certificate as revoked";
     case SSL_R_SSLV3_ALERT_BAD_CERTIFICATE:
-        return "the other side rejected our certificate";
+        return "the peer rejected our certificate";
     default:
         return NULL;
     }
@@ -251,7 +252,7 @@ static const char *explain_certificate(long verified)
     switch (verified) {
     case X509_V_ERR_HOSTNAME_MISMATCH:
     case X509_V_ERR_IP_ADDRESS_MISMATCH:
-        return "is not for this name or address";
+        return "is not valid for this host name or address";
     case X509_V_ERR_CERT_HAS_EXPIRED:
         return "has expired";
     case X509_V_ERR_CERT_NOT_YET_VALID:
@@ -261,11 +262,11 @@ static const char *explain_certificate(long verified)
     case TLS_ERROR_COMMON_NAME:
         return "has a common name that is not allowed";
     case TLS_ERROR_NO_SERVER:
-        return "is for clients only: a member needs serverAuth, or a name in "
-               "--peer-cert-allowed-cn";
+        return "is only valid for clients: a member requires serverAuth, or a "
+               "name in --peer-cert-allowed-cn";
     case X509_V_ERR_INVALID_PURPOSE:
-        return "must not be used for this: a client needs clientAuth in its "
-               "extended key usage, a server serverAuth";
+        return "has the wrong extended key usage: clients require clientAuth, "
+               "and servers require serverAuth";
     default:
         return NULL;
     }
@@ -275,11 +276,10 @@ static char *describe_certificate(const struct tls_session *s, long verified)
 {
     const char *why = explain_certificate(verified);
 
-    return mem_printf("the certificate of the %s %s%s",
-                      SSL_is_server(s->ssl) ? "client" : "server",
-                      why != NULL ? why : "is not accepted: ",
-                      why != NULL ? ""
-                                  : X509_verify_cert_error_string(verified));
+    return mem_printf(
+        "the %s certificate %s%s", SSL_is_server(s->ssl) ? "client" : "server",
+        why != NULL ? why : "was rejected: ",
+        why != NULL ? "" : X509_verify_cert_error_string(verified));
 }
 
 /* The reason of a failed handshake or of an alert. */
@@ -396,8 +396,7 @@ static bool check_first_byte(struct tls_session *s, const uint8_t *received)
     if (received[0] == SSL3_RT_HANDSHAKE || !SSL_is_server(s->ssl)) {
         return true;
     }
-    s->error = mem_strdup("the client does not use TLS: its URL must begin "
-                          "with https://");
+    s->error = mem_strdup("the client does not use TLS; connect with https://");
     buffer_append(&s->out, clear_text_answer, sizeof(clear_text_answer) - 1);
     return false;
 }
@@ -414,8 +413,8 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
     }
     if (s->state == SESSION_OPEN && s->error == NULL &&
         s->out.size > UNREAD_BYTES_MAX) {
-        s->error = mem_strdup("the other side does not read the answers to its "
-                              "requests for new keys");
+        s->error = mem_strdup("the peer is not reading the responses to its "
+                              "TLS key update requests");
     }
     if (s->error != NULL) {
         return -1;
