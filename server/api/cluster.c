@@ -104,8 +104,8 @@ static enum status check_urls(struct rpc_call *c, char *const *urls, size_t n)
 {
     if (n > MEMBERSHIP_URLS_MAX) {
         rpc_call_set_detail(c, arena_printf(rpc_call_arena(c),
-                                            "%zu URLs, at most %d", n,
-                                            MEMBERSHIP_URLS_MAX));
+                                            "%zu URLs exceed the limit of %d",
+                                            n, MEMBERSHIP_URLS_MAX));
     }
     return membership_urls_are_good(urls, n) ? ST_OK : ST_MEMBER_BAD_URLS;
 }

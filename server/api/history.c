@@ -141,11 +141,13 @@ static const char *format_time(struct rpc_call *c, time_t time_s)
 
 static void fail_as_compacted(struct rpc_call *c, int64_t oldest, time_t time_s)
 {
-    service_fail(c, ST_COMPACTED,
-                 arena_printf(rpc_call_arena(c),
-                              "pawl: that time has been compacted: the oldest "
-                              "available time is %s (revision %" PRId64 ")",
-                              format_time(c, time_s), oldest));
+    service_fail(
+        c, ST_COMPACTED,
+        arena_printf(
+            rpc_call_arena(c),
+            "pawl: the history at the requested time has been compacted; the "
+            "oldest available time is %s (revision %" PRId64 ")",
+            format_time(c, time_s), oldest));
 }
 
 /*
@@ -182,9 +184,10 @@ static void on_revision_at(struct rpc_call *c, const void *m)
     }
     found = revmeta_revision_at_time(revmeta, &now, rq->time);
     if (found == REVMETA_UNCERTAIN) {
-        service_fail(c, ST_COMPACTED,
-                     "pawl: the revision of that time is not known, because a "
-                     "member's clock was wrong; give a revision");
+        service_fail(
+            c, ST_COMPACTED,
+            "pawl: cannot map the requested time to a revision, because a "
+            "member's clock was wrong; specify a revision instead");
         return;
     }
     if (found < oldest) {
@@ -199,10 +202,11 @@ static void on_revision_at(struct rpc_call *c, const void *m)
          * be the revision of the requested time. */
         service_fail(
             c, ST_COMPACTED,
-            arena_printf(rpc_call_arena(c),
-                         "pawl: the times of the revisions up to %" PRId64
-                         " are not known: they were restored from etcd",
-                         rs.revision));
+            arena_printf(
+                rpc_call_arena(c),
+                "pawl: revisions up to %" PRId64
+                " have no timestamps, because they were restored from etcd",
+                rs.revision));
         return;
     }
     rpc_call_reply(c, &rs.base);

@@ -234,7 +234,7 @@ static void on_snapshot(struct rpc_call *c, const void *m)
     (void)m; /* the request has no fields */
     if (s->parts->snapshots == NULL) {
         rpc_call_finish(c, GRPC_UNIMPLEMENTED,
-                        "pawl: this member cannot send backups");
+                        "pawl: this member cannot serve backups");
         return;
     }
     snapshots_send_backup(s->parts->snapshots, c, SERVICE_STORAGE_VERSION);

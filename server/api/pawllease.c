@@ -243,7 +243,8 @@ static size_t start_more(struct task *t, size_t work_max)
 static enum status check_renew(struct rpc_call *c, const void *m)
 {
     if (((const Pawl__V1__RenewRequest *)m)->n_leases > LEASES_MAX) {
-        rpc_call_set_detail(c, "one call renews at most 1000 leases");
+        rpc_call_set_detail(c,
+                            "at most 1000 leases can be renewed per request");
         return ST_REQUEST_TOO_LARGE;
     }
     return ST_OK;

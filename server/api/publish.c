@@ -58,10 +58,9 @@ static void refuse_promotion(const struct service *s)
     const struct member *m = service_own_member(s);
 
     if (s->config.is_read_replica && m != NULL && m->auto_promote) {
-        log_die(
-            "--read-replica: this member was added to become a voter. Start "
-            "it without the flag; or remove it and its data, and add it "
-            "with 'pawlctl member add --learner'");
+        log_die("--read-replica: this member was added as a voting member. "
+                "Start it without the flag, or remove the member, delete its "
+                "data, and add it again with 'pawlctl member add --learner'");
     }
 }
 

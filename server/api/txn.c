@@ -265,9 +265,10 @@ enum status txn_method_check(struct rpc_call *c, const void *m)
 
     if (st == ST_TOO_MANY_OPS) {
         rpc_call_set_detail(
-            c, arena_printf(rpc_call_arena(c),
-                            "%zu operations, at most %zu: see --max-txn-ops",
-                            excess.found, excess.allowed));
+            c, arena_printf(
+                   rpc_call_arena(c),
+                   "%zu operations exceed the limit of %zu; see --max-txn-ops",
+                   excess.found, excess.allowed));
     }
     return st;
 }

@@ -447,10 +447,10 @@ static void on_refused(void *context, struct watcher *watcher, size_t bytes)
         return;
     }
     reason = mem_printf(
-        "pawl: the events of one revision, %" PRId64 " or a later one, need at "
-        "least %zu bytes, and the limit is %zu for all that the connection "
-        "holds: read the keys and watch from the current revision, or watch "
-        "without prev_kv",
+        "pawl: the events of a single revision (%" PRId64
+        " or later) need at least %zu bytes, which does not fit within the "
+        "connection's memory limit of %zu bytes; read the keys and watch from "
+        "the current revision, or watch without prev_kv",
         watcher->next, bytes, bytes_max);
     end_watch(w, reason);
     free(reason);

@@ -138,7 +138,7 @@ static void lose(struct audit *a, uint64_t n_lines, const char *why)
         a->complained_ms = now_ms;
         log_line(LOG_ERROR,
                  "cannot write the audit log to %s: %s; %" PRIu64
-                 " requests since the start are missing there",
+                 " requests have not been logged since startup",
                  name_of(a), why, a->stats.lost);
     }
 }
@@ -158,10 +158,10 @@ static void batch_done(struct job *j)
         a->stats.written += b->n_lines;
     }
     if (b->reopen_error != 0) {
-        log_line(LOG_ERROR,
-                 "cannot open the audit log %s again: %s; the old file stays "
-                 "in use",
-                 name_of(a), strerror(b->reopen_error));
+        log_line(
+            LOG_ERROR,
+            "cannot reopen the audit log %s: %s; still writing to the old file",
+            name_of(a), strerror(b->reopen_error));
     }
     buffer_release(&b->text);
     free(b);

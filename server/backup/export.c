@@ -240,7 +240,7 @@ static enum statedb_status end_pass(struct exporter *e)
     bolt_writer_free(e->writer);
     e->writer = NULL;
     if (e->header.n_pages > 0 && h.n_pages != e->header.n_pages) {
-        e->error = "the copy of state.db has changed while it was read";
+        e->error = "the copy of state.db changed while it was being read";
         return STATEDB_IO;
     }
     e->header = h;
@@ -261,8 +261,8 @@ static enum statedb_status export_row(struct exporter *e)
     }
     e->work_bytes += ROW_BYTES;
     if (!put_row(e, &row)) {
-        e->error = "the copy of state.db has an invalid row, or one that is "
-                   "out of order";
+        e->error =
+            "the copy of state.db contains an invalid or out-of-order row";
         return STATEDB_CORRUPT;
     }
     return STATEDB_OK;

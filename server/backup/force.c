@@ -66,17 +66,16 @@ char *force_prepare(struct datadir *d, struct member self)
         return mem_printf("the data directory %s contains no data", d->path);
     }
     if (!stays_member(d, &identity)) {
-        return mem_printf("this member was removed from its cluster; to use "
-                          "its data, restore %s with --restore-from into "
-                          "another --data-dir",
-                          d->state_path);
+        return mem_printf(
+            "this member was removed from its cluster; to use its data, "
+            "restore %s with --restore-from into a new --data-dir",
+            d->state_path);
     }
     if (listed != NULL && member_key(listed).size > 0 &&
         !member_has_key(listed, member_key(&self))) {
         return mem_printf(
-            "this member has lost its key, so a member that "
-            "joins may reject it; restore %s with --restore-from into "
-            "another --data-dir",
+            "this member has lost its member key, so new members may reject "
+            "it; restore %s with --restore-from into a new --data-dir",
             d->state_path);
     }
     if (listed != NULL) {
@@ -113,10 +112,11 @@ char *force_new_cluster_finish(const char *member_dir,
     }
     if (error == NULL) {
         log_line(LOG_WARN,
-                 "--force-new-cluster: this member is the only one of the new "
-                 "cluster %" PRIx64 ". Add the others as new members with new "
-                 "data directories. Keep the old ones, which may have later "
-                 "writes. Start this member without the flag from now on",
+                 "--force-new-cluster: this member is now the only member of "
+                 "the new cluster %" PRIx64
+                 ". Add the others as new members with empty data directories. "
+                 "Keep their old directories, which may contain newer writes. "
+                 "Remove the flag before the next start",
                  marker->cluster_id);
     }
     free(log);

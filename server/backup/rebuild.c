@@ -57,7 +57,8 @@ struct rebuild {
 static void check_number(const struct rebuild *r, const char *name, int64_t n)
 {
     if (n < 0 || n > NUMBER_MAX) {
-        log_die("restore: %s: it is damaged: %s, %" PRId64 ", is out of range",
+        log_die("restore: %s: the file is corrupt: %s (%" PRId64
+                ") is out of range",
                 r->source, name, n);
     }
 }
@@ -74,9 +75,10 @@ static void check_key(const struct rebuild *r, const struct kv_change *c)
         return;
     }
     arena_init(&arena);
-    log_die("restore: %s: revision %" PRId64 " has a key of %zu bytes that "
-            "begins with \"%s\" (%s). Delete the key in the old cluster, "
-            "compact at a later revision, and save a new backup",
+    log_die("restore: %s: revision %" PRId64
+            " contains a %zu-byte key beginning with \"%s\" (%s). Delete the "
+            "key in the old cluster, compact at a later revision, and save a "
+            "new backup",
             r->source, c->mod_revision, c->key.size,
             arena_printable(&arena, (struct slice){c->key.data, 60}),
             status_text(st));
@@ -89,8 +91,7 @@ static void report_progress(struct rebuild *r)
     if (clock_ms() - r->reported_ms >= PROGRESS_MS) {
         r->reported_ms = clock_ms();
         log_line(LOG_INFO,
-                 "restore: %" PRIu64 " MiB are copied; the file has %" PRIu64
-                 " MiB",
+                 "restore: copied %" PRIu64 " MiB (file size: %" PRIu64 " MiB)",
                  r->bytes >> 20, r->source_bytes >> 20);
     }
 }
@@ -125,9 +126,9 @@ static void check_space(const struct rebuild *r)
      */
     if (!files_have_space(r->target, 2 * r->rows->bytes, error,
                           sizeof(error))) {
-        log_die("restore: the disk of %s is nearly full, after %" PRIu64
-                " MiB of a file of %" PRIu64
-                " MiB: free some space, and retry the restore",
+        log_die("restore: the disk containing %s is nearly full after copying "
+                "%" PRIu64 " MiB (file size: %" PRIu64
+                " MiB); free some space, and retry the restore",
                 r->target, r->bytes >> 20, r->source_bytes >> 20);
     }
 }
@@ -157,7 +158,8 @@ static void add_lease(struct rebuild *r, int64_t id, int64_t ttl_s,
     struct changeset_row row = {.kind = CHANGESET_LEASE_GRANTED};
 
     if (lease_grant(r->leases, id, ttl_s, RESTORED_INDEX) != ST_OK) {
-        log_die("restore: %s: it is damaged: lease %" PRIx64 " is invalid",
+        log_die("restore: %s: the file is corrupt: lease %" PRIx64
+                " is invalid",
                 r->source, (uint64_t)id);
     }
     row.lease.id = id;
@@ -211,12 +213,13 @@ static void add_missing_leases(struct rebuild *r)
     arena_init(&arena);
     for (struct leased_key *k = r->leased_keys; k != NULL; k = k->hh.next) {
         if (!lease_exists(r->leases, k->lease)) {
-            log_line(LOG_WARN,
-                     "restore: the key \"%s\" is attached to lease %" PRIx64
-                     ", which the backup does not have. The lease is created "
-                     "and does not expire; revoke it to delete its keys",
-                     arena_printable(&arena, (struct slice){k->key, k->size}),
-                     (uint64_t)k->lease);
+            log_line(
+                LOG_WARN,
+                "restore: the key \"%s\" is attached to lease %" PRIx64
+                ", which is missing from the backup. The lease was recreated "
+                "and does not expire; revoke it to delete its keys",
+                arena_printable(&arena, (struct slice){k->key, k->size}),
+                (uint64_t)k->lease);
             add_lease(r, k->lease, LEASE_TTL_MAX_S, false);
         }
     }
@@ -248,7 +251,7 @@ static void take_row(void *context, const struct changeset_row *row)
 
     switch (row->kind) {
     case CHANGESET_KV:
-        check_number(r, "the version of a key", row->kv.version);
+        check_number(r, "a key's version", row->kv.version);
         check_key(r, &row->kv);
         track_lease(r, &row->kv);
         add_row(r, row);
@@ -260,8 +263,8 @@ static void take_row(void *context, const struct changeset_row *row)
     case CHANGESET_LEVEL:
         if (row->level > LEVEL_MAX) {
             log_die(
-                "restore: %s has data of level %u, and this version of pawl "
-                "supports only level %u: restore it with a newer version",
+                "restore: %s requires feature level %u, but this version of "
+                "pawl supports only level %u; restore it with a newer version",
                 r->source, row->level, LEVEL_MAX);
         }
         add_row(r, row);
@@ -269,7 +272,7 @@ static void take_row(void *context, const struct changeset_row *row)
     case CHANGESET_GUARD:
         /* Reject a guard without a lock, because such a row means a removal. */
         if (row->guard.lock.size == 0) {
-            log_die("restore: %s: it is damaged: a guard has no lock",
+            log_die("restore: %s: the file is corrupt: a guard has no lock",
                     r->source);
         }
         add_row(r, row);
@@ -305,15 +308,15 @@ static void read_statedb(struct rebuild *r, bool is_copy)
                 st == STATEDB_CORRUPT ? "; try pawl-salvage" : "");
     }
     if (state.index == 0) {
-        log_die("restore: %s has no data: its member was waiting for a "
-                "snapshot or for the log. Run pawl-salvage with the data "
-                "directories of all members",
+        log_die("restore: %s contains no data, because the member was still "
+                "waiting for a snapshot or log entries. Run pawl-salvage with "
+                "the data directories of all members",
                 r->source);
     }
     log_line(LOG_WARN,
-             "restore: %s is the state of one member, so it may lack the "
-             "last writes: it has all only if this member was up to date "
-             "and was stopped cleanly. 'pawlctl snapshot save' is safer",
+             "restore: %s is a single member's state, so it may be missing the "
+             "latest writes unless that member was up to date and shut down "
+             "cleanly. Prefer a backup from 'pawlctl snapshot save'",
              r->source);
     r->revision = state.revision;
     r->compacted = state.compacted;
@@ -328,9 +331,9 @@ static bool warn_of_guard(void *context, struct slice key, struct slice lock)
     if (slice_take_prefix(&key, ETCDFILE_GUARD)) {
         arena_init(&arena);
         log_line(LOG_WARN,
-                 "restore: %s: before etcd had this data, the lock \"%s\" "
-                 "guarded the prefix \"%s\". The guard is not restored; add it "
-                 "again if it is still needed",
+                 "restore: %s: before this data was migrated to etcd, the lock "
+                 "\"%s\" guarded the prefix \"%s\". The guard is not restored; "
+                 "add it again if it is still needed",
                  r->source, arena_printable(&arena, lock),
                  arena_printable(&arena, key));
         arena_release(&arena);
@@ -348,13 +351,13 @@ static bool warn_of_losses(struct rebuild *r, struct etcdfile *f)
         log_line(LOG_WARN, "%s: " BACKUP_NOTE, r->source);
     }
     if (f->hash.size == 0) {
-        log_line(LOG_WARN,
-                 "restore: %s has no SHA-256, so a damaged value is not "
-                 "noticed. If it is the database of a member of etcd, it may "
-                 "lack the last writes: it has all only if this member was up "
-                 "to date and was stopped cleanly. 'etcdctl snapshot save' is "
-                 "safer",
-                 r->source);
+        log_line(
+            LOG_WARN,
+            "restore: %s has no SHA-256 checksum, so corrupt values cannot be "
+            "detected. If it is an etcd member's database file, it may be "
+            "missing the latest writes unless that member was up to date and "
+            "shut down cleanly. Prefer a snapshot from 'etcdctl snapshot save'",
+            r->source);
     }
     return f->is_of_pawl || etcdfile_each(f, BUCKET_PAWL, warn_of_guard, r);
 }
@@ -383,7 +386,7 @@ static void read_file(struct rebuild *r, bool is_copy)
         r->source_bytes = (uint64_t)st.st_size;
         /* If this read fails, read_backup() reports why. */
         (void)files_read(r->file, start, sizeof(start), &size);
-        log_line(LOG_INFO, "restore: reading %s, %" PRIu64 " MiB", r->source,
+        log_line(LOG_INFO, "restore: reading %s (%" PRIu64 " MiB)", r->source,
                  r->source_bytes >> 20);
     }
     if (memcmp(start, sqlite_magic, sizeof(start)) == 0) {
@@ -438,9 +441,9 @@ static bool check_token(void *context, const struct kv_change *pair)
         return true;
     }
     arena_init(&arena);
-    log_die("restore: the keys \"%s\" and \"%s\" are in the queue of one lock, "
-            "and have the same create revision, so both would hold it: delete "
-            "one and save another backup, or restore without --keep-revisions",
+    log_die("restore: the keys \"%s\" and \"%s\" are queued for the same lock "
+            "with the same create revision, so both would hold it; delete one "
+            "and save a new backup, or restore without --keep-revisions",
             arena_printable(&arena, first.key),
             arena_printable(&arena, pair->key));
 }
@@ -449,10 +452,10 @@ static void check_users(const struct rebuild *r, const struct auth *auth)
 {
     const struct auth_subject root = {AUTH_ROOT, auth_revision(auth)};
 
-    check_number(r, "its auth revision", (int64_t)auth_revision(auth));
+    check_number(r, "the auth revision", (int64_t)auth_revision(auth));
     if (auth_check_root(auth, root) != ST_OK) {
-        log_die("restore: %s: it is damaged: authentication is on, but there "
-                "is no valid user root with the role root",
+        log_die("restore: %s: the file is corrupt: authentication is enabled, "
+                "but there is no valid root user with the root role",
                 r->source);
     }
 }
@@ -465,9 +468,9 @@ static void check_state(struct rebuild *r)
 {
     struct applier *a = applier_new();
 
-    log_line(LOG_INFO, "restore: all is copied; checking the result");
+    log_line(LOG_INFO, "restore: copy complete; verifying the result");
     if (statedb_load(r->db, a) != STATEDB_OK) {
-        log_die("restore: the data of %s cannot be loaded: %s", r->source,
+        log_die("restore: cannot load the data from %s: %s", r->source,
                 statedb_error(r->db));
     }
     check_users(r, applier_auth(a));
@@ -496,8 +499,8 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
         log_die("restore: %s", error);
     }
     read_source(&r);
-    check_number(&r, "its revision", r.revision);
-    check_number(&r, "its compacted revision",
+    check_number(&r, "the revision", r.revision);
+    check_number(&r, "the compaction revision",
                  r.compacted != -1 ? r.compacted : 0);
     add_missing_leases(&r);
     if (!o->keeps_revisions) {

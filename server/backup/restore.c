@@ -101,17 +101,19 @@ void restore_backup(const struct options *o)
     }
     put_in_place(draft, state_path);
     if (o->keeps_revisions) {
-        log_line(LOG_WARN,
-                 "--keep-revisions: the new cluster continues after revision "
-                 "%" PRId64 ". Start it only if the old cluster has accepted "
-                 "no write since the backup, and never will: else revisions "
-                 "and fencing tokens repeat, and a lock may have two holders",
-                 state.revision);
+        log_line(
+            LOG_WARN,
+            "--keep-revisions: the new cluster continues after revision "
+            "%" PRId64
+            ". Start it only if the old cluster has accepted no writes since "
+            "the backup and never will again; otherwise revisions and fencing "
+            "tokens will be reused, and a lock may have two holders",
+            state.revision);
     }
     log_line(LOG_INFO, "created member %" PRIx64 " of a new cluster in %s: %s",
              o->member_id, o->data_dir,
              o->n_initial_members > 1
-                 ? "restore the same backup for each member of "
+                 ? "restore the same backup on each member in "
                    "--initial-cluster, then start them all"
                  : "start pawld with this data directory, then add members");
     free(state_path);
@@ -141,7 +143,7 @@ static bool decode_initial_members(struct restored_cluster *r,
 char *restored_cluster_read(struct restored_cluster *r, const char *member_dir)
 {
     char *path = mem_printf("%s/state.db", member_dir), *error = NULL;
-    char why[512] = "it is missing, damaged, or another file";
+    char why[512] = "the file is missing, corrupt or has been replaced";
     struct statedb_log_start start = {0};
     struct statedb *db = NULL;
     uint64_t cluster_id;

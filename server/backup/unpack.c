@@ -51,11 +51,11 @@ static char *read_error(gzFile in)
     case Z_OK:
         return NULL;
     case Z_ERRNO:
-        return mem_printf("cannot read it: %s", strerror(error));
+        return mem_printf("cannot read the file: %s", strerror(error));
     case Z_BUF_ERROR:
-        return mem_strdup("it is damaged: its gzip data is cut off");
+        return mem_strdup("the file is corrupt: truncated gzip data");
     default:
-        return mem_strdup("it is damaged: its gzip data is invalid");
+        return mem_strdup("the file is corrupt: invalid gzip data");
     }
 }
 
@@ -72,8 +72,8 @@ static char *copy(gzFile in, int out, const char *path)
          */
         if ((unsigned)n == CHUNK_BYTES &&
             !files_have_space(path, CHUNK_BYTES, why, sizeof(why))) {
-            error = mem_printf("the disk of %s is nearly full: free some "
-                               "space, and retry the restore",
+            error = mem_printf("the disk containing %s is nearly full; free "
+                               "some space, and retry the restore",
                                path);
         } else if (fdwrite_all(out, chunk, (size_t)n) != 0) {
             error = mem_printf("cannot write %s: %s", path, strerror(errno));
@@ -92,7 +92,7 @@ char *unpack_to(const char *source, const char *path)
     int out;
 
     if (in == NULL) {
-        return mem_printf("cannot open it: %s", strerror(errno));
+        return mem_printf("cannot open the file: %s", strerror(errno));
     }
     out = open(path, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     error = out >= 0 ? copy(in, out, path) : NULL;

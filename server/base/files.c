@@ -250,7 +250,7 @@ bool files_have_space(const char *path, uint64_t bytes, char *error,
     if (free_bytes < bytes + spare) {
         (void)snprintf(error, error_size,
                        "%s: not enough space for a snapshot of %" PRIu64
-                       " MiB: %" PRIu64 " MiB are free",
+                       " MiB: only %" PRIu64 " MiB available",
                        path, bytes >> 20, free_bytes >> 20);
     }
     return free_bytes >= bytes + spare;

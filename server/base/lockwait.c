@@ -113,10 +113,10 @@ static void log_wait(const char *path)
 
     lockwait_describe_holder(path, holder, sizeof(holder));
     log_line(LOG_WARN,
-             "%s is locked by %s; waiting until the lock is released, no data "
-             "is lost",
+             "%s is locked by %s; waiting for the lock to be released (no data "
+             "is lost)",
              path, holder);
-    startup_report("waiting until another process unlocks %s", basename(path));
+    startup_report("waiting for another process to unlock %s", basename(path));
     current.path = mem_strdup(path);
 }
 

@@ -128,8 +128,7 @@ static void report_lost(unsigned long n_lines)
 {
     char text[64], line[LINE_BYTES_MAX];
 
-    (void)snprintf(text, sizeof(text), "%lu log lines were dropped here",
-                   n_lines);
+    (void)snprintf(text, sizeof(text), "%lu log lines were dropped", n_lines);
     (void)fdwrite_all(STDERR_FILENO, line, format_line(line, "warn", text));
 }
 

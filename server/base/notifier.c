@@ -63,8 +63,8 @@ struct notifier *notifier_new(void)
     if ((path[0] != '/' && path[0] != '@') ||
         size >= sizeof(address.sun_path)) {
         log_line(LOG_WARN,
-                 "NOTIFY_SOCKET=%s is not the address of a Unix socket: the "
-                 "service manager gets no reports",
+                 "NOTIFY_SOCKET=%s is not a Unix socket address; the service "
+                 "manager will not be notified",
                  path);
         return NULL;
     }

@@ -40,7 +40,7 @@ static char *follow(const char *link, const char *rest)
     int parent_size = (int)(strrchr(link, '/') - link) + 1;
 
     if (readlink(link, target, sizeof(target) - 1) < 0) {
-        log_die("cannot read the link %s: %s", link, strerror(errno));
+        log_die("cannot read the symbolic link %s: %s", link, strerror(errno));
     }
     return mem_printf("%.*s%s%s", target[0] == '/' ? 0 : parent_size, link,
                       target, rest);
@@ -51,7 +51,7 @@ static char *make_absolute(const char *path)
     char current[PATH_MAX] = "";
 
     if (path[0] != '/' && getcwd(current, sizeof(current)) == NULL) {
-        log_die("cannot find the current directory: %s", strerror(errno));
+        log_die("cannot determine the current directory: %s", strerror(errno));
     }
     return mem_printf("%s/%s", current, path);
 }
@@ -124,10 +124,10 @@ void owner_become(const char *directory, char *const *inputs, size_t n_inputs)
         reads_all &= find_controlling_user(inputs[i]) != user;
     }
     if (!switch_user(user, reads_all)) {
-        log_die("cannot switch to user %u, who owns a part of the path %s: %s; "
+        log_die("cannot switch to user %u, who owns part of the path %s: %s; "
                 "run the command as that user",
                 (unsigned)user, directory, strerror(errno));
     }
-    log_line(LOG_INFO, "running as user %u, who owns a part of the path %s",
+    log_line(LOG_INFO, "running as user %u, who owns part of the path %s",
              (unsigned)user, directory);
 }

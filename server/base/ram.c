@@ -201,12 +201,12 @@ void ram_warn_if_low(uint64_t ram)
     }
     peak = (uint64_t)usage.ru_maxrss << 10;
     if (peak >= ram - ram / 10 && !atomic_exchange(&has_warned, true)) {
-        log_line(LOG_ERROR,
-                 "pawld uses %" PRIu64 " of the %" PRIu64
-                 " MiB of memory that its machine or cgroup has, so the kernel "
-                 "may kill it; all keys and their short values must fit into "
-                 "memory: give it more, or lower --client-memory-bytes or "
-                 "--value-cache-bytes",
-                 peak >> 20, ram >> 20);
+        log_line(
+            LOG_ERROR,
+            "pawld is using %" PRIu64 " of the %" PRIu64
+            " MiB of memory available to its machine or cgroup, and risks "
+            "being OOM-killed; all keys and small values must fit in memory: "
+            "add memory, or lower --client-memory-bytes or --value-cache-bytes",
+            peak >> 20, ram >> 20);
     }
 }

@@ -28,8 +28,9 @@ void slowlog_add(struct slowlog *l, uint64_t now_ms, uint64_t took_ms,
         log_line(LOG_WARN, "%s", text);
     } else {
         log_line(LOG_WARN,
-                 "%s (and %" PRIu64 " more since the last such line, of up to "
-                 "%" PRIu64 " ms)",
+                 "%s (%" PRIu64
+                 " similar messages suppressed; the slowest took %" PRIu64
+                 " ms)",
                  text, l->n_skipped, l->longest_ms);
     }
     *l = (struct slowlog){.quiet_until_ms = now_ms + SLOWLOG_INTERVAL_MS};
@@ -40,9 +41,10 @@ void slowlog_check_sync(struct slowlog *l, const char *file, uint64_t start_us)
     uint64_t now_us = clock_us(), took_ms = (now_us - start_us) / 1000;
 
     if (took_ms > SLOWLOG_SYNC_MS) {
-        slowlog_add(l, now_us / 1000, took_ms,
-                    "slow disk: writing and syncing %s took %" PRIu64
-                    " ms; find what else uses this disk, or use a faster one",
-                    file, took_ms);
+        slowlog_add(
+            l, now_us / 1000, took_ms,
+            "slow disk: writing and syncing %s took %" PRIu64
+            " ms; check for other load on this disk, or use a faster one",
+            file, took_ms);
     }
 }

@@ -50,12 +50,13 @@ static bool is_over_quota(struct capacity *c, bool has_refused_write)
         kv_quota_usage(applier_kv(node_applier(c->node)), bytes) >= limit;
 
     if (is_voter && is_over && !c->is_over_quota) {
-        log_line(LOG_ERROR,
-                 "state.db contains %" PRIu64 " bytes of data, and "
-                 "--quota-backend-bytes allows %" PRIu64
-                 ": new puts, leases and locks are refused; delete keys, then "
-                 "run 'pawlctl compaction REVISION', or raise the quota",
-                 bytes, quota);
+        log_line(
+            LOG_ERROR,
+            "state.db has reached --quota-backend-bytes (%" PRIu64
+            " of %" PRIu64
+            " bytes used), so new puts, leases and locks are rejected; delete "
+            "keys and run 'pawlctl compaction REVISION', or raise the quota",
+            bytes, quota);
     } else if (is_voter && !is_over && c->is_over_quota) {
         log_line(LOG_INFO, "state.db is below --quota-backend-bytes again");
     }
@@ -103,16 +104,16 @@ static const char *find_shortage(const struct capacity *c,
     enum node_shortage shortage = node_learner_shortage(c->node, c->config->id);
 
     if (shortage == NODE_LACKS_MEMORY) {
-        return "its --quota-memory-bytes is reached";
+        return "it has reached --quota-memory-bytes";
     }
     if (shortage == NODE_LACKS_SPACE && c->is_over_quota) {
-        return "its --quota-backend-bytes is reached";
+        return "it has reached --quota-backend-bytes";
     }
     if (shortage == NODE_LACKS_SPACE && space_is_low(c->space)) {
         return "its disk is full";
     }
     if (!node_is_voter(c->node, c->config->id) && snapshots_lack_space(s)) {
-        return "its disk has no space for the snapshot that it needs";
+        return "it does not have enough disk space to receive a snapshot";
     }
     return NULL;
 }
@@ -132,11 +133,10 @@ bool capacity_is_too_small(struct capacity *c, const struct snapshots *s)
         return false;
     }
     log_line(LOG_ERROR,
-             "this learner is too small for the data of the cluster: %s (the "
-             "data uses %" PRIu64 " bytes of memory and %" PRIu64
-             " bytes of state.db here); exiting; the cluster does not wait for "
-             "a learner: raise that limit and start it again, or remove it "
-             "with 'pawlctl member remove %" PRIx64 "'",
+             "this learner cannot hold the cluster's data: %s (the data uses "
+             "%" PRIu64 " bytes of memory and %" PRIu64
+             " bytes in state.db); exiting. Raise the limit and restart the "
+             "learner, or remove it with 'pawlctl member remove %" PRIx64 "'",
              shortage, node_memory(c->node).used_bytes,
              statedb_data_bytes(c->statedb), c->config->id);
     return true;

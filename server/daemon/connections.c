@@ -54,12 +54,12 @@ void connections_limit_clients(struct rpc_limits *limits, size_t memory_bytes)
     limits->connections_max = MIN(wanted, rpc_connections_max(memory_bytes));
     if (bound(limits, CLIENTS_PERCENT)) {
         log_line(LOG_INFO,
-                 "limit of client connections: %zu, because pawld may open "
-                 "only %ld files; to allow more, raise 'ulimit -Hn'",
+                 "client connections are limited to %zu, because the open file "
+                 "limit is %ld; to allow more, raise 'ulimit -Hn'",
                  limits->connections_max, sysconf(_SC_OPEN_MAX));
     } else if (limits->connections_max < wanted) {
         log_line(LOG_INFO,
-                 "limit of client connections: %zu; to allow more, raise "
+                 "client connections are limited to %zu; to allow more, raise "
                  "--client-memory-bytes",
                  limits->connections_max);
     }
@@ -128,19 +128,18 @@ bool connections_report(struct connections_report *r,
     if (f.out_of_memory > 0) {
         held = rpc_server_largest_memory(clients, address);
         snprintf(text, size,
-                 "clients have used up --client-memory-bytes: %" PRIu64
-                 " connections refused, %" PRIu64
-                 " closed to accept others; %s uses most now, %zu bytes",
+                 "--client-memory-bytes is exhausted: %" PRIu64
+                 " connections rejected, %" PRIu64
+                 " evicted; the largest consumer is %s, with %zu bytes",
                  f.refused, f.evicted, address, held);
         return true;
     }
     held = rpc_server_largest_client(clients, address);
-    snprintf(
-        text, size,
-        "too many client connections: %" PRIu64 " refused, %" PRIu64
-        " closed to accept others; of %" PRIu64
-        " that are open, %s has %zu: check that client for a connection leak",
-        f.refused, f.evicted, f.connections_now, address, held);
+    snprintf(text, size,
+             "too many client connections: %" PRIu64 " rejected, %" PRIu64
+             " evicted; of the %" PRIu64 " open connections, %s has %zu; check "
+             "that client for a connection leak",
+             f.refused, f.evicted, f.connections_now, address, held);
     return true;
 }
 
@@ -156,11 +155,12 @@ bool connections_report_members(struct connections_report *r,
         return false;
     }
     held = rpc_server_largest_client(members, address);
-    snprintf(text, size,
-             "too many connections on the peer port: %" PRIu64
-             " refused, %" PRIu64 " without authentication closed; of %" PRIu64
-             " that are open, %s has %zu: let only members reach this port",
-             f.refused, f.evicted, f.connections_now, address, held);
+    snprintf(
+        text, size,
+        "too many connections on the peer port: %" PRIu64 " rejected, %" PRIu64
+        " unauthenticated connections evicted; of the %" PRIu64
+        " open connections, %s has %zu; restrict this port to cluster members",
+        f.refused, f.evicted, f.connections_now, address, held);
     return true;
 }
 
@@ -174,7 +174,7 @@ bool connections_report_streams(struct connections_report *r,
     }
     snprintf(text, size,
              "client %s reached the limit of %zu concurrent streams on its "
-             "connection, so its further requests wait: raise "
+             "connection, so further requests are queued; raise "
              "--max-concurrent-streams",
              f->last_at_streams_max, streams_max);
     r->stats = *f;
@@ -226,7 +226,7 @@ bool connections_report_rejected(struct rejections *r, const char *client,
     n = snprintf(text, size, "client %s was rejected: %s", client, reason);
     if (line->unreported > 0 && n > 0 && (size_t)n < size) {
         snprintf(text + n, size - (size_t)n,
-                 " (and %" PRIu64 " others since the last such line)",
+                 " (%" PRIu64 " similar messages suppressed)",
                  line->unreported);
     }
     line->reported_ms = now_ms;

@@ -263,13 +263,13 @@ static void write_level_marker(void *context, struct statedb *db)
         return;
     }
     log_line(LOG_INFO,
-             "the cluster has used a feature of level %u: versions of pawl "
-             "with a lower level can no longer be members",
+             "the cluster now uses feature level %u; pawl versions that do not "
+             "support this level can no longer run as members",
              level);
     error = markers_write_level(path, level);
     if (error != 0) {
         log_line(LOG_ERROR,
-                 "cannot write %s/level-%u: %s; the next start tries again",
+                 "cannot write %s/level-%u: %s; will retry at the next start",
                  path, level, strerror(error));
     }
 }

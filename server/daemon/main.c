@@ -183,7 +183,7 @@ static void on_signal(evutil_socket_t number, short what, void *arg)
     struct pawld *p = arg;
 
     (void)what;
-    log_line(LOG_INFO, "stopping: signal %d", (int)number);
+    log_line(LOG_INFO, "received signal %d; shutting down", (int)number);
     if (p->stop_requested_ms != 0) {
         p->stopping = true; /* A second signal stops the process immediately. */
     } else {
@@ -298,7 +298,8 @@ static void on_refused(void *context, const char *client, const char *text)
 
     if (connections_report_memory(&p->memory_reports, client, clock_ms())) {
         log_line(LOG_WARN,
-                 "refusing requests from %s, which has used its share: %s",
+                 "rejecting requests from %s, which has exceeded its "
+                 "per-client limit: %s",
                  client, text);
     }
 }
@@ -310,12 +311,13 @@ static void on_slow(void *context, const struct rpc_call *c,
 {
     struct pawld *p = context;
 
-    slowlog_add(&p->slow_requests, clock_ms(), took_ms,
-                "slow request: %s from %s, of %zu bytes, took %" PRIu64
-                " ms and ended with %s; --warning-unary-request-duration is "
-                "%" PRIu64 " ms",
-                rpc_call_path(c), rpc_call_peer(c), rpc_call_request_bytes(c),
-                took_ms, grpc_code_name((int)code), p->options.slow_request_ms);
+    slowlog_add(
+        &p->slow_requests, clock_ms(), took_ms,
+        "slow request: %s from %s (%zu bytes) took %" PRIu64
+        " ms and returned %s; --warning-unary-request-duration is %" PRIu64
+        " ms",
+        rpc_call_path(c), rpc_call_peer(c), rpc_call_request_bytes(c), took_ms,
+        grpc_code_name((int)code), p->options.slow_request_ms);
 }
 
 /*
@@ -374,8 +376,9 @@ static void on_certificates_due(void *context)
     }
     p->tls_job_ticks++;
     if (p->tls_job_ticks == CERTIFICATES_LATE_TICKS) {
-        log_line(LOG_WARN, "the file system of the certificates does not "
-                           "respond; renewals and revocations wait for it");
+        log_line(LOG_WARN, "the file system containing the certificates is not "
+                           "responding; certificates and revocation lists "
+                           "cannot be reloaded until it recovers");
     }
 }
 
@@ -486,24 +489,25 @@ static void listen_to_members(struct pawld *p)
 static void exit_removed(void)
 {
     log_line(LOG_ERROR,
-             "this member was removed from its cluster; to join again, add a "
-             "new member with 'pawlctl member add' and start it with another "
+             "this member was removed from its cluster; to rejoin, add a new "
+             "member with 'pawlctl member add' and start it with a new "
              "--data-dir and --initial-cluster-state existing");
     exit(EXIT_REMOVED);
 }
 
 static void log_split_brain(const char *member_dir)
 {
-    log_line(LOG_ERROR,
-             "this member has stopped to prevent a split brain: its data "
-             "conflicts with that of other members. Keep %s: it may have the "
-             "only copy of some writes. To join the others, start with another "
-             "--data-dir, --initial-cluster-state existing, and those members "
-             "as well as this one in --initial-cluster. To continue with this "
-             "data instead, stop them, run 'rm %s/rejected', and start once "
-             "with --force-new-cluster if that leaves no quorum or a disk was "
-             "rolled back. See docs/members.md, \"Split brain\"",
-             member_dir, member_dir);
+    log_line(
+        LOG_ERROR,
+        "this member has stopped to prevent a split brain: its data conflicts "
+        "with that of other members. Keep %s, which may contain the only copy "
+        "of some writes. To join the others, start with a new --data-dir, "
+        "--initial-cluster-state existing, and those members as well as this "
+        "one in --initial-cluster. To continue with this data instead, stop "
+        "the other members, run 'rm %s/rejected', and start once with "
+        "--force-new-cluster if that leaves no quorum or a disk was rolled "
+        "back. See docs/members.md, \"Split brain\"",
+        member_dir, member_dir);
 }
 
 /* This timer only wakes the loop, so that start_step() is called. */
@@ -588,11 +592,11 @@ static void start(struct pawld *p)
 static void on_diverged(void *context, raft_index index)
 {
     (void)context;
-    log_line(LOG_ERROR,
-             "the state of this member differs from that of a majority at "
-             "entry %" PRIu64
-             "; exiting; the next start quarantines state.db and rebuilds it",
-             index);
+    log_line(
+        LOG_ERROR,
+        "this member's state has diverged from the majority at entry %" PRIu64
+        "; exiting; state.db will be quarantined and rebuilt at the next start",
+        index);
     logger_flush();
     _exit(EXIT_DIVERGED);
 }
@@ -600,8 +604,8 @@ static void on_diverged(void *context, raft_index index)
 static void on_state_damaged(void *context, const char *why)
 {
     (void)context;
-    log_die("state.db is damaged: %s; exiting; the next start repairs the "
-            "file, or logs what to do",
+    log_die("state.db is corrupt: %s; exiting. On restart, pawld will repair "
+            "the file or log recovery instructions",
             why);
 }
 
@@ -679,32 +683,32 @@ static int report_refusal(const struct pawld *p, enum peers_refusal why)
         return EXIT_TOO_SMALL; /* capacity.c has logged the reason */
     case PEERS_TOO_OLD:
         log_line(LOG_ERROR,
-                 "the cluster has used a feature of level %u, and pawld %s "
-                 "supports only level %u; exiting; the data is intact: start "
-                 "this member with the version of the other members",
+                 "the cluster uses feature level %u, but pawld %s supports "
+                 "only level %u; exiting. The data is intact; restart this "
+                 "member with the same version as the other members",
                  node_levels(p->daemon->node).cluster, PAWL_VERSION,
                  node_levels(p->daemon->node).supported);
         return EXIT_TOO_OLD;
     case PEERS_LOST_DATA:
-        log_line(
-            LOG_ERROR,
-            "this member had another data directory before: its votes and "
-            "acknowledged entries are missing in %s. Put the previous "
-            "directory back. Or, if the others have a quorum, keep this "
-            "one and start with another --data-dir, --initial-cluster-state "
-            "existing, and all members in --initial-cluster: the member then "
-            "joins as a learner with a new id",
-            p->options.data_dir);
+        log_line(LOG_ERROR,
+                 "this member previously used a different data directory: its "
+                 "votes and acknowledged entries are missing from %s. Put the "
+                 "previous directory back. Alternatively, if the other members "
+                 "have a quorum, keep this directory and start with a new "
+                 "--data-dir, --initial-cluster-state existing, and all "
+                 "members in --initial-cluster; the member then rejoins as a "
+                 "learner with a new ID",
+                 p->options.data_dir);
         break;
     case PEERS_SPLIT_BRAIN:
         log_split_brain(p->options.member_dir);
         break;
     case PEERS_RUNS_TWICE:
         log_line(LOG_ERROR,
-                 "another process runs as this member, %" PRIx64
-                 ": one of the two has a copy of the other's data directory. "
-                 "Exiting. If %s is the copy, never start it again; if not, "
-                 "stop the other process before you start this one",
+                 "another process is running with the same member ID (%" PRIx64
+                 "), so one of the two data directories is a copy; exiting. If "
+                 "%s is the copy, never use it again; otherwise, stop the "
+                 "other process before restarting this one",
                  p->options.member_id, p->options.data_dir);
         break;
     }
@@ -919,22 +923,21 @@ static void divide_memory(struct pawld *p)
                          o->memory_quota_bytes, o->cache_bytes_max);
     o->memory_bytes_max = p->bounds.clients;
     o->memory_quota_bytes = p->bounds.data;
-    log_line(LOG_INFO,
-             "the machine or cgroup has %" PRIu64
-             " MiB of memory; the data may use %" PRIu64
-             " MiB (--quota-memory-bytes), twice that while a snapshot is "
-             "installed, large values %zu MiB (--value-cache-bytes), and "
-             "clients %zu MiB (--client-memory-bytes)",
-             o->ram_bytes >> 20, o->memory_quota_bytes >> 20,
-             p->bounds.cache >> 20, o->memory_bytes_max >> 20);
+    log_line(
+        LOG_INFO,
+        "the machine or cgroup has %" PRIu64 " MiB of memory; limits: %" PRIu64
+        " MiB for data (--quota-memory-bytes; up to twice that while "
+        "installing a snapshot), %zu MiB for the value cache "
+        "(--value-cache-bytes), %zu MiB for clients (--client-memory-bytes)",
+        o->ram_bytes >> 20, o->memory_quota_bytes >> 20, p->bounds.cache >> 20,
+        o->memory_bytes_max >> 20);
     if (p->bounds.total > o->ram_bytes) {
-        log_line(
-            LOG_WARN,
-            "under full load this member may need %" PRIu64
-            " MiB of memory, and the kernel may kill it: give it more "
-            "memory, or lower --client-memory-bytes, --value-cache-bytes and "
-            "--quota-memory-bytes",
-            p->bounds.total >> 20);
+        log_line(LOG_WARN,
+                 "under full load this member may need %" PRIu64
+                 " MiB of memory, and risks being OOM-killed; add memory, or "
+                 "lower --client-memory-bytes, --value-cache-bytes and "
+                 "--quota-memory-bytes",
+                 p->bounds.total >> 20);
     }
 }
 
@@ -961,7 +964,7 @@ static struct event_base *new_event_base(void)
     base = event_base_new_with_config(config);
     event_config_free(config);
     if (base == NULL) {
-        log_die("libevent cannot wait for sockets on this system");
+        log_die("cannot create the libevent event loop");
     }
     return base;
 }
@@ -976,8 +979,8 @@ static void on_bus_error(int number)
     (void)number;
     /* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c) */
     log_die("cannot access state.db-shm or another mapped file (SIGBUS): no "
-            "space left, or the disk has failed; exiting; no acknowledged "
-            "write is lost; free some space or fix the disk, then start again");
+            "space left, or the disk has failed; exiting. No acknowledged "
+            "write is lost. Free some space or fix the disk, then restart");
 }
 
 /* Each SQLite connection is used by one thread, so its internal locks are not
@@ -1020,7 +1023,7 @@ static int request_init(struct options *o)
 
     /* With a mistyped path, no member would ever see the request. */
     if (!files_exist(o->data_dir)) {
-        log_die("--init: there is no data directory %s", o->data_dir);
+        log_die("--init: the data directory %s does not exist", o->data_dir);
     }
     if (error == NULL) {
         error = claim_check_unused(o->member_dir, of_waiting_member);
@@ -1035,8 +1038,8 @@ static int request_init(struct options *o)
         log_die("--init: %s", error);
     }
     log_line(LOG_INFO,
-             "the member in %s will create a new, empty cluster, once all "
-             "initial members run and none of them has data",
+             "the member in %s will create a new, empty cluster once all "
+             "initial members are running, provided that none of them has data",
              o->data_dir);
     options_release(o);
     return 0;
@@ -1048,8 +1051,8 @@ int main(int argc, char **argv)
     enum options_result parsed;
 
     if (!tls_count_memory()) {
-        log_die("cannot count the memory of TLS: a preloaded library has used "
-                "OpenSSL");
+        log_die("cannot track TLS memory usage: a preloaded library has "
+                "already used OpenSSL");
     }
     /*
      * Ignore SIGHUP for now; later the signal reopens the audit log, if there

@@ -69,11 +69,11 @@ static bool use_own_key(struct peertls *p, const struct options *o,
     config.cert = certificate;
     config.key = key;
     config.unknown_ca_error =
-        secret != NULL
-            ? "the cluster secret differs: the other side has another "
-              "--cluster-secret-file, or none"
-            : "the cluster secret is missing: only the other side has a "
-              "--cluster-secret-file, or a --peer-trusted-ca-file";
+        secret != NULL ? "cluster secret mismatch: the peer has a different "
+                         "--cluster-secret-file, or none"
+                       : "the cluster secret is missing: the peer uses "
+                         "--cluster-secret-file or --peer-trusted-ca-file, but "
+                         "this member does not";
     if (ca != NULL) {
         config.check = TLS_CHECK_CA;
         config.ca = ca;
@@ -94,11 +94,11 @@ static void on_reload(void *context, const char *error)
 {
     (void)context;
     if (error == NULL) {
-        log_line(LOG_INFO, "using the new certificate for other members");
+        log_line(LOG_INFO, "reloaded the peer certificate");
     } else {
         log_line(LOG_ERROR,
-                 "cannot use the new certificate for other members: %s; "
-                 "the old one stays in use",
+                 "cannot reload the peer certificate: %s; still using the "
+                 "previous one",
                  error);
     }
 }
@@ -168,7 +168,7 @@ static bool use_certificates(struct peertls *p, const struct options *o,
 
     if (config.cert_file == NULL || config.key_file == NULL ||
         config.ca_file == NULL) {
-        *error = mem_printf("--%s needs --%s", certificate_flag(o),
+        *error = mem_printf("--%s requires --%s", certificate_flag(o),
                             config.cert_file == NULL  ? "peer-cert-file"
                             : config.key_file == NULL ? "peer-key-file"
                                                       : "peer-trusted-ca-file");
@@ -177,11 +177,11 @@ static bool use_certificates(struct peertls *p, const struct options *o,
         *error = mem_printf("--peer-client-cert-file and "
                             "--peer-client-key-file must be given together");
     } else if (config.names != NULL && config.hosts != NULL) {
-        *error = mem_printf("use either --peer-cert-allowed-cn or "
+        *error = mem_printf("--peer-cert-allowed-cn cannot be used with "
                             "--peer-cert-allowed-hostname");
     } else if (given(o->cluster_secret_file) != NULL) {
-        *error = mem_printf("use either --cluster-secret-file or "
-                            "--peer-cert-file");
+        *error = mem_printf(
+            "--cluster-secret-file cannot be used with --peer-cert-file");
     } else {
         p->tls = tls_new(&config, error);
     }
@@ -203,7 +203,7 @@ bool peertls_init(struct peertls *p, const struct options *o, char **error)
     }
     failed = peer_key_load(&p->key, o->member_dir);
     if (failed != 0) {
-        *error = mem_printf("cannot read this member's key in %s: %s",
+        *error = mem_printf("cannot read the member key in %s: %s",
                             o->member_dir, strerror(failed));
         return false;
     }

@@ -161,8 +161,8 @@ static char *save_member_key(struct start *s)
     int error = peer_key_save(s->config.key, member_dir);
 
     if (error != 0) {
-        return mem_printf("cannot write this member's key to %s: %s",
-                          member_dir, strerror(error));
+        return mem_printf("cannot write the member key to %s: %s", member_dir,
+                          strerror(error));
     }
     return NULL;
 }
@@ -186,10 +186,10 @@ static char *check_name(const struct start *s, const struct members *ms,
         const struct member *m = &ms->list[i];
 
         if (strcmp(m->name, name) == 0 && m->id != self->replaces) {
-            return mem_printf(
-                "--name %s is the name of member %" PRIx64
-                ", but this is member %s: check --name and --data-dir",
-                name, m->id, members_label(ms, id).text);
+            return mem_printf("--name %s belongs to member %" PRIx64
+                              ", but the data directory belongs to member %s; "
+                              "check --name and --data-dir",
+                              name, m->id, members_label(ms, id).text);
         }
     }
     return NULL;
@@ -266,14 +266,15 @@ static char *configure_from_flags(const struct start *s, struct join_config *c)
     c->joins_existing = o->join_existing;
     if (o->member_id == 0 ||
         (!o->join_existing && !initialcluster_have_own_urls(o))) {
-        return mem_printf("the peer URLs of %s in --initial-cluster differ "
-                          "from --initial-advertise-peer-urls %s: they must be "
-                          "the same; check --name too",
-                          o->name, o->initial_advertise_peer_urls);
+        return mem_printf(
+            "the peer URLs for %s in --initial-cluster do not match "
+            "--initial-advertise-peer-urls %s; check both flags and --name",
+            o->name, o->initial_advertise_peer_urls);
     }
     if (o->join_existing && o->n_initial_members == 1) {
-        return mem_strdup("--initial-cluster-state existing needs an "
-                          "--initial-cluster that names the members to join");
+        return mem_strdup(
+            "--initial-cluster-state existing requires --initial-cluster to "
+            "list the members of the cluster to join");
     }
     return NULL;
 }
@@ -328,8 +329,8 @@ static char *configure_from_restore(struct start *s, struct join_config *c)
      * initial members. */
     if (initial_members->n > 1 && o->force) {
         return mem_printf("--force-new-cluster: %s was restored as one of %zu "
-                          "members, and this member would cause a split "
-                          "brain. Start it without the flag",
+                          "members, so forcing a new cluster would cause a "
+                          "split brain. Start it without the flag",
                           o->data_dir, initial_members->n);
     }
     list_servers_to_ask(s);
@@ -438,7 +439,7 @@ static enum start_status restart_join(struct start *s, char *cluster)
     set_state(s, STATE_INSPECTING);
     if (!initialcluster_replace(s->config.options, cluster)) {
         return fail(
-            s, mem_strdup("the SRV records of --discovery-srv are not valid"));
+            s, mem_strdup("the SRV records for --discovery-srv are invalid"));
     }
     return inspect_directory(s);
 }
@@ -463,7 +464,7 @@ static char *create_log(struct start *s)
     }
     if (s->dir.has_log || s->dir.has_state != has_restored_state) {
         return mem_printf("the data directory %s was empty when this member "
-                          "started, but contains data now: start it again",
+                          "started, but now contains data; restart the member",
                           member_dir);
     }
     if (has_restored_state) {
@@ -495,9 +496,9 @@ static char *remove_markers(struct start *s)
         return markers_remove_bootstrap(o->member_dir);
     }
     log_line(LOG_WARN,
-             "--force-new-cluster is ignored: an earlier start has created "
-             "the new cluster. Remove the flag; if a quorum is lost again, "
-             "start once without the flag before you use it");
+             "--force-new-cluster is ignored, because the new cluster was "
+             "already created at an earlier start. Remove the flag. To force a "
+             "new cluster again, first start once without it");
     o->force = false;
     return NULL;
 }

@@ -66,7 +66,7 @@ static void exit_if_signaled(void)
     int number = atomic_load(&caught_signal);
 
     if (number != 0) {
-        log_line(LOG_INFO, "stopping: signal %d", number);
+        log_line(LOG_INFO, "received signal %d; shutting down", number);
         logger_flush();
         _exit(0);
     }
@@ -214,7 +214,7 @@ struct waiting *waiting_new(struct event_base *main_base,
 
     w->base = event_base_new();
     if (w->base == NULL) {
-        log_die("libevent cannot wait for sockets on this system");
+        log_die("cannot create the libevent event loop");
     }
     w->loop = rpc_loop_new(w->base);
     w->memory.max = limits->memory->max;

@@ -147,7 +147,9 @@ bool origin_admit(struct http_request *r)
     const char *origin = header(r, "origin");
 
     if (!is_host_allowed(r)) {
-        http_respond_text(r, 421, "this Host is not in --host-whitelist\n");
+        http_respond_text(
+            r, 421,
+            "the request's Host header is not allowed by --host-whitelist\n");
         return false;
     }
     if (strncmp(r->path, "/ui/", 4) == 0) {
@@ -159,7 +161,9 @@ bool origin_admit(struct http_request *r)
         r->origin = "*";
     } else if (origin[0] != '\0') {
         if (!is_origin_allowed(r, origin)) {
-            http_respond_text(r, 403, "this Origin is not in --cors\n");
+            http_respond_text(
+                r, 403,
+                "the request's Origin header is not allowed by --cors\n");
             return false;
         }
         r->origin = origin;

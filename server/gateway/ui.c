@@ -170,7 +170,8 @@ static void respond_with_flags(struct http_request *r)
 void serve_ui(struct http_request *r)
 {
     if (!r->config->serves_json) {
-        http_respond_text(r, 404, "the web UI needs --enable-grpc-gateway\n");
+        http_respond_text(r, 404,
+                          "the web UI requires --enable-grpc-gateway\n");
         return;
     }
     if (strcmp(r->path, "/ui/flags.js") == 0) {

@@ -59,7 +59,7 @@ void advertise_warn_unless_listening(const struct options *o,
         if (!listens_on(o, m->peer_urls[i])) {
             log_line(LOG_WARN,
                      "this member advertises the peer URL %s, but listens on "
-                     "%s: other members cannot connect to it, unless that "
+                     "%s; other members cannot connect to it unless that "
                      "address is forwarded",
                      m->peer_urls[i], o->listen_peer_urls);
         }
@@ -86,8 +86,8 @@ static void on_updated(struct node_proposal *p, enum status st,
     (void)result;
     if (st != ST_OK) {
         log_line(LOG_WARN,
-                 "cannot change the peer URL of this member: %s; the next "
-                 "start tries again",
+                 "cannot update this member's peer URL: %s; will retry at the "
+                 "next start",
                  status_text(st));
     }
     arena_release(&((struct advertise *)p)->arena);
@@ -130,8 +130,8 @@ void advertise_check(struct advertise *a, struct node *n,
         member_key(self).size > 0 &&
         !member_has_key(listed, member_key(self))) {
         log_line(LOG_WARN,
-                 "this member has lost its key, so a member that joins may "
-                 "reject it; before you add one, save a backup and restore it");
+                 "this member has lost its member key, so new members may "
+                 "reject it; save and restore a backup before adding a member");
     }
     if (!has_moved(o, listed, self)) {
         /* In a larger cluster, the other members report an unreachable URL. */
@@ -139,18 +139,19 @@ void advertise_check(struct advertise *a, struct node *n,
             advertise_warn_unless_listening(o, listed);
         }
     } else if (ms->n == 1) {
-        log_line(LOG_INFO, "the peer URL of this member changes from %s to %s",
+        log_line(LOG_INFO, "updating this member's peer URL from %s to %s",
                  listed->peer_urls[0], self->peer_urls[0]);
         advertise_warn_unless_listening(o, self);
         update(a, n, self);
     } else {
-        log_line(LOG_WARN,
-                 "the cluster lists this member with the peer URL %s, but its "
-                 "flags have %s; if it has moved, run 'pawlctl member update "
-                 "%" PRIx64 " --peer-urls=%s', which needs a quorum; "
-                 "without one, see docs/members.md, \"If the addresses have "
-                 "already changed\". If it has not moved, check --data-dir",
-                 listed->peer_urls[0], o->initial_advertise_peer_urls, self->id,
-                 o->initial_advertise_peer_urls);
+        log_line(
+            LOG_WARN,
+            "this member is registered with the peer URL %s, but is configured "
+            "with %s. If it has moved, run 'pawlctl member update %" PRIx64
+            " --peer-urls=%s'; if there is no quorum, see docs/members.md, "
+            "\"If the addresses have already changed\". If it has not moved, "
+            "check --data-dir",
+            listed->peer_urls[0], o->initial_advertise_peer_urls, self->id,
+            o->initial_advertise_peer_urls);
     }
 }

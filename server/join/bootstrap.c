@@ -50,12 +50,13 @@ static void encode_skip(int64_t newest, struct buffer *out)
     skip.revision = bootstrap_clock_revision(now);
     if (skip.revision <= newest) {
         skip.n_min = STEP_WITHOUT_CLOCK;
-        log_line(LOG_WARN,
-                 "the new revision, %" PRId64 ", is ahead of the one that the "
-                 "clock gives, %" PRId64 ": check the clock. A later restore "
-                 "may repeat revisions and fencing tokens, unless it gets a "
-                 "large enough --bump-revision",
-                 newest + skip.n_min, skip.revision);
+        log_line(
+            LOG_WARN,
+            "the new revision (%" PRId64
+            ") is ahead of the revision derived from the system clock (%" PRId64
+            "); check the clock. A later restore may reuse revisions and "
+            "fencing tokens unless --bump-revision is large enough",
+            newest + skip.n_min, skip.revision);
     }
     c.time = (uint32_t)now.tv_sec;
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;

@@ -161,10 +161,11 @@ static void replace(struct identify *s, struct waiting *w, raft_id id)
     change.new_id =
         node_new_member_id(s->node, change.peer_urls, change.n_peer_urls);
     change.only_if_unresponsive = true;
-    log_line(LOG_WARN,
-             "member %" PRIx64
-             " reports that it has lost its data: replacing it by a new member",
-             id);
+    log_line(
+        LOG_WARN,
+        "member %" PRIx64
+        " reports that it has lost its data; replacing it with a new member",
+        id);
     w->is_change = true;
     node_change_members(s->node, &w->change, &change, rpc_call_arena(w->call));
 }
@@ -203,7 +204,7 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
         serve_with_data(s, c, (const request *)m);
     } else {
         rpc_call_fail_with(c, ST_NOT_CAUGHT_UP,
-                           "the member is starting, or repairing its data");
+                           "the member is starting or repairing its data");
     }
 }
 
@@ -411,11 +412,12 @@ static void find_foreign_server(struct identify *s)
         }
     }
     if (!was_found && has_foreign_server(s)) {
-        log_line(LOG_WARN,
-                 "--initial-cluster names %s, which is in another cluster: the "
-                 "two share no keys and no locks. The flag counts only at the "
-                 "first start; see docs/members.md, \"Split brain\"",
-                 s->foreign_server);
+        log_line(
+            LOG_WARN,
+            "--initial-cluster lists %s, which belongs to a different cluster; "
+            "the two clusters share no keys or locks. The flag only takes "
+            "effect at the first start; see docs/members.md, \"Split brain\"",
+            s->foreign_server);
     }
 }
 

@@ -213,8 +213,8 @@ static enum join_outcome rejoin(struct joiner *j, raft_id id)
     if (j->n_rejoins == 0) {
         log_line(LOG_WARN,
                  "member %" PRIx64
-                 " had data before, but this data directory has none: asking "
-                 "to join again, as a learner with a new id",
+                 " has run before, but its data directory is empty; requesting "
+                 "to rejoin as a learner with a new ID",
                  id);
     }
     set_phase(j, PHASE_REJOIN);
@@ -235,9 +235,9 @@ static enum join_outcome wait_for_add(struct joiner *j, struct join_result *out)
                       url);
     }
     return report(out, JOIN_FAILED,
-                  "no member of the cluster has the peer URL %s: add this "
-                  "member first, with 'pawlctl member add --peer-urls=%s'; or, "
-                  "in place of a lost one, with 'pawlctl member replace'",
+                  "no member of the cluster has the peer URL %s; first add "
+                  "this member with 'pawlctl member add --peer-urls=%s', or "
+                  "use 'pawlctl member replace' if it replaces a lost member",
                   url, url);
 }
 
@@ -251,9 +251,9 @@ static enum join_outcome wait_for_members(struct joiner *j,
     set_phase(j, PHASE_DISCOVER);
     j->unlisted_ms = 0;
     return report(
-        out, JOIN_WAITING, "waiting for the members of the cluster: %s: %s",
+        out, JOIN_WAITING, "waiting for the existing cluster members: %s: %s",
         r->calls[0].address,
-        r->calls[0].response != NULL ? "it has no data of this cluster"
+        r->calls[0].response != NULL ? "the server has no data for this cluster"
                                      : r->calls[0].error);
 }
 
@@ -282,11 +282,12 @@ static enum join_outcome evaluate_join(struct joiner *j,
             continue;
         }
         if (best != NULL && are_in_conflict(best, rs)) {
-            return report(out, JOIN_WAITING,
-                          "waiting to join: the clusters %" PRIx64
-                          " and %" PRIx64 " both list this server; name only "
-                          "the members of one in --initial-cluster",
-                          best->cluster, rs->cluster);
+            return report(
+                out, JOIN_WAITING,
+                "waiting to join: this server is a member of both cluster "
+                "%" PRIx64 " and cluster %" PRIx64
+                "; list the members of only one cluster in --initial-cluster",
+                best->cluster, rs->cluster);
         }
         if (best == NULL || best->member == 0 ||
             listed_key(rs, rs->member).size > 0) {
@@ -351,13 +352,14 @@ static const char *find_obstacle(const struct joiner *j,
                                     : NULL;
     }
     if (rs->flags_hash != j->flags_hash) {
-        return "it has another --initial-cluster or token";
+        return "it has a different --initial-cluster or "
+               "--initial-cluster-token";
     }
     if (rs->backup_hash != j->config.restored.backup_hash) {
         return "it was not restored from the same backup as this member";
     }
     return rs->member != call->server->id || rs->key.len != PEER_KEY_BYTES
-               ? "another member listens at this address"
+               ? "a different member is listening at this address"
                : NULL;
 }
 
@@ -390,14 +392,14 @@ static const char *advise_restored(const struct joiner *j,
     }
     if (call->response != NULL) {
         return ". Stop the members, and restore the same backup with the same "
-               "--initial-cluster into a new data directory for each";
+               "--initial-cluster into a new data directory on each of them";
     }
     if (members_find(&j->initial_members, call->server->id) == NULL) {
         return ". If that machine is gone, remove it from --initial-cluster";
     }
-    return ". The restore has stored this list. If that machine is gone, "
-           "remove it from --initial-cluster, and restore the backup again "
-           "into a new data directory for each member";
+    return ". This member list was saved by the restore. If that machine is "
+           "gone, remove it from --initial-cluster, and restore the backup "
+           "again into a new data directory for each member";
 }
 
 /* Returns true if all other servers have confirmed that they are in no cluster.
@@ -487,12 +489,12 @@ static enum join_outcome bootstrap(struct joiner *j,
     }
     creator = find_creator(j, r);
     if (creator == NULL) {
-        return report(
-            out, JOIN_WAITING,
-            "waiting for the operator: no member has data. If there "
-            "was a cluster, bring its data back, or restore a backup into a "
-            "new data directory for each member. To create a new, empty "
-            "cluster, run 'pawld --init' for the data directory of one member");
+        return report(out, JOIN_WAITING,
+                      "waiting for the operator: no member has data. If a "
+                      "cluster existed before, put its data directories back, "
+                      "or restore a backup into a new data directory for each "
+                      "member. To create a new, empty cluster, run 'pawld "
+                      "--init' on one member's data directory");
     }
     if (creator->id != j->config.self.id) {
         return report(out, JOIN_WAITING,
@@ -566,11 +568,11 @@ static enum join_outcome evaluate_bootstrap(struct joiner *j,
     if (j->config.restored.revision != 0) {
         return report(
             out, JOIN_FAILED,
-            "this data directory was restored from a backup, but %s "
-            "(%s) is a member of cluster %" PRIx64
-            ". To join that cluster, start with an empty data "
-            "directory. To replace it, stop all its members, and restore the "
-            "backup into a new data directory for each; see docs/recovery.md",
+            "this data directory was restored from a backup, but %s (%s) is a "
+            "member of cluster %" PRIx64
+            ". To join that cluster, start with an empty data directory. To "
+            "replace it, stop all its members, and restore the backup into a "
+            "new data directory on each of them; see docs/recovery.md",
             f.with_data->server->name, f.with_data->address,
             f.with_data->response->cluster);
     }
@@ -613,7 +615,7 @@ struct joiner *joiner_new(const struct join_config *config)
                    member_key(self));
     j->phase = PHASE_DISCOVER;
     j->logged_ms = clock_ms();
-    startup_report("waiting for the responses of the other members");
+    startup_report("waiting for the other members to respond");
     config->identify->flags_hash = j->flags_hash;
     config->identify->backup_hash = config->restored.backup_hash;
     config->identify->initial_member = self;
@@ -643,7 +645,7 @@ static enum join_outcome evaluate_round(struct joiner *j,
     if (j->phase == PHASE_REJOIN) {
         set_phase(j, PHASE_JOIN);
         return r->n > 0 && r->calls[0].response == NULL
-                   ? report(out, JOIN_WAITING, "waiting to join again: %s: %s",
+                   ? report(out, JOIN_WAITING, "waiting to rejoin: %s: %s",
                             r->calls[0].address, r->calls[0].error)
                    : JOIN_WAITING;
     }

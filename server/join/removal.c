@@ -22,7 +22,7 @@ bool removal_is_due(struct removal *s, const struct raft *r, uint64_t now_ms,
 {
     if (s->committed_ms == 0 && raft_is_removed(r)) {
         s->committed_ms = now_ms;
-        log_line(LOG_WARN, "this member is removed from the cluster");
+        log_line(LOG_WARN, "this member was removed from the cluster");
     }
     if (raft_has_active_leader(r)) {
         /*

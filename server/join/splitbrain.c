@@ -83,8 +83,8 @@ void splitbrain_delay_clients(struct splitbrain *s, unsigned tick_ms)
      * connections. */
     s->wait_ticks = wait_ms / tick_ms;
     log_line(LOG_INFO,
-             "this member has no data yet: clients wait for %u ms, in case "
-             "members of an existing cluster connect to it",
+             "this member has no data yet; delaying client requests for %u ms "
+             "in case members of an existing cluster connect to it",
              wait_ms);
 }
 
@@ -151,15 +151,17 @@ static bool is_suspicion_confirmed(const struct splitbrain *s)
     if (is_foreign && !has_data(s)) {
         log_line(LOG_ERROR,
                  "this cluster is empty, but member %" PRIx64
-                 " of cluster %" PRIx64 " has data and lists this server: "
-                 "this server has probably lost its data directory",
+                 " of cluster %" PRIx64
+                 " has data and lists this server as a member; this server has "
+                 "probably lost its data directory",
                  s->peer, s->peer_cluster);
         return true;
     }
     if (!is_foreign && !is_known(s, s->peer)) {
         log_line(LOG_ERROR,
-                 "member %" PRIx64 " of this cluster has connected, but the "
-                 "data here does not list it: this data was rolled back",
+                 "member %" PRIx64
+                 " of this cluster has connected, but is missing from the "
+                 "local member list; this member's data was rolled back",
                  s->peer);
         return true;
     }
@@ -169,9 +171,9 @@ static bool is_suspicion_confirmed(const struct splitbrain *s)
 bool splitbrain_tick(struct splitbrain *s)
 {
     if (raft_has_history_conflict(node_raft(s->node))) {
-        log_line(LOG_ERROR,
-                 "this member and another one have different histories: one of "
-                 "them has lost committed entries, so a disk was rolled back");
+        log_line(LOG_ERROR, "this member's log has diverged from another "
+                            "member's: one of them has lost committed entries, "
+                            "which means that its disk was rolled back");
         return true;
     }
     if (clock_ms() - s->foreign_peer_ms >

@@ -473,8 +473,9 @@ static void evict_oldest_for(const struct subscription *newest)
         }
     }
     if (n >= SAME_STREAMS_MAX) {
-        rpc_call_set_detail(oldest->call,
-                            "newer streams have subscribed to the same block");
+        rpc_call_set_detail(
+            oldest->call,
+            "superseded by newer streams that subscribed to the same block");
         fail(oldest, ST_OVERLOADED);
     }
 }
@@ -514,8 +515,9 @@ static void on_subscribe(struct rpc_call *c, const void *m)
     enum status stale = node_check_stale(service_of(c)->node);
 
     if (rq->block < 1 || rq->block > INT64_MAX >> LEASE_BLOCK_SHIFT) {
-        rpc_call_finish(c, GRPC_INVALID_ARGUMENT,
-                        "pawl: the block must be from 1 to 2^39 - 1");
+        rpc_call_finish(
+            c, GRPC_INVALID_ARGUMENT,
+            "pawl: the block number must be between 1 and 2^39 - 1");
         return;
     }
     if (stale != ST_OK) {

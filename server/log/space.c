@@ -80,7 +80,7 @@ static void exit_if_unwritable(const struct space *s, int error)
 {
     if (error == EROFS || error == EACCES || error == EPERM) {
         log_die("cannot write %s: %s; make the data directory writable, then "
-                "start again",
+                "restart",
                 s->path, strerror(error));
     }
 }
@@ -140,9 +140,9 @@ static void release_file(struct space *s)
     if (gained < held / 2) {
         log_line(LOG_ERROR,
                  "%s: releasing the disk reserve of %" PRIu64
-                 " MiB has freed only %" PRIu64
-                 " MiB: a snapshot of the file system holds its blocks, or "
-                 "another program has taken them; delete such snapshots or "
+                 " MiB freed only %" PRIu64
+                 " MiB: a file system snapshot still references its blocks, or "
+                 "another program has used the space; delete such snapshots or "
                  "other files, or enlarge the file system",
                  s->directory, mib(held), mib(gained));
     }
@@ -180,8 +180,8 @@ static void set_low(struct space *s, const char *why)
 {
     if (!atomic_exchange(&s->low, true)) {
         log_line(LOG_ERROR,
-                 "%s: out of disk space: %s; free some space; until then, new "
-                 "puts, leases and locks may be refused",
+                 "%s: out of disk space: %s; new puts, leases and locks may be "
+                 "rejected until you free some space",
                  s->directory, why);
     }
 }
@@ -220,7 +220,7 @@ static bool check_available(struct space *s)
     }
     if (!space_is_low(s)) {
         snprintf(why, sizeof(why),
-                 "%" PRIu64 " MiB free besides the disk reserve",
+                 "%" PRIu64 " MiB free, excluding the disk reserve",
                  mib(available));
         set_low(s, why);
     }
@@ -231,7 +231,7 @@ static void resize_file(struct space *s, uint64_t bytes)
 {
     s->is_limited = !fill_file(s, bytes, s->is_limited ? s->bytes : 0);
     if (s->is_limited) {
-        set_low(s, "not enough for the disk reserve");
+        set_low(s, "cannot allocate the disk reserve");
     }
 }
 
@@ -255,7 +255,7 @@ static void update(struct space *s)
         atomic_exchange(&s->low, false)) {
         log_line(LOG_INFO,
                  "%s: disk space is available again: %" PRIu64
-                 " MiB free besides the disk reserve of %" PRIu64 " MiB",
+                 " MiB free, excluding the disk reserve of %" PRIu64 " MiB",
                  s->directory, mib(available), mib(wanted));
     }
 }
@@ -282,7 +282,7 @@ bool space_release_reserve(struct space *s, const char *doing)
     if (s->held_bytes > 0) {
         log_line(
             LOG_WARN,
-            "%s: no space left while %s: releasing the disk reserve of %" PRIu64
+            "%s: no space left while %s; releasing the disk reserve of %" PRIu64
             " MiB",
             s->directory, doing, mib(s->held_bytes));
         release_file(s);
@@ -389,7 +389,7 @@ static void begin(struct space *s)
     if (s->held_bytes == 0 || space_is_low(s)) {
         /* Startup needs space, so release even an incomplete reserve. */
         release_file(s);
-        set_low(s, "not enough for the disk reserve");
+        set_low(s, "cannot allocate the disk reserve");
     }
 }
 

@@ -83,13 +83,12 @@ static void check(struct logthread *t, enum raft_store_status st,
         t->on_damage(t->damage_context);
     }
     if (st != RAFT_STORE_OK) {
-        log_die("%s failed; exiting, so that no entry is acknowledged that may "
-                "be lost: %s%s",
+        log_die("%s failed; exiting to avoid acknowledging entries that may "
+                "not be durable: %s%s",
                 what, raft_store_error(t->store),
-                st == RAFT_STORE_CORRUPT
-                    ? "; start it again, and it repairs the "
-                      "file from the other members"
-                    : "");
+                st == RAFT_STORE_CORRUPT ? "; restart the member to repair the "
+                                           "file from the other members"
+                                         : "");
     }
 }
 
@@ -154,22 +153,23 @@ static void save_metadata(struct logthread *t, size_t n)
     t->metadata.voted_for = hs->voted_for;
     error = metadata_write(t->member_dir, &t->metadata);
     if (files_is_no_space(error) &&
-        space_release_reserve(t->space, "writing term and vote")) {
+        space_release_reserve(t->space, "writing the term and vote")) {
         error = metadata_write(t->member_dir, &t->metadata);
     }
     if (error == ENOENT || error == ENOTDIR) {
         /* An exit would destroy the open files, which may be the only copy of
          * the data. The scrub notices the loss too, and logs what to do. */
         log_line(LOG_ERROR,
-                 "cannot write %s/" METADATA_FILE ": %s; this member "
-                 "acknowledges nothing until it is restarted",
+                 "cannot write %s/" METADATA_FILE
+                 ": %s; this member will not acknowledge any entries until it "
+                 "is restarted",
                  t->member_dir, strerror(error));
         atomic_store(&t->has_lost_directory, true);
     } else if (error != 0) {
-        log_die(
-            "cannot write %s/" METADATA_FILE ": %s; exiting, so that no "
-            "vote is given that may be lost; fix the disk, then start again",
-            t->member_dir, strerror(error));
+        log_die("cannot write %s/" METADATA_FILE
+                ": %s; exiting to avoid casting a vote that may not be "
+                "durable; fix the disk, then restart",
+                t->member_dir, strerror(error));
     }
 }
 
@@ -286,7 +286,7 @@ static void write_marker(struct logthread *t)
     enum raft_store_status st = raft_store_write_marker(t->store);
 
     if (st != RAFT_STORE_FULL) {
-        check(t, st, "tidying the Raft log");
+        check(t, st, "writing a marker to the Raft log");
     }
 }
 

@@ -174,7 +174,7 @@ static const char *read_keys(struct jwt_key *k, struct slice private_key,
             EVP_PKEY_free(public);
         }
     }
-    return match ? NULL : "pub-key does not belong to priv-key";
+    return match ? NULL : "pub-key does not match priv-key";
 }
 
 static void make_head(struct jwt_key *k)

@@ -119,7 +119,7 @@ static bool read_jwt_options(struct tokens *t, char *text, char *error,
     if (o.ttl != NULL &&
         (!duration_parse(o.ttl, HOUR_MS, &ttl_ms) || ttl_ms < 1000)) {
         snprintf(error, error_size,
-                 "ttl: expected a time of at least 1s, such as 10m");
+                 "ttl: expected a duration of at least 1s, such as 10m");
         return false;
     }
     t->ttl_s = (uint64_t)(ttl_ms / 1000);
@@ -155,7 +155,8 @@ struct tokens *tokens_new(const char *option, uint64_t ttl_s,
     if (strncmp(text, "jwt,", 4) == 0) {
         ok = read_jwt_options(t, text + 4, error, error_size);
     } else if (!t->is_simple) {
-        snprintf(error, error_size, "expected simple, or jwt with its options");
+        snprintf(error, error_size,
+                 "expected 'simple', or 'jwt' followed by its options");
         ok = false;
     }
     free(text);

@@ -91,54 +91,59 @@ static void print_server(struct buffer *out, const struct service *s)
     bool is_leader = raft_role(raft) == RAFT_LEADER;
     const char *version = ETCD_VERSION;
 
-    gauge(out, "etcd_server_has_leader",
-          "1 if this member leads, or is in contact with a leader.",
-          raft_has_active_leader(raft));
-    gauge(out, "etcd_server_is_leader", "1 if this member leads.", is_leader);
-    gauge(out, "etcd_server_is_learner", "1 if this member is a learner.",
-          service_is_learner(s));
+    gauge(
+        out, "etcd_server_has_leader",
+        "Whether this member is the leader or is in contact with one (1 or 0).",
+        raft_has_active_leader(raft));
+    gauge(out, "etcd_server_is_leader",
+          "Whether this member is the leader (1 or 0).", is_leader);
+    gauge(out, "etcd_server_is_learner",
+          "Whether this member is a learner (1 or 0).", service_is_learner(s));
     describe(out, "etcd_server_id", "gauge",
-             "The member ID, in hexadecimal. Label: server_id.");
+             "Member ID in hexadecimal. Label: server_id.");
     text_printf(out, "etcd_server_id{server_id=\"%" PRIx64 "\"} 1\n",
                 s->config.member_id);
     describe(out, "etcd_server_version", "gauge",
-             "The version of etcd whose API this member serves. Label: "
+             "Version of the etcd API that this member serves. Label: "
              "server_version.");
     text_printf(out, "etcd_server_version{server_version=\"%s\"} 1\n",
                 ETCD_VERSION);
     describe(out, "etcd_cluster_version", "gauge",
-             "The first two numbers of etcd_server_version. Label: "
-             "cluster_version.");
+             "Major and minor version of the etcd API that this member serves. "
+             "Label: cluster_version.");
     text_printf(out, "etcd_cluster_version{cluster_version=\"%.*s\"} 1\n",
                 (int)(strrchr(version, '.') - version), version);
     describe(
         out, "pawl_server_version", "gauge",
-        "The version of pawl that this member runs. Label: server_version.");
+        "Version of pawl that this member is running. Label: server_version.");
     text_printf(out, "pawl_server_version{server_version=\"%s\"} 1\n",
                 PAWL_VERSION);
     gauge(out, "pawl_server_level",
-          "The highest level that this member supports.",
+          "Highest feature level that this member supports.",
           node_levels(s->node).supported);
     gauge(out, "pawl_cluster_level",
-          "The highest level that the cluster has used.",
+          "Highest feature level that the cluster has used.",
           node_levels(s->node).cluster);
     gauge(out, "pawl_cluster_id_mismatch",
-          "1 while a member of another cluster keeps trying to connect.",
+          "Whether a member of a different cluster keeps trying to connect (1 "
+          "or 0).",
           s->parts->foreign_peer != NULL && s->parts->foreign_peer[0] != '\0');
     counter(out, "etcd_server_leader_changes_seen_total",
-            "Leaders that this member has seen.", f.leader_changes);
+            "Total number of leader changes seen by this member.",
+            f.leader_changes);
     gauge(out, "etcd_server_proposals_committed_total",
-          "The index of the last committed entry.",
+          "Index of the last committed Raft entry.",
           (double)raft_commit_index(raft));
     gauge(out, "etcd_server_proposals_applied_total",
-          "The index of the last applied entry.",
+          "Index of the last applied Raft entry.",
           (double)applier_index(s->applier));
     gauge(out, "etcd_server_proposals_pending",
-          "Requests of this member that are not applied yet.",
+          "Current number of proposals from this member that have not been "
+          "applied yet.",
           (double)node_pending_proposals(s->node));
     counter(out, "etcd_server_proposals_failed_total",
-            "Writes of this member that failed for lack of a leader, a quorum "
-            "or time.",
+            "Total number of proposals from this member that timed out, or "
+            "failed because there was no leader or quorum.",
             f.failed_proposals);
 }
 
@@ -148,24 +153,25 @@ static void print_delays(struct buffer *out, const struct service *s,
     struct node_stats f = node_stats(s->node);
 
     counter(out, "etcd_server_slow_apply_total",
-            "Entries and ranges that took longer than "
-            "--warning-apply-duration to apply or to read.",
+            "Total number of applied entries and range reads that took longer "
+            "than --warning-apply-duration.",
             f.slow_applies);
     counter(out, "etcd_server_slow_read_indexes_total",
-            "Requests for a read index that had no response within half a "
-            "second, or that timed out without a leader.",
+            "Total number of read index requests that got no response within "
+            "500 ms, or timed out without a leader.",
             f.slow_read_indexes);
     counter(out, "etcd_server_read_indexes_failed_total",
-            "Requests for a read index that failed because the leader changed.",
+            "Total number of read index requests that failed because the "
+            "leader changed.",
             f.failed_read_indexes);
     counter(out, "etcd_server_heartbeat_send_failures_total",
-            "Heartbeats that this member sent more than two intervals after "
-            "the previous ones.",
+            "Total number of heartbeats sent late (more than two heartbeat "
+            "intervals after the previous one).",
             f.late_heartbeats);
     counter(out, "etcd_server_health_success",
-            "Requests for /health that succeeded.", health.successes);
+            "Total number of successful /health requests.", health.successes);
     counter(out, "etcd_server_health_failures",
-            "Requests for /health that failed.", health.failures);
+            "Total number of failed /health requests.", health.failures);
 }
 
 /* Only the leader knows the replication progress of the other members. */
@@ -180,9 +186,9 @@ static void print_lag(struct buffer *out, const struct service *s,
         return;
     }
     describe(out, "pawl_member_lag_entries", "gauge",
-             "Entries of the leader's log that a member has not "
-             "confirmed. On the leader; absent if the member has been "
-             "down since the leader's process started. Label: member.");
+             "Number of log entries that a member has not yet acknowledged. "
+             "Reported by the leader; absent if the member has been down since "
+             "the leader's process started. Label: member.");
     for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
         if (p.id != s->config.member_id && stats_lag_entries(stats, &p, &n)) {
             text_printf(
@@ -191,8 +197,8 @@ static void print_lag(struct buffer *out, const struct service *s,
         }
     }
     describe(out, "pawl_member_lag_seconds", "gauge",
-             "For how long a member has lacked entries of the leader's "
-             "log. On the leader. Label: member.");
+             "Time in seconds that a member has been behind the leader's log. "
+             "Reported by the leader. Label: member.");
     for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
         if (p.id != s->config.member_id) {
             text_printf(
@@ -242,24 +248,27 @@ static double size_limit(const struct service *s, double size)
 
 static void print_cache(struct buffer *out, struct kv_cache_stats f)
 {
-    gauge(out, "pawl_value_cache_bytes", "Memory for values above 512 bytes.",
+    gauge(out, "pawl_value_cache_bytes",
+          "Current size of the value cache in bytes. The cache holds values "
+          "larger than 512 bytes.",
           (double)f.bytes);
     gauge(out, "pawl_value_cache_limit_bytes",
-          "The size of that cache: --value-cache-bytes.", (double)f.bytes_max);
+          "Maximum size of the value cache in bytes (--value-cache-bytes).",
+          (double)f.bytes_max);
     counter(out, "pawl_value_cache_hits_total",
-            "Reads of a newest long value that the cache had.", f.hits);
+            "Total number of value cache hits.", f.hits);
     counter(out, "pawl_value_cache_misses_total",
-            "Newest large values that ranges and writes read from state.db.",
+            "Total number of value cache misses in range and write requests.",
             f.misses);
 }
 
 static void print_syncs(struct buffer *out, const struct service *s)
 {
     histogram(out, "etcd_disk_wal_fsync_duration_seconds",
-              "Writes to the Raft log on disk, with their sync.",
+              "Raft log write latency in seconds, including fsync.",
               logthread_write_times(s->parts->logthread));
     histogram(out, "etcd_disk_backend_commit_duration_seconds",
-              "Transactions that write state.db, with their sync.",
+              "Commit latency of state.db in seconds, including fsync.",
               statethread_write_times(s->parts->statethread));
 }
 
@@ -268,31 +277,35 @@ static void print_store(struct buffer *out, const struct service *s)
     const struct kv *kv = applier_kv(s->applier);
     double size = (double)statedb_bytes(s->config.statedb);
 
-    gauge(out, "etcd_mvcc_db_total_size_in_bytes", "The size of state.db.",
+    gauge(out, "etcd_mvcc_db_total_size_in_bytes", "Size of state.db in bytes.",
           size);
     gauge(out, "etcd_mvcc_db_total_size_in_use_in_bytes",
-          "The part of state.db that contains data.",
+          "Size of state.db in bytes, excluding free pages.",
           (double)statedb_bytes_in_use(s->config.statedb));
     gauge(out, "etcd_server_quota_backend_bytes",
-          "The size of state.db at which puts are refused, by the nearest "
-          "limit: --quota-backend-bytes, the disk, or the memory quota.",
+          "Size of state.db in bytes at which puts are rejected, based on "
+          "whichever limit is reached first: --quota-backend-bytes, disk space "
+          "or the memory quota.",
           size_limit(s, size));
     gauge(out, "pawl_data_memory_bytes",
-          "Memory for keys, their short values, leases and locks.",
+          "Memory used by keys, small values, leases and locks, in bytes.",
           (double)node_memory(s->node).used_bytes);
     gauge(out, "pawl_data_memory_quota_bytes",
-          "The lowest --quota-memory-bytes of all voters.",
+          "Effective memory quota in bytes: the lowest --quota-memory-bytes "
+          "among the voting members.",
           (double)node_memory(s->node).quota_bytes);
     print_cache(out, kv_cache_stats(kv));
-    gauge(out, "etcd_debugging_mvcc_keys_total", "Keys in the store.",
+    gauge(out, "etcd_debugging_mvcc_keys_total", "Current number of keys.",
           (double)kv_count(kv));
     gauge(out, "etcd_debugging_mvcc_current_revision",
-          "The newest revision of the store.", (double)kv_revision(kv));
+          "Current revision of the store.", (double)kv_revision(kv));
     gauge(out, "etcd_debugging_mvcc_compact_revision",
-          "Older revisions were removed.", (double)kv_compacted(kv));
-    gauge(out, "pawl_disk_free_bytes", "Free space where the data is.",
+          "Revision of the last compaction.", (double)kv_compacted(kv));
+    gauge(out, "pawl_disk_free_bytes",
+          "Free space on the data directory's file system, in bytes.",
           (double)space_free_bytes(s->parts->space));
-    gauge(out, "pawl_disk_stalled", "1 while a job on the disk hangs.",
+    gauge(out, "pawl_disk_stalled",
+          "Whether a disk operation is stalled (1 or 0).",
           node_disk_is_stalled(s->node));
 }
 
@@ -319,28 +332,33 @@ static void print_operations(struct buffer *out, const struct service *s)
 
     rpc_server_each_method(s->server, add_served, &served);
     counter(out, "etcd_mvcc_range_total",
-            "Range requests that this member has served.", served.ranges);
+            "Total number of range requests served by this member.",
+            served.ranges);
     counter(out, "etcd_mvcc_txn_total",
-            "Transactions that this member has served.", served.txns);
-    counter(out, "etcd_mvcc_put_total", "Keys that were put.", f.keys_put);
-    counter(out, "etcd_mvcc_delete_total", "Keys that were deleted.",
+            "Total number of transactions served by this member.", served.txns);
+    counter(out, "etcd_mvcc_put_total", "Total number of keys written by puts.",
+            f.keys_put);
+    counter(out, "etcd_mvcc_delete_total", "Total number of deleted keys.",
             f.keys_deleted);
     counter(out, "etcd_debugging_lease_granted_total",
-            "Leases that were granted.", f.leases_granted);
+            "Total number of granted leases.", f.leases_granted);
     counter(out, "etcd_debugging_lease_revoked_total",
-            "Leases that were revoked or have expired.", f.leases_revoked);
+            "Total number of revoked leases, including expired ones.",
+            f.leases_revoked);
     counter(out, "etcd_debugging_server_lease_expired_total",
-            "Leases that have expired.", f.leases_expired);
+            "Total number of expired leases.", f.leases_expired);
 }
 
 static void print_watches(struct buffer *out, struct watch_stats f)
 {
     gauge(out, "etcd_debugging_mvcc_watch_stream_total",
-          "Watch streams on this member.", (double)f.streams);
-    gauge(out, "etcd_debugging_mvcc_watcher_total", "Watches on this member.",
-          (double)f.watches);
+          "Current number of watch streams on this member.", (double)f.streams);
+    gauge(out, "etcd_debugging_mvcc_watcher_total",
+          "Current number of watchers on this member.", (double)f.watches);
     gauge(out, "etcd_debugging_mvcc_slow_watcher_total",
-          "Watches that have not received all events yet.", (double)f.behind);
+          "Current number of slow watchers, which have not received all events "
+          "yet.",
+          (double)f.behind);
 }
 
 static void print_locks(struct buffer *out, const struct service *s,
@@ -350,18 +368,21 @@ static void print_locks(struct buffer *out, const struct service *s,
     size_t n;
     uint64_t oldest_ms = waiters_oldest_ms(waiters, &n);
 
-    gauge(out, "pawl_locks_held", "Locks and elections that have a holder.",
+    gauge(out, "pawl_locks_held",
+          "Current number of locks and elections that have a holder.",
           (double)locks_held(locks));
-    gauge(out, "pawl_locks_waiting", "Clients in the queues of locks.",
+    gauge(out, "pawl_locks_waiting",
+          "Current number of clients waiting for a lock.",
           (double)locks_waiting(locks));
-    gauge(out, "pawl_locks_oldest_wait_seconds",
-          "For how long the oldest waiter of any lock has waited.",
-          (double)oldest_ms / 1000);
+    gauge(
+        out, "pawl_locks_oldest_wait_seconds",
+        "Time in seconds that the oldest waiter for any lock has been waiting.",
+        (double)oldest_ms / 1000);
     counter(out, "pawl_fenced_writes_refused_total",
-            "Writes received by this member that were rejected because their "
-            "fencing token no longer holds the lock.",
+            "Total number of writes received by this member that were rejected "
+            "because of a stale or invalid fencing token.",
             node_stats(s->node).fenced_writes);
-    gauge(out, "pawl_leases", "Leases that exist.",
+    gauge(out, "pawl_leases", "Current number of leases.",
           (double)leases_count(applier_leases(s->applier)));
 }
 
@@ -372,9 +393,12 @@ static void print_audit(struct buffer *out, const struct service *s)
     if (s->config.audit != NULL) {
         f = audit_stats(s->config.audit);
         counter(out, "pawl_audit_requests_total",
-                "Requests that were written to the audit log.", f.written);
+                "Total number of requests written to the audit log.",
+                f.written);
         counter(out, "pawl_audit_lost_total",
-                "Requests that could not be written to the audit log.", f.lost);
+                "Total number of requests that could not be written to the "
+                "audit log.",
+                f.lost);
     }
 }
 
@@ -386,8 +410,9 @@ static void print_backups(struct buffer *out, const struct service *s)
         snapshots_get_stats(s->parts->snapshots, &f);
     }
     gauge(out, "pawl_last_backup_timestamp_seconds",
-          "When this member last sent a complete backup; 0: not since its "
-          "start. One with --stale does not count.",
+          "Unix time at which this member last sent a complete backup, or 0 if "
+          "it has sent none since startup. Backups saved with --stale are not "
+          "counted.",
           (double)f.backup_time);
 }
 
@@ -398,8 +423,8 @@ static void print_scrub(struct buffer *out, const struct service *s)
     int64_t time_s = (clock_wall_ms() - (int64_t)age_ms) / 1000;
 
     gauge(out, "pawl_last_scrub_timestamp_seconds",
-          "When the last pass of the scrub through state.db ended; 0: none "
-          "since the start.",
+          "Unix time at which the last scrub of state.db finished, or 0 if "
+          "none has finished since startup.",
           ms != 0 ? (double)time_s : 0);
 }
 
@@ -472,8 +497,8 @@ static void print_requests(struct buffer *out, const struct rpc_server *clients)
 
     rpc_server_each_method(clients, count_requests, &n);
     describe(out, "etcd_server_client_requests_total", "counter",
-             "Requests received; the version is always unknown. Labels: "
-             "client_api_version, type.");
+             "Total number of client requests received. The API version is "
+             "always reported as unknown. Labels: client_api_version, type.");
     text_printf(out,
                 "etcd_server_client_requests_total{client_api_version="
                 "\"unknown\",type=\"unary\"} %" PRIu64 "\n"
@@ -537,25 +562,26 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
     char client[CLIENT_NAME_BYTES];
     size_t bytes = rpc_server_largest_memory(s, client);
 
-    gauge(out, "pawl_client_memory_bytes",
-          "Memory for the requests, watches and responses of all clients.",
-          (double)f->memory_bytes);
+    gauge(
+        out, "pawl_client_memory_bytes",
+        "Memory used by all client requests, watches and responses, in bytes.",
+        (double)f->memory_bytes);
     if (bytes > 0) {
         describe(out, "pawl_client_largest_memory_bytes", "gauge",
-                 "The memory of the client address or user that uses most. "
-                 "Label: client.");
+                 "Memory used by the client (address or user) with the highest "
+                 "usage, in bytes. Label: client.");
         text_printf(out,
                     "pawl_client_largest_memory_bytes{client=\"%s\"} %zu\n",
                     client, bytes);
     }
     counter(out, "pawl_client_requests_refused_total",
-            "Requests and responses that exceeded their client's share of the "
-            "memory, leases, writes, logins or backups.",
+            "Total number of requests and responses rejected because a client "
+            "exceeded its limit on memory, leases, writes, logins or backups.",
             f->over_share);
     if (f->over_share > 0) {
         describe(out, "pawl_client_last_refused_info", "gauge",
-                 "The address or user of the last request that exceeded its "
-                 "share. Always 1. Label: client.");
+                 "The client (address or user) that most recently exceeded a "
+                 "per-client limit. Always 1. Label: client.");
         text_printf(out, "pawl_client_last_refused_info{client=\"%s\"} 1\n",
                     f->last_over_share);
     }
@@ -568,9 +594,9 @@ static void print_largest_connections(struct buffer *out,
     size_t n = rpc_server_largest_client(s, client);
 
     if (n > 0) {
-        describe(
-            out, "pawl_client_largest_connections", "gauge",
-            "Connections of the address or user that has most. Label: client.");
+        describe(out, "pawl_client_largest_connections", "gauge",
+                 "Highest number of open connections from a single client "
+                 "(address or user). Label: client.");
         text_printf(out, "pawl_client_largest_connections{client=\"%s\"} %zu\n",
                     client, n);
     }
@@ -583,29 +609,29 @@ static void print_network(struct buffer *out, const struct service *s)
 
     rpc_server_get_stats(clients, &f);
     counter(out, "etcd_network_client_grpc_received_bytes_total",
-            "Bytes received from clients.", f.traffic.received);
+            "Total number of bytes received from clients.", f.traffic.received);
     counter(out, "etcd_network_client_grpc_sent_bytes_total",
-            "Bytes sent to clients.", f.traffic.sent);
-    gauge(out, "pawl_client_connections", "Connections of clients.",
-          (double)f.connections_now);
+            "Total number of bytes sent to clients.", f.traffic.sent);
+    gauge(out, "pawl_client_connections",
+          "Current number of client connections.", (double)f.connections_now);
     print_largest_connections(out, clients);
     counter(out, "pawl_client_connections_refused_total",
-            "Connections that were closed because there were too many.",
+            "Total number of client connections closed because the connection "
+            "limit was reached.",
             f.refused + f.evicted);
     print_client_memory(out, clients, &f);
     print_requests(out, clients);
-    describe(
-        out, "grpc_server_started_total", "counter",
-        "Requests received. Labels: grpc_service, grpc_method, grpc_type.");
+    describe(out, "grpc_server_started_total", "counter",
+             "Total number of RPCs started on the server. Labels: "
+             "grpc_service, grpc_method, grpc_type.");
     rpc_server_each_method(clients, print_started, out);
     describe(out, "grpc_server_handled_total", "counter",
-             "Requests that ended, by status code. Labels: grpc_service, "
-             "grpc_method, grpc_type, grpc_code.");
+             "Total number of RPCs completed on the server, by status code. "
+             "Labels: grpc_service, grpc_method, grpc_type, grpc_code.");
     rpc_server_each_method(clients, print_handled, out);
     describe(out, "grpc_server_handling_seconds", "histogram",
-             "From the headers of a request to the end of its call, without "
-             "the wait for a lock or an election. Labels: "
-             "grpc_service, grpc_method, grpc_type.");
+             "RPC latency in seconds, excluding time spent waiting for a lock "
+             "or an election. Labels: grpc_service, grpc_method, grpc_type.");
     rpc_server_each_method(clients, print_handling, out);
 }
 
@@ -616,17 +642,17 @@ static void print_peers(struct buffer *out, const struct service *s)
     char label[32];
 
     describe(out, "etcd_network_active_peers", "gauge",
-             "1 if this member is connected to the other one. Labels: Local, "
-             "Remote.");
+             "Whether this member is connected to the peer (1 or 0). Labels: "
+             "Local, Remote.");
     for (size_t i = 0; peers_state_at(s->parts->peers, i, &p); i++) {
         text_printf(out,
                     "etcd_network_active_peers{Local=\"%" PRIx64
                     "\",Remote=\"%" PRIx64 "\"} %d\n",
                     s->config.member_id, p.id, p.up);
     }
-    describe(
-        out, "etcd_network_peer_sent_failures_total", "counter",
-        "Raft messages that were dropped for lack of a connection. Label: To.");
+    describe(out, "etcd_network_peer_sent_failures_total", "counter",
+             "Total number of Raft messages dropped because the peer was not "
+             "connected. Label: To.");
     for (size_t i = 0; peers_state_at(s->parts->peers, i, &p); i++) {
         text_printf(out,
                     "etcd_network_peer_sent_failures_total{To=\"%" PRIx64
@@ -634,16 +660,16 @@ static void print_peers(struct buffer *out, const struct service *s)
                     p.id, p.n_unsent);
     }
     describe(out, "etcd_network_peer_sent_bytes_total", "counter",
-             "Bytes of Raft messages sent to another member. Label: To.");
+             "Total number of Raft message bytes sent to a peer. Label: To.");
     for (size_t i = 0; peers_state_at(s->parts->peers, i, &p); i++) {
         text_printf(out,
                     "etcd_network_peer_sent_bytes_total{To=\"%" PRIx64
                     "\"} %" PRIu64 "\n",
                     p.id, p.sent_bytes);
     }
-    describe(
-        out, "etcd_network_peer_received_bytes_total", "counter",
-        "Bytes of Raft messages received from another member. Label: From.");
+    describe(out, "etcd_network_peer_received_bytes_total", "counter",
+             "Total number of Raft message bytes received from a peer. Label: "
+             "From.");
     for (size_t i = 0; peers_state_at(s->parts->peers, i, &p); i++) {
         text_printf(out,
                     "etcd_network_peer_received_bytes_total{From=\"%" PRIx64
@@ -651,7 +677,7 @@ static void print_peers(struct buffer *out, const struct service *s)
                     p.id, p.received_bytes);
     }
     describe(out, name, "histogram",
-             "From a ping to another member to its response. Label: To.");
+             "Round-trip time to a peer in seconds. Label: To.");
     for (size_t i = 0; peers_state_at(s->parts->peers, i, &p); i++) {
         snprintf(label, sizeof(label), "To=\"%" PRIx64 "\"", p.id);
         print_times(out, name, label, p.round_trips);
@@ -691,19 +717,19 @@ static void print_process(struct buffer *out, int64_t start_time)
     getrusage(RUSAGE_SELF, &used);
     getrlimit(RLIMIT_NOFILE, &files);
     describe(out, "process_cpu_seconds_total", "counter",
-             "CPU time of this process.");
+             "Total user and system CPU time in seconds.");
     text_printf(out, "process_cpu_seconds_total %.6f\n",
                 (double)(used.ru_utime.tv_sec + used.ru_stime.tv_sec) +
                     (double)(used.ru_utime.tv_usec + used.ru_stime.tv_usec) /
                         1e6);
-    gauge(out, "process_resident_memory_bytes", "Memory of this process.",
+    gauge(out, "process_resident_memory_bytes",
+          "Resident memory size in bytes.",
           (double)resident * (double)sysconf(_SC_PAGESIZE));
     gauge(out, "process_start_time_seconds",
-          "When this process started, in seconds since 1970.",
-          (double)start_time);
-    gauge(out, "process_open_fds", "Open files and connections.",
+          "Unix time at which the process started.", (double)start_time);
+    gauge(out, "process_open_fds", "Number of open file descriptors.",
           (double)count_open_files());
-    gauge(out, "process_max_fds", "The limit for open files and connections.",
+    gauge(out, "process_max_fds", "Maximum number of open file descriptors.",
           (double)files.rlim_cur);
 }
 
@@ -730,8 +756,8 @@ static void print_certificates(struct buffer *out, const struct tls *clients,
                                const struct tls *members)
 {
     describe(out, "pawl_tls_certificate_expiry_timestamp_seconds", "gauge",
-             "When the first certificate of the file expires, in seconds "
-             "since 1970. Labels: port, file.");
+             "Earliest expiry of the certificates in the file, as a Unix time. "
+             "Labels: port, file.");
     if (clients != NULL) {
         tls_each_expiry(clients, print_expiry,
                         &(struct expiry_context){out, "client"});

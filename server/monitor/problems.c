@@ -125,14 +125,15 @@ static void check_quorum(struct health_check *c)
         add(c, SEVERITY(ERROR), "quorum", 0,
             TEXT("%s has %.*s", c->service->config.self->name,
                  (int)strcspn(problem, ";"), problem),
-            "Reads and writes fail until a majority of the voting members run "
-            "and reach each other. Start those that are down: their data is on "
-            "their disks. If they are permanently lost, see docs/recovery.md.");
+            "Reads and writes fail until a majority of the voting members are "
+            "running and can reach each other. Restart the members that are "
+            "down, with their existing data. If they are permanently lost, see "
+            "docs/recovery.md.");
     } else if (n_up < n_voters && n_up <= quorum) {
         add(c, SEVERITY(ERROR), "redundancy", 0,
-            "The cluster does not survive another failure",
-            TEXT("%zu of %zu voting members respond, and it needs %zu. Start "
-                 "or replace the others.",
+            "The cluster cannot tolerate another failure",
+            TEXT("%zu of %zu voting members are responding, and a quorum "
+                 "requires %zu. Start or replace the others.",
                  n_up, n_voters, quorum));
     }
 }
@@ -147,8 +148,9 @@ static void check_state(struct health_check *c)
         add(c, SEVERITY(ERROR), "state", c->service->config.member_id,
             TEXT("%s has lost its state.db, and there is no leader",
                  c->service->config.self->name),
-            "Start all members. If none sends a snapshot, stop them, keep all "
-            "their files, and run 'pawl-salvage': see docs/recovery.md.");
+            "Start all members. If none of them sends a snapshot, stop them, "
+            "keep all their files, and run 'pawl-salvage'; see "
+            "docs/recovery.md.");
     }
 }
 
@@ -171,19 +173,20 @@ static void check_members(struct health_check *c)
                 TEXT("%s cannot connect to %s: %s",
                      c->service->config.self->name, name,
                      c->reports[i]->failure),
-                "Give all members a --cluster-secret-file with the same first "
-                "line, and restart those whose file or flag has changed.");
+                "Use the same secret (the first line of --cluster-secret-file) "
+                "on all members, and restart each member whose file or flag "
+                "you change.");
         } else if (m->n_client_urls == 0) {
             add(c, SEVERITY(WARNING), "member", m->id,
-                TEXT("The member %s at %s has not started yet", name, url),
+                TEXT("Member %s at %s has not started yet", name, url),
                 TEXT("Start it, or remove it with 'pawlctl member remove %s'.",
                      name));
         } else {
             add(c, SEVERITY(WARNING), "member", m->id,
-                TEXT("%s does not respond: %s", name, c->reports[i]->failure),
-                TEXT("Start it if it is down. If it runs, read its log, and "
-                     "check the network to %s. If it is permanently lost, see "
-                     "%s.",
+                TEXT("%s is not responding: %s", name, c->reports[i]->failure),
+                TEXT("Start the member if it is down. If it is running, read "
+                     "its log, and check the network path to %s. If it is "
+                     "permanently lost, see %s.",
                      url, if_lost));
         }
     }
@@ -194,15 +197,15 @@ static void check_other_clusters(struct health_check *c, raft_id id,
 {
     if (f->foreign_server[0] != '\0') {
         add(c, SEVERITY(WARNING), "flags", id,
-            TEXT("The --initial-cluster of %s names %s, which is in another "
-                 "cluster",
+            TEXT("--initial-cluster on %s lists %s, which belongs to a "
+                 "different cluster",
                  name_of(c, id), f->foreign_server),
-            "The two clusters share no keys and no locks. If that is intended, "
+            "The two clusters share no keys or locks. If that is intended, "
             "correct the flag. If not, see docs/members.md, \"Split brain\".");
     }
     if (f->foreign_peer[0] != '\0') {
         add(c, SEVERITY(WARNING), "split-brain", id,
-            TEXT("%s rejects connections from another cluster: %s",
+            TEXT("%s is rejecting connections from a different cluster: %s",
                  name_of(c, id), f->foreign_peer),
             "If that server is obsolete, stop it. If it may have data that you "
             "need, or serves clients, see docs/members.md, \"Split brain\".");
@@ -241,10 +244,11 @@ static void check_links(struct health_check *c, raft_id id, const stats *f)
             add(c, SEVERITY(WARNING), "link", id,
                 TEXT("The link from %s to %s is broken", name_of(c, id),
                      name_of(c, to->id)),
-                TEXT("Both members run, but %s reports: %s. Check routes, "
-                     "firewalls and DNS from there to %s, and back. Do not "
-                     "restart any member until then: the others may not be "
-                     "able to elect a leader.",
+                TEXT("Both members are running, but %s reports: %s. Check "
+                     "routes, firewalls and DNS between that member and %s, in "
+                     "both directions. Do not restart any member until the "
+                     "link is fixed, because the others may be unable to elect "
+                     "a leader.",
                      name_of(c, id), k->failure,
                      to->n_peer_urls > 0 ? to->peer_urls[0] : "it"));
         }
@@ -285,46 +289,47 @@ static void check_lag(struct health_check *c, raft_id id, const stats *f)
     if (is_unready && !leader_knows_more) {
         add(c, SEVERITY(WARNING), "lag", id,
             TEXT("%s is not ready: %s", name_of(c, id), f->waits_for),
-            "Wait while these numbers rise. If they do not, read its log.");
+            "Wait as long as the member is making progress. If it is not, "
+            "check its log.");
     } else if (is_far_behind) {
         add(c, SEVERITY(WARNING), "lag", id,
-            TEXT("%s lags by %" PRIu64 " s: it lacks %" PRIu64
-                 " of the leader's entries",
+            TEXT("%s lags by %" PRIu64 " s: it is %" PRIu64
+                 " entries behind the leader",
                  name_of(c, id), lag->ms / 1000, lag->entries),
-            "It cannot follow the leader. Compare its disk, CPU and "
-            "network with those of the others.");
+            "The member cannot keep up with the leader. Compare its disk, CPU "
+            "and network performance with the other members.");
     }
 }
 
 /* ---- disks and memory ---------------------------------------------------- */
 
 #define COMPACT                                                                \
-    "keys that are not needed, and run 'pawlctl compaction REVISION' with "    \
-    "the newest revision"
+    "unneeded keys and run 'pawlctl compaction REVISION' with the current "    \
+    "revision"
 
 static void check_disk(struct health_check *c, raft_id id, const stats *f)
 {
     if (f->has_lost_files) {
         add(c, SEVERITY(ERROR), "disk", id,
-            TEXT("The files of %s were deleted, moved or replaced: it refuses "
-                 "writes",
+            TEXT("The data files of %s were deleted, moved or replaced, so it "
+                 "is rejecting writes",
                  name_of(c, id)),
-            "It still has its data open. Run 'pawlctl snapshot save --stale "
-            "FILE' against it before you stop it. Then see \"Deleted files\" "
-            "in docs/failures.md.");
+            "The member still has the files open. Run 'pawlctl snapshot save "
+            "--stale FILE' against it before you stop it. Then see \"Deleted "
+            "files\" in docs/failures.md.");
     } else if (f->is_disk_stalled) {
         add(c, SEVERITY(ERROR), "disk", id,
-            TEXT("The disk of %s is stalled: a read or a write does not end",
+            TEXT("The disk on %s is stalled: a read or write is not completing",
                  name_of(c, id)),
-            "Requests that need this disk wait or fail. Look for errors of the "
-            "device in the kernel's log.");
+            "Requests that depend on this disk will block or fail. Check the "
+            "kernel log for device errors.");
     } else if (f->log_write_ms > WRITE_MS_MAX) {
         add(c, SEVERITY(WARNING), "disk", id,
-            TEXT("The disk of %s is slow: a write takes %" PRIu64 " ms",
+            TEXT("The disk on %s is slow: write latency is %" PRIu64 " ms",
                  name_of(c, id), f->log_write_ms),
-            "Writes and elections wait for this disk whenever the quorum needs "
-            "it, for example while another member restarts. Find what else "
-            "uses the disk, or use a faster one.");
+            "This disk delays writes and elections whenever the member is "
+            "needed for a quorum, for example while another member restarts. "
+            "Check for other load on the disk, or use a faster one.");
     }
 }
 
@@ -332,10 +337,10 @@ static void check_scrub(struct health_check *c, raft_id id, const stats *f)
 {
     if (f->scrub_pass_s > DAY_S) {
         add(c, SEVERITY(WARNING), "scrub", id,
-            TEXT("%s has not completed a check of its state.db for %s",
+            TEXT("%s has not completed an integrity check of state.db for %s",
                  name_of(c, id), duration_text(c, (int64_t)f->scrub_pass_s)),
-            "Damage may stay unnoticed. Look for a slow disk, or for a process "
-            "that locks the file.");
+            "Corruption may go undetected. Check for a slow disk, or for a "
+            "process that holds a lock on the file.");
     }
 }
 
@@ -343,11 +348,11 @@ static void check_reader(struct health_check *c, raft_id id, const stats *f)
 {
     if (f->pinned_wal_bytes > 0) {
         add(c, SEVERITY(WARNING), "reader", id,
-            TEXT("Another process is reading the state.db of %s, so its WAL "
-                 "has grown to %" PRIu64 " MB",
+            TEXT("Another process is reading state.db on %s, so its WAL has "
+                 "grown to %" PRIu64 " MB",
                  name_of(c, id), f->pinned_wal_bytes / 1000000),
-            "The WAL grows until that read ends, and can fill the disk. End "
-            "the process that the member's log names, such as sqlite3. The "
+            "The WAL grows until that read ends, and can fill the disk. Stop "
+            "the process named in the member's log, such as sqlite3. The "
             "member then frees the space automatically.");
     }
 }
@@ -357,22 +362,22 @@ static void check_space(struct health_check *c, raft_id id, const stats *f)
     if (node_member_is_full(c->service->node, id)) {
         add(c, SEVERITY(ERROR), "space", id,
             TEXT("%s is out of space", name_of(c, id)),
-            "New puts, leases and locks may be refused; reads and deletes "
-            "work. "
-            "Free space on its disk, or raise its --quota-backend-bytes. Or "
-            "delete " COMPACT ". Writes work again by themselves.");
+            "New puts, leases and locks may be rejected; reads and deletes "
+            "still work. Free disk space on the member, raise its "
+            "--quota-backend-bytes, or delete " COMPACT
+            ". Writes then resume automatically.");
     } else if (f->disk_free_bytes < FREE_BYTES_MIN) {
         add(c, SEVERITY(WARNING), "space", id,
-            TEXT("The disk of %s is nearly full: %" PRIu64 " MB are free",
+            TEXT("The disk on %s is nearly full: %" PRIu64 " MB free",
                  name_of(c, id), f->disk_free_bytes / 1000000),
-            "When it is full, new puts, leases and locks are refused. Free "
-            "some space.");
+            "Once the disk is full, new puts, leases and locks are rejected. "
+            "Free some space.");
     } else if (is_nearly_used(f->db_data_bytes, f->db_bytes_quota)) {
         add(c, SEVERITY(WARNING), "space", id,
-            TEXT("The data of %s has nearly reached --quota-backend-bytes: "
+            TEXT("The database on %s has nearly reached --quota-backend-bytes: "
                  "%" PRIu64 " of %" PRIu64 " bytes",
                  name_of(c, id), f->db_data_bytes, f->db_bytes_quota),
-            "Raise the quota. Or delete " COMPACT ".");
+            "Raise the quota, or delete " COMPACT ".");
     }
 }
 
@@ -380,11 +385,11 @@ static void check_inodes(struct health_check *c, raft_id id, const stats *f)
 {
     if (f->lacks_inodes) {
         add(c, SEVERITY(WARNING), "space", id,
-            TEXT("The file system of %s has few or no free inodes",
+            TEXT("The file system on %s has few or no free inodes",
                  name_of(c, id)),
-            "Without inodes, backups, snapshots and the next start can fail. "
-            "Delete other files on that file system. 'df -i' shows how many "
-            "inodes are free.");
+            "Backups, snapshots and restarts can fail when no inodes are left. "
+            "Delete other files on that file system, and check the result with "
+            "'df -i'.");
     }
 }
 
@@ -395,12 +400,13 @@ static void check_memory(struct health_check *c)
     if (m.is_full || is_nearly_used(m.used_bytes, m.quota_bytes)) {
         add(c, m.is_full ? SEVERITY(ERROR) : SEVERITY(WARNING), "memory",
             m.member,
-            TEXT("The data has %sreached --quota-memory-bytes of %s: %" PRIu64
-                 " of %" PRIu64 " bytes",
+            TEXT("Memory usage has %sreached --quota-memory-bytes on %s: "
+                 "%" PRIu64 " of %" PRIu64 " bytes",
                  m.is_full ? "" : "nearly ", name_of(c, m.member), m.used_bytes,
                  m.quota_bytes),
-            "At the quota, new puts, leases and locks are refused. Give that "
-            "member more memory or a higher quota. Or delete " COMPACT ".");
+            "Once the quota is reached, new puts, leases and locks are "
+            "rejected. Give that member more memory or a higher quota, or "
+            "delete " COMPACT ".");
     }
 }
 
@@ -411,13 +417,13 @@ static void check_alarms(struct health_check *c)
 
     for (size_t i = 0; i < n; i++) {
         add(c, SEVERITY(ERROR), "alarm", alarms[i].member,
-            TEXT("The alarm %s was activated for %s",
+            TEXT("The %s alarm is active for %s",
                  alarms[i].type == ETCDSERVERPB__ALARM_TYPE__CORRUPT
                      ? "CORRUPT"
                      : "NOSPACE",
                  name_of(c, alarms[i].member)),
-            "An operator has done that, and the cluster refuses writes. "
-            "'pawlctl alarm disarm' ends it.");
+            "An operator raised this alarm, and the cluster is rejecting "
+            "writes. Run 'pawlctl alarm disarm' to clear it.");
     }
 }
 
@@ -438,17 +444,18 @@ static void check_limits(struct health_check *c, raft_id id, const stats *f)
             TEXT("%s has rejected or closed client connections in the last "
                  "minute",
                  name_of(c, id)),
-            "Its log names the client that uses most. Check that client for a "
-            "connection leak, or raise --client-memory-bytes and 'ulimit -Hn'. "
-            "See docs/limits.md.");
+            "The member's log names the client with the highest usage. Check "
+            "that client for a connection leak, or raise --client-memory-bytes "
+            "and 'ulimit -Hn'. See docs/limits.md.");
     }
     if (f->has_write_backlog) {
         add(c, SEVERITY(WARNING), "limit", id,
             TEXT("%s has rejected writes in the last minute, because too many "
                  "were pending",
                  name_of(c, id)),
-            "Writes arrive faster than the cluster stores them. Send fewer at "
-            "a time, or look for a slow disk or network.");
+            "Writes are arriving faster than the cluster can commit them. "
+            "Reduce the number of concurrent writes, or check for a slow disk "
+            "or network.");
     }
 }
 
@@ -463,20 +470,22 @@ static void check_certificates(struct health_check *c, raft_id id,
         bool is_over = expires < c->now_s;
 
         add(c, is_over ? SEVERITY(ERROR) : SEVERITY(WARNING), "certificate", id,
-            TEXT(is_over ? "The certificate %s of %s expired %s ago"
-                         : "The certificate %s of %s expires in %s",
+            TEXT(is_over ? "The certificate %s on %s expired %s ago"
+                         : "The certificate %s on %s expires in %s",
                  f->certificate_file, name_of(c, id),
                  duration_text(c, llabs(expires - c->now_s))),
-            "New connections fail once it expires. Run 'pawlctl cert renew "
-            "FILE' in the directory of the CA, also for the certificates of "
-            "clients, and copy the files. No restart is needed.");
+            "New connections fail once the certificate has expired. Run "
+            "'pawlctl cert renew FILE' in the CA's directory for both server "
+            "and client certificates, and deploy the renewed files. No restart "
+            "is needed.");
     }
     if (f->uncertified_url[0] != '\0') {
         add(c, SEVERITY(WARNING), "certificate", id,
-            TEXT("The certificate of %s lacks the host of its URL %s",
+            TEXT("The certificate of %s is not valid for its advertised URL %s",
                  name_of(c, id), f->uncertified_url),
             "Connections to that URL fail. Add the host with 'pawlctl cert "
-            "add-host FILE HOST' and copy the file, or advertise another URL.");
+            "add-host FILE HOST' and deploy the new file, or advertise another "
+            "URL.");
     }
 }
 
@@ -499,27 +508,28 @@ static void check_ports(struct health_check *c)
     }
     if (any_client != NULL && !has_users) {
         add(c, SEVERITY(WARNING), "ports", 0,
-            TEXT("Other machines can read and write all keys without "
-                 "authentication, at the client port of %s",
+            TEXT("The client port of %s lets other machines read and write all "
+                 "keys without authentication",
                  any_client),
             "Use https:// and require client certificates (--cert-file, "
             "--key-file and --trusted-ca-file), or create users and run "
             "'pawlctl auth enable'. See SECURITY.md.");
     } else if (clear_text != NULL) {
         add(c, SEVERITY(WARNING), "ports", 0,
-            TEXT("Passwords and data cross the network in clear text, at the "
-                 "client port of %s",
+            TEXT("The client port of %s transmits passwords and data in clear "
+                 "text",
                  clear_text),
             "Use https:// in --listen-client-urls and --advertise-client-urls, "
             "and set --cert-file and --key-file. See docs/tls.md.");
     }
     if (any_peer != NULL) {
         add(c, SEVERITY(NOTE), "ports", 0,
-            TEXT("The peer port of %s needs no secret", any_peer),
-            "Members check each other's keys, but any server at the address "
-            "of a stopped member could join. --cluster-secret-file prevents "
-            "that. All members must restart together to add it: see "
-            "docs/tls.md.");
+            TEXT("The peer port of %s is not protected by a cluster secret",
+                 any_peer),
+            "Members verify each other's keys, but any server that takes over "
+            "a stopped member's address could join. Set --cluster-secret-file "
+            "to prevent this, which requires restarting all members together; "
+            "see docs/tls.md.");
     }
 }
 
@@ -542,12 +552,12 @@ static void check_clocks(struct health_check *c)
     }
     if (late != NULL) {
         add(c, SEVERITY(WARNING), "clock", 0,
-            TEXT("The clock of %s is %.0f s ahead of that of %s",
+            TEXT("The clock on %s is %.0f s ahead of the clock on %s",
                  name_of(c, late->stats->ahead_member), (double)ms / 1000,
                  name_of(c, late->id)),
-            "Leases and locks do not depend on it, but certificates, JWT and "
-            "the "
-            "times in the history do. Synchronise the clocks with NTP.");
+            "Clock skew does not affect leases or locks, but it does affect "
+            "certificates, JWTs and history timestamps. Synchronise the clocks "
+            "with NTP.");
     }
 }
 
@@ -568,9 +578,10 @@ static void check_versions(struct health_check *c)
     }
     if (differ) {
         add(c, SEVERITY(WARNING), "version", 0,
-            TEXT("The members run different versions: %s", all),
-            "That is normal during an upgrade. Complete it: new features are "
-            "used only when all members have them.");
+            TEXT("The members are running different versions: %s", all),
+            "This is expected during a rolling upgrade. Finish the upgrade; "
+            "new features become available only when all members support "
+            "them.");
     }
 }
 
@@ -579,18 +590,18 @@ static void check_backup(struct health_check *c, struct backup_times times)
     int64_t age_s =
         c->now_s - (times.backup_s != 0 ? times.backup_s : times.start_s);
     const char *advice =
-        "Run 'pawlctl snapshot save FILE' every day. If a timer "
-        "does that, look at its last error.";
+        "Run 'pawlctl snapshot save FILE' every day. If backups are already "
+        "scheduled, check the job for errors.";
 
     if (age_s > BACKUP_AGE_S_MAX) {
         add(c, SEVERITY(WARNING), "backup", 0,
-            TEXT("No backup was made for %s%s",
+            TEXT("No backup has been saved for %s%s",
                  times.backup_s != 0 ? "" : "at least ",
                  duration_text(c, age_s)),
             advice);
     } else if (times.backup_s == 0) {
         add(c, SEVERITY(NOTE), "backup", 0,
-            "No backup was made since the members started", advice);
+            "No backup has been saved since the members started", advice);
     }
 }
 

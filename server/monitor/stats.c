@@ -303,10 +303,9 @@ const char *stats_catch_up_message(const struct service *s, struct arena *arena)
     if (snapshot != NULL || !lags) {
         return snapshot;
     }
-    return arena_printf(arena,
-                        "catching up with the other members: entry %" PRIu64
-                        " is applied",
-                        applier_index(s->applier));
+    return arena_printf(
+        arena, "catching up with the other members: applied index is %" PRIu64,
+        applier_index(s->applier));
 }
 
 static void add_limits(const struct member_stats *stats, struct arena *arena,

@@ -310,7 +310,7 @@ static void promote(struct node *n, const struct members *ms,
 
     membership_promotion(ms, m, &change);
     if (check_and_propose(n, &change) == ST_OK) {
-        log_line(LOG_INFO, "learner %s has caught up and becomes a voter",
+        log_line(LOG_INFO, "learner %s has caught up; promoting it to a voter",
                  members_label(ms, m->id).text);
     }
 }

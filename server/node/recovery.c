@@ -24,7 +24,7 @@
  * two transfers would interrupt each other. */
 #define BACKOFF_ELECTIONS 4
 
-#define STALL_ADVICE "look for errors of the device in the kernel's log"
+#define STALL_ADVICE "check the kernel log for device errors"
 
 struct node_recovery {
     raft_index incoming_index; /* see node_expect_snapshot() */
@@ -81,11 +81,11 @@ void node_check_disk(struct node *n, struct stall longest)
                  longest.thread_name, limit_ms);
     } else if (begins) {
         log_line(LOG_ERROR,
-                 "the disk is stalled: a write of the log has not ended for "
+                 "the disk is stalled: a Raft log write has been pending for "
                  "%" PRIu64 " ms; " STALL_ADVICE,
                  limit_ms);
     } else if (!is_stalled && n->recovery->is_disk_stalled) {
-        log_line(LOG_INFO, "the disk responds again");
+        log_line(LOG_INFO, "the disk is responding again");
     }
     n->recovery->is_disk_stalled = is_stalled;
 }
@@ -227,21 +227,20 @@ static void warn(const struct node *n)
 {
     if (raft_needs_snapshot(n->raft)) {
         log_line(LOG_ERROR,
-                 "waiting for a snapshot of entry %" PRIu64
-                 " or later, but no reachable member has one; start all "
-                 "members; if all have lost their state.db, stop them, and run "
-                 "'pawl-salvage' if the files were corrupt, or restore a "
-                 "backup if they were deleted, as docs/recovery.md describes",
+                 "waiting for a snapshot at entry %" PRIu64
+                 " or later, but no reachable member has one. Start all "
+                 "members. If all of them have lost their state.db, stop them, "
+                 "and run 'pawl-salvage' if the files were corrupt, or restore "
+                 "a backup if they were deleted (see docs/recovery.md)",
                  raft_first_index(n->raft) - 1);
     }
     if (raft_abstains(n->raft) && !raft_has_active_leader(n->raft)) {
-        log_line(
-            LOG_ERROR,
-            "waiting for the other members to elect a leader: this member "
-            "does not vote, because its log lost its tail. Start all "
-            "members. If the intact members are not a quorum, as in a cluster "
-            "of two, continue with one of them and --force-new-cluster, "
-            "as docs/recovery.md describes");
+        log_line(LOG_ERROR,
+                 "waiting for the other members to elect a leader: this member "
+                 "cannot vote, because its log lost its tail. Start all "
+                 "members. If the intact members do not form a quorum, as in a "
+                 "two-member cluster, restart one of them with "
+                 "--force-new-cluster; see docs/recovery.md");
     }
 }
 
@@ -249,8 +248,8 @@ void node_recovery_tick(struct node *n, uint64_t now_ms)
 {
     if (n->recovery->abstained && !raft_abstains(n->raft)) {
         log_line(LOG_INFO,
-                 "the Raft log is complete again, up to entry %" PRIu64
-                 ": this member votes again",
+                 "the Raft log is complete again up to entry %" PRIu64
+                 "; this member can vote again",
                  raft_commit_index(n->raft));
     }
     n->recovery->abstained = raft_abstains(n->raft);

@@ -24,7 +24,7 @@ void node_check_disk(struct node *n, struct stall longest);
  * write of the log taken that long? */
 bool node_disk_is_stalled(const struct node *n);
 /* The error message that clients get during a disk stall. */
-#define NODE_STALLED_TEXT "the disk of this member is stalled"
+#define NODE_STALLED_TEXT "this member's disk is stalled"
 /*
  * Report that this member's files were deleted, moved or replaced. From now on
  * the member refuses writes, and does not lead if another member can. The
@@ -32,7 +32,7 @@ bool node_disk_is_stalled(const struct node *n);
  */
 void node_set_files_lost(struct node *n);
 bool node_has_lost_files(const struct node *n);
-#define NODE_LOST_FILES_TEXT "the files of this member were deleted or moved"
+#define NODE_LOST_FILES_TEXT "this member's data files were deleted or moved"
 /* Returns one of these two messages if it applies, or else NULL. */
 const char *node_disk_fault(const struct node *n);
 /* Does the member need entries that this leader's log no longer has? */

@@ -311,7 +311,7 @@ static void hand_over_for_space(struct node *n)
         return;
     }
     log_line(LOG_WARN, "%s: transferring leadership to %s",
-             node_state_is_stuck(n) ? "state.db accepts no writes"
+             node_state_is_stuck(n) ? "state.db is not accepting writes"
                                     : "out of disk space",
              members_label(applier_member_set(n->applier), to).text);
     node_space_delay_transfer(n, after_timeouts(n, 2));

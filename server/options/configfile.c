@@ -143,7 +143,7 @@ static bool read_mapping(struct reader *r, const char *section,
         yaml_node_t *node = yaml_document_get_node(&r->document, pair->value);
 
         if (key->type != YAML_SCALAR_NODE) {
-            return bad(r, key, "expected the name of a flag");
+            return bad(r, key, "expected a flag name");
         }
         if (strcmp(text_of(key), "<<") == 0) {
             return bad(r, key, "merge keys are not supported");

@@ -117,8 +117,8 @@ static void read_records(const struct query *q, const char *records,
     a->cluster = (char *)cluster.data;
     url_list_free(urls, n);
     if (a->n_own != 1) {
-        a->error = mem_printf("exactly one of its records (%s) must have the "
-                              "address of --initial-advertise-peer-urls %s",
+        a->error = mem_printf("exactly one SRV record (found: %s) must match "
+                              "--initial-advertise-peer-urls %s",
                               records, q->peer_urls);
     }
 }

@@ -23,19 +23,20 @@
 #define NO_DISCOVERY                                                           \
     "discovery services are not supported: use --initial-cluster or "          \
     "--discovery-srv"
-#define NO_V2 "pawld serves etcd's API of version 3 only"
+#define NO_V2 "pawld serves only the etcd v3 API"
 #define NO_TRACING "tracing is not supported"
 #define OWN_STORE                                                              \
     "pawld stores its data in SQLite, which does not need this setting"
 #define OWN_LOG "pawld writes its log to standard error"
-#define OWN_TIMING "pawld uses fixed intervals"
-#define ALWAYS_CHECKS "pawld always checks its data"
+#define OWN_TIMING "this interval is not configurable in pawld"
+#define ALWAYS_CHECKS "pawld always checks its data for corruption"
 
 static const struct etcd_flag flags[] = {
     /* Storage. */
     IGNORED("wal-dir", "", "pawld stores the Raft log in --data-dir"),
     IGNORED("snapshot-count", NULL,
-            "log compaction keeps --snapshot-catchup-entries entries"),
+            "use --snapshot-catchup-entries to set how many entries log "
+            "compaction keeps"),
     IGNORED("max-wals", NULL, OWN_STORE),
     IGNORED("max-snapshots", NULL, OWN_STORE),
     IGNORED_SWITCH("memory-mlock", "false", "locking memory is not supported"),
@@ -53,7 +54,8 @@ static const struct etcd_flag flags[] = {
 
     /* Requests and connections. */
     IGNORED("max-learners", "16",
-            "pawld allows 16 learners that are not promoted automatically"),
+            "pawld has a fixed limit of 16 learners, not counting those that "
+            "are promoted automatically"),
     IGNORED("grpc-keepalive-min-time", NULL, OWN_TIMING),
     IGNORED("grpc-keepalive-interval", NULL, OWN_TIMING),
     IGNORED("grpc-keepalive-timeout", NULL, OWN_TIMING),
@@ -61,14 +63,16 @@ static const struct etcd_flag flags[] = {
     IGNORED("raft-write-timeout", NULL, OWN_TIMING),
     IGNORED("downgrade-check-time", NULL, OWN_TIMING),
     IGNORED_SWITCH("socket-reuse-port", "false",
-                   "sharing ports is not supported"),
-    IGNORED_SWITCH("socket-reuse-address", "true", "this is always on"),
+                   "port sharing is not supported"),
+    IGNORED_SWITCH("socket-reuse-address", "true",
+                   "this feature is always enabled"),
     IGNORED_SWITCH("next-cluster-version-compatible", NULL, OWN_STORE),
     IGNORED("feature-gates", "", "pawld has no feature gates"),
 
     /* HTTP. */
-    IGNORED("metrics", NULL, "there is one set of metrics"),
-    IGNORED_SWITCH("enable-pprof", "false", "pawld has no Go profiles"),
+    IGNORED("metrics", NULL, "pawld always exports all its metrics"),
+    IGNORED_SWITCH("enable-pprof", "false",
+                   "pawld does not support Go profiling (pprof)"),
     IGNORED_SWITCH("enable-v2", "false", NO_V2),
     IGNORED("enable-v2v3", "", NO_V2),
     IGNORED("v2-deprecation", NULL, NO_V2),
@@ -77,15 +81,17 @@ static const struct etcd_flag flags[] = {
     IGNORED_SWITCH("initial-election-tick-advance", NULL, OWN_TIMING),
     IGNORED_SWITCH(
         "strict-reconfig-check", "true",
-        "pawld always refuses a membership change that would cost the quorum"),
+        "pawld always rejects membership changes that would cause quorum loss"),
     IGNORED_SWITCH("pre-vote", "true", "pawld always uses pre-vote"),
-    IGNORED_SWITCH("enable-lease-checkpoint", "true",
-                   "the remaining time of a lease always survives elections"),
-    IGNORED_SWITCH("enable-lease-checkpoint-persist", "true",
-                   "the remaining time of a lease always survives elections"),
+    IGNORED_SWITCH(
+        "enable-lease-checkpoint", "true",
+        "pawld always preserves remaining lease TTLs across leader elections"),
+    IGNORED_SWITCH(
+        "enable-lease-checkpoint-persist", "true",
+        "pawld always preserves remaining lease TTLs across leader elections"),
     IGNORED_SWITCH("txn-mode-write-with-shared-buffer", NULL, OWN_STORE),
     IGNORED_SWITCH("stop-grpc-service-on-defrag", NULL,
-                   "pawld serves requests while it defragments"),
+                   "pawld keeps serving requests during defragmentation"),
 
     /*
      * Discovery. The first flags are refused, because without the service each
@@ -111,18 +117,20 @@ static const struct etcd_flag flags[] = {
     /* Security. */
     /* These two flags are for the client that etcd's own JSON API uses. */
     IGNORED("client-cert-file", "",
-            "pawld needs no certificate for its JSON API"),
+            "pawld's JSON API does not need its own client certificate"),
     IGNORED("client-key-file", "",
-            "pawld needs no certificate for its JSON API"),
+            "pawld's JSON API does not need its own client certificate"),
     /*
      * The next two flags only change how TLS works, so ignoring them turns
      * nothing off.
      */
     IGNORED_SWITCH("peer-skip-client-san-verification", "false",
-                   "names of clients are not compared with their addresses"),
+                   "pawld does not verify client certificate SANs against "
+                   "client addresses"),
     /* The name in a config file. */
     IGNORED_SWITCH("skip-client-san-verification", "false",
-                   "names of clients are not compared with their addresses"),
+                   "pawld does not verify client certificate SANs against "
+                   "client addresses"),
 
     /* Logging and tracing. */
     IGNORED("log-outputs", "default|stderr", OWN_LOG),
@@ -141,12 +149,12 @@ static const struct etcd_flag flags[] = {
      * The proxy mode is refused: a proxy holds no data, so starting a member
      * instead would be wrong.
      */
-    REFUSED("proxy", "off", "the proxy mode is not supported"),
-    IGNORED("proxy-failure-wait", NULL, "the proxy mode is not supported"),
-    IGNORED("proxy-refresh-interval", NULL, "the proxy mode is not supported"),
-    IGNORED("proxy-dial-timeout", NULL, "the proxy mode is not supported"),
-    IGNORED("proxy-write-timeout", NULL, "the proxy mode is not supported"),
-    IGNORED("proxy-read-timeout", NULL, "the proxy mode is not supported"),
+    REFUSED("proxy", "off", "proxy mode is not supported"),
+    IGNORED("proxy-failure-wait", NULL, "proxy mode is not supported"),
+    IGNORED("proxy-refresh-interval", NULL, "proxy mode is not supported"),
+    IGNORED("proxy-dial-timeout", NULL, "proxy mode is not supported"),
+    IGNORED("proxy-write-timeout", NULL, "proxy mode is not supported"),
+    IGNORED("proxy-read-timeout", NULL, "proxy mode is not supported"),
 };
 
 const struct etcd_flag *etcd_flag_find(const char *name)

@@ -40,47 +40,45 @@ static const struct flag flags[] = {
          "data directory; the files are in DIR/member (default: NAME.pawl)"),
     FLAG(COMMON, listen_client_urls, "listen-client-urls", "URLS",
          "http://127.0.0.1:2379",
-         "URLs to listen on for clients: http:// or https:// with host and "
-         "port, unix:// or unixs:// with the path of a socket"),
+         "URLs to listen on for client traffic: http:// or https:// with a "
+         "host and port, or unix:// or unixs:// with a socket path"),
     FLAG(COMMON, advertise_client_urls, "advertise-client-urls", "URLS", NULL,
-         "client URLs that the cluster publishes for this member (default: the "
-         "listen URLs)"),
+         "client URLs to advertise for this member (default: the listen URLs)"),
     FLAG(COMMON, listen_peer_urls, "listen-peer-urls", "URLS",
-         "http://127.0.0.1:2380", "URLs to listen on for other members"),
+         "http://127.0.0.1:2380", "URLs to listen on for peer traffic"),
     FLAG(COMMON, initial_advertise_peer_urls, "initial-advertise-peer-urls",
          "URLS", NULL,
-         "URLs at which other members reach this one (default: the listen "
+         "peer URLs to advertise to the other members (default: the listen "
          "URLs)"),
     FLAG(COMMON, initial_cluster, "initial-cluster", "NAME=URL,...", NULL,
-         "names and peer URLs of all initial members, or of the members of the "
-         "cluster to join (default: only this member)"),
+         "names and peer URLs of all initial members, or of the existing "
+         "members when joining a cluster (default: only this member)"),
     FLAG(COMMON, config_file, "config-file", "FILE", NULL,
-         "read all flags from this YAML file, and ignore other flags and the "
-         "environment. An unknown key causes a warning, and so does an ignored "
-         "flag that differs from the file. Both are errors if they concern "
-         "security, as is an ignored --restore-from, --force-new-cluster or "
-         "--init"),
+         "read the configuration from this YAML file, and ignore other flags "
+         "and the environment. Unknown keys, and ignored flags that differ "
+         "from the file, cause a warning, or an error if they are "
+         "security-related. An ignored --restore-from, --force-new-cluster or "
+         "--init is also an error"),
 
     FLAG(CLUSTER, initial_cluster_state, "initial-cluster-state",
          "new|wait|existing", "new",
-         "what a member without data does. new: join the cluster of the other "
-         "members, or bootstrap one if none of them has data; wait: the same, "
+         "how a member with no data starts. new: join the other members' "
+         "cluster, or bootstrap one if none of them has data; wait: like new, "
          "but bootstrap only after --init; existing: like wait, for a member "
-         "that was added"),
+         "that was added to a running cluster"),
     SWITCH(CLUSTER, init, "init",
-           "ask the member in --data-dir, which has no data, to bootstrap a "
-           "new, empty cluster, and exit. The member may already be running"),
+           "tell the empty member in --data-dir to bootstrap a new cluster, "
+           "and exit. The member may already be running"),
     FLAG(CLUSTER, initial_cluster_token, "initial-cluster-token", "TOKEN",
          "pawl-cluster",
-         "an input of the member IDs, which distinguishes a new cluster from "
-         "an older one with the same URLs"),
+         "token used to derive the member IDs; it distinguishes a new cluster "
+         "from an older one with the same URLs"),
     FLAG(CLUSTER, discovery_srv, "discovery-srv", "DOMAIN", "",
          "instead of --initial-cluster, discover the members from the DNS SRV "
          "records _etcd-server._tcp.DOMAIN and _etcd-server-ssl._tcp.DOMAIN; "
          "ignored if the member has run before"),
     FLAG(CLUSTER, discovery_srv_name, "discovery-srv-name", "NAME", "",
-         "suffix of the service name in the SRV records: "
-         "_etcd-server-NAME._tcp"),
+         "service name suffix for the SRV records: _etcd-server-NAME._tcp"),
     FLAG(CLUSTER, heartbeat_interval, "heartbeat-interval", "MS", "100",
          "time between the leader's heartbeats; an election starts after three "
          "missed heartbeats, or after more on a lossy link"),
@@ -88,11 +86,12 @@ static const struct flag flags[] = {
          "maximum time to wait for an unresponsive member; it also scales the "
          "timeouts for slow disks and distant members"),
     FLAG(CLUSTER, leader_priority, "leader-priority", "N", "1",
-         "from 0 to 1000; the leader transfers its leadership to a healthy "
-         "voter with a higher priority. Elections are not affected"),
+         "leadership priority, from 0 to 1000; the leader transfers leadership "
+         "to a healthy voter with a higher priority. Elections are not "
+         "affected"),
     SWITCH(CLUSTER, read_replica, "read-replica",
-           "as a learner, serve all requests as a follower does; add the "
-           "member with --learner"),
+           "let this learner serve all client requests, like a follower; the "
+           "member must be added with --learner"),
 
     FLAG(HTTP, listen_client_http_urls, "listen-client-http-urls", "URLS", NULL,
          "additional URLs to listen on for clients; all client URLs serve both "
@@ -100,24 +99,23 @@ static const struct flag flags[] = {
     FLAG(HTTP, listen_metrics_urls, "listen-metrics-urls", "URLS", NULL,
          "URLs that serve only health checks and metrics"),
     FLAG(HTTP, enable_grpc_gateway, "enable-grpc-gateway", NULL, "true",
-         "serve the JSON API and the web UI; on unless set to false"),
+         "serve the JSON API and the web UI; enabled unless set to false"),
     SWITCH(HTTP, ui_write, "ui-write",
            "allow the web UI to edit keys and break locks"),
     FLAG(HTTP, cors, "cors", "ORIGINS", "none",
          "origins that may send requests from a browser, such as "
          "https://app.example:8443, or * for all; others get status 403. The "
-         "web UI needs this only under a host name that is not in a client "
-         "URL"),
+         "web UI needs this only if it is accessed through a host name that is "
+         "not in a client URL"),
     FLAG(HTTP, host_whitelist, "host-whitelist", "HOSTS", "*",
-         "host names and addresses under which HTTP/1.1 clients without TLS "
-         "may reach this member; others get status 421, except on "
-         "--listen-metrics-urls"),
+         "allowed Host header values for HTTP/1.1 requests without TLS; other "
+         "requests get status 421, except on --listen-metrics-urls"),
 
     FLAG(CLIENT_TLS, cert_file, "cert-file", "FILE", NULL,
          "server certificate for https:// client URLs, followed by its chain; "
          "reloaded when it changes"),
     FLAG(CLIENT_TLS, key_file, "key-file", "FILE", NULL,
-         "private key of --cert-file"),
+         "private key for --cert-file"),
     SWITCH(CLIENT_TLS, client_cert_auth, "client-cert-auth",
            "require a client certificate that is signed by --trusted-ca-file "
            "(mTLS)"),
@@ -130,13 +128,14 @@ static const struct flag flags[] = {
          NULL, "common names that are allowed in client certificates"),
     FLAG(CLIENT_TLS, client_cert_allowed_hostname,
          "client-cert-allowed-hostname", "HOSTS", NULL,
-         "host names and addresses, one of which a client certificate must "
-         "contain"),
+         "host names and IP addresses allowed in client certificates; at least "
+         "one must match"),
     SWITCH(CLIENT_TLS, auto_tls, "auto-tls",
            "create a self-signed certificate for https:// client URLs at each "
            "start"),
     FLAG(CLIENT_TLS, self_signed_cert_validity, "self-signed-cert-validity",
-         "YEARS", "1", "validity period of the certificate of --auto-tls"),
+         "YEARS", "1",
+         "validity period of the certificate generated by --auto-tls"),
     FLAG(CLIENT_TLS, tls_min_version, "tls-min-version", "TLS1.2|TLS1.3",
          "TLS1.2", "minimum TLS version"),
     FLAG(CLIENT_TLS, tls_max_version, "tls-max-version", "TLS1.2|TLS1.3", NULL,
@@ -146,63 +145,65 @@ static const struct flag flags[] = {
          "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 (default: OpenSSL's)"),
 
     FLAG(PEER_TLS, cluster_secret_file, "cluster-secret-file", "FILE", "",
-         "a secret of at least 32 characters that all members share; a server "
-         "without it cannot connect as a member, not even as a new one"),
+         "file containing a secret of at least 32 characters, shared by all "
+         "members; a server without it cannot join or connect as a member"),
     FLAG(PEER_TLS, peer_cert_file, "peer-cert-file", "FILE", "",
          "peer certificate of this member, signed by a CA in "
          "--peer-trusted-ca-file (default: a self-signed certificate)"),
     FLAG(PEER_TLS, peer_key_file, "peer-key-file", "FILE", "",
-         "private key of --peer-cert-file"),
+         "private key for --peer-cert-file"),
     FLAG(PEER_TLS, peer_client_cert_file, "peer-client-cert-file", "FILE", "",
          "certificate for outgoing peer connections (default: "
          "--peer-cert-file)"),
     FLAG(PEER_TLS, peer_client_key_file, "peer-client-key-file", "FILE", "",
-         "private key of --peer-client-cert-file"),
+         "private key for --peer-client-cert-file"),
     FLAG(PEER_TLS, peer_trusted_ca_file, "peer-trusted-ca-file", "FILE", "",
-         "CA certificates for verifying peers; use a CA that signs only "
-         "members, see docs/tls.md"),
+         "CA certificates for verifying peers; use a CA that signs only member "
+         "certificates (see docs/tls.md)"),
     FLAG(PEER_TLS, peer_crl_file, "peer-crl-file", "FILE", "",
          "revocation list for peer certificates, in PEM or DER format"),
     FLAG(PEER_TLS, peer_cert_allowed_cn, "peer-cert-allowed-cn", "NAMES", "",
          "common names that are allowed in peer certificates"),
     FLAG(PEER_TLS, peer_cert_allowed_hostname, "peer-cert-allowed-hostname",
          "HOSTS", "",
-         "host names and addresses, one of which a peer certificate must "
-         "contain"),
+         "host names and IP addresses allowed in peer certificates; at least "
+         "one must match"),
     SWITCH(PEER_TLS, peer_client_cert_auth, "peer-client-cert-auth",
-           "always on: members authenticate each other with mTLS"),
+           "always enabled: members authenticate each other with mTLS"),
     SWITCH(PEER_TLS, peer_auto_tls, "peer-auto-tls",
-           "always on unless --peer-cert-file is set"),
+           "always enabled unless --peer-cert-file is set"),
 
     FLAG(AUTH, auth_token, "auth-token", "simple|jwt,...", "simple",
-         "type of the auth tokens: simple, or jwt,sign-method=RS256,"
-         "pub-key=FILE,priv-key=FILE,ttl=5m"),
+         "auth token type: simple, or "
+         "jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m"),
     FLAG(AUTH, auth_token_ttl, "auth-token-ttl", "S", "300",
-         "a simple token expires after it has been unused for this time"),
+         "idle time after which a simple auth token expires"),
     FLAG(AUTH, bcrypt_cost_text, "bcrypt-cost", "N", "10",
-         "cost of password hashing, from 4 to 31; each step doubles the time"),
+         "bcrypt cost for password hashing, from 4 to 31; each increment "
+         "doubles the hashing time"),
     FLAG(AUTH, audit_log, "audit-log", "FILE|log", NULL,
-         "record the user, keys and result of each request as JSON, in a file, "
-         "which SIGHUP reopens, or on standard error"),
+         "log the user, keys and result of each request as JSON, to a file "
+         "(reopened on SIGHUP) or to standard error"),
 
     FLAG(STORAGE, auto_compaction_mode, "auto-compaction-mode",
          "periodic|revision", "periodic",
-         "unit of --auto-compaction-retention: time or revisions"),
+         "how to interpret --auto-compaction-retention: as a duration "
+         "(periodic) or as a number of revisions (revision)"),
     FLAG(STORAGE, auto_compaction_retention, "auto-compaction-retention", "N",
          NULL,
-         "how much history to keep: a time (1h30m; a plain number means "
+         "how much history to keep: a duration (1h30m; a plain number means "
          "hours), or a number of revisions; 0 disables automatic compaction "
          "(default: an hour, and up to a million revisions while there is "
          "space; 0 in revision mode)"),
     FLAG(STORAGE, quota_backend_bytes, "quota-backend-bytes", "BYTES", "0",
-         "reject puts while state.db has more data than this; 0 means that "
-         "only the disk is a limit"),
+         "reject puts while the data in state.db exceeds this size; 0 means "
+         "that it is limited only by disk space"),
     FLAG(STORAGE, quota_memory_bytes, "quota-memory-bytes", "BYTES", "0",
-         "reject puts while keys and short values need more memory than this; "
-         "0 derives it from the memory of the machine or cgroup"),
+         "reject puts while keys and small values use more memory than this; 0 "
+         "derives the quota from the machine's or cgroup's memory"),
     FLAG(STORAGE, value_cache_bytes, "value-cache-bytes", "BYTES", "0",
-         "size of the cache for values above 512 bytes; 0 means 1/16 of the "
-         "memory of the machine or cgroup, at most 192 MiB"),
+         "size of the cache for values larger than 512 bytes; 0 means 1/16 of "
+         "the machine's or cgroup's memory, up to 192 MiB"),
     FLAG(STORAGE, disk_reserve, "disk-reserve-bytes", "BYTES", "33554432",
          "size of the disk reserve, a file that is released when the disk is "
          "full; 0 disables it"),
@@ -212,7 +213,7 @@ static const struct flag flags[] = {
          "to 24 MiB"),
     FLAG(STORAGE, snapshot_bytes_per_second, "snapshot-bytes-per-second",
          "BYTES", "0",
-         "rate limit for all snapshots and backups together; 0 means no limit"),
+         "combined rate limit for all snapshots and backups; 0 means no limit"),
 
     FLAG(LIMITS, max_request_bytes, "max-request-bytes", "BYTES", "1572864",
          "maximum size of a client request"),
@@ -222,13 +223,13 @@ static const struct flag flags[] = {
          "maximum number of concurrent requests and watch streams on one "
          "connection; 0 means no limit"),
     FLAG(LIMITS, client_memory_bytes, "client-memory-bytes", "BYTES", "0",
-         "memory for the requests, watches and responses of all clients, of "
-         "which each address or user gets a share; 0 means a quarter of the "
-         "memory of the machine or cgroup, at most 1 GiB"),
+         "memory limit for all client requests, watches and responses, shared "
+         "among client addresses and users; 0 means a quarter of the machine's "
+         "or cgroup's memory, up to 1 GiB"),
     FLAG(LIMITS, watch_progress_notify_interval,
          "watch-progress-notify-interval", "TIME", "10m",
-         "interval of progress notifications, for idle watches that request "
-         "them"),
+         "interval between progress notifications for idle watches that "
+         "request them"),
 
     FLAG(RECOVERY, restore_from, "restore-from", "FILE", NULL,
          "create a data directory from a pawl backup or an etcd snapshot, and "
@@ -243,23 +244,25 @@ static const struct flag flags[] = {
          "with --restore-from: raise the revision by at least this number; "
          "needed only if a clock was wrong"),
     SWITCH(RECOVERY, force_new_cluster, "force-new-cluster",
-           "after a permanent loss of quorum, continue with this member's data "
-           "as a cluster of one member"),
+           "create a new single-member cluster from this member's data, after "
+           "a permanent loss of quorum"),
 
     FLAG(LOGGING, log_level, "log-level", "LEVEL", "info",
-         "debug, info, warn or error"),
+         "log level: debug, info, warn or error"),
     FLAG(LOGGING, log_format, "log-format", "text|json", NULL,
-         "with json, each log line is an object with level, ts and msg; "
-         "console is the same as text (default: text)"),
+         "log format; json writes each line as an object with level, ts and "
+         "msg, and console is an alias for text (default: text)"),
     FLAG(LOGGING, logger, "logger", "zap|capnslog", NULL,
-         "as in etcd, zap makes json the default of --log-format"),
+         "for compatibility with etcd: zap changes the default --log-format to "
+         "json"),
     FLAG(LOGGING, warning_apply_duration, "warning-apply-duration", "TIME",
          "100ms",
-         "log a warning if applying an entry or reading a range takes longer"),
+         "log a warning if applying an entry or reading a range takes longer "
+         "than this"),
     FLAG(LOGGING, warning_unary_request_duration,
          "warning-unary-request-duration", "TIME", "300ms",
-         "log a warning if a request takes longer; waiting for a lock or an "
-         "election does not count"),
+         "log a warning if a request takes longer than this, excluding time "
+         "spent waiting for a lock or an election"),
     SWITCH(LOGGING, core_dumps, "core-dumps",
            "allow core dumps and debuggers; a dump contains keys and "
            "passwords"),
@@ -293,15 +296,12 @@ const struct flag *flags_find(const char *name)
 /* The text below is laid out as it is printed. */
 /* clang-format off */
 static const char introduction[] =
-"usage: pawld [--FLAG VALUE]...\n"
-"\n"
-"pawld is the server of pawl, a strongly consistent key-value store and lock\n"
-"service that speaks the etcd v3 API.\n"
-"\n"
+"usage: pawld [--FLAG VALUE]...\n\n"
+"pawld is the server for pawl, a strongly consistent key-value store and lock\n"
+"service that speaks the etcd v3 API.\n\n"
 "Examples:\n"
 "  A single member on 127.0.0.1:2379, with its data in ./default.pawl:\n"
-"    pawld\n"
-"\n"
+"    pawld\n\n"
 "  The first of three members. The others use their own name and address:\n"
 "    pawld --name n1 --data-dir /var/lib/pawl \\\n"
 "      --listen-client-urls http://10.0.0.1:2379 \\\n"
@@ -322,20 +322,20 @@ static const char exit_statuses[] =
 "   2  a flag is invalid\n"
 "   3  the member was removed from the cluster: add a new member, with an\n"
 "      empty data directory\n"
-"   4  the data directory is not the one that the member had before, or\n"
-"      another process runs as this member: keep this directory, and put\n"
-"      the right one back. This includes a stop to prevent a split brain; see\n"
+"   4  the member previously used a different data directory, another process\n"
+"      has the same member ID, or the member stopped to prevent a split brain:\n"
+"      keep this directory, and put the correct one back; see\n"
 "      docs/members.md\n"
-"   5  the member's state differs from that of a majority: the next start\n"
-"      rebuilds it\n"
+"   5  the member's state has diverged from the majority: restart the member\n"
+"      to rebuild it\n"
 "   6  a file is corrupt and no other member can repair it, or both copies\n"
-"      of term and vote are lost: restore a backup, or replace the member,\n"
+"      of the term and vote are lost: restore a backup, or replace the member,\n"
 "      as the last line of the log says; see docs/failures.md\n"
 "   7  the cluster or the data directory has used a feature of a newer\n"
-"      version, or the data has another format: start the version that\n"
+"      version, or the data has a different format: start the version that\n"
 "      wrote it; see docs/upgrading.md\n"
 "   8  the member is a learner, and the data does not fit into its memory,\n"
-"      quota or disk: give it more, or remove it; see docs/members.md\n"
+"      quota or disk: raise the limit, or remove it; see docs/members.md\n"
 "A service manager may restart pawld after 1 and 5. Other failures need an\n"
 "operator.\n";
 /* clang-format on */
@@ -389,9 +389,9 @@ void flags_print_help(void)
     /* These two flags have no value in struct options. */
     print_flag(&(struct flag){
         .name = "version",
-        .help = "print the versions of pawl and of the etcd API, and exit"});
+        .help = "print the pawl and etcd API versions and exit"});
     print_flag(
-        &(struct flag){.name = "help", .help = "print this text and exit"});
+        &(struct flag){.name = "help", .help = "print this help and exit"});
     for (size_t g = FLAGS_COMMON + 1; g < ARRAY_LENGTH(group_titles); g++) {
         print_group((enum flag_group)g);
     }

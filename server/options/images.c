@@ -15,10 +15,10 @@
 #define BITNAMI_CONFIG_FILE "/opt/bitnami/etcd/conf/etcd.yaml"
 #define ENABLE_AUTH                                                            \
     "pawld would accept clients without a password. Remove the variable, and " \
-    "enable authentication with pawlctl: see docs/operating.md"
+    "enable authentication with pawlctl (see docs/operating.md)"
 #define USE_RESTORE                                                            \
     "pawld would start without the snapshot. Remove the variable, and use "    \
-    "--restore-from: see docs/recovery.md"
+    "--restore-from (see docs/recovery.md)"
 
 const char *images_own_volume(void)
 {
@@ -36,12 +36,12 @@ static bool check_no_volume(const struct options *o, const char *path,
     if (!files_exist(path)) {
         return true;
     }
-    report_line(LOG_ERROR,
-                "this container has %s, where an image of etcd keeps its data, "
-                "but the data directory would be %s. To use that volume, set "
-                "--data-dir or ETCD_DATA_DIR to %s; otherwise set it to "
-                "another absolute path",
-                path, o->data_dir, instead);
+    report_line(
+        LOG_ERROR,
+        "this container has an etcd data volume at %s, but the data directory "
+        "would be %s. To use that volume, set --data-dir or ETCD_DATA_DIR to "
+        "%s; otherwise set it to another absolute path",
+        path, o->data_dir, instead);
     return false;
 }
 
@@ -145,7 +145,7 @@ bool images_check_variables(void)
 
         if (value != NULL && *value != '\0' && variables[i].is_refused(value)) {
             report_line(LOG_ERROR,
-                        "%s works only in Bitnami's image of etcd; %s",
+                        "%s is only supported by Bitnami's etcd image; %s",
                         variables[i].name, variables[i].advice);
             return false;
         }
@@ -159,7 +159,7 @@ bool images_check_no_config_file(void)
         report_line(
             LOG_ERROR,
             "pawld would not read " BITNAMI_CONFIG_FILE
-            ": name it in --config-file or ETCD_CONFIG_FILE, or remove it");
+            "; pass it with --config-file or ETCD_CONFIG_FILE, or remove it");
         return false;
     }
     return true;

@@ -122,8 +122,9 @@ static void warn_of_unlisted_urls(const struct options *o)
         if (strstr(o->listen_peer_urls, urls[i]) == NULL &&
             count_url(o, urls[i]) == 0) {
             report_line(LOG_WARN,
-                        "--initial-advertise-peer-urls '%s' is not in "
-                        "--initial-cluster, whose URLs the other members use",
+                        "--initial-advertise-peer-urls '%s' is not listed in "
+                        "--initial-cluster; the other members use the URLs "
+                        "listed there",
                         urls[i]);
         }
     }
@@ -151,13 +152,13 @@ static bool has_started_before(const struct options *o)
 static bool check_for_first_start(const struct options *o)
 {
     if (o->member_id == 0) {
-        return report_bad(
-            "initial-cluster", o->initial_cluster,
-            "does not contain this member: --name must be one of the names");
+        return report_bad("initial-cluster", o->initial_cluster,
+                          "does not contain this member; --name must match one "
+                          "of the listed names");
     }
     if (!o->join_existing && has_url_twice(o)) {
         return report_bad("initial-cluster", o->initial_cluster,
-                          "contains a URL twice");
+                          "contains a duplicate URL");
     }
     warn_of_unlisted_urls(o);
     return true;
@@ -171,7 +172,7 @@ static bool complete_list(struct options *o, bool is_first_start)
 
     if (o->cluster_given) {
         return !uses_dns || report_bad("discovery-srv", o->discovery_srv,
-                                       "excludes --initial-cluster");
+                                       "cannot be used with --initial-cluster");
     }
     if (uses_dns) {
         /*
@@ -261,8 +262,8 @@ void initialcluster_replace_peer_sockets(struct options *o)
     }
     if (is_replaced) {
         report_line(LOG_WARN,
-                    "the peer URL is a Unix socket: using " URL_OF_ANY_PORT
-                    " in its place, so no other member can connect");
+                    "the peer URL is a Unix socket; using " URL_OF_ANY_PORT
+                    " instead, so no other member can connect");
     }
 }
 

@@ -112,12 +112,12 @@ static bool is_misspelled_protection(const char *name)
  */
 static bool report_unknown(const char *setting, const char *nearest, bool stops)
 {
-    report_line(
-        stops ? LOG_ERROR : LOG_WARN, "%s is unknown%s; the nearest name is %s",
-        setting,
-        stops ? " and looks like a setting for security: correct or remove it"
-              : " and has no effect",
-        nearest);
+    report_line(stops ? LOG_ERROR : LOG_WARN,
+                "%s is unknown%s; the closest match is %s", setting,
+                stops
+                    ? " and looks like a security setting: correct or remove it"
+                    : " and has no effect",
+                nearest);
     return !stops;
 }
 
@@ -236,8 +236,8 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
         }
         if (dashes == 0 || dashes > 2 || text[dashes] == '\0') {
             report_line(LOG_ERROR,
-                        "unexpected argument '%s'; flags begin with --, see "
-                        "'pawld --help'",
+                        "unexpected argument '%s'; flags begin with -- (see "
+                        "'pawld --help')",
                         text);
             result = OPTIONS_BAD;
             continue;
@@ -264,7 +264,7 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
             value = argv[++i];
         }
         ok = value != NULL ? take(o, name, value)
-                           : report_bad(name, "", "needs a value");
+                           : report_bad(name, "", "requires a value");
         free(name);
         result = ok ? result : OPTIONS_BAD;
     }
@@ -312,11 +312,11 @@ static bool check_default_data_dir(const struct options *o)
               !files_exist(of_etcd);
 
     if (!ok) {
-        report_line(LOG_ERROR,
-                    "%s contains data of etcd. To start without this data, "
-                    "set --data-dir %s; "
-                    "to migrate it, see --restore-from and docs/migrating.md",
-                    of_etcd, o->data_dir);
+        report_line(
+            LOG_ERROR,
+            "%s contains etcd data. To start without this data, set --data-dir "
+            "%s; to migrate it, see --restore-from and docs/migrating.md",
+            of_etcd, o->data_dir);
     }
     free(of_etcd);
     return ok;
@@ -360,7 +360,7 @@ static bool take_key(void *context, const char *section, const char *name,
     bool ok;
 
     if (!is_known(name)) {
-        text = mem_printf("the key %s of --config-file", name);
+        text = mem_printf("the key %s in --config-file", name);
         ok = report_unknown(
             text, nearest_flag(name),
             unknown_is_about_security(name) || is_misspelled_protection(name) ||
@@ -382,8 +382,7 @@ static bool take_key(void *context, const char *section, const char *name,
  */
 static bool ignore_flag(const struct flag *f, const char *value)
 {
-    static const char why[] =
-        "only --config-file counts, which does not have this value";
+    static const char why[] = "flags are ignored when --config-file is set";
     bool creates_cluster = f == flags_find("restore-from") ||
                            f == flags_find("force-new-cluster") ||
                            f == flags_find("init");

@@ -53,8 +53,8 @@ static bool check_no_tls(const char *flag, const char *urls)
 {
     return !has_tls_url(urls) ||
            report_bad(flag, urls,
-                      "https:// and unixs:// need --cert-file and --key-file, "
-                      "or --auto-tls");
+                      "https:// and unixs:// URLs require --cert-file and "
+                      "--key-file, or --auto-tls");
 }
 
 static bool parse_version(const char *flag, const char *text,
@@ -84,12 +84,12 @@ static bool check_versions(const struct options *o)
     }
     if (max != TLS_VERSION_DEFAULT && max < min) {
         return report_bad("tls-max-version", o->tls_max_version,
-                          "is below --tls-min-version");
+                          "must not be lower than --tls-min-version");
     }
     if (text_is_set(o->cipher_suites) && min == TLS_VERSION_1_3) {
         return report_bad("cipher-suites", o->cipher_suites,
-                          "has no effect on TLS 1.3, and --tls-min-version "
-                          "excludes others");
+                          "cipher suites cannot be configured when "
+                          "--tls-min-version is TLS1.3");
     }
     return true;
 }
@@ -122,14 +122,14 @@ static bool check_clear_text(const struct options *o, const char *flag,
 
         if (!is_https && has_https && net_is_loopback(address)) {
             report_line(LOG_WARN,
-                        "--%s '%s': every program on this machine "
-                        "can connect there without a certificate",
+                        "--%s '%s': any local process can connect to this URL "
+                        "without a client certificate",
                         flag, list[i]);
         } else if (!is_https) {
             ok = report_bad(
                 flag, list[i],
-                "clients need no certificate on this URL, but "
-                "--trusted-ca-file is set: use https:// or unixs://");
+                "--trusted-ca-file is set, but this URL would accept clients "
+                "without a certificate; use https:// or unixs://");
         }
         free(address);
     }
@@ -142,15 +142,15 @@ static bool check_needs_ca(const struct options *o, const char *flag,
                            const char *value)
 {
     return !text_is_set(value) || text_is_set(o->trusted_ca_file) ||
-           report_bad(flag, value, "needs --trusted-ca-file");
+           report_bad(flag, value, "requires --trusted-ca-file");
 }
 
 static bool check_client_auth(const struct options *o, bool required)
 {
     if (required && !text_is_set(o->trusted_ca_file)) {
         return report_bad("client-cert-auth", o->client_cert_auth,
-                          "needs --trusted-ca-file, with the CA that signs "
-                          "the certificates of clients");
+                          "requires --trusted-ca-file, the CA that signs "
+                          "client certificates");
     }
     if (!check_needs_ca(o, "client-cert-allowed-hostname",
                         o->client_cert_allowed_hostname) ||
@@ -178,9 +178,10 @@ bool options_check_tls(const struct options *o)
         return false;
     }
     if (text_is_set(o->cert_file) != text_is_set(o->key_file)) {
-        return text_is_set(o->cert_file)
-                   ? report_bad("cert-file", o->cert_file, "needs --key-file")
-                   : report_bad("key-file", o->key_file, "needs --cert-file");
+        return text_is_set(o->cert_file) ? report_bad("cert-file", o->cert_file,
+                                                      "requires --key-file")
+                                         : report_bad("key-file", o->key_file,
+                                                      "requires --cert-file");
     }
     return text_is_set(o->cert_file) || automatic ||
            (check_no_tls("listen-client-urls", o->listen_client_urls) &&
@@ -234,12 +235,12 @@ static void on_reload(void *context, const char *error)
 {
     (void)context;
     if (error == NULL) {
-        log_line(LOG_INFO, "the certificates for clients have changed; new "
-                           "connections use the new ones");
+        log_line(LOG_INFO, "reloaded the certificates for the client port; new "
+                           "connections will use them");
     } else {
         log_line(LOG_ERROR,
-                 "the certificates for clients have changed, but cannot be "
-                 "used: %s; new connections use the previous ones",
+                 "cannot reload the certificates for the client port: %s; "
+                 "still using the previous ones",
                  error);
     }
 }
@@ -278,7 +279,7 @@ struct tls *tlsoptions_load(const struct options *o)
     }
     tls = error == NULL ? tls_new(&config, &error) : NULL;
     if (tls == NULL) {
-        log_die("cannot use TLS for clients: %s", error);
+        log_die("cannot set up TLS on the client port: %s", error);
     }
     cert_release(&own);
     return tls;
@@ -316,11 +317,12 @@ void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,
     for (size_t i = 0; i < n; i++) {
         if ((always || url_uses_tls(urls[i])) &&
             !tls_is_for_url(tls, urls[i])) {
-            log_line(LOG_WARN,
-                     "the certificate of --%s lacks the host of the advertised "
-                     "URL %s, so connections to that URL fail; add the host "
-                     "with 'pawlctl cert add-host', or advertise another URL",
-                     flag, urls[i]);
+            log_line(
+                LOG_WARN,
+                "the certificate in --%s is not valid for the advertised URL "
+                "%s, so connections to that URL will fail; add the host with "
+                "'pawlctl cert add-host', or advertise another URL",
+                flag, urls[i]);
         }
     }
     url_list_free(urls, n);

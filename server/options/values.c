@@ -31,7 +31,7 @@ static bool parse_number(const char *flag, const char *text,
 
 static void warn_of_limit(const char *flag, const char *text, const char *limit)
 {
-    report_line(LOG_WARN, "--%s '%s' is out of range: using %s", flag, text,
+    report_line(LOG_WARN, "--%s '%s' is out of range; using %s", flag, text,
                 limit);
 }
 
@@ -151,19 +151,19 @@ static bool parse_retention(struct options *o)
     if (strcmp(o->auto_compaction_mode, "revision") == 0) {
         if (text != NULL &&
             (!gonumber_parse(text, &revisions) || revisions > INT64_MAX)) {
-            return report_bad(name, text, "a number of revisions is needed");
+            return report_bad(name, text, "expected a number of revisions");
         }
         o->compact_keep_revisions = (int64_t)revisions;
         return true;
     }
     if (strcmp(o->auto_compaction_mode, "periodic") != 0) {
         return report_bad("auto-compaction-mode", o->auto_compaction_mode,
-                          "periodic or revision is needed");
+                          "expected periodic or revision");
     }
     if (text == NULL) {
         o->compact_keep_revisions = RETENTION_REVISIONS_DEFAULT;
     } else if (!duration_parse(text, HOUR_MS, &ms) || ms > RETENTION_MS_MAX) {
-        return report_bad(name, text, "a time such as 90m or 24h is needed");
+        return report_bad(name, text, "expected a duration such as 90m or 24h");
     }
     if (ms > 0 && ms < RETENTION_MS_MIN) {
         ms = RETENTION_MS_MIN;
@@ -183,7 +183,7 @@ static bool parse_progress_interval(struct options *o)
     /* As in etcd, a number without a unit is an error, except for 0. */
     if (!duration_parse(text, HOUR_MS, &ms) || ms > RETENTION_MS_MAX ||
         (gonumber_parse(text, &number) && number > 0)) {
-        return report_bad(name, text, "expected a time such as 30s or 10m");
+        return report_bad(name, text, "expected a duration such as 30s or 10m");
     }
     if (ms == 0) {
         ms = PROGRESS_MS_DEFAULT; /* 0 means the default, as in etcd */
@@ -203,7 +203,8 @@ static bool parse_warning_time(const char *flag, const char *text,
     double ms;
 
     if (!duration_parse(text, 1e-6, &ms) || ms > RETENTION_MS_MAX) {
-        return report_bad(flag, text, "expected a time such as 300ms or 2s");
+        return report_bad(flag, text,
+                          "expected a duration such as 300ms or 2s");
     }
     *out_ms = ms == 0 ? default_ms : ms < 1 ? 1 : (uint64_t)(ms + 0.5);
     return true;
@@ -281,9 +282,10 @@ static bool check_url(const char *flag, const char *url, enum url_use use)
         "expected URLs of the form http://host:port, separated by commas";
 
     if (url_socket_path(url) != NULL) {
-        why = use == FOR_CLIENTS ? "a Unix socket needs " URL_PATH_RULE
-                                 : "only a member that is alone may have a "
-                                   "Unix socket: use http://host:port";
+        why = use == FOR_CLIENTS
+                  ? "a Unix socket requires " URL_PATH_RULE
+                  : "a Unix socket can be a peer URL only in a single-member "
+                    "cluster; use http://host:port";
     }
     free(address);
     return ok || report_bad(flag, url, why);
@@ -378,8 +380,8 @@ static bool report_same_port(const struct port *p, const struct port *other)
                 "its own port",
                 p->flag, p->url, other->flag, other->url,
                 url_uses_tls(p->url) != url_uses_tls(other->url)
-                    ? "pawld does not serve http:// and https:// on one port"
-                    : "a port can be opened only once");
+                    ? "pawld cannot serve http:// and https:// on the same port"
+                    : "pawld cannot listen on the same port twice");
     return false;
 }
 
@@ -420,9 +422,9 @@ static bool check_name(const char *name)
 {
     return (name[0] != '\0' && utf8_is_plain_text(name) &&
             strpbrk(name, ",=") == NULL) ||
-           report_bad("name", name,
-                      "expected a name in UTF-8 without ',', '=' and control "
-                      "characters");
+           report_bad(
+               "name", name,
+               "expected a UTF-8 name without ',', '=' or control characters");
 }
 
 /*
@@ -433,30 +435,31 @@ static bool check_restore(const struct options *o)
 {
     if (o->keeps_revisions &&
         (o->restore_from == NULL || o->revision_step != 0)) {
-        return report_bad("keep-revisions", o->keep_revisions,
-                          "needs --restore-from, without --bump-revision");
+        return report_bad(
+            "keep-revisions", o->keep_revisions,
+            "requires --restore-from, and cannot be used with --bump-revision");
     }
     if (o->restore_from == NULL) {
         return o->revision_step == 0 ||
                report_bad("bump-revision", o->bump_revision,
-                          "needs --restore-from");
+                          "requires --restore-from");
     }
     if (o->is_init) {
         return report_bad("init", o->init,
-                          "use either this flag or --restore-from");
+                          "cannot be used with --restore-from");
     }
     if (!initialcluster_have_own_urls(o)) {
         return report_bad("initial-cluster", o->initial_cluster,
-                          "must have the URLs of "
-                          "--initial-advertise-peer-urls for this member");
+                          "the URLs listed for this member must match "
+                          "--initial-advertise-peer-urls");
     }
     if (o->join_existing) {
         return report_bad("initial-cluster-state", o->initial_cluster_state,
-                          "--restore-from creates a new cluster; a member "
-                          "that joins one needs no backup");
+                          "--restore-from creates a new cluster; a member that "
+                          "joins an existing cluster does not need a backup");
     }
     return !o->force || report_bad("force-new-cluster", o->force_new_cluster,
-                                   "use either this flag or --restore-from");
+                                   "cannot be used with --restore-from");
 }
 
 /* ---- all flags ----------------------------------------------------------- */

@@ -67,8 +67,8 @@ static void write_text(void *context, struct statedb *db)
     (void)db;
     if (error != 0) {
         log_line(LOG_WARN,
-                 "cannot save the addresses of the members in %s: %s; the next "
-                 "start may need DNS to find them",
+                 "cannot save the member addresses to %s: %s; DNS may be "
+                 "needed to find the members after a restart",
                  f->path, strerror(error));
     }
 }

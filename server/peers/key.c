@@ -68,7 +68,7 @@ int peer_key_load(struct peer_key *k, const char *member_dir)
         case SMALLFILE_NONE:
             break;
         case SMALLFILE_DAMAGED:
-            log_line(LOG_WARN, "%s is damaged; replacing it", path);
+            log_line(LOG_WARN, "%s is corrupt; replacing it", path);
             break;
         case SMALLFILE_FAILED:
             error = errno;

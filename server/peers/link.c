@@ -154,7 +154,7 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
 
     /* The peer services are added only after the other member's startup. */
     if (code == GRPC_UNIMPLEMENTED) {
-        text = "the member is starting, or repairing its data";
+        text = "the member is starting or repairing its data";
     }
     if (s == &s->link->raft && code != GRPC_CANCELLED) {
         snprintf(s->link->failure, sizeof(s->link->failure), "%s",
@@ -171,7 +171,7 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
         log_line(LOG_INFO, "member %s stopped", link_label(s->link).text);
     } else if (lost || refused) {
         log_line(LOG_WARN, "connection %sto member %s at %s failed: %s: %s",
-                 lost && s == &s->link->appends ? "for entries " : "",
+                 lost && s == &s->link->appends ? "for log replication " : "",
                  link_label(s->link).text, s->link->address,
                  grpc_code_name((int)code), text != NULL ? text : "");
     }
@@ -230,8 +230,9 @@ static void log_other_key(struct link *k)
         !is_expected_server(&k->raft)) {
         k->other_key_logged = true;
         log_line(LOG_WARN,
-                 "the server at %s does not have the key of member %s: the "
-                 "member has lost its data, or another server has its address",
+                 "the server at %s did not present the key of member %s: "
+                 "either the member has lost its data, or another server has "
+                 "taken over its address",
                  k->address, link_label(k).text);
     }
 }
@@ -305,8 +306,8 @@ static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
     if (clock_ms() - k->refused_ms >= REFUSED_LOG_MS) {
         k->refused_ms = clock_ms();
         log_line(LOG_WARN,
-                 "the server at %s is not the expected member %s: %s; no "
-                 "messages are sent to it",
+                 "the server at %s is not the expected member %s: %s; not "
+                 "sending messages to it",
                  k->address, link_label(k).text,
                  peers_refusal_text(k, fault, rpc_call_arena(c)));
     }

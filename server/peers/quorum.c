@@ -109,13 +109,12 @@ static void describe(const struct quorum *q, FILE *out)
                                                                 : "no quorum",
             n_reached, n_voters);
     if (c->n_servers == 0 && n_voters == 0) {
-        fputs("; this member has no list of members yet, so its "
-              "--initial-cluster must name a running member",
+        fputs("; this member has no member list yet, so its --initial-cluster "
+              "must include a running member",
               out);
     }
     if (raft_abstains(node_raft(q->node))) {
-        fputs("; this member does not vote, because its log has lost its tail",
-              out);
+        fputs("; this member cannot vote, because its log lost its tail", out);
     }
     for (size_t i = 0; peers_state_at(q->peers, i, &s); i++) {
         if (votes(c, s.id) && !is_reachable(q, &s)) {
@@ -152,7 +151,8 @@ void quorum_tick(struct quorum *q)
 
     if (raft_has_active_leader(node_raft(q->node))) {
         if (q->logged_ms != 0) {
-            log_line(LOG_INFO, "there is a leader again, after %" PRIu64 " s",
+            log_line(LOG_INFO,
+                     "the cluster has a leader again after %" PRIu64 " s",
                      (now_ms - q->since_ms) / 1000);
         }
         q->since_ms = q->logged_ms = 0;

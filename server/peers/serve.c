@@ -170,7 +170,7 @@ static void log_dropped(struct link *k, const struct raft_message *m,
                  link_label(k).text, m->term, m->log_index,
                  raft_status_text(why),
                  why == RAFT_BAD_CHECKSUM || why == RAFT_TWO_LEADERS
-                     ? ". If this line repeats, a disk was rolled back: see "
+                     ? ". If this message repeats, a disk was rolled back; see "
                        "docs/recovery.md, \"Disk and VM snapshots\""
                      : "");
     }

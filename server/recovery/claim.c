@@ -29,8 +29,8 @@
 #define MARKER_WAL "wal"
 #define ETCD_DATABASE "snap/db"
 #define COW_ADVICE                                                             \
-    "deletes may not free a full disk: see \"File systems\" in "               \
-    "docs/operating.md"
+    "deleting keys may not free space on a full disk; see \"File systems\" "   \
+    "in docs/operating.md"
 
 /* The files that may be all that is left of a member, as shell patterns. */
 #define PAWL_FILES                                                             \
@@ -84,7 +84,7 @@ static void disable_copy_on_write(int dir_fd, const char *path)
         return;
     }
     if (!set_no_copy_on_write(dir_fd)) {
-        log_line(LOG_WARN, "%s: cannot turn off copy-on-write: %s; " COW_ADVICE,
+        log_line(LOG_WARN, "%s: cannot disable copy-on-write: %s; " COW_ADVICE,
                  path, strerror(errno));
     }
     if (state_uses_copy_on_write(dir_fd)) {
@@ -104,10 +104,11 @@ static char *describe_failure(const char *action, const char *path, int error)
         return mem_printf("cannot %s the data directory %s: %s", action, path,
                           strerror(error));
     }
-    return mem_printf("cannot %s the data directory %s: %s; pawld runs as user "
-                      "%u: give it the directory or its volume with 'chown -R "
-                      "%u:%u' and 'chmod -R u+rwX', or run pawld as the owner",
-                      action, path, strerror(error), user, user, group);
+    return mem_printf(
+        "cannot %s the data directory %s: %s; pawld is running as user %u: "
+        "grant that user access to the directory or volume with 'chown -R "
+        "%u:%u' and 'chmod -R u+rwX', or run pawld as the current owner",
+        action, path, strerror(error), user, user, group);
 }
 
 char *claim_lock_to_read(const char *path, int *fd)
@@ -124,10 +125,11 @@ char *claim_lock_to_read(const char *path, int *fd)
     error = errno;
     close(*fd);
     *fd = -1;
-    return mem_printf("cannot lock the data directory %s: %s", path,
-                      error == EWOULDBLOCK
-                          ? "another process uses it; is another pawld running?"
-                          : strerror(error));
+    return mem_printf(
+        "cannot lock the data directory %s: %s", path,
+        error == EWOULDBLOCK
+            ? "it is in use by another process; is another pawld running?"
+            : strerror(error));
 }
 
 char *claim_create_for_owner(const char *data_dir, const char *path)
@@ -184,39 +186,38 @@ char *claim_check_writable(const char *path)
 static char *refuse_etcd(const char *path, const char *name)
 {
     return mem_printf(
-        "%s contains data of etcd (%s), which pawld does not use: to serve "
-        "that data, run 'pawld --restore-from FILE --data-dir NEW' with "
-        "a snapshot of etcd or its member/" ETCD_DATABASE ", as "
-        "docs/recovery.md describes; to start without it, move %s out of the "
+        "%s contains etcd data (%s), which pawld cannot use directly. To "
+        "migrate it, run 'pawld --restore-from FILE --data-dir NEW' with an "
+        "etcd snapshot or member/" ETCD_DATABASE
+        " (see docs/recovery.md). To start without it, move %s out of the "
         "directory",
         path, name, name);
 }
 
 static char *refuse_used(const char *path, const char *name)
 {
-    return mem_printf("the data directory %s is not new, it contains %s: to "
-                      "start the member whose data that is, put all of its "
-                      "files back; for a new member, use another --data-dir "
-                      "or move these files away",
-                      path, name);
+    return mem_printf(
+        "the data directory %s is incomplete: it contains %s, but other files "
+        "are missing. To start the existing member, put all of its files back. "
+        "To start a new member, use a new --data-dir or move these files away",
+        path, name);
 }
 
 static char *refuse_parent(const char *data_dir, const char *name)
 {
-    return mem_printf("%s contains %s, which looks like a data directory: to "
-                      "start that member, set --data-dir to %s/%s; for a new "
-                      "member, use another --data-dir",
+    return mem_printf("%s contains %s, which looks like a data directory. To "
+                      "start that member, set --data-dir to %s/%s. To start a "
+                      "new member, use a new --data-dir",
                       data_dir, name, data_dir, name);
 }
 
 static char *refuse_layout(const char *data_dir, const char *name)
 {
-    return mem_printf(
-        "%s contains %s, but pawld keeps its files in the subdirectory "
-        "'member' of --data-dir. If this is such a subdirectory, set "
-        "--data-dir to its parent. If the file is a copy, move it out of the "
-        "data directory",
-        data_dir, name);
+    return mem_printf("%s contains %s, but pawld keeps its files in the "
+                      "'member' subdirectory of --data-dir. If this is that "
+                      "subdirectory, set --data-dir to its parent. If the file "
+                      "is a copy, move it out of the data directory",
+                      data_dir, name);
 }
 
 /* Returns the error from refuse() if the directory has an entry that matches a
@@ -328,8 +329,10 @@ void claim_mark(const char *path)
         error = files_replace(marker, MARKER_TEXT, strlen(MARKER_TEXT));
     }
     if (error != 0) {
-        log_line(LOG_WARN, "cannot write the marker for etcd in %s: %s", path,
-                 strerror(error));
+        log_line(
+            LOG_WARN,
+            "cannot write the marker file that keeps etcd from using %s: %s",
+            path, strerror(error));
     }
     free(marker);
     free(wal);

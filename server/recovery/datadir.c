@@ -65,15 +65,16 @@ static struct diagnosis rewrite_state(struct datadir *d)
         diag.kind = st == STATEDB_CORRUPT ? DIAG_STATE_DAMAGED : DIAG_ERROR;
         return diag;
     }
-    log_line(LOG_WARN, "state.db can be read but not written: its rows are "
-                       "copied to a new file");
+    log_line(
+        LOG_WARN,
+        "state.db can be read but not written; copying its rows to a new file");
     diag = diagnosis_from_error(replace_commit(d->state_path));
     return diag.kind == DIAG_OK ? inspect_open_state(d) : diag;
 }
 
 /* ---- the decision -------------------------------------------------------- */
 
-#define REPAIRING "repairing it before this member takes part"
+#define REPAIRING "repairing the file before this member rejoins the cluster"
 
 static const struct rule {
     enum datadir_status status;
@@ -99,10 +100,10 @@ static const struct rule {
 
     /* README.md, rule 3: a lost state is replaced by an ordinary snapshot. */
     [DIAG_STATE_DAMAGED] = {.needs_other_copy = true,
-                            .warning = "it is quarantined and rebuilt",
+                            .warning = "quarantining and rebuilding the file",
                             .remedy = start_with_empty_state},
     [DIAG_STATE_UNWRITABLE] = {.remedy = rewrite_state},
-    [DIAG_STATE_DIVERGED] = {.warning = "it is quarantined",
+    [DIAG_STATE_DIVERGED] = {.warning = "quarantining the file",
                              .remedy = quarantine_state},
     [DIAG_STATE_BEHIND_LOG] = {.needs_others = true,
                                .warning =
@@ -135,24 +136,25 @@ static bool can_ask_others(const struct datadir *d)
 
 static void advise_restore(struct datadir *d, const struct diagnosis *diag)
 {
-    (void)snprintf(
-        d->error, sizeof(d->error),
-        "%.250s; there is no other member to repair it from. If a read error "
-        "has passed, start again. Otherwise restore a backup into a new data "
-        "directory, or run 'pawl-salvage --output NEW %s'",
-        diag->text, d->path);
+    (void)snprintf(d->error, sizeof(d->error),
+                   "%.250s; there is no other member to repair it from. If the "
+                   "cause was a transient read error, restart the member. "
+                   "Otherwise restore a backup into a new data directory, or "
+                   "run 'pawl-salvage --output NEW %s'",
+                   diag->text, d->path);
 }
 
 static void advise_replacement(struct datadir *d, const struct diagnosis *diag)
 {
-    (void)snprintf(d->error, sizeof(d->error),
-                   "%.250s; the file '" METADATA_FILE "' is missing or damaged "
-                   "too, so this member does not know its votes. Keep the data "
-                   "directory. If the others have a quorum, start with an "
-                   "empty one, --initial-cluster-state existing, and all "
-                   "members in --initial-cluster: they replace the member. If "
-                   "not, use --restore-from with a backup or with its state.db",
-                   diag->text);
+    (void)snprintf(
+        d->error, sizeof(d->error),
+        "%.250s; the file '" METADATA_FILE
+        "' is missing or corrupt too, so this member has no record of its "
+        "votes. Keep the data directory. If the others have a quorum, rejoin "
+        "with an empty directory, --initial-cluster-state existing, and all "
+        "members in --initial-cluster. Otherwise, use --restore-from with a "
+        "backup or this member's state.db",
+        diag->text);
 }
 
 /* Does the repair of this rule need data that nobody has? */
@@ -397,14 +399,15 @@ static struct diagnosis replace_log(struct datadir *d)
     }
     if (d->salvage.has_end) {
         log_line(LOG_INFO,
-                 "raft.db is repaired: all entries up to %" PRIu64
-                 " have the right checksums, and are in a new file",
+                 "raft.db was repaired: all entries up to %" PRIu64
+                 " were verified and copied to a new file",
                  inspect_last_index(log));
     } else {
         log_line(LOG_WARN,
-                 "raft.db has lost its tail, and is replaced by a log up to "
-                 "entry %" PRIu64 "; this member does not vote until an entry "
-                 "of term %" PRIu64 " or later is committed in it",
+                 "raft.db has lost its tail, and was replaced with a log that "
+                 "ends at entry %" PRIu64
+                 "; this member cannot vote until its log contains a committed "
+                 "entry from term %" PRIu64 " or later",
                  inspect_last_index(log), log->abstain_term);
     }
     return NO_FAULT;

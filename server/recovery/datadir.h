@@ -31,8 +31,9 @@
  * the path and the feature level that this program supports.
  */
 #define DATADIR_TOO_NEW_FORMAT                                                 \
-    "the data directory %s has data of a newer version of pawl, and this one " \
-    "supports only level %u: start the member with the newer version"
+    "the data directory %s was written by a newer version of pawl, and this "  \
+    "version supports only feature level %u; start the member with the newer " \
+    "version"
 
 /*
  * With one of the last three statuses, the member cannot start, and error has

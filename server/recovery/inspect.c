@@ -56,11 +56,11 @@ static char *check_no_restore(const char *member_dir)
     char *draft = mem_printf("%s/" RESTORE_DRAFT, member_dir), *error = NULL;
 
     if (files_exist(draft)) {
-        error = mem_printf("%s: a restore into this data directory failed, was "
-                           "interrupted or still runs: retry it "
-                           "(--restore-from), or empty the directory to start "
-                           "without the backup",
-                           draft);
+        error = mem_printf(
+            "%s: a restore into this data directory failed, was interrupted or "
+            "is still running; retry it (--restore-from), or empty the "
+            "directory to start without the backup",
+            draft);
     }
     free(draft);
     return error;
@@ -127,13 +127,13 @@ struct diagnosis inspect_metadata(struct datadir *d)
     if (st == SMALLFILE_FAILED) {
         return diagnosis_make(DIAG_ERROR,
                               "cannot read %s/" METADATA_FILE
-                              ": %s; without it this member does not know "
-                              "whether a vote is missing in raft.db",
+                              ": %s; this file is required to verify that "
+                              "raft.db contains the latest vote",
                               d->path, strerror(errno));
     }
     d->is_metadata_damaged = st == SMALLFILE_DAMAGED;
     if (st == SMALLFILE_DAMAGED) {
-        log_line(LOG_WARN, "%s/" METADATA_FILE " is damaged", d->path);
+        log_line(LOG_WARN, "%s/" METADATA_FILE " is corrupt", d->path);
     } else if (st == SMALLFILE_OK) {
         /* Use these ids for now; those in raft.db take precedence. */
         d->cluster_id = d->metadata.cluster_id;
@@ -172,17 +172,17 @@ static void log_discarded_tail(const struct datadir *d)
     raft_store_get_stats(d->store, &stats);
     if (stats.discarded == RAFT_STORE_TAIL_UNCOMMITTED) {
         log_line(LOG_INFO,
-                 "%s-wal: discarded an incomplete transaction at its end, "
-                 "which is normal after a crash",
+                 "%s-wal: discarded an incomplete transaction at the end of "
+                 "the file, which is normal after a crash",
                  d->raft_path);
     } else if (stats.discarded == RAFT_STORE_TAIL_INVALID_COMMIT) {
-        log_line(LOG_WARN,
-                 "%s-wal: discarded an invalid transaction at its end. If a "
-                 "crash interrupted its commit, nothing is lost. If the file "
-                 "was corrupt, this member may have lost its last "
-                 "acknowledged writes; see docs/failures.md, \"Corruption "
-                 "that is not detected\"",
-                 d->raft_path);
+        log_line(
+            LOG_WARN,
+            "%s-wal: discarded an invalid transaction at the end of the file. "
+            "If a crash interrupted its commit, nothing is lost. If the file "
+            "was corrupt, this member may have lost its last acknowledged "
+            "writes; see docs/failures.md, \"Corruption that is not detected\"",
+            d->raft_path);
     }
 }
 
@@ -236,7 +236,7 @@ struct diagnosis inspect_divergence(struct datadir *d)
     if (markers_have(d->path, MARKER_DIVERGED) && files_exist(d->state_path)) {
         return diagnosis_make(
             DIAG_STATE_DIVERGED,
-            "state.db differs from that of a majority of the members");
+            "state.db has diverged from the majority of the members");
     }
     return NO_FAULT;
 }
@@ -320,10 +320,10 @@ struct diagnosis inspect_as_snapshot(const struct datadir *d,
                                 .checksum = applier_checksum(d->applier)};
     if (!raft_configuration_decode(&s->configuration, configuration->data,
                                    configuration->size)) {
-        return diagnosis_make(DIAG_ERROR,
-                              "state.db contains no valid configuration of the "
-                              "members: keep the data directory, and replace "
-                              "this member with 'pawlctl member replace'");
+        return diagnosis_make(
+            DIAG_ERROR, "state.db contains no valid membership configuration; "
+                        "keep the data directory, and replace this member with "
+                        "'pawlctl member replace'");
     }
     return NO_FAULT;
 }
@@ -453,13 +453,12 @@ static struct diagnosis find_lost_writes(const struct datadir *d,
     raft_index applied = applier_index(d->applier);
 
     if (!d->config.force && metadata_is_newer(&d->metadata, &log->hard_state)) {
-        return diagnosis_make(
-            DIAG_LOG_DAMAGED,
-            "the term in raft.db is %" PRIu64 ", but %s/" METADATA_FILE
-            " has term %" PRIu64
-            ", or another vote in the same term: raft.db is an "
-            "old copy, or a write to it was lost",
-            log->hard_state.term, d->path, d->metadata.term);
+        return diagnosis_make(DIAG_LOG_DAMAGED,
+                              "the term in raft.db is %" PRIu64
+                              ", but %s/" METADATA_FILE " has term %" PRIu64
+                              ", or a different vote in the same term: raft.db "
+                              "is an old copy, or a write to it was lost",
+                              log->hard_state.term, d->path, d->metadata.term);
     }
     /* An entry is synced in the log before it reaches state.db. So only a
      * snapshot may be ahead of the log: see raft_start.snapshot. */
@@ -489,7 +488,7 @@ struct diagnosis inspect_entries(struct datadir *d)
     if (markers_have(d->path, MARKER_REWRITE_LOG)) {
         return diagnosis_make(
             DIAG_LOG_DAMAGED,
-            "%s can be read but not written: it has damaged pages",
+            "%s can be read but not written: it has corrupt pages",
             d->raft_path);
     }
     return find_lost_writes(d, &d->log);
@@ -520,11 +519,11 @@ struct diagnosis inspect_histories(struct datadir *d)
     }
     return diagnosis_make(
         DIAG_ERROR,
-        "%s and raft.db have different histories at entry "
-        "%" PRIu64 ": one of the two files is a copy from "
-        "another time. Move state.db* out of the data directory, and the "
-        "member builds it again. If there is no other member, restore state.db "
-        "or a backup into a new data directory instead",
+        "%s and raft.db have diverged at entry %" PRIu64
+        ": one of the two files is a copy from a different point in time. Move "
+        "state.db* out of the data directory, and the member will rebuild it. "
+        "If there is no other member, restore state.db or a backup into a new "
+        "data directory instead",
         d->state_path, applier_index(d->applier));
 }
 
@@ -536,10 +535,11 @@ struct diagnosis inspect_compaction(struct datadir *d)
         return NO_FAULT;
     }
     find_others(d, &d->log);
-    return diagnosis_make(DIAG_STATE_BEHIND_LOG,
-                          "state.db is missing or too old: it is at entry "
-                          "%" PRIu64 ", and raft.db starts with entry %" PRIu64,
-                          applied, d->log.first_prev_index + 1);
+    return diagnosis_make(
+        DIAG_STATE_BEHIND_LOG,
+        "state.db is missing or too old: it is at entry %" PRIu64
+        ", but raft.db starts at entry %" PRIu64,
+        applied, d->log.first_prev_index + 1);
 }
 
 struct diagnosis inspect_installation(struct datadir *d)

@@ -43,7 +43,7 @@ void markers_write(const char *member_dir, enum marker marker,
     int error = files_replace(path, "", 0);
 
     if (files_is_no_space(error) && space != NULL &&
-        space_release_reserve(space, "marking a damaged file for repair")) {
+        space_release_reserve(space, "marking a corrupt file for repair")) {
         error = files_replace(path, "", 0);
     }
     if (error != 0 && marker == MARKER_REJECTED) {
@@ -53,8 +53,8 @@ void markers_write(const char *member_dir, enum marker marker,
                  path, strerror(error));
     } else if (error != 0) {
         log_line(LOG_ERROR,
-                 "cannot mark the damaged file for repair: %s; free some space "
-                 "or check the disk, then start again",
+                 "cannot mark the corrupt file for repair: %s; free some space "
+                 "or check the disk, then restart",
                  strerror(error));
     }
     free(path);

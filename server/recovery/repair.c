@@ -246,7 +246,7 @@ static void on_reply(struct rpc_call *c, const ProtobufCMessage *m)
         return;
     }
     (void)snprintf(s->last_error, sizeof(s->last_error),
-                   "it does not have the entry%s",
+                   "the member does not have the entry%s",
                    reply->is_running ? "" : ", and is being repaired itself");
     s->is_damaged = !reply->is_running;
     if (reply->is_running) {
@@ -338,14 +338,13 @@ static void warn(const struct repair *r)
                  s->last_error[0] != '\0' ? s->last_error : "no response");
     }
     if (n - n_damaged <= n / 2) {
-        log_line(
-            LOG_ERROR,
-            "no quorum of intact logs: %zu of %zu members are being repaired. "
-            "If this lasts longer than a minute, they cannot repair each "
-            "other: continue with the data of one member, as docs/recovery.md "
-            "describes (--force-new-cluster if its log is intact, or else "
-            "--restore-from with its state.db)",
-            n_damaged, n);
+        log_line(LOG_ERROR,
+                 "no quorum of intact logs: %zu of %zu members are being "
+                 "repaired. If this lasts longer than a minute, they cannot "
+                 "repair each other. Recover from one member's data: use "
+                 "--force-new-cluster if its log is intact, or else "
+                 "--restore-from with its state.db (see docs/recovery.md)",
+                 n_damaged, n);
     }
 }
 
@@ -362,7 +361,7 @@ static void on_timer(void *context)
     }
     startup_report(
         "repairing its data: fetching entry %" PRIu64
-        " from the other members; %zu of %zu entries are verified",
+        " from the other members; %zu of %zu entries verified",
         s->wanted,
         (size_t)(s->log.first_prev_index + s->log.n_entries - s->wanted),
         s->log.n_entries);

@@ -152,7 +152,7 @@ char *replace_quarantine(const char *path)
     error = move(path, target);
     error = error != NULL ? error : move(wal, target_wal);
     if (error == NULL && has_file) {
-        log_line(LOG_WARN, "the damaged file is kept as %s", target);
+        log_line(LOG_WARN, "quarantined the corrupt file as %s", target);
     }
     free(wal);
     free(target);

@@ -140,10 +140,10 @@ static bool report_lost_file(const struct scrub *s, const struct statedb *db)
         return false;
     }
     log_line(LOG_ERROR,
-             "%s was deleted, moved or replaced: this member refuses writes; "
-             "it still has its data open, so run 'pawlctl snapshot save "
-             "--stale FILE' against it before you stop it; then see \"Deleted "
-             "files\" in docs/failures.md",
+             "%s was deleted, moved or replaced, so this member is rejecting "
+             "writes. It still has the file open: run 'pawlctl snapshot save "
+             "--stale FILE' against it before you stop it, and then see "
+             "\"Deleted files\" in docs/failures.md",
              path);
     free(path);
     return true;
@@ -163,9 +163,9 @@ static void check_state(struct scrub *s, struct statedb *db)
         markers_write(s->member_dir, MARKER_REWRITE_STATE, s->space);
     }
     if (st != STATEDB_OK && st != STATEDB_LOCKED) {
-        log_die("checking state.db failed: %s; exiting, so that no damaged "
-                "data is served; start it again, and it repairs the file or "
-                "logs what to do",
+        log_die("the integrity check of state.db failed: %s; exiting to avoid "
+                "serving corrupt data. On restart, pawld will repair the file "
+                "or log recovery instructions",
                 statedb_error(db));
     }
     update_saved_pass(s, db, has_ended);

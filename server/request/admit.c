@@ -60,9 +60,9 @@ static bool check_disk_quota(struct rpc_call *c)
     return !s->is_at_quota ||
            refuse(c, ST_NO_SPACE,
                   arena_printf(rpc_call_arena(c),
-                               "%zu bytes in addition to %" PRIu64
-                               ", at most %" PRIu64
-                               ": see --quota-backend-bytes",
+                               "%zu bytes requested, %" PRIu64
+                               " in use, and the quota is %" PRIu64
+                               "; see --quota-backend-bytes",
                                size, used, s->config.quota_bytes));
 }
 
@@ -137,8 +137,8 @@ static bool refuse_lease(struct rpc_call *c)
     const struct service *s = service_of(c);
     const char *text = arena_printf(
         rpc_call_arena(c),
-        "%s: there are %zu of at most %zu, and this address or user has used "
-        "its share: see --client-memory-bytes",
+        "%s: %zu of at most %zu are in use, and this address or user has "
+        "reached its per-client limit; see --client-memory-bytes",
         status_text(ST_TOO_MANY_LEASES),
         leases_count(applier_leases(s->applier)), s->config.leases_max);
 
@@ -206,7 +206,7 @@ static bool reserve_bytes(struct rpc_call *c,
         return true;
     }
     text = arena_printf(rpc_call_arena(c),
-                        "%zu bytes of writes wait on this connection",
+                        "%zu bytes of writes are pending on this connection",
                         writer->used);
     budget_close(writer);
     admission_end(a, NULL);

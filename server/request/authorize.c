@@ -136,7 +136,7 @@ static void log_if_invalid_token(struct authorizer *a, const struct rpc_call *c,
 {
     if (why == ST_INVALID_AUTH_TOKEN) {
         caller_log_refusal(&a->invalid_tokens, c,
-                           "its token is invalid or has expired");
+                           "the auth token is invalid or has expired");
     }
 }
 
@@ -164,9 +164,10 @@ static enum status find_denied(void *context, const struct access *a)
         lease_is_session_of_another(
             applier_leases(applier), a->lease,
             auth_user_id(applier_auth(applier), who.user))) {
-        d->what = "change the lease: it is a session of another user";
+        d->what = "modify the lease, which is another user's session";
     } else if (a->lease != 0) {
-        d->what = arena_printf(arena, "%s all keys of the lease", verb);
+        d->what =
+            arena_printf(arena, "%s all keys attached to the lease", verb);
     }
     if (a->kind == 0 || a->lease != 0 ||
         auth_check(applier_auth(applier), who, a->key, a->range_end, a->kind) ==
@@ -189,17 +190,19 @@ static enum status explain_denial(struct rpc_call *c, const ProtobufCMessage *m)
     struct arena *arena = rpc_call_arena(c);
     const struct caller *g = caller_of(c);
     const char *user = g->who.user != NULL ? g->who.user : "";
-    struct denial d = {c, "do this: it needs the role root"};
+    struct denial d = {c,
+                       "perform this operation, which requires the root role"};
     const char *name = arena_printable(arena, slice_of_text(user));
 
     if (auth_find_user(service_auth(c), user) == NULL) {
         rpc_call_set_detail(
-            c, arena_printf(arena, "there is no user \"%s\"", name));
+            c, arena_printf(arena, "user \"%s\" does not exist", name));
         return ST_CALLER_NOT_FOUND;
     }
     (void)access_each(m, find_denied, &d); /* d has the result */
     rpc_call_set_detail(
-        c, arena_printf(arena, "user \"%s\" may not %s", name, d.what));
+        c,
+        arena_printf(arena, "user \"%s\" is not allowed to %s", name, d.what));
     return ST_PERMISSION_DENIED;
 }
 
@@ -214,10 +217,10 @@ static void refuse(struct authorizer *a, struct rpc_call *c,
         why = explain_denial(c, m);
     } else if (why == ST_USER_EMPTY && rpc_call_ignores_certificate(c) &&
                rpc_call_tls(c) != NULL) {
-        rpc_call_set_detail(c, "log in at /v3/auth/authenticate; or, to be the "
-                               "user of your client certificate, send the "
-                               "header 'Pawl-Client: NAME', with any name, "
-                               "which a web page cannot do");
+        rpc_call_set_detail(
+            c, "log in at /v3/auth/authenticate. To authenticate with your "
+               "client certificate instead, send the header 'Pawl-Client: "
+               "NAME' with any name (required as CSRF protection)");
     }
     log_if_invalid_token(a, c, why);
     rpc_call_set_status(c, why);
@@ -364,12 +367,13 @@ static void refuse_other_cluster(const struct service *s, struct rpc_call *c)
 {
     rpc_call_fail_with(
         c, ST_OTHER_CLUSTER,
-        arena_printf(rpc_call_arena(c),
-                     "%s: member %s belongs to cluster %" PRIx64 ", and the "
-                     "client has used another one: check its endpoints, or "
-                     "restart it after a restore",
-                     status_text(ST_OTHER_CLUSTER), s->config.self->name,
-                     s->config.cluster_id));
+        arena_printf(
+            rpc_call_arena(c),
+            "%s: member %s belongs to cluster %" PRIx64
+            ", but the client previously used a different cluster; check the "
+            "client's endpoints, or restart it if the cluster was restored",
+            status_text(ST_OTHER_CLUSTER), s->config.self->name,
+            s->config.cluster_id));
 }
 
 /* Returns true if the client has logged in, or does not need to. Its connection

@@ -138,7 +138,7 @@ void caller_log_refusal(struct refusals *r, const struct rpc_call *c,
         r->logged_ms = now_ms;
         log_line(LOG_WARN,
                  "client %s was rejected: %s (%" PRIu64
-                 " such requests since the start)",
+                 " such requests since startup)",
                  rpc_call_peer(c), reason, r->n);
     }
 }

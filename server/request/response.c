@@ -139,8 +139,8 @@ static bool hold_memory(struct response *r)
         text = arena_printf(
             rpc_call_arena(c),
             "pawl: the response needs more than %zu bytes of memory after %zu "
-            "keys, and a connection may have %zu at most: read fewer keys per "
-            "request, with limit, or use RangeStream (pawlctl get --stream)",
+            "keys, and the per-connection limit is %zu; set a limit to read "
+            "fewer keys per request, or use RangeStream (pawlctl get --stream)",
             r->held, cursor_count_collected(r->cursor), limit);
     }
     fail(r, ST_RESPONSE_TOO_LARGE, text);
@@ -177,7 +177,7 @@ static void finish(struct response *r)
         rpc_call_finish(c, GRPC_OK, NULL);
     } else {
         node_check_apply_time(service_of(c)->node, r->started_ms,
-                              "reading a response at revision",
+                              "reading keys at revision",
                               (uint64_t)r->header->revision);
         rpc_call_reply_packed(c, r->head, &packed);
     }

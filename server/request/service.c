@@ -78,9 +78,10 @@ enum status service_check_size(struct rpc_call *c, size_t request_bytes)
         return ST_OK;
     }
     rpc_call_set_detail(
-        c, arena_printf(rpc_call_arena(c),
-                        "%zu bytes, at most %zu: see --max-request-bytes",
-                        request_bytes, bytes_max));
+        c, arena_printf(
+               rpc_call_arena(c),
+               "%zu bytes exceed the limit of %zu; see --max-request-bytes",
+               request_bytes, bytes_max));
     return ST_REQUEST_TOO_LARGE;
 }
 

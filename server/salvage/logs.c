@@ -155,7 +155,7 @@ static void read_copy(struct member_log *log, const char *path)
         log->read = (struct raft_store_salvage){0};
     }
     if (!log->read.has_end) {
-        distrust_end(log, "its first or its last index is damaged");
+        distrust_end(log, "its first or last index is corrupt");
     }
 }
 
@@ -199,15 +199,17 @@ struct member_log *logs_add(struct logs *logs, const char *directory,
     /* pawld accepts a WAL that ends with an incomplete write, because a crash
      * can cause that. But damage can look the same. */
     if (!has_intact_wal) {
-        distrust_end(log, "raft.db-wal is missing, truncated or damaged");
+        distrust_end(log, "raft.db-wal is missing, truncated or corrupt");
     }
     if (metadata_is_newer(&metadata, &c->hard_state)) {
-        distrust_end(log, "the file metadata is newer than raft.db");
+        distrust_end(log, "the metadata file is newer than raft.db");
     }
     /* See rule 2 in server/recovery/README.md. */
     if (c->abstain_term > 0 && (last_term(log) < c->abstain_term ||
                                 log->read.wanted == last_index(log))) {
-        distrust_end(log, "it was repaired, and has not caught up since");
+        distrust_end(
+            log,
+            "the log was repaired, and the member has not caught up since");
     }
     files_remove_unsynced(scratch_wal);
     files_remove_unsynced(scratch);
@@ -230,7 +232,8 @@ void logs_record_state(struct logs *logs, struct member_log *log,
                  (struct entry_id){state->index, state->checksum});
     if (state->index > last_index(log) ||
         (e != NULL && e->checksum != state->checksum)) {
-        distrust_end(log, "it lacks an entry that state.db has applied");
+        distrust_end(
+            log, "the log is missing an entry that was applied to state.db");
     }
 }
 

@@ -123,7 +123,7 @@ static bool apply_entry(struct replay *r, const struct raft_entry *e)
      */
     while (has_values && !applier_step(r->applier, e, SIZE_MAX, &arena, &out)) {
         if (!kv_is_waiting(kv)) {
-            log_die("the Raft log needs a newer version of pawl-salvage");
+            log_die("the Raft log requires a newer version of pawl-salvage");
         }
         has_values = supply_values(r, kv);
     }
@@ -229,7 +229,7 @@ struct replayed replay_to(const char *path, const struct merge *m,
         log_die("%s", statedb_error(r.db));
     }
     if (applier_level(r.applier) > LEVEL_MAX) {
-        log_die("state.db needs a newer version of pawl-salvage");
+        log_die("state.db requires a newer version of pawl-salvage");
     }
     out.may_lack_writes = !apply_entries(&r, &later) || !later.is_complete;
     out.index = applier_index(r.applier);

@@ -53,8 +53,8 @@ static void check_cluster(struct salvage *s, const char *path, uint64_t id)
         s->cluster_id = id;
     }
     if (id != 0 && id != s->cluster_id) {
-        log_die("%s belongs to another cluster than the other files: leave out "
-                "the wrong files",
+        log_die("%s belongs to a different cluster than the other files; use "
+                "files from only one cluster",
                 path);
     }
 }
@@ -119,7 +119,7 @@ static void add_source(struct salvage *s, const char *source)
     int lock, error;
 
     if (!has_databases(directory)) {
-        log_die("%s is not a directory with the files of a member", source);
+        log_die("%s is not a pawl data directory", source);
     }
     /* No member may be running there. */
     why = claim_lock_to_read(directory, &lock);
@@ -214,9 +214,8 @@ static bool rebuild(struct salvage *s, bool may_lack_values,
             return true;
         }
         log_line(LOG_WARN,
-                 "a state of revision %" PRId64
-                 " is verified, but the Raft logs "
-                 "cannot bring it up to date",
+                 "verified the state at revision %" PRId64
+                 ", but cannot bring it up to date from the Raft logs",
                  out->revision);
         free(out->dropped);
     }
@@ -240,8 +239,8 @@ static enum salvage_status finish_verified(const struct salvage *s,
                                            const struct replayed *r,
                                            const char *path, bool accepts_loss)
 {
-    printf("The state at entry %" PRIu64 " and revision %" PRId64
-           " is verified. Authentication is %s in it.\n",
+    printf("Verified the state at entry %" PRIu64 " and revision %" PRId64
+           ". Authentication is %s.\n",
            r->index, r->revision, r->is_auth_enabled ? "on" : "off");
     for (size_t i = 0; i < r->n_dropped; i++) {
         report_lost_key(r->dropped[i]);
@@ -251,12 +250,12 @@ static enum salvage_status finish_verified(const struct salvage *s,
              "and authentication");
     }
     if (r->n_dropped == 0 && !r->may_lack_writes) {
-        puts("No current data is lost, unless pawld has already discarded it: "
+        puts("No current data was lost, unless pawld had already discarded it; "
              "check the members' logs for \"discarded an invalid "
              "transaction\".");
     } else if (!accepts_loss) {
         puts("No backup was written. Add the data directories of other "
-             "members, or add --accept-loss.");
+             "members, or run again with --accept-loss.");
         return SALVAGE_NEEDS_CONSENT;
     }
     output_backup(path, s->scratch, r->may_lack_writes);
@@ -278,12 +277,11 @@ static enum salvage_status finish_unverified(const struct salvage *s,
         }
     }
     printf("Wrote %zu keys to %s, for 'pawlctl import --format pawlctl'.\n"
-           "They are possibly outdated: keys may be missing or old, and "
-           "deleted keys may be back.\n"
-           "The file lacks %zu keys with a lease, and all users, roles and "
-           "guards.\n"
-           "Import them into a restored cluster: a new one would repeat "
-           "fencing tokens.\n",
+           "Keys may be missing or outdated, and deleted keys may reappear.\n"
+           "The file omits %zu keys that are attached to a lease, and all "
+           "users, roles and guards.\n"
+           "Import it into a restored cluster, because a new cluster would "
+           "reuse fencing tokens.\n",
            e.n_written, path, e.n_leased);
     return SALVAGE_UNVERIFIED;
 }
@@ -304,7 +302,8 @@ static void create_output(const char *directory)
         log_die("cannot create %s: %s", directory, strerror(error));
     }
     if (name != NULL) {
-        log_die("%s contains %s: use an empty or new directory for --output",
+        log_die("%s is not empty (it contains %s); use an empty or new "
+                "directory for --output",
                 directory, name);
     }
 }

@@ -382,8 +382,8 @@ struct changeset_row statefile_read(const struct row *r)
     if (!read_row(r->file, r->cell, r->table, &d) ||
         d.checksum != r->checksum ||
         (d.has_parts && !r->lacks_value && !read_value(r->file, &d))) {
-        log_die("a row of the table %s was intact, and now it is not: copy the "
-                "files to a good disk, and try again",
+        log_die("a row in table %s became corrupt between two reads; copy the "
+                "files to a healthy disk, and try again",
                 statedb_tables[r->table].name);
     }
     return d.row;

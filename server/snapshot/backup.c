@@ -39,7 +39,7 @@
  */
 #define STEP_CHUNKS 8
 
-#define STALLED_TEXT "pawl: " NODE_STALLED_TEXT ": use another endpoint"
+#define STALLED_TEXT "pawl: " NODE_STALLED_TEXT "; use another endpoint"
 
 struct backup {
     LIST_ENTRY(backup) link;
@@ -122,12 +122,12 @@ static void finish(struct backup *b)
     unsigned size = 0;
 
     if (b->hash_failed || EVP_DigestFinal_ex(b->hash, digest, &size) != 1) {
-        fail(b, ST_BACKUP_FAILED, "pawl: SHA-256 failed");
+        fail(b, ST_BACKUP_FAILED, "pawl: cannot compute the SHA-256 checksum");
         return;
     }
     send_message(b, digest, size);
     log_line(LOG_INFO,
-             "%sbackup for %s sent: entry %" PRIu64 ", %" PRIu64
+             "sent a %sbackup to %s: entry %" PRIu64 ", %" PRIu64
              " bytes in %" PRIu64 " ms",
              b->is_stale ? "possibly stale " : "", rpc_call_peer(c),
              b->copy->header.index, b->sent, clock_ms() - b->started_ms);
@@ -280,7 +280,7 @@ static void find_copy(struct backup *b)
             b, ST_BACKUP_FAILED,
             b->owner->copy->error[0] != '\0'
                 ? b->owner->copy->error
-                : "pawl: this member is receiving a snapshot: try again later");
+                : "pawl: this member is receiving a snapshot; try again later");
     }
 }
 
@@ -362,8 +362,8 @@ void snapshots_backup_closed(struct rpc_call *c)
 
     if (b != NULL) {
         log_line(LOG_WARN,
-                 "backup for %s ended after %" PRIu64
-                 " bytes: the client canceled it, or stopped reading",
+                 "backup for %s was aborted after %" PRIu64
+                 " bytes: the client canceled it or stopped reading",
                  rpc_call_peer(c), b->sent);
         detach_call(b);
     }

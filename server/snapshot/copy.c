@@ -178,7 +178,8 @@ static void open_copy(struct file_job *j)
     }
     c->fd = open(c->path, O_RDONLY | O_CLOEXEC);
     if (c->fd < 0) {
-        snprintf(c->error, sizeof(c->error), "%s: cannot open it", c->path);
+        snprintf(c->error, sizeof(c->error), "%s: cannot open the file",
+                 c->path);
     }
 }
 

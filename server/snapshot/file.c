@@ -171,12 +171,12 @@ static bool read_header(const char *path, struct snapshot_header *h,
     bool ok = true;
 
     if (stat(path, &st) != 0) {
-        return FAIL("%s: cannot open it: %s", path, strerror(errno));
+        return FAIL("%s: cannot open the file: %s", path, strerror(errno));
     }
     if (!statedb_connect_read_only(path, true, &db) ||
         !sql_first_row(db, query, &stmt)) {
-        ok = FAIL("%s: it cannot be read, or is not a state.db of this version "
-                  "of pawl: %s",
+        ok = FAIL("%s: the file is unreadable, or is not a state.db for this "
+                  "version of pawl: %s",
                   path, sqlite3_errmsg(db));
     } else {
         *cluster_id = sql_column_hex(stmt, 0);
@@ -205,7 +205,8 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
 {
     if (!hash_file(path, true, &h->size, h->hash)) {
         h->size = 0;
-        return FAIL("%s: cannot sync and read it: %s", path, strerror(errno));
+        return FAIL("%s: cannot sync and read the file: %s", path,
+                    strerror(errno));
     }
     return snapshot_identify(path, h, error, error_size);
 }
@@ -335,7 +336,7 @@ int snapshot_receive_open(const char *path, const struct snapshot_header *h,
     ok = ok && ftruncate(fd, (off_t)*offset) == 0 &&
          files_sync_directory(path) == 0;
     if (!ok) {
-        (void)FAIL("%s: cannot create the file for a snapshot: %s", path,
+        (void)FAIL("%s: cannot create the snapshot file: %s", path,
                    strerror(errno));
     } else if (!files_have_space(path, h->size - *offset, error, error_size)) {
         /* Remove the partly received file, which would only use up space. */
@@ -367,12 +368,11 @@ static bool check_bytes(const char *path, const struct snapshot_header *h,
     uint64_t size;
 
     if (!hash_file(path, false, &size, hash)) {
-        return FAIL("%s: cannot read it: %s", path, strerror(errno));
+        return FAIL("%s: cannot read the file: %s", path, strerror(errno));
     }
     if (size != h->size || memcmp(hash, h->hash, sizeof(hash)) != 0) {
-        return FAIL(
-            "%s: the file differs from the sender's, its checksum is wrong",
-            path);
+        return FAIL("%s: the file's checksum does not match the sender's",
+                    path);
     }
     return true;
 }
@@ -388,10 +388,11 @@ static bool check_content(const char *path, const struct snapshot_header *h,
     /* check_bytes() checks the hash, so it is not compared here. */
     memcpy(found.hash, h->hash, sizeof(found.hash));
     if (ok && found_id != cluster_id) {
-        ok = FAIL("%s: it belongs to cluster %" PRIx64 ", not to %" PRIx64,
+        ok = FAIL("%s: the snapshot belongs to cluster %" PRIx64
+                  ", not to %" PRIx64,
                   path, found_id, cluster_id);
     } else if (ok && !snapshot_header_equal(&found, h)) {
-        ok = FAIL("%s: it is at entry %" PRIu64 " of term %" PRIu64
+        ok = FAIL("%s: the snapshot is at entry %" PRIu64 " of term %" PRIu64
                   ", not at the entry that the sender announced",
                   path, found.index, found.term);
     }
@@ -427,12 +428,13 @@ static bool close_wal(const char *path, char *error, size_t error_size)
         close(fd);
     }
     if (!ok) {
-        return FAIL("%s: cannot write its WAL into the file", path);
+        return FAIL("%s: cannot checkpoint the WAL", path);
     }
     remove_with(path, "-wal");
     remove_with(path, "-shm");
     return files_sync_directory(path) == 0 ||
-           FAIL("%s: cannot sync its directory: %s", path, strerror(errno));
+           FAIL("%s: cannot sync the parent directory: %s", path,
+                strerror(errno));
 }
 
 bool snapshot_adopt(const char *path, const struct snapshot_header *h,

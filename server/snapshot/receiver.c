@@ -218,10 +218,10 @@ static void install(void *context, struct statedb *db)
 
     in->ok = statedb_install(db, in->path) == STATEDB_OK;
     if (statedb_is_lost(db)) {
-        log_die(
-            "cannot install a snapshot: %s; exiting; start again: the member "
-            "continues with the old state or the new one, both are intact",
-            statedb_error(db));
+        log_die("cannot install a snapshot: %s; exiting. On restart, the "
+                "member will use either the old or the new state, both of "
+                "which are intact",
+                statedb_error(db));
     }
     if (!in->ok) {
         snprintf(in->error, sizeof(in->error), "%s", statedb_error(db));
@@ -408,7 +408,7 @@ static void subtract_size(void *context, const char *path)
 static void remove_kept(void *context, const char *path)
 {
     (void)context;
-    log_line(LOG_WARN, "removing %s, to free space for a snapshot", path);
+    log_line(LOG_WARN, "removing %s to free space for a snapshot", path);
     files_remove_unsynced(path);
 }
 
@@ -485,22 +485,22 @@ static const char *check_chunk(const struct incoming *in,
                                const Pawl__Peer__V1__SnapshotChunk *m)
 {
     if (in->state != RECEIVING) {
-        return "pawl: unexpected chunk of a snapshot";
+        return "pawl: unexpected snapshot chunk";
     }
     if (m->offset != in->received || m->data.len == 0 ||
         m->data.len > in->header.size - in->received) {
-        return "pawl: chunk of a snapshot out of order";
+        return "pawl: snapshot chunk is out of order";
     }
     /*
      * The limit does not depend on this member's own window, because the sender
      * may have more memory than this member, and a larger window.
      */
     if (in->received + m->data.len - in->stored > 2 * SNAPSHOT_WINDOW_BYTES) {
-        return "pawl: too many chunks without an acknowledgement";
+        return "pawl: too many unacknowledged snapshot chunks";
     }
     if (m->checksum !=
         snapshot_checksum(m->offset, m->data.data, m->data.len)) {
-        return "pawl: the chunk's checksum does not match";
+        return "pawl: snapshot chunk checksum mismatch";
     }
     return NULL;
 }
@@ -525,7 +525,7 @@ static void take_chunk(struct incoming *in,
 {
     Pawl__Peer__V1__SnapshotChunk m = *received;
     const char *wrong = m.is_compressed && !decompress_chunk(in, &m)
-                            ? "pawl: the chunk cannot be decompressed"
+                            ? "pawl: cannot decompress the snapshot chunk"
                             : check_chunk(in, &m);
 
     if (wrong != NULL) {
@@ -582,7 +582,8 @@ static void replace_stream(struct snapshots *s)
     struct incoming *in = s->incoming;
 
     if (in != NULL && !in->has_ended && in->state <= RECEIVING) {
-        end(in, GRPC_ABORTED, "pawl: replaced by a newer stream", false);
+        end(in, GRPC_ABORTED, "pawl: superseded by a newer snapshot stream",
+            false);
     }
 }
 
@@ -597,7 +598,7 @@ static void on_first(struct snapshots *s, struct rpc_call *c,
     }
     if (m->header == NULL || !snapshot_header_decode(m->header, &header)) {
         refuse(s, c, from, GRPC_INVALID_ARGUMENT,
-               "pawl: a snapshot must begin with its header");
+               "pawl: a snapshot stream must begin with a header");
         return;
     }
     if (!raft_wants_snapshot(node_raft(s->parts.node), header.index)) {
@@ -725,7 +726,7 @@ const char *snapshots_progress(const struct snapshots *s, struct arena *arena)
         return NULL;
     }
     if (in->state != RECEIVING) {
-        return "checking and loading a snapshot";
+        return "verifying and loading a snapshot";
     }
     return arena_printf(
         arena, "receiving a snapshot: %" PRIu64 " of %" PRIu64 " bytes",
@@ -735,7 +736,8 @@ const char *snapshots_progress(const struct snapshots *s, struct arena *arena)
 void snapshot_receiver_stop(struct snapshots *s)
 {
     if (s->incoming != NULL) {
-        end_call(s->incoming, GRPC_UNAVAILABLE, "pawl: stopping");
+        end_call(s->incoming, GRPC_UNAVAILABLE,
+                 "pawl: this member is shutting down");
     }
 }
 

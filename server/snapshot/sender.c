@@ -350,7 +350,7 @@ static void open_stream(struct transfer *t)
 
     t->channel = peers_open_channel(s->parts.peers, t->to);
     if (t->channel == NULL) {
-        fail_transfer(t, "the address of the member is unknown");
+        fail_transfer(t, "the member's address is unknown");
         return;
     }
     set_state(t, OPENING);
@@ -505,7 +505,7 @@ static void transfer_tick(struct transfer *t, bool leading)
     } else if (clock_ms() - t->received_ms >=
                deadline_scaled_ms(IDLE_TIMEOUT_MS,
                                   t->owner->config.election_ms)) {
-        fail_transfer(t, "the member does not respond");
+        fail_transfer(t, "the member is not responding");
     } else {
         send_next_chunk(t);
     }

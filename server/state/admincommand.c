@@ -181,15 +181,15 @@ enum status command_member_publish(struct applier *a, const command *c,
     struct member m;
 
     if (known == NULL) {
-        out->text = arena_printf(arena, "pawl: not applied: no member %llx",
-                                 (unsigned long long)rq->id);
+        out->text =
+            arena_printf(arena, "pawl: not applied: member %llx not found",
+                         (unsigned long long)rq->id);
         return ST_NOT_APPLIED;
     }
     if (has_other_key(a, known, rq)) {
-        out->text = arena_printf(arena,
-                                 "pawl: not applied: member %llx has another "
-                                 "key",
-                                 (unsigned long long)rq->id);
+        out->text = arena_printf(
+            arena, "pawl: not applied: member %llx has a different member key",
+            (unsigned long long)rq->id);
         return ST_NOT_APPLIED;
     }
     m = *known;

@@ -167,12 +167,12 @@ static enum status check_fence(const struct applier *a, const command *c,
         name = key;
     }
     if (lease_is_orphaned(a->leases, lock_lease_of_key(key))) {
-        out->text = arena_printf(
-            arena,
-            "%s: lock \"%s\", token %lld is from before the recovery of the "
-            "cluster",
-            status_text(ST_FENCED), arena_printable(arena, name),
-            (long long)fence->token);
+        out->text =
+            arena_printf(arena,
+                         "%s: lock \"%s\", token %lld was issued before the "
+                         "cluster was recovered",
+                         status_text(ST_FENCED), arena_printable(arena, name),
+                         (long long)fence->token);
         return ST_FENCED;
     }
     if (lock_is_holder(a->locks, key, fence->token)) {

@@ -97,7 +97,7 @@ static enum status command_unknown(struct applier *a, const command *c,
 {
     (void)a;
     (void)c;
-    return command_refuse("the kind of the command is unknown", arena, out);
+    return command_refuse("unknown command type", arena, out);
 }
 
 /* ---- the rows ------------------------------------------------------------ */

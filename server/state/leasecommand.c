@@ -149,8 +149,8 @@ enum status command_lease_revoke(struct applier *a, const command *c,
     if (rq->expiry_term != 0 && rq->expiry_term != a->term) {
         out->text = arena_printf(
             arena,
-            "pawl: not applied: the leader of term %llu let the lease expire, "
-            "but the term is %llu now",
+            "pawl: not applied: the lease expiry was proposed in term %llu, "
+            "but the current term is %llu",
             (unsigned long long)rq->expiry_term, (unsigned long long)a->term);
         return ST_NOT_APPLIED;
     }

@@ -141,8 +141,7 @@ static enum status replay(const struct applier *a, const command *c,
                                  status_text(st), last->revision);
     } else if (st == ST_COMPARISON_FAILED) {
         out->text = arena_printf(
-            arena,
-            "%s: its failure operations were executed at revision %" PRId64,
+            arena, "%s: the failure branch was executed at revision %" PRId64,
             status_text(st), last->revision);
     }
     out->is_recorded = st != ST_REUSED_SEQUENCE;

@@ -30,11 +30,11 @@ enum statedb_status statedb_get_log_start(struct statedb *db,
         out->installed_index = (raft_index)sqlite3_column_int64(q, 1);
     }
     if (sqlite3_reset(q) != SQLITE_OK) {
-        return statedb_fail(db, "read the table raft");
+        return statedb_fail(db, "read the raft table");
     }
     return ok ? STATEDB_OK
               : statedb_fail_with(db, STATEDB_CORRUPT,
-                                  "the table raft is empty");
+                                  "the raft table is empty");
 }
 
 struct statedb_copy {
@@ -65,7 +65,8 @@ struct statedb_copy *statedb_copy_begin(struct statedb *db, const char *path,
                      "PRAGMA journal_mode = OFF; PRAGMA synchronous = OFF") ||
         (c->backup = sqlite3_backup_init(c->to, "main", db->writer, "main")) ==
             NULL) {
-        snprintf(error, error_size, "%s: cannot copy to it: %s", path,
+        snprintf(error, error_size,
+                 "%s: cannot copy the database to this file: %s", path,
                  c->to != NULL ? sqlite3_errmsg(c->to) : strerror(errno));
         statedb_copy_end(c);
         return NULL;
@@ -105,7 +106,7 @@ bool statedb_copy_step(struct statedb_copy *c, int pages, bool *done,
     if (code != SQLITE_OK) {
         /* This call records damage for statedb_is_damaged(). */
         (void)statedb_fail_with(c->from, statedb_status_of(code),
-                                "cannot copy it: %s (SQLite %d)",
+                                "cannot copy the database: %s (SQLite %d)",
                                 diskread_error_or(sqlite3_errstr(code)), code);
         snprintf(error, error_size, "%s", statedb_error(c->from));
     }
@@ -154,7 +155,7 @@ enum statedb_status statedb_rewrite(struct statedb *db, const char *path)
     }
     if (!sql_prepare(db->writer, "VACUUM INTO ?", &q) ||
         !sql_bind_text(q, 1, path, strlen(path)) || !sql_run(q)) {
-        st = statedb_fail(db, "write its rows to a new file");
+        st = statedb_fail(db, "copy the rows to a new file");
     }
     (void)sqlite3_finalize(q); /* repeats the error handled above */
     if (st == STATEDB_OK && !sync_file(path, db->vfs)) {
@@ -191,7 +192,8 @@ static enum statedb_status empty_wal(struct statedb *db)
         code = sqlite3_wal_checkpoint_v2(
             db->writer, NULL, SQLITE_CHECKPOINT_TRUNCATE, &frames, &moved);
     } while (lockwait_is_lock(code) && lockwait_retry(db->path, n++));
-    return code == SQLITE_OK ? STATEDB_OK : statedb_fail(db, "empty its WAL");
+    return code == SQLITE_OK ? STATEDB_OK
+                             : statedb_fail(db, "truncate the WAL");
 }
 
 enum statedb_status statedb_install(struct statedb *db, const char *path)
@@ -216,8 +218,9 @@ enum statedb_status statedb_install(struct statedb *db, const char *path)
     if (!remove_wal_files(db->path) || files_sync_directory(db->path) != 0 ||
         rename(path, db->path) != 0 || files_sync_directory(path) != 0 ||
         files_sync_directory(db->path) != 0) {
-        return statedb_fail_with(db, STATEDB_IO, "cannot replace it by %s: %s",
-                                 path, strerror(errno));
+        return statedb_fail_with(db, STATEDB_IO,
+                                 "cannot replace the file with %s: %s", path,
+                                 strerror(errno));
     }
     db->wal_frames = 0;
     st = statedb_open_files(db);

@@ -51,7 +51,7 @@ static enum statedb_status quick_check(sqlite3 *db, const char *path,
     if (is_read && strcmp(verdict, "ok") == 0) {
         return STATEDB_OK;
     }
-    (void)snprintf(error, error_size, "%s: the database is damaged: %s", path,
+    (void)snprintf(error, error_size, "%s: the database is corrupt: %s", path,
                    is_read ? verdict : sqlite3_errmsg(db));
     return is_read || code == SQLITE_CORRUPT || code == SQLITE_NOTADB
                ? STATEDB_CORRUPT
@@ -65,7 +65,7 @@ enum statedb_status statedb_verify_file(const char *path, char *error,
     sqlite3 *db;
 
     if (!statedb_connect_read_only(path, true, &db)) {
-        (void)snprintf(error, error_size, "%s: cannot open it: %s", path,
+        (void)snprintf(error, error_size, "%s: cannot open the file: %s", path,
                        sqlite3_errmsg(db));
     } else if ((st = quick_check(db, path, error, error_size)) == STATEDB_OK) {
         st = statedb_verify(db, error, error_size);
@@ -99,7 +99,7 @@ static enum statedb_status begin(struct statedb *db, struct changeset *state)
     enum statedb_status st = statedb_identify(db, &is_empty);
 
     if (st == STATEDB_OK && is_empty) {
-        st = statedb_fail_with(db, STATEDB_CORRUPT, "it has no tables");
+        st = statedb_fail_with(db, STATEDB_CORRUPT, "no tables found");
     }
     if (st == STATEDB_OK) {
         st = statedb_prepare_all(db);
@@ -109,7 +109,7 @@ static enum statedb_status begin(struct statedb *db, struct changeset *state)
     }
     if (st == STATEDB_OK &&
         !(order_leases_unsigned(db) && statedb_read_state(db, state))) {
-        st = statedb_fail(db, "read it");
+        st = statedb_fail(db, "read the database");
     }
     return st;
 }
@@ -139,7 +139,7 @@ enum statedb_status statedb_dump_open(const char *path, bool is_copy,
     is_copy = is_copy || cannot_create_wal(path);
     if (!statedb_connect_read_only(path, is_copy, &db->writer) ||
         !sql_execute(db->writer, "BEGIN")) {
-        return statedb_fail(db, "open it");
+        return statedb_fail(db, "open the database");
     }
     return begin(db, state);
 }
@@ -172,8 +172,7 @@ static enum statedb_status read_row(struct statedb_dump *d, sqlite3_stmt *q,
     d->sum += (uint64_t)sqlite3_column_int64(q, t->n_columns);
     if (!statedb_read_row(q, d->table, row)) {
         return statedb_fail_with(d->db, STATEDB_CORRUPT,
-                                 "the table %s contains an invalid row",
-                                 t->name);
+                                 "table %s contains an invalid row", t->name);
     }
     if (d->table != T_REVISIONS || !statedb_has_parts(q)) {
         return STATEDB_OK;
@@ -196,13 +195,14 @@ enum statedb_status statedb_dump_next(struct statedb_dump *d,
             return read_row(d, q, row);
         }
         if (sqlite3_reset(q) != SQLITE_OK) {
-            return statedb_fail(d->db, "read it");
+            return statedb_fail(d->db, "read the database");
         }
     }
     statedb_end_values(d->db);
     if (d->sum != d->db->rows_sum) {
-        return statedb_fail_with(d->db, STATEDB_CORRUPT,
-                                 "a row is missing, or there is one too many");
+        return statedb_fail_with(
+            d->db, STATEDB_CORRUPT,
+            "a row is missing, or an unexpected row is present");
     }
     *d = (struct statedb_dump){.db = d->db};
     *done = true;

@@ -43,7 +43,7 @@ enum statedb_status statedb_open_reader(struct statedb *db, struct reader **out)
     if (code != SQLITE_OK) {
         return statedb_fail_with(
             db, statedb_status_of(code),
-            "cannot open it for reading: %s (SQLite %d)",
+            "cannot open the file for reading: %s (SQLite %d)",
             r->db != NULL ? sqlite3_errmsg(r->db) : sqlite3_errstr(code), code);
     }
     return STATEDB_OK;
@@ -153,7 +153,7 @@ bool statedb_fetch(struct statedb *db, enum statedb_fetcher who,
         why = sqlite3_errmsg(r->db);
     } else if (step(db, r->fetch) == SQLITE_ROW) {
         code = copy_row(r, arena, kv);
-        why = code == SQLITE_CORRUPT ? "the checksum of the row is wrong"
+        why = code == SQLITE_CORRUPT ? "row checksum mismatch"
                                      : sqlite3_errstr(code);
     } else {
         code = SQLITE_CORRUPT;

@@ -123,7 +123,7 @@ static bool read_pair(void *context, int64_t sub, struct arena *arena,
         b->is_damaged = statedb_fetch_status(db, who) == STATEDB_CORRUPT;
     } else if (!slice_equal(key, slice_of(pair->key))) {
         b->error =
-            arena_printf(arena, "revision %lld.%lld belongs to another key",
+            arena_printf(arena, "revision %lld.%lld belongs to a different key",
                          (long long)pair->mod_revision, (long long)sub);
     }
     return b->error == NULL;
@@ -426,9 +426,9 @@ bool history_batch_is_valid(const struct history_batch *b, bool is_compacted)
         if (b->is_damaged && b->history->on_damage != NULL) {
             b->history->on_damage(b->history->damage_context);
         }
-        log_die("cannot read a revision from state.db: %s; exiting, so "
-                "that no client gets wrong data; the next start repairs the "
-                "file, or logs what to do",
+        log_die("cannot read a revision from state.db: %s; exiting to avoid "
+                "serving corrupt data. On restart, pawld will repair the file "
+                "or log recovery instructions",
                 b->error);
     }
     return b->error == NULL;

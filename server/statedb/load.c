@@ -129,7 +129,7 @@ static enum statedb_status impossible_row(struct statedb *db, enum table_id t,
     }
     (void)statedb_fail_with(
         db, STATEDB_CORRUPT,
-        "the table %s contains an impossible row: (%s) = (%s)",
+        "table %s contains an inconsistent row: (%s) = (%s)",
         statedb_tables[t].name, statedb_tables[t].columns, text);
     arena_release(&arena);
     return STATEDB_CORRUPT;
@@ -187,7 +187,7 @@ static enum statedb_status take_row(struct load *l, enum table_id t,
     l->sum += (uint64_t)sqlite3_column_int64(q, statedb_tables[t].n_columns);
     if (!statedb_read_row(q, t, row)) {
         return statedb_fail_with(l->db, STATEDB_CORRUPT,
-                                 "the table %s contains an invalid row",
+                                 "table %s contains an invalid row",
                                  statedb_tables[t].name);
     }
     if (t == T_REVISIONS && statedb_has_parts(q)) {
@@ -236,8 +236,9 @@ static enum statedb_status load_tables(struct load *l)
         st = load_table(l, t);
     }
     if (st == STATEDB_OK && l->sum != l->db->rows_sum) {
-        st = statedb_fail_with(l->db, STATEDB_CORRUPT,
-                               "a row is missing, or there is one too many");
+        st = statedb_fail_with(
+            l->db, STATEDB_CORRUPT,
+            "a row is missing, or an unexpected row is present");
     }
     return st;
 }
@@ -253,7 +254,7 @@ static enum statedb_status load_long_values(struct load *l)
         const struct long_row *r = &l->longs[i];
 
         if (i % REPORT_ROWS == 0) {
-            startup_report("loading state.db: long value %zu of %zu", i,
+            startup_report("loading state.db: large value %zu of %zu", i,
                            l->n_longs);
         }
         if (!is_newest(r, &row)) {
@@ -290,14 +291,14 @@ enum statedb_status statedb_load(struct statedb *db, struct applier *a)
         st = load_long_values(&l);
     }
     free(l.longs);
-    startup_report("state.db is loaded; reading the Raft log");
+    startup_report("loaded state.db; reading the Raft log");
     stall_timer_stop(); /* applier_loaded() visits all keys */
     if (st == STATEDB_OK &&
         !applier_loaded(a, c.index, c.term, c.checksum, c.revision, c.digest)) {
         st = statedb_fail_with(db, STATEDB_CORRUPT,
-                               "a change, the time of a change or a compaction "
-                               "is after the revision of the store, %" PRId64
-                               ", or the lease of a key is missing",
+                               "a change, timestamp or compaction is newer "
+                               "than the store's revision (%" PRId64
+                               "), or a key refers to a missing lease",
                                c.revision);
     }
     stall_timer_restart();

@@ -146,7 +146,7 @@ static const char schema[] =
     ") STRICT, WITHOUT ROWID;\n"
     "CREATE TABLE levels (\n"
     "    -- Levels above 1 that the cluster has used. A version of pawl that\n"
-    "    -- does not support the highest one refuses this file.\n"
+    "    -- does not support the highest one rejects this file.\n"
     "    level    INTEGER PRIMARY KEY,\n"
     "    checksum INTEGER NOT NULL\n"
     ") STRICT;\n"
@@ -203,24 +203,26 @@ enum statedb_status statedb_identify(struct statedb *db, bool *empty)
         !sql_get_int(db->writer, "PRAGMA user_version", &version) ||
         !sql_get_int(db->writer, "SELECT count(*) FROM sqlite_schema",
                      &objects)) {
-        return statedb_fail(db, "read its header");
+        return statedb_fail(db, "read the file header");
     }
     if (sql_file_format_is_damaged(db->writer)) {
-        return statedb_fail_with(db, STATEDB_CORRUPT, "its header is damaged");
+        return statedb_fail_with(db, STATEDB_CORRUPT,
+                                 "the file header is corrupt");
     }
     *empty = application == 0 && version == 0 && objects == 0;
     if (*empty) {
         return STATEDB_OK;
     }
     if (application != APPLICATION_ID) {
-        return statedb_fail_with(db, STATEDB_VERSION,
-                                 "is not a state.db of pawl; move it away");
+        return statedb_fail_with(
+            db, STATEDB_VERSION,
+            "is not a pawl state database; move it out of the data directory");
     }
     if (version != SCHEMA_VERSION) {
         return statedb_fail_with(
             db, STATEDB_VERSION,
-            "has schema version %lld, but this version of pawl needs %d: use "
-            "the version that wrote the file",
+            "has schema version %lld, but this version of pawl requires %d; "
+            "use the version that wrote the file",
             (long long)version, SCHEMA_VERSION);
     }
     return STATEDB_OK;
@@ -263,7 +265,7 @@ enum statedb_status statedb_configure(struct statedb *db)
     }
     if (!sql_get_int(db->writer, "PRAGMA synchronous", &synchronous) ||
         !sql_get_int(db->writer, "PRAGMA page_size", &page_bytes)) {
-        return statedb_fail(db, "read the settings back");
+        return statedb_fail(db, "verify the SQLite settings");
     }
     if (strcmp(journal, "wal") != 0 || synchronous != 2) {
         return statedb_fail_with(db, STATEDB_IO,
@@ -294,8 +296,8 @@ static enum statedb_status check_ids(struct statedb *db, uint64_t cluster_id,
     }
     return statedb_fail_with(
         db, STATEDB_MISMATCH,
-        "belongs to member %llx of cluster %llx, not to member %llx of "
-        "cluster %llx: wrong data directory?",
+        "belongs to member %llx of cluster %llx, not to member %llx of cluster "
+        "%llx; check --data-dir",
         (unsigned long long)o->member_id, (unsigned long long)o->cluster_id,
         (unsigned long long)member_id, (unsigned long long)cluster_id);
 }
@@ -344,19 +346,20 @@ enum statedb_status statedb_read_checks(struct statedb *db)
         stored = sqlite3_column_int64(checks, 1);
     }
     if (sqlite3_reset(checks) != SQLITE_OK) { /* an error, not a damaged row */
-        return statedb_fail(db, "read the table checks");
+        return statedb_fail(db, "read the checks table");
     }
     if (!ok || !statedb_read_state(db, &c) || !statedb_read_origin(db)) {
         int code = sqlite3_errcode(db->writer) & 0xff;
 
         return code != SQLITE_OK && code < SQLITE_ROW
-                   ? statedb_fail(db, "read the table state")
-                   : statedb_fail_with(db, STATEDB_CORRUPT, "a table is empty");
+                   ? statedb_fail(db, "read the state table")
+                   : statedb_fail_with(db, STATEDB_CORRUPT,
+                                       "a required table is empty");
     }
     if (stored != statedb_state_checksum(&c, db->rows_sum, db->origin_sum)) {
         return statedb_fail_with(
             db, STATEDB_CORRUPT,
-            "the checksum of the tables state and raft is wrong");
+            "checksum mismatch in the state and raft tables");
     }
     return STATEDB_OK;
 }
@@ -398,8 +401,8 @@ enum statedb_status statedb_open_writer(struct statedb *db, bool may_create)
         return STATEDB_OK;
     }
     return db->writer != NULL
-               ? statedb_fail(db, "open it")
-               : statedb_fail_with(db, STATEDB_IO, "cannot open it");
+               ? statedb_fail(db, "open the database")
+               : statedb_fail_with(db, STATEDB_IO, "cannot open the file");
 }
 
 enum statedb_status statedb_recover_wal(struct statedb *db)
@@ -410,13 +413,12 @@ enum statedb_status statedb_recover_wal(struct statedb *db)
         return STATEDB_OK;
     }
     if (sqlite3_errcode(db->writer) != SQLITE_OK) {
-        return statedb_fail(db, "recover its write-ahead log");
+        return statedb_fail(db, "recover the WAL");
     }
     /* The error came from the file, so the connection has no message for it. */
     return statedb_fail_with(
         db, code == SQLITE_IOERR_CORRUPTFS ? STATEDB_CORRUPT : STATEDB_IO,
-        "cannot recover its write-ahead log: %s (SQLite %d)",
-        sqlite3_errstr(code), code);
+        "cannot recover the WAL: %s (SQLite %d)", sqlite3_errstr(code), code);
 }
 
 /*
@@ -442,7 +444,7 @@ static enum statedb_status set_format(struct statedb *db)
     bool ok = sql_execute(db->writer, sql);
 
     free(sql);
-    return ok ? STATEDB_OK : statedb_fail(db, "prepare it");
+    return ok ? STATEDB_OK : statedb_fail(db, "prepare the database");
 }
 
 /*
@@ -457,8 +459,9 @@ static enum statedb_status size_cache(struct statedb *db)
     db->transaction_pages = MAX(half, TRANSACTION_PAGES_MIN);
     snprintf(sql, sizeof(sql), "PRAGMA cache_size = %d",
              db->transaction_pages / 2);
-    return sql_execute(db->writer, sql) ? STATEDB_OK
-                                        : statedb_fail(db, "set up its cache");
+    return sql_execute(db->writer, sql)
+               ? STATEDB_OK
+               : statedb_fail(db, "set up the page cache");
 }
 
 enum statedb_status statedb_open_files(struct statedb *db)

@@ -55,7 +55,7 @@ enum statedb_status statedb_adopt(const char *path, uint64_t member_id,
 
     if (st == STATEDB_OK &&
         !change_owner(db, member_id, index, configuration)) {
-        st = statedb_fail(db, "write the id of this member");
+        st = statedb_fail(db, "write the member ID");
     }
     snprintf(error, error_size, "%s", db->error);
     statedb_close(db);
@@ -72,7 +72,7 @@ enum statedb_status statedb_set_cluster(const char *path, uint64_t cluster_id,
 
     if (st == STATEDB_OK && !(sql_run(db->q[Q_BEGIN]) &&
                               sql_execute(db->writer, sql) && commit_ids(db))) {
-        st = statedb_fail(db, "write the id of the cluster");
+        st = statedb_fail(db, "write the cluster ID");
     }
     snprintf(error, error_size, "%s", db->error);
     statedb_close(db);

@@ -65,7 +65,7 @@ static enum statedb_status take_row(struct statedb *db, sqlite3_stmt *q,
     if (!statedb_read_row(q, db->pack.table, &row)) {
         return statedb_fail_with(
             db, STATEDB_CORRUPT,
-            "a row of the table %s is damaged: its checksum is wrong",
+            "a row in table %s is corrupt: checksum mismatch",
             statedb_tables[db->pack.table].name);
     }
     s->end = position_of(&row);
@@ -101,7 +101,7 @@ static enum statedb_status read_rows(struct statedb *db, struct step *s)
     }
     s->is_last = s->bytes < bytes_max;
     if (sqlite3_reset(q) != SQLITE_OK || !ok) {
-        return statedb_fail(db, "read the rows to pack");
+        return statedb_fail(db, "read the rows to defragment");
     }
     return st;
 }
@@ -117,12 +117,12 @@ static enum statedb_status move_rows(struct statedb *db, struct step *s)
     if (!statedb_read_bytes_in_use(db, &bytes_before) ||
         !statedb_write_again(db, s->rows, &n_moved) ||
         !statedb_read_bytes_in_use(db, &bytes_after)) {
-        return statedb_fail(db, "pack its pages");
+        return statedb_fail(db, "defragment the database");
     }
     /* The sum changes if a row that was read could not be found by its key. */
     if (db->rows_sum != sum) {
         return statedb_fail_with(db, STATEDB_CORRUPT,
-                                 "the rows of the table %s are out of order",
+                                 "the rows in table %s are out of order",
                                  statedb_tables[db->pack.table].name);
     }
     if (n_moved < s->n_rows) { /* the transaction became full */
@@ -133,7 +133,7 @@ static enum statedb_status move_rows(struct statedb *db, struct step *s)
     /* A rollback would make SQLite restart each copy that is in progress. */
     is_being_copied = db->n_copies > 0;
     if ((has_gained || is_being_copied) && !sql_run(db->q[Q_COMMIT])) {
-        return statedb_fail(db, "pack its pages");
+        return statedb_fail(db, "defragment the database");
     }
     return STATEDB_OK;
 }
@@ -160,7 +160,7 @@ static enum statedb_status pack_next_rows(struct statedb *db)
 
     ASSERT(db->pack.table == T_REVISIONS || db->pack.table == T_REVMETA);
     if (!statedb_begin(db)) {
-        return statedb_fail(db, "pack its pages");
+        return statedb_fail(db, "defragment the database");
     }
     arena_init(&s.strings);
     /* The WAL must not grow while a reader prevents its checkpoint. */
@@ -190,7 +190,7 @@ static enum statedb_status begin_pass(struct statedb *db)
     struct changeset state;
 
     if (!statedb_read_state(db, &state)) {
-        return statedb_fail(db, "read the table state");
+        return statedb_fail(db, "read the state table");
     }
     db->pack = (struct pack){.is_running = true,
                              .shrinks = db->pack.shrinks,

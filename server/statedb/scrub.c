@@ -38,7 +38,7 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
         n++;
     }
     if (sqlite3_reset(q) != SQLITE_OK) {
-        return statedb_fail(db, "check its revisions");
+        return statedb_fail(db, "verify the stored revisions");
     }
     if (st != STATEDB_OK) {
         return st;
@@ -46,7 +46,7 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
     if (!ok) {
         return statedb_fail_with(
             db, STATEDB_CORRUPT,
-            "revision %lld.%lld is damaged: its checksum is wrong",
+            "revision %lld.%lld is corrupt: checksum mismatch",
             (long long)row.kv.mod_revision, (long long)row.kv.sub);
     }
     h->n_rows += n;
@@ -68,10 +68,10 @@ static enum statedb_status check_free_list(struct statedb *db)
     code = sql_file_check_free_list(db->writer);
     return code == SQLITE_OK
                ? STATEDB_OK
-               : statedb_fail_with(
-                     db, statedb_status_of(code),
-                     "cannot use its list of free pages: %s (SQLite %d)",
-                     diskread_error_or(sqlite3_errstr(code)), code);
+               : statedb_fail_with(db, statedb_status_of(code),
+                                   "cannot use the freelist: %s (SQLite %d)",
+                                   diskread_error_or(sqlite3_errstr(code)),
+                                   code);
 }
 
 /*
@@ -108,8 +108,9 @@ enum statedb_status statedb_check_unused_pages(struct statedb *db)
 
     if (measure_checkpointed_file(db, &file_bytes) &&
         file_bytes > statedb_bytes(db)) {
-        return statedb_fail_with(db, STATEDB_CORRUPT,
-                                 "it has more pages than its header says");
+        return statedb_fail_with(
+            db, STATEDB_CORRUPT,
+            "the file has more pages than its header declares");
     }
     return check_free_list(db);
 }
@@ -130,7 +131,7 @@ static enum statedb_status begin_pass(struct statedb *db)
         !sql_get_int(db->writer,
                      "SELECT coalesce(max(mod_revision), 1) FROM revisions",
                      &db->scrub.revision)) {
-        return statedb_fail(db, "check its revisions");
+        return statedb_fail(db, "verify the stored revisions");
     }
     size_steps(db);
     return st;

@@ -70,7 +70,7 @@ static enum statedb_status release_pages(struct statedb *db, int64_t n)
     if (sql_execute(db->writer, sql)) {
         return statedb_checkpoint(db); /* truncates the file */
     }
-    st = statedb_fail(db, "give free pages back");
+    st = statedb_fail(db, "release free pages");
     return st == STATEDB_LOCKED ? STATEDB_OK : st;
 }
 

@@ -66,21 +66,21 @@ enum statedb_status statedb_fail(struct statedb *db, const char *doing)
         db->preallocation_failed = false;
         return statedb_fail_with(
             db, STATEDB_FULL,
-            "cannot %s: the disk is full, and a reader prevents checkpoints",
+            "cannot %s: the disk is full, and a reader is blocking checkpoints",
             doing);
     }
     if (code == SQLITE_IOERR_SHMSIZE) {
         return statedb_fail_with(db, st,
-                                 "cannot %s: the disk is full, so its -shm "
+                                 "cannot %s: the disk is full, so the -shm "
                                  "file cannot grow; free some space",
                                  doing);
     }
     if (code == SQLITE_IOERR_SHMMAP) {
         return statedb_fail_with(
             db, st,
-            "cannot map its -shm file into memory; the data is not damaged, "
-            "but --data-dir needs a file system with shared mmap, which some "
-            "FUSE and 9p mounts lack");
+            "cannot map the -shm file into memory; the data is intact, but "
+            "--data-dir must be on a file system that supports shared mmap, "
+            "which some FUSE and 9p mounts do not");
     }
     return statedb_fail_with(
         db, st != STATEDB_OK ? st : STATEDB_IO, "cannot %s: %s (SQLite %d)",

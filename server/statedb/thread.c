@@ -72,8 +72,8 @@ static void exit_if_damaged(const struct statethread *t)
     if (t->on_damage != NULL) {
         t->on_damage(t->damage_context);
     }
-    log_die("state.db is damaged: %s; exiting; the next start repairs the "
-            "file, or logs what to do",
+    log_die("state.db is corrupt: %s; exiting. On restart, pawld will repair "
+            "the file or log recovery instructions",
             statedb_error(t->db));
 }
 
@@ -81,9 +81,8 @@ static void check(const struct statethread *t, enum statedb_status st)
 {
     exit_if_damaged(t);
     if (st != STATEDB_OK && !is_transient(st)) {
-        log_die("writing state.db failed: %s; exiting; no acknowledged write "
-                "is lost, the Raft log has all of them; fix the disk, then "
-                "start again",
+        log_die("writing state.db failed: %s; exiting. All acknowledged writes "
+                "are safe in the Raft log. Fix the disk, then restart",
                 statedb_error(t->db));
     }
 }
@@ -156,7 +155,8 @@ static void write_batch(struct statethread *t, size_t n)
     slowlog_check_sync(&t->slow_writes, "state.db", start_us);
     if (is_transient(st) && !write_with_retries(t, n, st)) {
         log_line(LOG_WARN,
-                 "%s; the next start writes these changes, from the Raft log",
+                 "%s; these changes will be replayed from the Raft log at the "
+                 "next start",
                  statedb_error(t->db));
         t->gave_up = true;
     }
@@ -299,7 +299,7 @@ static void run_pack_step(void *context, struct statedb *db)
         statedb_pack(db, t->pack_step.request, &t->pack_step.more);
     check(t, t->pack_step.status);
     if (t->pack_step.status == STATEDB_FULL) {
-        (void)space_release_reserve(t->space, "packing state.db");
+        (void)space_release_reserve(t->space, "defragmenting state.db");
     }
 }
 

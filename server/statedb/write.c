@@ -253,8 +253,8 @@ static void report_pinned_wal(struct statedb *db)
     if (is_pinned && db->pinned_wal_bytes == 0) {
         lockwait_describe_holder(db->path, reader, sizeof(reader));
         log_line(LOG_WARN,
-                 "%s: a reader in %s prevents checkpoints, so the WAL grows; "
-                 "end that process or its query",
+                 "%s: a reader in %s is blocking checkpoints, so the WAL keeps "
+                 "growing; stop that process or its query",
                  db->path, reader);
     }
     db->pinned_wal_bytes =

@@ -97,9 +97,9 @@ void node_digests_iteration(struct node *n)
     } else if (n_differ > 0 && !n->digests->has_logged) {
         n->digests->has_logged = true;
         log_line(LOG_ERROR,
-                 "the state of another member differs from this one at entry "
-                 "%" PRIu64 "; no majority has either state, so it is unknown "
-                 "which is wrong",
+                 "this member's state differs from another member's at entry "
+                 "%" PRIu64 "; cannot tell which is correct, because neither "
+                 "state is shared by a majority",
                  index);
     }
 }

@@ -89,10 +89,10 @@ const char *node_memory_full_message(const struct node *n, struct arena *arena)
     }
     return arena_printf(
         arena,
-        "the data uses %" PRIu64 " bytes of memory, and --quota-memory-bytes "
-        "of member %s allows %" PRIu64 ": delete keys and run 'pawlctl "
-        "compaction REVISION' until 5 %% are free, or give that member more "
-        "memory",
+        "the data uses %" PRIu64
+        " bytes of memory, and --quota-memory-bytes on member %s is %" PRIu64
+        "; delete keys and run 'pawlctl compaction REVISION' until 5%% of the "
+        "quota is free, or give that member more memory",
         m.used_bytes,
         members_label(applier_member_set(n->applier), m.member).text,
         m.quota_bytes);
@@ -107,10 +107,10 @@ static void log_change(const struct node *n)
     arena_init(&arena);
     problem = node_memory_full_message(n, &arena);
     if (problem != NULL) {
-        log_line(LOG_ERROR, "new puts, leases and locks are refused: %s",
+        log_line(LOG_ERROR, "new puts, leases and locks are rejected: %s",
                  problem);
     } else {
-        log_line(LOG_INFO, "the data is below --quota-memory-bytes again");
+        log_line(LOG_INFO, "memory usage is below --quota-memory-bytes again");
     }
     arena_release(&arena);
 }

@@ -29,8 +29,8 @@ void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
         n->stats.slow_applies++;
         slowlog_add(&n->slow->applies, now_ms, took_ms,
                     "slow apply: %s %" PRIu64 " took %" PRIu64
-                    " ms, and --warning-apply-duration is %" PRIu64
-                    " ms; the request is large, or the machine is overloaded",
+                    " ms (--warning-apply-duration is %" PRIu64
+                    " ms); the request is large, or the machine is overloaded",
                     what, number, took_ms, n->config.slow_apply_ms);
     }
 }
@@ -55,8 +55,8 @@ void node_check_heartbeats(struct node *n, const struct raft_ready *rd)
     if (gap_ms > 2 * (uint64_t)n->config.heartbeat_ms) {
         n->stats.late_heartbeats += n_heartbeats;
         slowlog_add(&n->slow->heartbeats, now_ms, gap_ms,
-                    "slow leader: it sent no heartbeat for %" PRIu64
-                    " ms, and --heartbeat-interval is %u ms; the process was "
+                    "slow leader: no heartbeat was sent for %" PRIu64
+                    " ms (--heartbeat-interval is %u ms); the process was "
                     "paused, or the machine is overloaded",
                     gap_ms, n->config.heartbeat_ms);
     }
