@@ -21,8 +21,8 @@ static enum pawl_status explain_unsupported(struct pawl *p, enum pawl_status st)
 {
     return st == PAWL_UNSUPPORTED
                ? pawl_fail(p, st,
-                           "this server does not keep the times of revisions; "
-                           "that needs pawld")
+                           "this server does not record revision timestamps; "
+                           "this feature requires pawld")
                : st;
 }
 

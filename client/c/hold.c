@@ -392,7 +392,7 @@ static enum pawl_status lock_not_acquired(struct pawl *p, bool is_campaign,
                                           const Pawl__V1__AcquireResponse *r)
 {
     return pawl_fail(p, PAWL_NOT_ACQUIRED, "%s by %.*s (token %" PRId64 ")",
-                     is_campaign ? "the election is led" : "the lock is held",
+                     is_campaign ? "leadership is held" : "the lock is held",
                      (int)r->holder.len,
                      r->holder.len > 0 ? (const char *)r->holder.data : "",
                      r->holder_token);
@@ -500,8 +500,7 @@ static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
     if (trusts_grant) {
         begin_hold(w);
     } else if (clock_boot_ms() >= w->deadline_ms) {
-        give_up(w, PAWL_NOT_ACQUIRED,
-                "pawl: the lock was not free within the wait time");
+        give_up(w, PAWL_NOT_ACQUIRED, "pawl: timed out waiting for the lock");
     } else if (needs_confirmation(k)) {
         /* While no reports arrive, only another Acquire can show a grant. */
         pawl_free(w->lock);
@@ -558,9 +557,9 @@ static void end_lost_hold(struct pawl_waiter *w)
     char why[PAWL_ERROR_BYTES];
 
     pawl_keepalive_error(w->hold.keepalive, why, sizeof(why));
-    give_up(w,
-            pawl_fail(w->job.engine->p, PAWL_LOST, "the lock is lost: %s", why),
-            NULL);
+    give_up(
+        w, pawl_fail(w->job.engine->p, PAWL_LOST, "the lock was lost: %s", why),
+        NULL);
     w->may_exist = false; /* a failed revoke must not hide the loss */
     if (w->delay_s > 0) {
         w->state = OVER; /* a revoke would skip the lock-delay */
@@ -582,7 +581,7 @@ static void end_hold(struct pawl_waiter *w)
         return;
     }
     w->state = RELEASING;
-    keepalive_end(w->hold.keepalive, PAWL_LOST, "the lock is released");
+    keepalive_end(w->hold.keepalive, PAWL_LOST, "the lock was released");
     pawl__v1__release_request__init(&w->release);
     w->release.key = bytes_to(w->lock->key);
     w->release.token = w->lock->token;
@@ -600,8 +599,8 @@ static void report_lease_left(struct pawl_waiter *w)
     struct job *j = &w->job;
     enum pawl_status st =
         pawl_fail(j->engine->p, PAWL_MAYBE_APPLIED,
-                  "maybe applied: %s; its lease may be left: %s",
-                  j->status == PAWL_OK ? "the lock is released" : j->error,
+                  "maybe applied: %s; its lease may not have been revoked: %s",
+                  j->status == PAWL_OK ? "the lock was released" : j->error,
                   w->hold.keepalive->job.error);
 
     job_set_status(j, st, NULL);
@@ -661,12 +660,14 @@ static const char *check_options(const struct pawl_lock_options *o,
         return "ttl_s and delay_s are too large";
     }
     if (o->try_only && o->wait_ms != 0) {
-        return "try_only excludes wait_ms";
+        return "try_only cannot be used with wait_ms";
     }
     if (is_campaign && o->owner.size > 0) {
-        return "a campaign excludes owner: its key has the value";
+        return "owner cannot be set for a campaign, whose key stores the "
+               "candidate's value";
     }
-    return o->cancel_fd != NULL ? "a waiter excludes cancel_fd" : NULL;
+    return o->cancel_fd != NULL ? "cancel_fd cannot be used with a waiter"
+                                : NULL;
 }
 
 /* Starts a waiter. value is NULL unless it campaigns in an election. */

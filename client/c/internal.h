@@ -12,7 +12,7 @@
 
 /* ---- pawl.c -------------------------------------------------------------- */
 
-#define RESOURCES_ERROR "the process has no descriptors or threads left"
+#define RESOURCES_ERROR "the process has run out of file descriptors or threads"
 
 /*
  * Returns a handle for another thread, or NULL if the process has no

@@ -23,7 +23,7 @@
 #define FIRST_GROUP_MS 2000
 /* The TTL of a lease about which a renewal response says nothing. */
 #define TTL_UNKNOWN (-1)
-#define EXPIRED_ERROR "the TTL passed without a successful renewal"
+#define EXPIRED_ERROR "the lease could not be renewed within its TTL"
 #define UNCONFIRMED_ERROR                                                      \
     "no server has recently confirmed that the lock's key exists"
 
@@ -201,7 +201,7 @@ static void take_ttl(const struct renewer *r, struct pawl_keepalive *k,
     } else {
         k->due_ms = clock_boot_ms() + retry_renewal_delay_ms(k->ttl_ms);
         job_set_status(&k->job, PAWL_OK,
-                       "the server has not confirmed the renewal");
+                       "the server has not confirmed the lease renewal");
         job_wake(&k->job);
     }
 }
@@ -419,7 +419,7 @@ bool keepalive_revoke(struct pawl_keepalive *k, uint64_t timeout_ms)
         k->state = LEASE_GONE;
         job_set_status(&k->job, PAWL_OK, "");
     } else if (k->state < LEASE_REVOKING) {
-        keepalive_end(k, PAWL_LOST, "the lease is revoked");
+        keepalive_end(k, PAWL_LOST, "the lease was revoked");
         job_cancel_call(&k->job);
         k->state = LEASE_REVOKING;
         etcdserverpb__lease_revoke_request__init(&k->revoke);

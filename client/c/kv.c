@@ -196,7 +196,7 @@ enum pawl_status write_run(struct pawl *p, struct request *r,
     if (fence != NULL && reply.status == PAWL_UNSUPPORTED) {
         return pawl_fail(p, reply.status,
                          "nothing was written: this server does not support "
-                         "fencing tokens; fenced writes need pawld");
+                         "fencing tokens; fenced writes require pawld");
     }
     return reply.status;
 }

@@ -29,22 +29,23 @@ const char *pawl_status_text(enum pawl_status status)
         [PAWL_OK] = "ok",
         [PAWL_INVALID] = "invalid request",
         [PAWL_NOT_FOUND] = "not found",
-        [PAWL_EXISTS] = "exists already",
+        [PAWL_EXISTS] = "already exists",
         [PAWL_NOT_ACQUIRED] = "lock not acquired",
         [PAWL_LOST] = "lease lost",
-        [PAWL_FENCED] = "refused by the fencing token",
-        [PAWL_REFUSED] = "refused",
+        [PAWL_FENCED] = "fencing token rejected",
+        [PAWL_REFUSED] = "rejected",
         [PAWL_OUT_OF_RANGE] = "out of range",
-        [PAWL_LIMIT] = "beyond a limit",
+        [PAWL_LIMIT] = "limit exceeded",
         [PAWL_DENIED] = "permission denied",
         [PAWL_UNSUPPORTED] = "not supported",
         [PAWL_UNAVAILABLE] = "unavailable",
         [PAWL_TIMEOUT] = "timed out",
         [PAWL_MAYBE_APPLIED] = "maybe applied",
         [PAWL_INTERNAL] = "internal error",
-        [PAWL_RESULT_LOST] = "applied, but the result is lost",
-        [PAWL_COMPARE_FAILED] = "the comparison failed, and the result is lost",
-        [PAWL_OTHER_CLUSTER] = "another cluster",
+        [PAWL_RESULT_LOST] = "applied, but the result was lost",
+        [PAWL_COMPARE_FAILED] =
+            "the comparison failed, and the result was lost",
+        [PAWL_OTHER_CLUSTER] = "cluster ID mismatch",
     };
 
     return (size_t)status < ARRAY_LENGTH(texts) ? texts[status]
@@ -117,7 +118,7 @@ static bool load_tls(struct pawl *p, const struct pawl_options *o, char *error)
     if (text_is_set(o->cert_file) != text_is_set(o->key_file)) {
         snprintf(
             error, PAWL_ERROR_BYTES,
-            "a client certificate needs its key, and a key its certificate");
+            "a client certificate and its private key must be given together");
         return false;
     }
     arena_init(&arena);
@@ -225,7 +226,8 @@ static bool discover(const struct pawl_options *o, struct endpoints *out,
         ok = !url_uses_tls(url) || is_in_domain(url, o->discovery_srv);
         if (!ok) {
             snprintf(error, PAWL_ERROR_BYTES,
-                     "the SRV record %s is outside of %s: that needs a CA file",
+                     "SRV target %s is outside the domain %s, so a CA file is "
+                     "required",
                      url, o->discovery_srv);
             endpoints_release(out);
         }
@@ -244,7 +246,8 @@ static bool find_endpoints(const struct pawl_options *o, struct endpoints *out,
                                wants_tls(o), out, error);
     }
     if (o->endpoints != NULL) {
-        snprintf(error, PAWL_ERROR_BYTES, "discovery_srv excludes endpoints");
+        snprintf(error, PAWL_ERROR_BYTES,
+                 "discovery_srv cannot be used with endpoints");
         return false;
     }
     return discover(o, out, error);
@@ -263,7 +266,7 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
     error[0] = '\0';
     options_copy(&o, sizeof(o), options);
     if (text_is_set(o.password) && o.user == NULL) {
-        snprintf(error, PAWL_ERROR_BYTES, "a password needs a user");
+        snprintf(error, PAWL_ERROR_BYTES, "a password requires a user name");
         return NULL;
     }
     if (!find_endpoints(&o, &endpoints, error)) {

@@ -8,7 +8,8 @@
 #include "proto/base/array.h"
 
 #define FENCE_ERROR                                                            \
-    "a transaction is fenced as a whole: give the fence to pawl_txn_commit()"
+    "operations in a transaction cannot be fenced individually; pass the "     \
+    "fence to pawl_txn_commit()"
 
 struct list {
     Etcdserverpb__RequestOp **ops;
@@ -77,7 +78,7 @@ void pawl_txn_if(struct pawl_txn *t, enum pawl_target target,
     Etcdserverpb__Compare *c = add_compare(t, key, is);
 
     if ((size_t)target >= ARRAY_LENGTH(cases) || cases[target] == 0) {
-        t->error = "the target of a comparison is not an enum pawl_target";
+        t->error = "the comparison target is not a valid enum pawl_target";
         return;
     }
     c->target = (Etcdserverpb__Compare__CompareTarget)target;

@@ -160,9 +160,9 @@ static void end_as_denied(struct pawl_watch *w, const char *reason)
 
     arena_init(&arena);
     end(w, PAWL_DENIED,
-        arena_printf(&arena, "%s: %s may not watch \"%s\"", reason,
+        arena_printf(&arena, "%s: %s is not allowed to watch \"%s\"", reason,
                      user != NULL ? arena_printf(&arena, "user \"%s\"", user)
-                                  : "the user of the certificate",
+                                  : "the client certificate's user",
                      arena_printable(&arena, slice_from(w->range.key))));
     arena_release(&arena);
 }
@@ -190,7 +190,8 @@ static void take_cancel(struct pawl_watch *w,
         w->next_revision = 0; /* read the keys again */
     } else if (m->compact_revision != 0) {
         snprintf(text, sizeof(text),
-                 "revision %lld was compacted; the oldest one is %lld",
+                 "revision %lld was compacted; the oldest available revision "
+                 "is %lld",
                  (long long)w->next_revision, (long long)m->compact_revision);
         end(w, PAWL_OUT_OF_RANGE, text);
     } else if (m->created && w->has_begun) {

@@ -44,7 +44,8 @@ static void time_out(struct attempt *a)
 
     if (has_waited_for_stream) {
         a->outcome.code = GRPC_UNAVAILABLE;
-        a->outcome.text = "too many watches for the server's limit of streams";
+        a->outcome.text = "too many watches: the server's limit on concurrent "
+                          "streams was reached";
     } else {
         a->outcome.code = GRPC_DEADLINE_EXCEEDED;
         a->outcome.text = DEADLINE_TEXT;

@@ -34,7 +34,7 @@
  * proto/rpc reports a response above the size limit with this message. A retry
  * would get the same error.
  */
-#define TOO_LARGE_TEXT "the response is larger than max"
+#define TOO_LARGE_TEXT "the response exceeds the maximum size"
 
 enum step { STEP_LOGIN, STEP_SESSION, STEP_REQUEST };
 
@@ -214,7 +214,7 @@ static void check_success(enum step step, struct attempt *a)
     }
     if (a->request->is_stream) {
         a->outcome.code = GRPC_UNAVAILABLE;
-        a->outcome.text = "the server ended the stream";
+        a->outcome.text = "the server closed the stream";
     } else if (needs_response && !a->has_response) {
         a->outcome.code = GRPC_INTERNAL;
         a->outcome.text = "the server ended the call without a response";
@@ -534,7 +534,7 @@ static void finalize_reply(struct pawl *p, const struct request *r,
     } else if (reply->maybe_applied && !reply->is_recorded) {
         reply->status = pawl_fail(
             p, PAWL_MAYBE_APPLIED, "maybe applied: %s%s",
-            reply->is_refusal ? "a retry was refused: " : "", p->error);
+            reply->is_refusal ? "a retry was rejected: " : "", p->error);
     } else if (reply->status == PAWL_UNAVAILABLE ||
                reply->status == PAWL_TIMEOUT) {
         (void)pawl_fail(p, reply->status, "not applied: %s", p->error);
@@ -644,7 +644,7 @@ static void on_backoff_end(struct attempt *a)
     } else if (!must_wait(c)) {
         start_attempt(c);
     } else if (remaining_ms(c) == 0) {
-        end_early(c, "earlier requests have no response yet");
+        end_early(c, "earlier requests are still pending");
     } else {
         /* A call that waits only for the login goes first. */
         c->is_parked = true;
@@ -706,9 +706,10 @@ struct reply call_run(struct pawl *p, const struct request *r)
 
     p->cause = CAUSE_NONE;
     if (r->endpoint != NULL && *r->endpoint >= p->endpoints.n) {
-        return (struct reply){.status = pawl_fail(p, PAWL_INVALID,
-                                                  "there is no endpoint %zu",
-                                                  *r->endpoint)};
+        return (struct reply){
+            .status =
+                pawl_fail(p, PAWL_INVALID, "endpoint index %zu is out of range",
+                          *r->endpoint)};
     }
     if (r->endpoint == NULL && !p->endpoints_agree &&
         pawl_compare_endpoints(p) != PAWL_OK) {

@@ -58,13 +58,14 @@ static bool parse_address(const char *s, bool tls, char **out, char *error)
     const char *rest = s + host_size(s);
 
     if (rest == s) {
-        return fail(error, "not host:port", s);
+        return fail(error, "expected host:port", s);
     }
     if (rest[0] != '\0' && strchr(rest + 1, ':') != NULL) {
-        return fail(error, "write an IPv6 address as [::1]:2379", s);
+        return fail(error,
+                    "an IPv6 address must be in brackets, as in [::1]:2379", s);
     }
     if (rest[0] != '\0' && (rest[0] != ':' || !port_is_valid(rest + 1))) {
-        return fail(error, "the port is not a number from 1 to 65535", s);
+        return fail(error, "the port must be a number from 1 to 65535", s);
     }
     *out = mem_printf("%s%s%s", tls ? HTTPS : "", s,
                       rest[0] == '\0' ? ":" DEFAULT_PORT : "");
@@ -76,7 +77,7 @@ static bool parse_item(char *s, bool tls, char **out, char *error)
     if (url_socket_path(s) != NULL) {
         *out = url_client_address(s);
         return *out != NULL ||
-               fail(error, "a Unix socket needs " URL_PATH_RULE, s);
+               fail(error, "a Unix socket requires " URL_PATH_RULE, s);
     }
     if (text_begins_with(s, HTTPS) || text_begins_with(s, "http://")) {
         tls = text_begins_with(s, HTTPS);

@@ -61,13 +61,13 @@ char *failures_text(const struct failures *f, const struct endpoints *e)
 
             if ((one->timed_out || one->text != NULL) &&
                 (int)rank_of(one) == rank) {
-                text_printf(&text, "%s%s: %s%s%s", text.size > 0 ? "; " : "",
-                            e->addresses[endpoint],
-                            one->timed_out ? "no response in time" : "",
-                            one->timed_out && one->text != NULL
-                                ? ", previous attempt: "
-                                : "",
-                            one->text != NULL ? one->text : "");
+                text_printf(
+                    &text, "%s%s: %s%s%s", text.size > 0 ? "; " : "",
+                    e->addresses[endpoint],
+                    one->timed_out ? "timed out waiting for a response" : "",
+                    one->timed_out && one->text != NULL ? ", previous attempt: "
+                                                        : "",
+                    one->text != NULL ? one->text : "");
             }
         }
     }

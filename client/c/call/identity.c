@@ -140,7 +140,8 @@ static enum pawl_status compare(struct pawl *p)
         } else if (h->cluster_id != 0 && h->cluster_id != first.cluster_id) {
             return pawl_fail(p, PAWL_OTHER_CLUSTER,
                              "the endpoints belong to different clusters: %s "
-                             "to %" PRIx64 ", %s to %" PRIx64,
+                             "is in cluster %" PRIx64
+                             ", but %s is in cluster %" PRIx64,
                              first_address, first.cluster_id,
                              p->endpoints.addresses[i], h->cluster_id);
         }
