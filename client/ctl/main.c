@@ -54,10 +54,10 @@ static const struct {
     {"ls", "use 'pawlctl get --prefix --keys-only PREFIX'"},
     {"rm", "use 'pawlctl del KEY'"},
     {"delete", "use 'pawlctl del KEY'"},
-    {"check", "use 'pawlctl doctor', or etcd's own etcdctl for a load test"},
-    {"make-mirror", "use 'pawlctl export' and 'import', or etcd's own etcdctl"},
-    {"downgrade", "restart each member with the older pawld instead"},
-    {"migrate", "pawl has no store for the v2 API"},
+    {"check", "use 'pawlctl doctor', or etcdctl for a load test"},
+    {"make-mirror", "use 'pawlctl export' and 'pawlctl import', or etcdctl"},
+    {"downgrade", "to downgrade, restart each member with the older pawld"},
+    {"migrate", "pawl does not support the v2 API"},
     {"options", "use 'pawlctl --help'"},
 };
 
@@ -91,8 +91,8 @@ static void print_summary(FILE *out, const struct ctl_subcommand *sub)
 
 static void print_help(FILE *out)
 {
-    fprintf(out, "pawlctl: command-line client for pawl and other servers of "
-                 "the etcd v3 API\n\n"
+    fprintf(out, "pawlctl: command-line client for pawl and other etcd v3 API "
+                 "servers\n\n"
                  "usage: pawlctl [FLAGS] COMMAND [FLAGS] [ARGUMENTS]\n");
     for (size_t i = 0; i < ARRAY_LENGTH(tables); i++) {
         if (tables[i].heading != NULL) {
@@ -103,12 +103,11 @@ static void print_help(FILE *out)
             print_summary(out, sub);
         }
     }
-    fprintf(out, "\nflags, before or after the command:\n");
+    fprintf(out, "\nglobal flags, before or after the command:\n");
     ctl_flags_help(out, NULL);
     fprintf(
         out,
-        "\n"
-        "exit codes:\n"
+        "\nexit codes:\n"
         "   0  success\n"
         "   1  failure; see the error message\n"
         "   2  invalid command line\n"
@@ -116,12 +115,12 @@ static void print_help(FILE *out)
         "   4  compare: the stores differ; doctor: there are warnings\n"
         "   5  no server could serve the request in time; nothing was changed\n"
         "   6  no response to a write: it may have been applied\n"
-        "   7  rejected: the fencing token is not the holder's\n"
+        "   7  rejected: stale or invalid fencing token\n"
         "   8  the lock was lost while it was held\n"
         "   9  doctor: there are errors\n"
         "  75  another client holds the lock\n"
-        "'pawlctl lock' and 'watch' with a command exit with the exit code\n"
-        "of that command.\n\n"
+        "When 'pawlctl lock' or 'watch' runs a command, it returns that\n"
+        "command's exit code.\n\n"
         "'pawlctl COMMAND --help' explains each command, and 'man pawlctl'\n"
         "has examples.\n");
 }
@@ -137,7 +136,7 @@ static void print_subcommand_help(FILE *out, const struct ctl_subcommand *sub)
         fprintf(out, "\nflags:\n");
         ctl_flags_help(out, sub->flags);
     }
-    fprintf(out, "\nflags of all commands:\n");
+    fprintf(out, "\nglobal flags:\n");
     ctl_flags_help(out, NULL);
 }
 
@@ -289,7 +288,7 @@ static int parse_words(struct ctl *ctl, int argc, char **argv)
     /* A final "--" is refused, because `pawlctl lock NAME -- $COMMAND` with an
      * empty COMMAND would hold the lock forever. */
     if (dashes == argc - 1) {
-        return ctl_usage(ctl, sub, "no command after --");
+        return ctl_usage(ctl, sub, "expected a command after --");
     }
     typed = mem_alloc((size_t)argc, sizeof(*typed));
     memcpy(typed, argv, (size_t)argc * sizeof(*typed));
@@ -307,7 +306,7 @@ static int parse_words(struct ctl *ctl, int argc, char **argv)
     if (n_command > 0 && ctl->command[0] != typed[argc - n_command]) {
         code = ctl_usage(ctl, sub,
                          "the flags after '%s' are ambiguous; put pawlctl's "
-                         "flags first, and write -- before COMMAND",
+                         "flags first, and -- before COMMAND",
                          ctl->command[0]);
     }
 out:

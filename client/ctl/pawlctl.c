@@ -14,7 +14,8 @@ int main(int argc, char **argv)
     int code = ctl_main(&ctl, argc, argv);
 
     if (fflush(stdout) != 0 || ferror(stdout)) {
-        fprintf(stderr, "Error: output: %s\n", strerror(errno));
+        fprintf(stderr, "Error: cannot write the output: %s\n",
+                strerror(errno));
         return code != CTL_OK ? code : CTL_FAILED;
     }
     return code;

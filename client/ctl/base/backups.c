@@ -73,13 +73,14 @@ static bool revisions_rise(struct ctl *ctl, char *const *paths, size_t n)
         } else if (revision != 0) {
             ctl_error(
                 ctl,
-                "the revision of the store went back: %s has revision %" PRId64
-                ", and the later %s has %" PRId64
+                "the store's revision went backwards: %s has revision %" PRId64
+                ", but the newer backup %s has revision %" PRId64
                 ". The cluster may have lost its data, so no backup was "
-                "removed.\nIf it has, restore %s (pawld --restore-from), and "
-                "delete the backups that were saved between that one and the "
-                "restore. If the new data is right, move that file and all "
-                "older ones to another directory.",
+                "removed.\n"
+                "If data was lost, restore %s (pawld --restore-from), and "
+                "delete the backups that were saved between that backup and "
+                "the restore. If the current data is correct, move that backup "
+                "and all older ones to another directory.",
                 highest_path, highest, paths[i], revision, highest_path);
             return false;
         }

@@ -212,8 +212,9 @@ static int watch_lease(struct child *c)
     if (left > c->grace_ms) {
         return left - c->grace_ms < 60000 ? (int)(left - c->grace_ms) : 60000;
     }
-    report_loss(c, left > 0 ? "ending the command: the lock is about to be lost"
-                            : "ending the command: the lock is lost");
+    report_loss(c, left > 0
+                       ? "terminating the command: the lock is about to be lost"
+                       : "terminating the command: the lock was lost");
     terminate(c, SIGTERM, false);
     return -1;
 }
@@ -241,12 +242,14 @@ static int print_notice(struct child *c, int wait_ms)
         bool flag_helps = c->keepalive != NULL && c->termination_signal == 0;
 
         c->notice_ms = 0;
-        fprintf(c->ctl->err,
-                "The command has ended; waiting for the processes that it has "
-                "started, such as pid %d%s\n",
-                (int)ctl_supervisor_any_pid(&c->supervisor),
-                flag_helps ? "; with --leave-daemons they do not keep the lock"
-                           : "");
+        fprintf(
+            c->ctl->err,
+            "The command has exited; waiting for the processes that it "
+            "started, such as pid %d%s\n",
+            (int)ctl_supervisor_any_pid(&c->supervisor),
+            flag_helps
+                ? "; use --leave-daemons to release the lock without waiting"
+                : "");
         fflush(c->ctl->err);
     }
     return wait_ms;
@@ -256,10 +259,9 @@ static int print_notice(struct child *c, int wait_ms)
  * that overlap with the next run. */
 static void report_leftovers(const struct child *c)
 {
-    fprintf(c->ctl->err,
-            "Warning: the command has left processes running; %s\n",
-            c->code == 0 ? "they continue without the lock"
-                         : "killing them, because it has failed");
+    fprintf(c->ctl->err, "Warning: the command left processes running; %s\n",
+            c->code == 0 ? "they keep running without the lock"
+                         : "killing them because the command failed");
     fflush(c->ctl->err);
 }
 
@@ -316,15 +318,15 @@ static void explain_end(struct child *c)
         pawl_keepalive_status(c->keepalive) == PAWL_LOST) {
         /* The supervisor noticed the loss before watch_lease() did. */
         if (!c->terminating) {
-            report_loss(c, "the command was killed: the lock is lost");
+            report_loss(c, "the command was killed: the lock was lost");
         }
         return;
     }
     if (!c->ended) { /* fails unless the command is a group leader */
         kill(-c->supervisor.command, SIGKILL);
     }
-    ctl_error(c->ctl, "the process that supervises the command was killed; the "
-                      "command is killed as well");
+    ctl_error(c->ctl, "the command's supervisor process was killed; killing "
+                      "the command as well");
     c->code = 128 + SIGKILL;
 }
 

@@ -156,7 +156,7 @@ static void warn_of_repeated_endpoints(const struct ctl *ctl)
             if (strcmp(url, pawl_endpoint(ctl->pawl, j)) == 0) {
                 fprintf(ctl->err,
                         "Warning: several members advertise %s, so --cluster "
-                        "does not reach each of them; give each member its own "
+                        "cannot reach all of them; give each member its own "
                         "--advertise-client-urls\n",
                         url);
                 return;
@@ -172,7 +172,8 @@ int ctl_open(struct ctl *ctl)
     int code;
 
     if (!complete_user(ctl)) {
-        return ctl_usage(ctl, NULL, "no password for --user '%s'", ctl->user);
+        return ctl_usage(ctl, NULL, "no password given for --user '%s'",
+                         ctl->user);
     }
     code = ctl->options.discovery_srv != NULL
                ? discover_endpoints(ctl)
@@ -218,8 +219,8 @@ int ctl_find_member(struct ctl *ctl)
     if (n_found == 1 || (n_found == 0 && is_id)) {
         return CTL_OK;
     }
-    ctl_error(ctl, "%s '%s'; use an id:",
-              n_found == 0 ? "no member has the name" : "several members match",
+    ctl_error(ctl, "%s '%s'; use one of these IDs:",
+              n_found == 0 ? "no member is named" : "several members match",
               word);
     for (size_t i = 0; i < r->n_members; i++) {
         fprintf(ctl->err, "  %" PRIx64 " %s\n", r->members[i]->id,
@@ -420,7 +421,8 @@ void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p)
         return;
     }
     if (HAS_SYMPTOM(symptoms, SYMPTOM_UNKNOWN_CA)) {
-        fputs("Set --cacert to the file with the certificate of that CA.\n",
+        fputs("Set --cacert to the CA certificate that signed the server "
+              "certificate.\n",
               ctl->err);
         return;
     }

@@ -137,7 +137,7 @@ int ctl_wrong_arguments(struct ctl *ctl)
     return ctl_usage(ctl, sub, "expected %s",
                      sub->expected != NULL ? sub->expected
                      : sub->max > 0        ? sub->arguments
-                                           : "no argument");
+                                           : "no arguments");
 }
 
 /* An unknown flag is often a negative number, or a flag of the command that the
@@ -149,12 +149,12 @@ static const char *hint_of(const struct ctl_subcommand *sub, const char *error)
         return "";
     }
     if (strstr(sub->arguments, "-- COMMAND") != NULL) {
-        return "\nif the flag belongs to COMMAND, write -- before COMMAND: "
-               "... -- sh -c date";
+        return "\nif the flag belongs to COMMAND, put -- before COMMAND: ... "
+               "-- sh -c date";
     }
     return strstr(error, " --") != NULL
                ? ""
-               : "\nif it is an argument, write -- before it: ... -- -5";
+               : "\nif it is an argument, put -- before it: ... -- -5";
 }
 
 int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv)

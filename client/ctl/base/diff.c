@@ -269,7 +269,7 @@ void ctl_sync_record(struct ctl_printer *p, const struct ctl_sync_result *r,
     char *line = mem_printf(
         "%s%s%s\n", text,
         r->transactions > 1 ? ", in {transactions} transactions" : "",
-        r->leased > 0 ? ", {leased} with a lease left unchanged" : "");
+        r->leased > 0 ? ", {leased} skipped (attached to a lease)" : "");
 
     ctl_record(p, fields, line);
     free(line);

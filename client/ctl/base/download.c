@@ -76,9 +76,10 @@ static bool check_space(struct save *s, uint64_t bytes)
         return true;
     }
     return fail(s, PAWL_LIMIT,
-                "no space for the backup: %" PRIu64 " MiB are free, and it "
-                "needs at least %" PRIu64 " MiB, to leave %" PRIu64
-                " MiB for other programs",
+                "not enough disk space for the backup: %" PRIu64
+                " MiB available, at least %" PRIu64
+                " MiB required (including %" PRIu64
+                " MiB left free for other programs)",
                 free_bytes / MIB, bytes / MIB + spare_bytes / MIB + 1,
                 spare_bytes / MIB);
 }
@@ -95,7 +96,7 @@ static bool check_hash(struct save *s, const ProtobufCBinaryData *blob)
 
     return matches ||
            fail(s, PAWL_INTERNAL,
-                "the snapshot was damaged in transfer: its SHA-256 is wrong");
+                "the snapshot was corrupted in transit: SHA-256 mismatch");
 }
 
 static bool take(void *context, const ProtobufCMessage *message)
@@ -130,7 +131,7 @@ static bool take(void *context, const ProtobufCMessage *message)
     }
     if (s->state == SAVE_DATABASE &&
         EVP_DigestUpdate(s->hash, m->blob.data, m->blob.len) != 1) {
-        return fail(s, PAWL_INTERNAL, "no SHA-256");
+        return fail(s, PAWL_INTERNAL, "SHA-256 is not available");
     }
     s->bytes += m->blob.len;
     if (s->state == SAVE_HASH) {
@@ -168,7 +169,7 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
     if ((s->bytes > 0 && (ftruncate(s->file.fd, 0) != 0 ||
                           lseek(s->file.fd, 0, SEEK_SET) != 0)) ||
         EVP_DigestInit_ex(s->hash, EVP_sha256(), NULL) != 1) {
-        (void)fail(s, PAWL_LIMIT, "cannot begin the snapshot: %s",
+        (void)fail(s, PAWL_LIMIT, "cannot start saving the snapshot: %s",
                    strerror(errno));
         return s->failed;
     }
@@ -220,7 +221,7 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
     if (isatty(s.file.fd)) {
         outfile_close(&s.file);
         return pawl_fail(p, PAWL_INVALID,
-                         "a backup is not written to a terminal");
+                         "cannot write a backup to a terminal");
     }
     s.hash = EVP_MD_CTX_new();
     ASSERT(s.hash != NULL);
@@ -228,7 +229,7 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
      * every backup that it has sent as successful. */
     status = check_space(&s, 0) ? receive_from_any(&s) : s.failed;
     if (status == PAWL_OK && !outfile_commit(&s.file)) {
-        (void)fail(&s, PAWL_LIMIT, "cannot put the snapshot in its place: %s",
+        (void)fail(&s, PAWL_LIMIT, "cannot move the snapshot into place: %s",
                    strerror(errno));
     }
     if (s.failed != PAWL_OK) {

@@ -190,13 +190,15 @@ static const struct ctl_kind a_count = {NUMBER, "a number from 1 to 1000000",
 /* The limit is a century, because some clients cannot read later dates. */
 static const struct ctl_kind a_period = {
     NUMBER, "a number of days, up to 36500", .min = 1, .max = 36500};
-static const struct ctl_kind a_lease = {ID, .expected = "a lease id in hex"};
+static const struct ctl_kind a_lease = {ID,
+                                        .expected = "a hexadecimal lease ID"};
 static const struct ctl_kind a_timeout = {
-    MS, "a duration above 0, such as 5s or 500ms", .min = 1, .max = UINT32_MAX};
+    MS, "a positive duration, such as 5s or 500ms", .min = 1,
+    .max = UINT32_MAX};
 static const struct ctl_kind a_wait = {MS, "a duration such as 30s",
                                        .max = INT64_MAX};
 static const struct ctl_kind a_ttl = {
-    SECONDS, .expected = "a duration above 0, such as 10s"};
+    SECONDS, .expected = "a positive duration, such as 10s"};
 static const struct ctl_kind a_moment = {MOMENT, .expected = CTL_A_MOMENT};
 static const struct ctl_kind a_format = {
     WORD, "simple, json, table or fields",
@@ -240,19 +242,19 @@ static const struct ctl_flag global_flags[] = {
      .help = "CA bundle to verify the servers (system CAs)"},
     {"cert", "FILE", &a_text, CTL_FLAG(cert),
      .help = "TLS client certificate, for mTLS"},
-    {"key", "FILE", &a_text, CTL_FLAG(key), .help = "private key of --cert"},
+    {"key", "FILE", &a_text, CTL_FLAG(key), .help = "private key for --cert"},
     {"insecure-skip-tls-verify", NULL, &a_switch, CTL_FLAG(skip_verify),
      .help = "do not verify server certificates (unsafe)"},
     {"insecure-transport", NULL, &a_switch, CTL_FLAG(insecure_transport),
-     .help = "no TLS without https:// or --cacert (true)"},
+     .help = "allow plaintext connections (true)"},
     {"user", "NAME[:PASSWORD]", &a_text, CTL_FLAG(user),
      .help = "log in as this user; may prompt for the password"},
     {"password", "PASSWORD", &a_text, CTL_FLAG(password),
-     .help = "the password of --user"},
+     .help = "password for --user"},
     {"write-out", "FORMAT", &a_format, CTL_FLAG(format),
-     .help = "simple, json, table or fields (simple)", .letter = 'w'},
+     .help = "output: simple, json, table or fields (simple)", .letter = 'w'},
     {"hex", NULL, &a_switch, CTL_FLAG(hex),
-     .help = "print bytes in hex; with json or fields, ids"},
+     .help = "print bytes in hex (IDs with -w json or fields)"},
     {"help", NULL, &a_switch, CTL_FLAG(help), .help = "print this help",
      .letter = 'h'},
 };
@@ -272,11 +274,11 @@ static const struct ctl_flag etcdctl_flags[] = {
 /* Each subcommand accepts only the flags of this table that its row lists. */
 static const struct ctl_flag subcommand_flags[] = {
     {"prefix", NULL, &a_switch, CTL_FLAG(prefix),
-     .help = "all keys that begin with KEY"},
+     .help = "select all keys that begin with KEY"},
     {"from-key", NULL, &a_switch, CTL_FLAG(from_key),
-     .help = "KEY and all keys after it"},
+     .help = "select KEY and all keys after it"},
     {"range", NULL, &a_switch, CTL_FLAG(ignored_switch),
-     .help = "has no effect; etcdctl expects it with END"},
+     .help = "ignored; accepted for compatibility with etcdctl"},
     {"count-only", NULL, &a_switch, CTL_FLAG(count_only),
      .help = "print only the number of keys"},
     {"keys-only", NULL, &a_switch, CTL_FLAG(keys_only),
@@ -286,11 +288,11 @@ static const struct ctl_flag subcommand_flags[] = {
     {"prev-kv", NULL, &a_switch, CTL_FLAG(prev_kv),
      .help = "print the previous keys and values"},
     {"ignore-value", NULL, &a_switch, CTL_FLAG(ignore_value),
-     .help = "keep the key's value"},
+     .help = "keep the key's current value"},
     {"ignore-lease", NULL, &a_switch, CTL_FLAG(ignore_lease),
-     .help = "keep the key's lease"},
+     .help = "keep the key's current lease"},
     {"consistency", "l|s", &a_consistency, CTL_FLAG(serializable),
-     .help = "linearizable, or serializable: may be stale (l)"},
+     .help = "linearizable (l, the default) or serializable (s)"},
     {"min-revision", "N", &a_revision, CTL_FLAG(min_revision),
      .help = "read locally, at revision N or later"},
     {"limit", "N", &a_number, CTL_FLAG(limit),
@@ -298,31 +300,31 @@ static const struct ctl_flag subcommand_flags[] = {
     {"rev", "N", &a_revision, CTL_FLAG(revision),
      .help = "revision to read, or to watch from (latest)"},
     {"at", "WHEN", &a_moment, CTL_FLAG(at),
-     .help = "10m or 3d ago, '2026-01-31 14:05', or a revision"},
+     .help = "revision, age (10m, 3d) or '2026-01-31 14:05'"},
     {"to", "WHEN", &a_moment, CTL_FLAG(to),
-     .help = "a revision, 10m or 3d ago, or '2026-01-31 14:05'"},
+     .help = "revision, age (10m, 3d) or '2026-01-31 14:05'"},
     {"delete", NULL, &a_switch, CTL_FLAG(delete_others),
      .help = "delete all other keys that begin with PREFIX"},
     {"format", "NAME", &a_source, CTL_FLAG(source),
-     .help = "the format of FILE: pawlctl, consul or etcdctl"},
+     .help = "format of FILE: pawlctl, consul or etcdctl"},
     {"allow-empty", NULL, &a_switch, CTL_FLAG(allow_empty),
      .help = "allow an empty source, which deletes all keys"},
     {"dry-run", NULL, &a_switch, CTL_FLAG(dry_run),
      .help = "print the differences without applying them"},
     {"order", "ORDER", &an_order, CTL_FLAG(order),
-     .help = "ascend or descend (ascend)"},
+     .help = "sort order: ascend or descend (ascend)"},
     {"sort-by", "WHAT", &a_sort, CTL_FLAG(sort_by),
      .help = "key, version, create, modify or value (key)"},
     {"min-mod-rev", "N", &a_revision, CTL_FLAG(min_mod_revision),
-     .help = "only keys last changed at revision N or later"},
+     .help = "only keys last modified at revision N or later"},
     {"max-mod-rev", "N", &a_revision, CTL_FLAG(max_mod_revision),
-     .help = "only keys last changed at revision N or earlier"},
+     .help = "only keys last modified at revision N or earlier"},
     {"min-create-rev", "N", &a_revision, CTL_FLAG(min_create_revision),
      .help = "only keys created at revision N or later"},
     {"max-create-rev", "N", &a_revision, CTL_FLAG(max_create_revision),
      .help = "only keys created at revision N or earlier"},
     {"stream", NULL, &a_switch, CTL_FLAG(stream),
-     .help = "read in chunks, for a range of any size"},
+     .help = "stream the result in chunks, with no size limit"},
     {"no-puts", NULL, &a_switch, CTL_FLAG(no_puts),
      .help = "filter out put events"},
     {"no-deletes", NULL, &a_switch, CTL_FLAG(no_deletes),
@@ -330,15 +332,15 @@ static const struct ctl_flag subcommand_flags[] = {
     {"progress-notify", NULL, &a_switch, CTL_FLAG(progress_notify),
      .help = "also print periodic progress notifications"},
     {"lease", "ID", &a_lease, CTL_FLAG(lease),
-     .help = "lease to attach the key to, in hex"},
+     .help = "ID of the lease to attach the key to, in hex"},
     {"fence-key", "KEY", &a_text, CTL_FLAG(fence_key),
      .help = "write only while the lock with this key is held"},
     {"fence-token", "N", &a_token, CTL_FLAG(fence_token),
-     .help = "fencing token of the holder of --fence-key"},
+     .help = "fencing token for --fence-key"},
     {"fenced", NULL, &a_switch, CTL_FLAG(fenced),
      .help = "use the key and token set by 'pawlctl lock'"},
     {"ttl", "TIME", &a_ttl, CTL_FLAG(ttl_s),
-     .help = "how long a lock or key outlives its owner (10s)"},
+     .help = "TTL of the lease for the lock or key (10s)"},
     {"timeout", "TIME", &a_wait, CTL_FLAG(wait_ms),
      .help = "how long to wait for the lock (no limit)"},
     {"try", NULL, &a_switch, CTL_FLAG(try_only),
@@ -350,26 +352,26 @@ static const struct ctl_flag subcommand_flags[] = {
     {"permits", "N", &a_count, CTL_FLAG(permits),
      .help = "acquire a semaphore with N permits (1)"},
     {"delay", "TIME", &a_ttl, CTL_FLAG(delay_s),
-     .help = "extra time a failed holder keeps the lock (none)"},
+     .help = "lock delay after a holder's TTL expires (none)"},
     {"once-per", "TIME", &a_ttl, CTL_FLAG(period_s),
      .help = "skip COMMAND if it has succeeded in this period"},
     {"leave-daemons", NULL, &a_switch, CTL_FLAG(leave_daemons),
      .help = "release the lock as soon as COMMAND itself exits"},
     {"reason", "TEXT", &a_text, CTL_FLAG(reason),
-     .help = "reason for the break, sent to the holder"},
+     .help = "reason for breaking the lock, shown to the holder"},
     {"quiet", NULL, &a_switch, CTL_FLAG(quiet),
      .help = "do not print messages while waiting", .letter = 'q'},
     {"listen", NULL, &a_switch, CTL_FLAG(listen),
      .help = "observe the election instead of campaigning", .letter = 'l'},
     {"once", NULL, &a_switch, CTL_FLAG(once), .help = "run once, then exit"},
     {"interactive", NULL, &a_switch, CTL_FLAG(interactive),
-     .help = "prompt for each of the three lists", .letter = 'i'},
+     .help = "prompt for the comparisons and requests", .letter = 'i'},
     {"keys", NULL, &a_switch, CTL_FLAG(keys),
      .help = "print the keys that are attached to the lease"},
     {"cluster", NULL, &a_switch, CTL_FLAG(cluster),
      .help = "use all cluster members, not only --endpoints"},
     {"stale", NULL, &a_switch, CTL_FLAG(stale),
-     .help = "needs no quorum; may miss acknowledged writes"},
+     .help = "save without a quorum; may miss recent writes"},
     {"keep", "N", &a_count, CTL_FLAG(keep),
      .help = "save into DIR, and keep the newest N backups"},
     {"physical", NULL, &a_switch, CTL_FLAG(physical),
@@ -385,17 +387,17 @@ static const struct ctl_flag subcommand_flags[] = {
     {"out", "NAME", &a_text, CTL_FLAG(out),
      .help = "create NAME.crt and NAME.key"},
     {"interactive", NULL, &a_switch, CTL_FLAG(ask),
-     .help = "read the password twice; =false: once (true)"},
+     .help = "ask for the password twice, to confirm it (true)"},
     {"new-user-password", "PASSWORD", &a_text, CTL_FLAG(new_password),
-     .help = "the password of the new user"},
+     .help = "password for the new user"},
     {"no-password", NULL, &a_switch, CTL_FLAG(no_password),
-     .help = "no password; requires a client certificate"},
+     .help = "create a user for certificate authentication only"},
     {"if-not-exists", NULL, &a_switch, CTL_FLAG(if_not_exists),
-     .help = "if the name exists, change nothing and succeed"},
+     .help = "do nothing if the name already exists"},
     {"deployed", "FILE", &a_text, CTL_FLAG(deployed),
-     .help = "file with the number of deployed servers"},
+     .help = "file containing the number of deployed servers"},
     {"detail", NULL, &a_switch, CTL_FLAG(detail),
-     .help = "print the permissions of the roles"},
+     .help = "also print each role's permissions"},
 };
 
 #define N_FLAGS                                                                \
@@ -510,10 +512,10 @@ const char *ctl_options_conflict(const struct ctl_options *o)
     bool has_endpoints_flag = o->endpoints != variable("ENDPOINTS");
 
     if (o->discovery_srv != NULL && has_endpoints_flag) {
-        return "use either --discovery-srv or --endpoints";
+        return "--discovery-srv cannot be used with --endpoints";
     }
     if (o->discovery_srv == NULL && o->discovery_srv_name != NULL) {
-        return "--discovery-srv-name needs --discovery-srv";
+        return "--discovery-srv-name requires --discovery-srv";
     }
     return NULL;
 }
@@ -594,9 +596,10 @@ static char *unknown_flag(const char *word, const struct option *options,
     if (nearest != NULL) {
         return mem_printf("unknown flag %s; did you mean --%s?", word, nearest);
     }
-    return mem_printf(
-        "unknown flag %s%s", word,
-        is_before_subcommand ? " (a command's own flags come after it)" : "");
+    return mem_printf("unknown flag %s%s", word,
+                      is_before_subcommand
+                          ? " (command-specific flags must follow the command)"
+                          : "");
 }
 
 char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
@@ -644,7 +647,7 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
                                 options, list == NULL);
         }
         if (got == ':') {
-            return mem_printf("%s needs a value", argv[optind - 1]);
+            return mem_printf("%s requires a value", argv[optind - 1]);
         }
         while (i < n && options[i].val != got) {
             i++;

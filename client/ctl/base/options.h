@@ -169,7 +169,8 @@ bool ctl_parse_duration(const char *text, uint64_t *ms);
  * "2026-01-31", "2026-01-31 14:05", "2026-01-31T14:05:09Z". */
 bool ctl_parse_moment(const char *text, struct ctl_moment *moment);
 #define CTL_A_MOMENT                                                           \
-    "a revision, a time ago such as 10m or 3d, or '2026-01-31 14:05'"
+    "a revision, an age such as 10m or 3d, or a time such as '2026-01-31 "     \
+    "14:05'"
 /* Parses a duration above 0, and rounds it up to whole seconds. */
 bool ctl_parse_seconds(const char *text, int64_t *seconds);
 

@@ -88,8 +88,8 @@ static int write_success(struct ctl *ctl, const struct pawl_hold *hold,
 
     if (st != PAWL_OK) {
         ctl_error(ctl,
-                  "the command has succeeded, but may run again in this "
-                  "period: the write of '%s' has failed",
+                  "the command succeeded, but may run again in this period "
+                  "because the key '%s' could not be written",
                   key);
         return ctl_fail(ctl, st);
     }
@@ -108,8 +108,8 @@ static int run_and_record(struct ctl *ctl, const struct pawl_hold *hold,
     /* Many programs exit with 0 after a graceful shutdown. */
     if (signal != 0) {
         return ctl_error(ctl,
-                         "the command was interrupted by signal %d, so "
-                         "this period does not count as done",
+                         "the command was interrupted by signal %d, so it may "
+                         "run again in this period",
                          signal);
     }
     return write_success(ctl, hold, key, start);
@@ -131,7 +131,7 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
     if (text != NULL && strptime(text, START_FORMAT, &last) == NULL) {
         return ctl_error(ctl,
                          "the command was not run: the key '%s' does not "
-                         "contain a time; delete it",
+                         "contain a valid timestamp; delete it",
                          key);
     }
     tzset();
@@ -143,15 +143,15 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
     /* One wrong clock must not stop the job silently for years. */
     if (periods_ahead > 1) {
         return ctl_error(ctl,
-                         "the command was not run: its last success, %s, "
-                         "is in the future; correct the wrong clock, and "
-                         "delete the key '%s' if that time is wrong",
+                         "the command was not run: its last successful run "
+                         "(%s) is in the future; check the system clocks, and "
+                         "delete the key '%s' if that timestamp is wrong",
                          text, key);
     }
     if (periods_ahead >= 0) {
         fprintf(ctl->err,
-                "The command is skipped: its run of %s has succeeded; "
-                "to run it again, delete the key '%s'\n",
+                "Skipping the command: it already succeeded at %s; to run it "
+                "again, delete the key '%s'\n",
                 text, key);
         return CTL_OK;
     }

@@ -170,8 +170,8 @@ static void print_time(FILE *out, time_t time_s)
 
 void ctl_print_history_start(FILE *out, int64_t revision, int64_t time_s)
 {
-    fprintf(out, "The history reaches back to revision %" PRId64 "%s", revision,
-            time_s != 0 ? ", of " : "");
+    fprintf(out, "History is available from revision %" PRId64 "%s", revision,
+            time_s != 0 ? ", written at " : "");
     print_time(out, time_s);
     fputs(".\n", out);
 }

@@ -311,7 +311,7 @@ static enum pawl_status commit(struct pawl *p, struct plan *plan, size_t n,
     if (st == PAWL_OK) {
         plan->result.header = r->header;
         if (!r->succeeded) {
-            st = pawl_fail(p, PAWL_REFUSED, "a key was changed meanwhile");
+            st = pawl_fail(p, PAWL_REFUSED, "a key was modified concurrently");
         }
     }
     pawl_free(r);
@@ -363,9 +363,10 @@ static size_t count_steps(const struct plan *plan, size_t keys_max,
 static enum pawl_status explain_failure(struct pawl *p, struct plan *plan,
                                         size_t n, enum pawl_status st)
 {
-    const char *why = st == PAWL_NOT_FOUND
-                          ? "a deleted key had a lease that has ended"
-                          : pawl_error(p);
+    const char *why =
+        st == PAWL_NOT_FOUND
+            ? "a deleted key was attached to a lease that no longer exists"
+            : pawl_error(p);
 
     if (n == 1 && (st == PAWL_LIMIT || st == PAWL_INVALID)) {
         struct slice key = slice_from(plan->steps[plan->n_done].key);
@@ -383,8 +384,8 @@ static enum pawl_status explain_failure(struct pawl *p, struct plan *plan,
         st = PAWL_MAYBE_APPLIED;
     }
     return pawl_fail(p, st,
-                     "stopped after %zu of %zu keys; retry it, or revert to "
-                     "revision %" PRId64 ": %s",
+                     "stopped after %zu of %zu keys; run the command again, or "
+                     "revert to revision %" PRId64 ": %s",
                      plan->n_done, plan->n_steps, plan->result.read_revision,
                      why);
 }
@@ -457,8 +458,9 @@ enum pawl_status ctl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
     /* Cannot fail. */
     (void)range_init(&plan.range, key, pawl_text(""), options->prefix, false);
     pages_init(&then, &plan.range, to);
-    st = to > 0 ? make_plan(p, &plan, &then)
-                : pawl_fail(p, PAWL_INVALID, "a revert needs a revision");
+    st = to > 0
+             ? make_plan(p, &plan, &then)
+             : pawl_fail(p, PAWL_INVALID, "revert requires a target revision");
     pages_release(&then);
     return finish(p, &plan, st, result);
 }
@@ -481,11 +483,12 @@ static enum pawl_status sort_pairs(struct pawl *p, struct plan *plan,
     qsort(kvs, n, sizeof(*kvs), compare_keys);
     for (size_t i = 0; i < n; i++) {
         struct slice key = slice_from(kvs[i].key);
-        const char *fault =
-            key.size == 0                     ? "is empty"
-            : !slice_begins_with(key, prefix) ? "does not begin with the prefix"
-            : i > 0 && compare_keys(&kvs[i - 1], &kvs[i]) == 0 ? "occurs twice"
-                                                               : NULL;
+        const char *fault = key.size == 0 ? "is empty"
+                            : !slice_begins_with(key, prefix)
+                                ? "does not begin with the prefix"
+                            : i > 0 && compare_keys(&kvs[i - 1], &kvs[i]) == 0
+                                ? "appears more than once"
+                                : NULL;
 
         if (fault != NULL) {
             return pawl_fail(p, PAWL_INVALID,

@@ -217,8 +217,9 @@ static int check_range(struct ctl *ctl)
     bool has_end = ctl->n == ctl->subcommand->max;
 
     if (has_end + ctl->options.prefix + ctl->options.from_key > 1) {
-        return ctl_usage(ctl, ctl->subcommand,
-                         "only one of END, --prefix and --from-key is allowed");
+        return ctl_usage(
+            ctl, ctl->subcommand,
+            "only one of END, --prefix and --from-key can be given");
     }
     return CTL_OK;
 }
@@ -261,8 +262,10 @@ static int check_permission(struct ctl *ctl)
     const char *access = ctl->arguments[1];
 
     if (!permits(access, "read") && !permits(access, "write")) {
-        return ctl_usage(ctl, ctl->subcommand,
-                         "'%s' is not read, write or readwrite", access);
+        return ctl_usage(
+            ctl, ctl->subcommand,
+            "invalid permission type '%s': expected read, write or readwrite",
+            access);
     }
     return check_range(ctl);
 }
@@ -328,10 +331,10 @@ static int check_provisions(struct ctl *ctl)
             (permits(p.access, "read") || permits(p.access, "write"));
 
         if (p.user[0] == '\0' || (p.access != NULL && !has_permission)) {
-            return ctl_usage(
-                ctl, ctl->subcommand,
-                "'%s' is not USER or USER:read|write|readwrite:PREFIX",
-                ctl->arguments[i]);
+            return ctl_usage(ctl, ctl->subcommand,
+                             "invalid argument '%s': expected USER or "
+                             "USER:read|write|readwrite:PREFIX",
+                             ctl->arguments[i]);
         }
     }
     return CTL_OK;
@@ -408,13 +411,13 @@ const struct ctl_subcommand ctl_auth_subcommands[] = {
      .prepare = check_provisions, .run = run_provision},
     {"user", "delete", "NAME", "delete a user", .min = 1, .max = 1,
      .method = "Auth/UserDelete", .text = "User {name} deleted\n"},
-    {"user", "get", "NAME", "print the roles of a user", .min = 1, .max = 1,
+    {"user", "get", "NAME", "list a user's roles", .min = 1, .max = 1,
      .flags = {CTL_FLAG(detail)}, .run = run_user_get},
-    {"user", "list", "", "print all users", .method = "Auth/UserList",
+    {"user", "list", "", "list all users", .method = "Auth/UserList",
      .text = "{users}"},
-    {"user", "passwd", "NAME", "change the password of a user", .min = 1,
-     .max = 1, .prepare = read_new_password, .flags = {CTL_FLAG(ask)},
-     .run = run_passwd, .method = "Auth/UserChangePassword"},
+    {"user", "passwd", "NAME", "change a user's password", .min = 1, .max = 1,
+     .prepare = read_new_password, .flags = {CTL_FLAG(ask)}, .run = run_passwd,
+     .method = "Auth/UserChangePassword"},
     {"user", "grant-role", "USER ROLE", "grant a role to a user", .min = 2,
      .max = 2, .method = "Auth/UserGrantRole",
      .text = "Role {role} is granted to user {user}\n"},
@@ -426,12 +429,12 @@ const struct ctl_subcommand ctl_auth_subcommands[] = {
      .text = "Role {name} created\n"},
     {"role", "delete", "NAME", "delete a role", .min = 1, .max = 1,
      .method = "Auth/RoleDelete", .text = "Role {role} deleted\n"},
-    {"role", "get", "NAME", "print the permissions of a role", .min = 1,
-     .max = 1, .run = run_role_get},
-    {"role", "list", "", "print all roles", .method = "Auth/RoleList",
+    {"role", "get", "NAME", "list a role's permissions", .min = 1, .max = 1,
+     .run = run_role_get},
+    {"role", "list", "", "list all roles", .method = "Auth/RoleList",
      .text = "{roles}"},
     {"role", "grant-permission", "ROLE ACCESS KEY [END]",
-     "grant read, write or readwrite", .min = 3, .max = 4,
+     "grant a permission to a role", .min = 3, .max = 4,
      .prepare = check_permission,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key)},
      .run = run_grant_permission, .method = "Auth/RoleGrantPermission"},

@@ -170,14 +170,14 @@ static bool is_free(struct ctl *ctl, const char *name)
     const char *key = ctl_keep(ctl, mem_printf("%s.key", name));
 
     if (access(crt, F_OK) == 0) {
-        ctl_error(
-            ctl,
-            "%s exists and is not replaced\n'pawlctl cert renew %s' extends it",
-            crt, crt);
+        ctl_error(ctl,
+                  "%s already exists\n"
+                  "to extend its validity, run 'pawlctl cert renew %s'",
+                  crt, crt);
         return false;
     }
     if (access(key, F_OK) == 0) {
-        ctl_error(ctl, "%s exists and is not replaced", key);
+        ctl_error(ctl, "%s already exists", key);
         return false;
     }
     return true;
@@ -239,8 +239,9 @@ static const struct cert *read_ca(struct ctl *ctl)
 
     ca->certificate = read_file("ca.crt");
     if (ca->certificate == NULL && errno == ENOENT) {
-        ctl_error(ctl, "there is no ca.crt in this directory: change to that "
-                       "of the CA, or create one with 'pawlctl cert ca'");
+        ctl_error(ctl,
+                  "ca.crt not found in the current directory; change to the "
+                  "CA's directory, or create a CA with 'pawlctl cert ca'");
     } else if (ca->certificate == NULL) {
         fail_file(ctl, "ca.crt");
     } else if ((ca->key = read_file("ca.key")) == NULL) {
@@ -258,8 +259,8 @@ static int create(struct ctl *ctl, const char *name, struct cert_request r)
 
     if (strcmp(name, "-") == 0) {
         return ctl_usage(ctl, NULL,
-                         "a certificate and its key are two files, and cannot "
-                         "go to standard output");
+                         "cannot write a certificate and its key to standard "
+                         "output; they must be separate files");
     }
     r.valid_s = valid_s(ctl, r.uses);
     if (!is_free(ctl, name) ||
@@ -306,7 +307,7 @@ static int create_ca(struct ctl *ctl)
 
     code = code == CTL_OK ? update_list(ctl, NULL, 0) : code;
     if (code == CTL_OK) {
-        fprintf(ctl->out, "created ca.crl: no certificate is revoked\n");
+        fprintf(ctl->out, "created ca.crl: an empty revocation list\n");
     }
     return code;
 }
@@ -351,11 +352,10 @@ static int check_hosts_from(struct ctl *ctl, int first)
 {
     for (int i = first; i < ctl->n; i++) {
         if (!cert_is_host(ctl->arguments[i])) {
-            return ctl_usage(
-                ctl, ctl->subcommand,
-                "'%s' is not a host name or IP address; give it without "
-                "scheme and port",
-                ctl->arguments[i]);
+            return ctl_usage(ctl, ctl->subcommand,
+                             "'%s' is not a host name or IP address; omit the "
+                             "scheme and port",
+                             ctl->arguments[i]);
         }
     }
     return CTL_OK;
@@ -382,7 +382,7 @@ static int run_client(struct ctl *ctl)
     }
     if (out == NULL && strchr(user, '/') != NULL) {
         return ctl_usage(ctl, ctl->subcommand,
-                         "no file can be named '%s': choose one with --out",
+                         "'%s' is not a valid file name; choose one with --out",
                          user);
     }
     return create_client(ctl, out != NULL ? out : user, user);
@@ -438,17 +438,20 @@ static int renew_with(struct ctl *ctl, const char *path, char **hosts, size_t n)
         return CTL_FAILED;
     }
     if (second_part(text) != NULL) {
-        return ctl_error(ctl, "%s: it has more than one certificate, or a key",
+        return ctl_error(ctl,
+                         "%s: the file must contain exactly one certificate "
+                         "and no private key",
                          path);
     }
     if (cert_is_revoked(text, lists)) {
-        return ctl_error(
-            ctl, "%s: it has been revoked; create a new certificate and key",
-            path);
+        return ctl_error(ctl,
+                         "%s: the certificate has been revoked; create a new "
+                         "certificate and key",
+                         path);
     }
     if (n > 0 && (old->uses & CERT_SERVER) == 0) {
-        return ctl_error(ctl, "%s: only the certificate of a server has hosts",
-                         path);
+        return ctl_error(
+            ctl, "%s: hosts can only be added to a server certificate", path);
     }
     text = cert_add_hosts(text, ca, valid_s(ctl, old->uses),
                           (const char *const *)hosts, n, &error);
@@ -536,17 +539,19 @@ static int revoke_file(struct ctl *ctl, const char *path)
         return CTL_FAILED;
     }
     if (info->uses == CERT_CA) {
-        ctl_error(ctl, "%s is a CA: use 'pawlctl cert replace-ca'", path);
+        ctl_error(ctl, "%s is a CA certificate; use 'pawlctl cert replace-ca'",
+                  path);
     } else if (strcmp(info->issuer, ca->subject) != 0) {
-        ctl_error(ctl, "%s: its issuer is %s, not %s", path, info->issuer,
+        ctl_error(ctl, "%s was issued by %s, not by %s", path, info->issuer,
                   ca->subject);
     } else if ((code = revoke_key(ctl, info)) == CTL_OK) {
-        fprintf(ctl->out, "revoked %s: copy ca.crl to all servers\n", path);
+        fprintf(ctl->out, "revoked %s; copy ca.crl to all servers\n", path);
     }
     if (second_part(cas) != NULL) {
-        fputs("Certificates of the old CA cannot be revoked; 'pawlctl cert "
-              "drop-old-ca' ends all of them.\n",
-              ctl->err);
+        fputs(
+            "Certificates issued by the old CA cannot be revoked individually; "
+            "'pawlctl cert drop-old-ca' invalidates all of them.\n",
+            ctl->err);
     }
     return code;
 }
@@ -591,17 +596,19 @@ static int run_replace_ca(struct ctl *ctl)
         return CTL_FAILED;
     }
     if (second_part(old) != NULL) {
-        return ctl_error(ctl, "ca.crt has two CAs already: complete that "
-                              "replacement with 'pawlctl cert drop-old-ca'");
+        return ctl_error(ctl,
+                         "ca.crt already contains two CAs; finish the current "
+                         "rotation with 'pawlctl cert drop-old-ca'");
     }
     code = cert_create(&r, NULL, new, &error) ? save_new_ca(ctl, new, old)
                                               : fail_with(ctl, "ca.crt", error);
     if (code == CTL_OK) {
         fprintf(ctl->out,
-                "created %s; ca.crt has it and the old CA. Next:\n"
+                "created %s; ca.crt now contains both the new and the old CA. "
+                "Next steps:\n"
                 "1. Copy ca.crt to all servers and clients.\n"
-                "2. Run 'pawlctl cert renew' for each other certificate, and "
-                "copy it.\n"
+                "2. Run 'pawlctl cert renew' for every other certificate, and "
+                "deploy it.\n"
                 "3. Run 'pawlctl cert drop-old-ca', and copy ca.crt again.\n",
                 r.common_name);
     }
@@ -615,7 +622,8 @@ static bool is_unused(struct ctl *ctl, const char *old_ca)
 {
     const char *lists = read_optional(ctl, "ca.crl");
     const struct cert_info *ca =
-        lists != NULL ? info_of(ctl, "ca.crt: its second part", old_ca) : NULL;
+        lists != NULL ? info_of(ctl, "the second certificate in ca.crt", old_ca)
+                      : NULL;
     glob_t files = {0};
     bool is_unused = ca != NULL;
 
@@ -629,8 +637,8 @@ static bool is_unused(struct ctl *ctl, const char *old_ca)
             strcmp(info->issuer, ca->subject) == 0 &&
             !cert_is_revoked(text, lists)) {
             ctl_error(ctl,
-                      "the old CA has signed %s: renew it, or remove the file "
-                      "if it is not needed",
+                      "%s is still signed by the old CA; renew it, or remove "
+                      "the file if it is no longer needed",
                       files.gl_pathv[i]);
             is_unused = false;
         }
@@ -648,7 +656,7 @@ static int run_drop_old_ca(struct ctl *ctl)
     }
     old = second_part(cas);
     if (old == NULL) {
-        return ctl_error(ctl, "ca.crt has only one CA");
+        return ctl_error(ctl, "ca.crt contains only one CA");
     }
     if (!is_unused(ctl, old)) {
         return CTL_FAILED;
@@ -657,7 +665,8 @@ static int run_drop_old_ca(struct ctl *ctl)
     if (replace_file(ctl, "ca.crt", cas) != CTL_OK) {
         return CTL_FAILED;
     }
-    fputs("ca.crt has only the new CA: copy it to all servers and clients\n",
+    fputs("ca.crt now contains only the new CA; copy it to all servers and "
+          "clients\n",
           ctl->out);
     return CTL_OK;
 }
@@ -753,7 +762,7 @@ const struct ctl_subcommand ctl_cert_subcommands[] = {
      "each client needs ca.crt, root.crt and root.key. Keep ca.key off the\n"
      "servers: anyone who has it can issue certificates that they accept.\n",
      .min = 1, .max = CTL_ANY,
-     .expected = "the names or addresses of the servers", .is_local = true,
+     .expected = "the servers' host names or IP addresses", .is_local = true,
      .prepare = check_hosts, .run = run_all},
     {"cert", "ca", "", "create a CA: ca.crt and ca.key",
      "The CA signs server and client certificates. Keep ca.key secret.\n"
@@ -765,16 +774,16 @@ const struct ctl_subcommand ctl_cert_subcommands[] = {
      "each server its own certificate, run this once per server with --out.\n"
      "Requires ca.crt and ca.key.\n",
      .min = 1, .max = CTL_ANY,
-     .expected = "the names or addresses of the servers", .is_local = true,
+     .expected = "the servers' host names or IP addresses", .is_local = true,
      .prepare = check_hosts, .flags = {CTL_FLAG(days), CTL_FLAG(out)},
      .run = run_server},
     {"cert", "client", "USER", "create a client certificate",
      "USER is the certificate's common name. If authentication is enabled,\n"
      "the client is authenticated as that user. Creates USER.crt and\n"
      "USER.key. Requires ca.crt and ca.key.\n",
-     .min = 1, .max = 1, .expected = "the name of one user", .is_local = true,
+     .min = 1, .max = 1, .expected = "exactly one user name", .is_local = true,
      .flags = {CTL_FLAG(days), CTL_FLAG(out)}, .run = run_client},
-    {"cert", "renew", "FILE...", "renew certificates, or the CA",
+    {"cert", "renew", "FILE...", "renew certificates or the CA",
      "The key, names and key usages stay the same, so only FILE has to be\n"
      "copied to its server or client. Requires ca.crt and ca.key.\n",
      .min = 1, .max = CTL_ANY, .expected = "the certificates to renew",
@@ -784,8 +793,8 @@ const struct ctl_subcommand ctl_cert_subcommands[] = {
      "the same, so only FILE has to be copied to the servers. Requires\n"
      "ca.crt and ca.key.\n",
      .min = 2, .max = CTL_ANY,
-     .expected = "a certificate, and names or addresses", .is_local = true,
-     .prepare = check_added_hosts, .flags = {CTL_FLAG(days)},
+     .expected = "a certificate file, followed by host names or IP addresses",
+     .is_local = true, .prepare = check_added_hosts, .flags = {CTL_FLAG(days)},
      .run = run_add_host},
     {"cert", "revoke", "FILE...", "revoke certificates",
      "Adds each certificate and all its renewals to ca.crl. Pass that file\n"
@@ -794,18 +803,18 @@ const struct ctl_subcommand ctl_cert_subcommands[] = {
      "revoked certificate.\n",
      .min = 1, .max = CTL_ANY, .expected = "the certificates to revoke",
      .is_local = true, .run = run_revoke},
-    {"cert", "replace-ca", "", "rotate the CA, trusting old and new",
+    {"cert", "replace-ca", "", "start a CA rotation",
      "Adds a new CA to ca.crt alongside the old one, whose key is renamed\n"
      "to old-ca.key. From then on the new CA signs all certificates,\n"
      "including renewals. The command prints the next steps, none of which\n"
      "requires a server restart.\n",
      .is_local = true, .flags = {CTL_FLAG(days)}, .run = run_replace_ca},
-    {"cert", "drop-old-ca", "", "stop trusting the replaced CA",
+    {"cert", "drop-old-ca", "", "stop trusting the old CA",
      "Completes 'cert replace-ca' by removing the old CA from ca.crt. Fails\n"
      "if a certificate in this directory still depends on that CA.\n",
      .is_local = true, .run = run_drop_old_ca},
-    {"cert", "show", "FILE...", "print names, expiry and fingerprint", .min = 1,
-     .max = CTL_ANY, .expected = "a file with a certificate", .is_local = true,
+    {"cert", "show", "FILE...", "print a certificate's details", .min = 1,
+     .max = CTL_ANY, .expected = "a certificate file", .is_local = true,
      .run = run_show},
     {0},
 };

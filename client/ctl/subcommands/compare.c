@@ -94,7 +94,7 @@ report(struct comparison *c, const char *noun, struct pawl_bytes name,
 static void end_kind(struct comparison *c, const char *noun)
 {
     if (c->n_of_kind > SHOWN_MAX) {
-        fprintf(c->ctl->out, "... and %" PRId64 " more in %ss\n",
+        fprintf(c->ctl->out, "... and %" PRId64 " more differences in %ss\n",
                 c->n_of_kind - SHOWN_MAX, noun);
     }
     c->n_of_kind = 0;
@@ -221,7 +221,8 @@ static bool has_changed(struct comparison *c, const struct store *s)
     if (what != NULL) {
         ctl_error(c->ctl,
                   "the %s of the %s store changed during the comparison, so "
-                  "there is no result. 'pawlctl freeze' stops its writes.",
+                  "the result is inconclusive. Run 'pawlctl freeze' to stop "
+                  "writes to that store.",
                   what, s->label);
     }
     return what != NULL;
@@ -232,7 +233,7 @@ static void compare_summaries(struct comparison *c)
     const struct summary *a = &c->stores[0].before, *b = &c->stores[1].before;
 
     if (a->keys->header.cluster_id == b->keys->header.cluster_id) {
-        fprintf(c->ctl->err, "Warning: the stores have the same cluster id; "
+        fprintf(c->ctl->err, "Warning: the stores have the same cluster ID; "
                              "check that they are different clusters.\n");
     }
     if (a->keys->header.revision != b->keys->header.revision) {
@@ -241,10 +242,11 @@ static void compare_summaries(struct comparison *c)
                a->keys->header.revision, b->keys->header.revision);
     }
     if (a->auth == NULL || b->auth == NULL) {
-        fprintf(c->ctl->err, "Not compared: whether authentication is on. "
-                             "etcd 3.4 does not report it.\n");
+        fprintf(c->ctl->err, "The authentication status was not compared, "
+                             "because etcd 3.4 does not report it.\n");
     } else if (a->auth->enabled != b->auth->enabled) {
-        report(c, "authentication", pawl_text(""), "on only in the %s store",
+        report(c, "authentication", pawl_text(""),
+               "enabled only in the %s store",
                c->stores[a->auth->enabled ? 0 : 1].label);
     }
     c->n_of_kind = 0;

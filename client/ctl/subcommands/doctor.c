@@ -220,13 +220,15 @@ static void add_cluster_problems(struct doctor *d)
 }
 
 #define QUORUM_ADVICE                                                          \
-    "A majority of the voting members must run and reach each other. Start "   \
-    "those that are down, and check the network between them."
+    "A majority of the voting members must be running and able to reach each " \
+    "other. Start the members that are down, and check the network between "   \
+    "them."
 
 #define UNREACHABLE_ADVICE                                                     \
-    "The member is running, and its peers can reach it. This is normal "       \
-    "through a tunnel, such as 'kubectl port-forward'. It matters only if "    \
-    "clients on this machine use the URL that the member advertises."
+    "The member is running, and its peers can reach it. This is expected if "  \
+    "you connect through a tunnel, such as 'kubectl port-forward'. It "        \
+    "matters only if clients on this machine use the URL that the member "     \
+    "advertises."
 
 /* What each symptom means to the user. The last row is for an error without a
  * known symptom. */
@@ -235,34 +237,36 @@ static const struct diagnosis {
 } diagnoses[N_SYMPTOMS + 1] = {
     [SYMPTOM_STARTING] =
         {"start", "is starting",
-         "Wait while it makes progress. If it waits for other "
-         "members, start them. If they run, check that all "
-         "have the same --initial-cluster and cluster secret."},
+         "Wait as long as the member is making progress. If it is waiting for "
+         "other members, start them. If they are already running, check that "
+         "all members have the same --initial-cluster and cluster secret."},
     [SYMPTOM_NO_LEADER] = {"quorum", "has no leader", QUORUM_ADVICE},
-    [SYMPTOM_NO_USER] = {"access", "requires authentication",
-                         "Set --user, or use a client certificate that names a "
-                         "user. Any user will do."},
-    [SYMPTOM_BAD_LOGIN] = {"access", "refuses the login",
+    [SYMPTOM_NO_USER] =
+        {"access", "requires authentication",
+         "Set --user, or use a client certificate whose common name is a user "
+         "name. No particular role is required."},
+    [SYMPTOM_BAD_LOGIN] = {"access", "rejected the login",
                            "Check --user and its password."},
-    [SYMPTOM_DENIED] = {"access", "refuses this user",
-                        "Set --user, or use a client certificate that names an "
-                        "existing user."},
+    [SYMPTOM_DENIED] = {"access", "rejected this user",
+                        "Set --user, or use a client certificate whose common "
+                        "name is an existing user."},
     [SYMPTOM_NO_CERTIFICATE] =
-        {"tls", "refuses this client",
+        {"tls", "rejected this client",
          "Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY."},
-    [SYMPTOM_UNKNOWN_CA] = {"tls", "is not trusted",
-                            "Set --cacert to the file with the certificate of "
-                            "the server's CA. Check that the endpoint has the "
-                            "client port, not the peer port."},
+    [SYMPTOM_UNKNOWN_CA] =
+        {"tls", "is not trusted",
+         "Set --cacert to the certificate of the server's CA. Check that the "
+         "endpoint uses the client port, not the peer port."},
     [SYMPTOM_BAD_CERTIFICATE] =
-        {"tls", "cannot be used with these certificates",
+        {"tls", "failed certificate verification",
          "Check --cacert, --cert and --key. 'pawlctl cert show FILE' prints "
          "the issuer, the hosts and the expiry date of a certificate."},
     [SYMPTOM_TLS] =
-        {"tls", "cannot be used with this URL",
-         "Check whether the endpoint begins with http:// or https://."},
-    [N_SYMPTOMS] = {"endpoint", "does not serve this client",
-                    "Start the member if it is down. If it runs, check "
+        {"tls", "failed TLS negotiation",
+         "Check that the endpoint uses the right scheme (http:// or https://), "
+         "and the client port rather than the peer port."},
+    [N_SYMPTOMS] = {"endpoint", "is unavailable",
+                    "Start the member if it is down. If it is running, check "
                     "--endpoints and the network, and read its log."},
 };
 
@@ -355,18 +359,17 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
 static void add_status_errors(struct doctor *d, const struct ctl_answer *a)
 {
     for (size_t i = 0; a->status->leader != 0 && i < a->status->n_errors; i++) {
-        add(d,
-            problem(SEVERITY(ERROR), "alarm",
-                    TEXT("The cluster reports: %s", a->status->errors[i]),
-                    "For NOSPACE: delete keys, and run 'pawlctl compaction "
-                    "REVISION', 'pawlctl defrag --cluster' and 'pawlctl alarm "
-                    "disarm'."));
+        add(d, problem(SEVERITY(ERROR), "alarm",
+                       TEXT("The cluster reports: %s", a->status->errors[i]),
+                       "To clear a NOSPACE alarm, delete keys, and then run "
+                       "'pawlctl compaction REVISION', 'pawlctl defrag "
+                       "--cluster' and 'pawlctl alarm disarm'."));
     }
     add(d, problem(
                SEVERITY(NOTE), "server",
-               TEXT("The server, of version %s, has no self-diagnostics",
+               TEXT("The server (version %s) does not support self-diagnostics",
                     a->status->version),
-               "It may be an etcd. Only its members, its quorum and its alarms "
+               "It may be an etcd server. Only membership, quorum and alarms "
                "were checked."));
 }
 
@@ -389,14 +392,12 @@ static void add_endpoint_problems(struct doctor *d)
         first = first != NULL ? first : a;
         if (a->status->header->cluster_id !=
             first->status->header->cluster_id) {
-            add(d,
-                problem(
-                    SEVERITY(ERROR), "cluster",
-                    TEXT("%s and %s belong to different clusters",
-                         first->endpoint, a->endpoint),
-                    "Check the endpoints. If they should be one cluster, stop "
-                    "the member that has lost its data, and see "
-                    "docs/members.md."));
+            add(d, problem(SEVERITY(ERROR), "cluster",
+                           TEXT("%s and %s belong to different clusters",
+                                first->endpoint, a->endpoint),
+                           "Check the endpoints. If they should belong to the "
+                           "same cluster, stop the member that has lost its "
+                           "data, and see docs/members.md."));
         }
     }
 }
@@ -439,7 +440,7 @@ static void print_text(struct doctor *d)
         ctl_print_history_start(out, d->oldest_revision, d->oldest_time_s);
     }
     fprintf(out, "%s: %zu error%s, %zu warning%s.\n",
-            !d->read_succeeded      ? "No endpoint serves reads"
+            !d->read_succeeded      ? "No endpoint can serve reads"
             : errors + warnings > 0 ? "The cluster needs attention"
                                     : "The cluster is healthy",
             errors, errors == 1 ? "" : "s", warnings, warnings == 1 ? "" : "s");

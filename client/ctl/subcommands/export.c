@@ -80,7 +80,8 @@ static int run_export(struct ctl *ctl)
         return CTL_FAILED;
     }
     if (e.n_leased > 0) {
-        fprintf(ctl->err, "Keys with a lease were left out: %zu.\n",
+        fprintf(ctl->err,
+                "Keys skipped because they are attached to a lease: %zu.\n",
                 e.n_leased);
     }
     return CTL_OK;
@@ -133,8 +134,8 @@ static int check_path(struct ctl *ctl, const char *path, const char *root)
         part = ctl_keep(ctl, mem_printf("%.*s", (int)n, path));
         if (lstat(part, &s) == 0 && S_ISLNK(s.st_mode)) {
             return ctl_error(ctl,
-                             "nothing was changed: %s is a symbolic link; if "
-                             "you mean the directory %s, use that path",
+                             "nothing was changed: %s is a symbolic link; to "
+                             "import the directory %s, use that path",
                              part, root);
         }
     }
@@ -155,8 +156,8 @@ static int check_link(struct ctl *ctl, const char *link, const char *root)
     is_below_root = strncmp(target, root, n) == 0 && target[n] == '/';
     if (!is_below_root || strstr(target + n, "/.git") != NULL) {
         return ctl_error(ctl,
-                         "nothing was changed: the link %s leads out of the "
-                         "imported files, to %s",
+                         "nothing was changed: the symbolic link %s points "
+                         "outside the imported files, to %s",
                          link, target);
     }
     return CTL_OK;
@@ -176,7 +177,7 @@ static const char *why_not_imported(const FTSENT *f)
     }
     /* FTS_DC is a link to a directory that contains the link. */
     return f->fts_info == FTS_DC ? strerror(ELOOP)
-                                 : "only regular files are imported";
+                                 : "only regular files can be imported";
 }
 
 static int add_file(struct ctl *ctl, const FTSENT *f, const char *relative)
@@ -281,12 +282,12 @@ static const char *read_item(struct json_object *item, enum ctl_source source,
         ok = read_string(item, "key", true, a, &kv->key) &&
              (!has(item, "value") ||
               read_string(item, "value", true, a, &kv->value));
-        return ok ? NULL : "its key and its value in base64";
+        return ok ? NULL : "a base64-encoded key and value";
     }
     if (source == CTL_FROM_CONSUL) {
         ok = read_string(item, "key", false, a, &kv->key) &&
              read_string(item, "value", true, a, &kv->value);
-        return ok ? NULL : "a key, and a value in base64";
+        return ok ? NULL : "a key and a base64-encoded value";
     }
     ok = (read_string(item, "key", false, a, &kv->key) ||
           read_string(item, "key_base64", true, a, &kv->key)) &&
@@ -334,7 +335,7 @@ static enum ctl_source find_format(struct ctl *ctl, struct json_object *items,
     }
     if (fits_both && has_value && !has_text) {
         fprintf(ctl->err, "Warning: assuming --format pawlctl; if the values "
-                          "are in base64, use --format consul\n");
+                          "are base64-encoded, use --format consul\n");
     }
     return fits_both && has_text ? CTL_FROM_UNKNOWN : CTL_FROM_PAWLCTL;
 }
@@ -351,20 +352,21 @@ static int read_items(struct ctl *ctl, struct json_object *root)
     size_t n = is_array ? json_object_array_length(items) : 0;
 
     if (!is_array && !is_etcdctl) {
-        return ctl_error(ctl, "nothing was changed: the input is not an export "
-                              "of pawlctl, etcdctl or Consul");
+        return ctl_error(ctl, "nothing was changed: the input is not a "
+                              "pawlctl, etcdctl or Consul export");
     }
     if (is_etcdctl && number_of(root, "count") > (int64_t)n) {
-        return ctl_error(ctl, "nothing was changed: the export lacks keys; "
-                              "make it without --limit");
+        return ctl_error(ctl, "nothing was changed: the export is incomplete; "
+                              "create it again without --limit");
     }
     if (source == CTL_FROM_UNKNOWN) {
         source = is_etcdctl ? CTL_FROM_ETCDCTL : find_format(ctl, items, n);
     }
     if (source == CTL_FROM_UNKNOWN) {
-        return ctl_error(ctl, "nothing was changed: the values may be in "
-                              "base64; use --format consul to decode them, or "
-                              "--format pawlctl to store them as they are");
+        return ctl_error(ctl,
+                         "nothing was changed: the values may be "
+                         "base64-encoded; use --format consul to decode them, "
+                         "or --format pawlctl to store them as they are");
     }
     if (is_etcdctl != (source == CTL_FROM_ETCDCTL)) {
         return ctl_error(
@@ -413,8 +415,8 @@ static int read_export(struct ctl *ctl)
     code = error == json_tokener_success
                ? read_items(ctl, root)
                : ctl_error(ctl,
-                           "nothing was changed: line %zu: %s; expected an "
-                           "export in JSON, or a directory",
+                           "nothing was changed: line %zu: %s; expected a JSON "
+                           "export or a directory",
                            line,
                            error == json_tokener_continue
                                ? "the input is incomplete"
@@ -453,7 +455,7 @@ static int read_source(struct ctl *ctl, const char *name, const char *prefix)
         code = read_file(ctl, name);
     } else if (prefix == NULL) {
         return ctl_usage(ctl, ctl->subcommand,
-                         "a directory needs a PREFIX for its keys");
+                         "PREFIX is required when importing a directory");
     } else if (ctl->options.source != CTL_FROM_UNKNOWN) {
         return ctl_usage(ctl, ctl->subcommand,
                          "--format cannot be used with a directory");
@@ -483,7 +485,7 @@ static int prepare_import(struct ctl *ctl)
     int code;
 
     if (ctl->options.delete_others && prefix == NULL) {
-        return ctl_usage(ctl, ctl->subcommand, "--delete needs a PREFIX");
+        return ctl_usage(ctl, ctl->subcommand, "--delete requires a PREFIX");
     }
     if ((ctl->options.delete_others &&
          check_separator(ctl, prefix) != CTL_OK) ||
@@ -499,7 +501,7 @@ static int prepare_import(struct ctl *ctl)
     if (code == CTL_OK && needs_keys && is_empty(ctl->import)) {
         return ctl_error(
             ctl, "nothing was changed: the input has no keys to import; to "
-                 "delete all keys of the prefix, add --allow-empty");
+                 "delete all keys under the prefix, add --allow-empty");
     }
     return code;
 }
@@ -508,12 +510,12 @@ static void describe_import(struct ctl_printer *p, const void *result)
 {
     const struct ctl_sync_result *r = result;
 
-    ctl_sync_record(
-        p, r,
-        r->put + r->deleted + r->leased == 0 ? "nothing differs"
-        : p->options->dry_run
-            ? "dry run: {put} to put, {deleted} to delete"
-            : "imported after revision {from}: {put} put, {deleted} deleted");
+    ctl_sync_record(p, r,
+                    r->put + r->deleted + r->leased == 0 ? "no changes"
+                    : p->options->dry_run
+                        ? "dry run: {put} to put, {deleted} to delete"
+                        : "imported on top of revision {from}: {put} put, "
+                          "{deleted} deleted");
 }
 
 static int run_import(struct ctl *ctl)
@@ -538,7 +540,7 @@ const struct ctl_subcommand ctl_export_subcommands[] = {
      "Prints one line per key, in key order, all from the same revision.\n"
      "Binary data is base64-encoded. Keys that are attached to a lease,\n"
      "such as locks, are omitted.\n",
-     .min = 1, .max = 1, .expected = "a prefix; '' for all keys",
+     .min = 1, .max = 1, .expected = "a prefix (use '' for all keys)",
      .flags = {CTL_FLAG(at)}, .run = run_export},
     {"import", NULL, "[FILE|DIR] [PREFIX]",
      "import keys from a file or directory",

@@ -13,12 +13,12 @@ static int run_remove(struct ctl *ctl)
         ctl_call_words(ctl->pawl, "Guards/Remove", ctl->arguments, &r);
 
     if (st == PAWL_OK && !r->changed) {
-        ctl_error(ctl, "no guard has the prefix '%s'", prefix);
+        ctl_error(ctl, "no guard exists for the prefix '%s'", prefix);
         pawl_free(r);
         return CTL_NOT_FOUND;
     }
     return ctl_report_with(ctl, st, ctl_plain_message, r,
-                           "Prefix %s is not guarded any more\n", prefix);
+                           "Prefix %s is no longer guarded\n", prefix);
 }
 
 static void describe_guard(struct ctl_printer *p, const void *result)
@@ -52,13 +52,13 @@ const struct ctl_subcommand ctl_guard_subcommands[] = {
      "applies to every client and user. Such keys are still deleted when\n"
      "their lease expires or is revoked. PREFIX must not overlap another\n"
      "guarded prefix, or the keys under LOCK/.\n",
-     .min = 2, .max = 2, .expected = "a prefix and the name of a lock",
+     .min = 2, .max = 2, .expected = "a prefix and a lock name",
      .method = "Guards/Add",
      .text = "Prefix {prefix} is guarded by lock {lock}\n"},
-    {"guard", "remove", "PREFIX", "remove the guard of a prefix",
+    {"guard", "remove", "PREFIX", "remove the guard from a prefix",
      "Exits with 3 if no guard has exactly this prefix.\n", .min = 1, .max = 1,
      .run = run_remove},
-    {"guard", "list", "", "print guarded prefixes and their locks",
+    {"guard", "list", "", "list guarded prefixes and their locks",
      .method = "Guards/List", .describe = describe_list},
     {0},
 };

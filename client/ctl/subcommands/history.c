@@ -394,13 +394,13 @@ static void describe_revert(struct ctl_printer *p, const void *result)
         p, r,
         r->put + r->deleted + r->leased > 0
             ? "reverted to revision {to}: {put} put, {deleted} deleted"
-            : "nothing differs from revision {to}");
+            : "no changes since revision {to}");
 }
 
 static int prepare_revert(struct ctl *ctl)
 {
     if (ctl->options.to.revision == 0 && ctl->options.to.time_s == 0) {
-        return ctl_usage(ctl, ctl->subcommand, "--to is needed");
+        return ctl_usage(ctl, ctl->subcommand, "--to is required");
     }
     return ctl_prepare_fence(ctl);
 }
@@ -466,7 +466,7 @@ static int run_revert(struct ctl *ctl)
             "nothing was changed: revision %" PRId64
             " has nothing to restore for '%s'; to delete %s, add --allow-empty",
             ctl->options.to.revision, ctl->arguments[0],
-            o.prefix ? "all keys of the prefix" : "the key");
+            o.prefix ? "all keys under the prefix" : "the key");
     }
     if (st == PAWL_OK) {
         st = ctl_revert(ctl->pawl, pawl_text(ctl->arguments[0]),

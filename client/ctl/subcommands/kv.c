@@ -34,8 +34,8 @@ int ctl_prepare_fence(struct ctl *ctl)
             !ctl_parse_int(text, 1, INT64_MAX, &token)) {
             return ctl_usage(
                 ctl, ctl->subcommand,
-                "--fenced needs PAWL_LOCK_KEY and PAWL_FENCING_TOKEN, as "
-                "'pawlctl lock NAME -- COMMAND' sets them");
+                "--fenced requires PAWL_LOCK_KEY and PAWL_FENCING_TOKEN, which "
+                "are set by 'pawlctl lock NAME -- COMMAND'");
         }
     }
     if ((key != NULL) != (token != 0)) {
@@ -63,8 +63,8 @@ int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,
     size_t n;
 
     if (isatty(fileno(in))) {
-        fprintf(ctl->err, "Type the input; Ctrl-D at the beginning of a "
-                          "line ends it.\n");
+        fprintf(ctl->err, "Reading from standard input; press Ctrl-D on an "
+                          "empty line to finish.\n");
     }
     do {
         buffer_reserve(&b, BUFSIZ);
@@ -118,7 +118,7 @@ static int prepare_put(struct ctl *ctl)
     if (code == CTL_OK && ctl->input_size == 0) {
         return ctl_usage(ctl, ctl->subcommand,
                          "standard input is empty; to store an empty value, "
-                         "give '' as VALUE");
+                         "pass '' as VALUE");
     }
     return code;
 }
@@ -261,13 +261,13 @@ static int run_del(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_kv_subcommands[] = {
-    {"put", NULL, "KEY [VALUE]", "store a value",
+    {"put", NULL, "KEY [VALUE]", "set the value of a key",
      "If VALUE is omitted or is -, the value is read from standard input\n"
      "until end of file; empty input is rejected. Put -- before a value\n"
      "that begins with a dash.\n\n"
      "Exits with 6 if there was no response, in which case the value may or\n"
      "may not have been stored. Exits with 7 if the write is fenced and\n"
-     "its fencing token is not the holder's.\n",
+     "its fencing token is stale or invalid.\n",
      .min = 1, .max = 2, .expected = "a key and a value",
      .prepare = prepare_put,
      .flags = {CTL_FLAG(lease), CTL_FLAG(prev_kv), CTL_FLAG(ignore_value),
@@ -290,7 +290,7 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
                CTL_FLAG(max_create_revision), CTL_FLAG(min_revision),
                CTL_FLAG(stream)},
      .run = run_get},
-    {"del", NULL, "KEY [END]", "delete keys and print how many",
+    {"del", NULL, "KEY [END]", "delete keys and print the count",
      "With END, deletes all keys from KEY up to, but not including, END.\n",
      .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_del,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(prev_kv),

@@ -12,7 +12,8 @@
 static int parse_id(struct ctl *ctl)
 {
     if (!ctl_parse_id(ctl->arguments[0], &ctl->number)) {
-        return ctl_usage(ctl, ctl->subcommand, "'%s' is not a lease id in hex",
+        return ctl_usage(ctl, ctl->subcommand,
+                         "'%s' is not a hexadecimal lease ID",
                          ctl->arguments[0]);
     }
     return CTL_OK;
@@ -22,7 +23,7 @@ static int parse_ttl(struct ctl *ctl)
 {
     if (!ctl_parse_seconds(ctl->arguments[0], &ctl->number)) {
         return ctl_usage(ctl, ctl->subcommand,
-                         "'%s' is not a duration above 0, such as 60s",
+                         "'%s' is not a positive duration, such as 60s",
                          ctl->arguments[0]);
     }
     return CTL_OK;
@@ -160,7 +161,7 @@ static int run_register(struct ctl *ctl)
     code = ctl_child_run(ctl, ctl->command, environ, -1);
     if (pawl_registration_close(ctl->pawl, s.registration) != PAWL_OK) {
         fprintf(ctl->err,
-                "Warning: the key may stay until its lease ends: %s\n",
+                "Warning: the key may remain until its lease expires: %s\n",
                 pawl_error(ctl->pawl));
     }
     ctl_child_unblock();
@@ -168,24 +169,24 @@ static int run_register(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_lease_subcommands[] = {
-    {"lease", "grant", "TTL", "grant a lease and print its id",
+    {"lease", "grant", "TTL", "grant a lease and print its ID",
      "TTL is a duration such as 60s, 5m or 60 (seconds). The server may grant\n"
      "a longer one.\n",
      .min = 1, .max = 1, .expected = "a TTL", .prepare = parse_ttl,
      .run = run_grant},
     {"lease", "revoke", "ID", "revoke a lease and delete its keys", .min = 1,
-     .max = 1, .expected = "a lease id", .prepare = parse_id,
+     .max = 1, .expected = "a lease ID", .prepare = parse_id,
      .run = run_revoke},
     {"lease", "keep-alive", "ID", "renew a lease until interrupted",
      "Exits with 3 if the lease has expired or was revoked, and with 5 if\n"
      "no server could renew it before its TTL ran out.\n",
-     .min = 1, .max = 1, .expected = "a lease id", .prepare = parse_id,
+     .min = 1, .max = 1, .expected = "a lease ID", .prepare = parse_id,
      .flags = {CTL_FLAG(once)}, .run = run_keep_alive},
     {"lease", "timetolive", "ID", "print the remaining TTL of a lease",
      "Exits with 3 if there is no such lease.\n", .min = 1, .max = 1,
-     .expected = "a lease id", .prepare = parse_id, .flags = {CTL_FLAG(keys)},
+     .expected = "a lease ID", .prepare = parse_id, .flags = {CTL_FLAG(keys)},
      .run = run_timetolive},
-    {"lease", "list", "", "print the ids of all leases", .run = run_list},
+    {"lease", "list", "", "list all leases", .run = run_list},
     {"register", NULL, "KEY VALUE -- COMMAND ...",
      "register a key while COMMAND runs",
      "Writes the key, runs COMMAND, deletes the key, and exits with\n"

@@ -48,10 +48,10 @@ static void explain_orphan(FILE *err, struct pawl_bytes name,
     fprintf(err, "Lock '");
     ctl_print_escaped(err, name);
     fprintf(err,
-            "': its holder is from before the recovery of the cluster, and may "
-            "still be running. The lock stays taken until lease %" PRIx64
-            " expires; if the holder has stopped, 'pawlctl lock-break' ends "
-            "the wait\n",
+            "': the holder acquired it before the cluster was recovered, and "
+            "may still be running. The lock remains held until lease %" PRIx64
+            " expires; if the holder has stopped, release it with 'pawlctl "
+            "lock-break'\n",
             (uint64_t)holder->lease);
 }
 
@@ -63,7 +63,7 @@ static void print_state(const struct notice *n)
     struct pawl_queue_result *queue;
 
     if (pawl_lock_check(n->pawl, name, 0, &r) != PAWL_OK) {
-        fprintf(err, "Waiting for lock '%s': no server serves requests: %s\n",
+        fprintf(err, "Waiting for lock '%s': no server is available: %s\n",
                 n->name, pawl_error(n->pawl));
         ctl_explain_failure(n->ctl, n->pawl);
     } else if (r->holder_token != 0) {
@@ -225,9 +225,10 @@ static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
     }
     st = pawl_hold_release(ctl->pawl, hold);
     if (st != PAWL_OK && st != PAWL_LOST) {
-        fprintf(ctl->err,
-                "Warning: the lock may stay until its lease ends: %s\n",
-                pawl_error(ctl->pawl));
+        fprintf(
+            ctl->err,
+            "Warning: the lock may remain held until its lease expires: %s\n",
+            pawl_error(ctl->pawl));
     }
 }
 
@@ -244,7 +245,7 @@ static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
         return CTL_OK;
     }
     pawl_keepalive_error(hold->keepalive, why, sizeof(why));
-    ctl_error(ctl, "the lock is lost: %s", why);
+    ctl_error(ctl, "the lock was lost: %s", why);
     return CTL_LOST;
 }
 
@@ -300,7 +301,7 @@ static int prepare_lock(struct ctl *ctl)
     bool has_period = ctl->options.period_s != 0;
 
     if (has_period && ctl->arguments[1] == NULL) {
-        return ctl_usage(ctl, ctl->subcommand, "--once-per needs a COMMAND");
+        return ctl_usage(ctl, ctl->subcommand, "--once-per requires a COMMAND");
     }
     if (has_period && (ctl->options.shared || ctl->options.permits != 0)) {
         return ctl_usage(
@@ -309,8 +310,8 @@ static int prepare_lock(struct ctl *ctl)
     }
     if (ctl->options.period_s > CTL_PERIOD_MAX_S) {
         return ctl_usage(ctl, ctl->subcommand,
-                         "--once-per is at most 28d, because months differ in "
-                         "length; for a job that cron starts monthly, use 1d");
+                         "--once-per must be at most 28d, because months "
+                         "differ in length; for a monthly cron job, use 1d");
     }
     if (ctl->options.try_only && ctl->options.wait_ms >= 0) {
         return ctl_usage(ctl, ctl->subcommand,
@@ -335,7 +336,8 @@ static int parse_token(struct ctl *ctl)
 {
     if (ctl->n == 2 &&
         !ctl_parse_int(ctl->arguments[1], 1, INT64_MAX, &ctl->options.token)) {
-        return ctl_usage(ctl, ctl->subcommand, "'%s' is not a fencing token",
+        return ctl_usage(ctl, ctl->subcommand,
+                         "'%s' is not a valid fencing token",
                          ctl->arguments[1]);
     }
     return CTL_OK;
@@ -377,7 +379,7 @@ static int prepare_break(struct ctl *ctl)
 {
     if (ctl->options.reason == NULL || ctl->options.reason[0] == '\0') {
         return ctl_usage(ctl, ctl->subcommand,
-                         "--reason is missing: the holder receives it");
+                         "--reason is required; it is shown to the holder");
     }
     return parse_token(ctl);
 }
@@ -490,10 +492,11 @@ static int prepare_elect(struct ctl *ctl)
     }
     if (!o->listen && o->print_value_only) {
         return ctl_usage(ctl, ctl->subcommand,
-                         "--print-value-only needs --listen");
+                         "--print-value-only requires --listen");
     }
     if (o->listen && ctl->arguments[1] != NULL) {
-        return ctl_usage(ctl, ctl->subcommand, "--listen needs only a name");
+        return ctl_usage(ctl, ctl->subcommand,
+                         "--listen takes only an election name");
     }
     return prepare_lock(ctl);
 }
@@ -553,8 +556,8 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "frees it immediately.\n\n"
      "With --try, or when --timeout expires, pawlctl exits with 75 if\n"
      "another client holds the lock.\n",
-     .min = 1, .max = 1, .expected = "the name of a lock",
-     .takes_command = true, .has_optional_dashes = true, /* as in etcdctl */
+     .min = 1, .max = 1, .expected = "a lock name", .takes_command = true,
+     .has_optional_dashes = true, /* as in etcdctl */
      .prepare = prepare_lock,
      .flags = {CTL_FLAG(ttl_s), CTL_FLAG(wait_ms), CTL_FLAG(try_only),
                CTL_FLAG(quiet), CTL_FLAG(owner), CTL_FLAG(shared),
@@ -564,16 +567,16 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
     {"unlock", NULL, "KEY TOKEN", "release a lock",
      "KEY and TOKEN are the two lines that 'pawlctl lock' prints. Exits\n"
      "with 3 if this key and token no longer hold a lock.\n",
-     .min = 2, .max = 2, .expected = "the key and the fencing token of a lock",
+     .min = 2, .max = 2, .expected = "a lock key and its fencing token",
      .prepare = parse_token, .run = run_unlock},
-    {"lock-check", NULL, "NAME [TOKEN]", "print the holder and queue of a lock",
+    {"lock-check", NULL, "NAME [TOKEN]", "print a lock's holder and waiters",
      "Prints the key and the fencing token of the oldest holder, and its\n"
      "owner if it has one (see 'lock --owner'). If there are other holders\n"
      "or waiters, a table of the whole queue follows; -w table prints only\n"
      "the table. Exits with 3 if the lock is not held, and with 7 if TOKEN\n"
      "does not hold it.\n",
      .min = 1, .max = 2,
-     .expected = "the name of a lock, or a name and a fencing token",
+     .expected = "a lock name and an optional fencing token",
      .prepare = parse_token, .run = run_check},
     {"lock-break", NULL, "NAME [TOKEN]", "forcibly release a lock",
      "Removes all current holders of the lock, or only the one with TOKEN.\n"
@@ -584,7 +587,7 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "the recovery are orphaned, and all of them count as holders.\n\n"
      "Exits with 3 if the lock is not held, or not held with TOKEN.\n",
      .min = 1, .max = 2,
-     .expected = "the name of a lock, or a name and a fencing token",
+     .expected = "a lock name and an optional fencing token",
      .prepare = prepare_break, .flags = {CTL_FLAG(reason)}, .run = run_break},
     {"locks", NULL, "[PREFIX]", "list locks and elections",
      "Prints a table of the held locks and elections whose names begin with\n"
@@ -593,7 +596,7 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "its key.\n",
      .min = 0, .max = 1, .flags = {CTL_FLAG(limit)}, .run = run_list},
     {"elect", NULL, "NAME [VALUE] [-- COMMAND ...]",
-     "become the leader, run COMMAND",
+     "win an election, then run COMMAND",
      "Waits until this candidate wins the election NAME, and then runs\n"
      "COMMAND. Without COMMAND, prints the candidate's key and fencing\n"
      "token, and remains the leader until interrupted (Ctrl-C). VALUE, for\n"
@@ -606,8 +609,8 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "empty, and a message is printed to standard error. If a server fails,\n"
      "it fails over to another one.\n",
      .min = 1, .max = 2,
-     .expected =
-         "the name of an election, maybe a value, and a command only after --",
+     .expected = "an election name, an optional value, and an optional command "
+                 "after --",
      .takes_command = true, .prepare = prepare_elect,
      .flags = {CTL_FLAG(listen), CTL_FLAG(print_value_only), CTL_FLAG(ttl_s),
                CTL_FLAG(wait_ms), CTL_FLAG(try_only), CTL_FLAG(quiet),

@@ -64,7 +64,7 @@ static enum pawl_status query_health_and_alarms(const struct ctl *ctl,
     if (st == PAWL_OK && r->n_alarms > 0) {
         bool is_full = r->alarms[0]->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE;
 
-        a->error = mem_printf("the alarm %s is active; see 'pawlctl doctor'",
+        a->error = mem_printf("the %s alarm is active; see 'pawlctl doctor'",
                               is_full ? "NOSPACE" : "CORRUPT");
         st = PAWL_UNAVAILABLE;
     }
@@ -152,7 +152,7 @@ static int run_move_leader(struct ctl *ctl)
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
-    fprintf(ctl->out, "Member %" PRIx64 " is the leader\n", m.targetid);
+    fprintf(ctl->out, "Member %" PRIx64 " is now the leader\n", m.targetid);
     return CTL_OK;
 }
 
@@ -185,7 +185,7 @@ static int run_alarm_disarm(struct ctl *ctl)
     active->n_alarms = n_ended;
     ctl_print(ctl->out, &ctl->options, ctl_alarms_result, active);
     if (n_ended > 0 && ctl_is_human_readable(&ctl->options)) {
-        fprintf(ctl->out, "The alarms above have ended\n");
+        fprintf(ctl->out, "The alarms above were disarmed\n");
     }
     pawl_free(active);
     return ctl_finish(ctl, st);
@@ -202,8 +202,8 @@ static void wait_for_endpoints(struct ctl *ctl)
     for (size_t i = 0; i < all.n; i++) {
         if (all.list[i].code != PAWL_OK) {
             fprintf(ctl->err,
-                    "Warning: %s may lack the last writes, so do not save a "
-                    "snapshot from it: %s\n",
+                    "Warning: %s may be missing the latest writes, so do not "
+                    "save a snapshot from it: %s\n",
                     all.list[i].endpoint, all.list[i].error);
         }
     }
@@ -225,22 +225,21 @@ static int run_freeze(struct ctl *ctl)
         return ctl_fail(ctl, st);
     }
     wait_for_endpoints(ctl);
-    fprintf(ctl->out, "Frozen: writes are refused, and no lease ends, until "
-                      "'pawlctl alarm disarm'\n");
+    fprintf(ctl->out, "Frozen: writes are rejected and leases do not expire "
+                      "until you run 'pawlctl alarm disarm'\n");
     return CTL_OK;
 }
 
 const struct ctl_subcommand ctl_endpoint_subcommands[] = {
     {"endpoint", "status", "", "print the status of each endpoint",
-     "Queries all of --endpoints in parallel. Exits with 5 if any of them\n"
+     "Queries every endpoint in parallel. Exits with 5 if any of them\n"
      "did not respond.\n",
      .flags = {CTL_FLAG(cluster)}, .checks_cluster_ids_itself = true,
      .run = run_status},
     {"endpoint", "health", "", "check the health of each endpoint",
-     "Sends a linearizable read to each of --endpoints. To serve it, a\n"
-     "member needs a leader and a quorum. An endpoint that lists an\n"
-     "alarm in 'alarm list' is unhealthy. Exits with 5 if any endpoint is\n"
-     "unhealthy.\n",
+     "Sends a linearizable read, which requires a leader and a quorum, to\n"
+     "each endpoint. An endpoint that reports an alarm in 'alarm list' is\n"
+     "also unhealthy. Exits with 5 if any endpoint is unhealthy.\n",
      .flags = {CTL_FLAG(cluster)}, .checks_cluster_ids_itself = true,
      .run = run_health},
     {0},
@@ -259,14 +258,14 @@ const struct ctl_subcommand ctl_maintenance_subcommands[] = {
      "or the disk is full.\n",
      .flags = {CTL_FLAG(cluster)}, .run = run_defrag},
     {"move-leader", NULL, "MEMBER", "transfer leadership to another member",
-     "MEMBER is the name or id of a voter. One of --endpoints must be the\n"
+     "MEMBER is the name or ID of a voter. One of --endpoints must be the\n"
      "current leader; --cluster finds it automatically. The transfer\n"
      "overrides pawld's --leader-priority for ten minutes, or until the\n"
      "next election.\n",
-     .min = 1, .max = 1, .expected = "the name or id of a member",
+     .min = 1, .max = 1, .expected = "a member name or ID",
      .names_member = true, .flags = {CTL_FLAG(cluster)},
      .run = run_move_leader},
-    {"alarm", "list", "", "print the active alarms",
+    {"alarm", "list", "", "list the active alarms",
      "NOSPACE means that a member's disk is full, or that it has reached\n"
      "--quota-backend-bytes or --quota-memory-bytes. The member's log says\n"
      "which, and what to do.\n",
@@ -275,7 +274,7 @@ const struct ctl_subcommand ctl_maintenance_subcommands[] = {
      "pawld clears its own NOSPACE alarm automatically as soon as there is\n"
      "space again.\n",
      .run = run_alarm_disarm},
-    {"freeze", NULL, "", "make pawl or etcd read-only, to migrate",
+    {"freeze", NULL, "", "make a cluster read-only for migration",
      "Raises the CORRUPT alarm. Keys and leases do not change until\n"
      "'alarm disarm' is run. Reads, keepalives and backups still work, but\n"
      "health checks fail.\n",

@@ -17,7 +17,7 @@ static int check_urls(struct ctl *ctl)
     const char *urls = ctl->options.peer_urls;
 
     if (urls == NULL) {
-        return ctl_usage(ctl, ctl->subcommand, "--peer-urls is needed");
+        return ctl_usage(ctl, ctl->subcommand, "--peer-urls is required");
     }
     if (strncmp(urls, "http://", 7) != 0 && strncmp(urls, "https://", 8) != 0) {
         return ctl_usage(ctl, ctl->subcommand,
@@ -168,7 +168,8 @@ static int check_scale(struct ctl *ctl)
     }
     if (url != NULL && strstr(url, "{}") == NULL) {
         return ctl_usage(ctl, ctl->subcommand,
-                         "--peer-urls needs {} for the number");
+                         "--peer-urls must contain {} as a placeholder for the "
+                         "member number");
     }
     return check_urls(ctl);
 }
@@ -190,7 +191,9 @@ static int scale_one(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
             }
             if (ctl->options.learner && !m->islearner) {
                 return ctl_error(
-                    ctl, "%s is a voter, which --learner does not remove", url);
+                    ctl,
+                    "cannot remove %s with --learner: it is a voting member",
+                    url);
             }
             ctl->number = (int64_t)m->id;
             code = run_remove(ctl);
@@ -259,7 +262,8 @@ static int read_deployed(struct ctl *ctl, int64_t *n)
     is_number =
         fscanf(file, "%31s", text) == 1 && ctl_parse_int(text, 0, SCALE_MAX, n);
     (void)fclose(file); /* it was only read */
-    return is_number ? CTL_OK : ctl_error(ctl, "%s has no number", path);
+    return is_number ? CTL_OK
+                     : ctl_error(ctl, "%s does not contain a number", path);
 }
 
 /*
@@ -282,17 +286,17 @@ static int scale_deployed(struct ctl *ctl)
     if (any_has_leader(&all)) {
         code = scale_with_quorum(ctl);
     } else if (deployed == ctl->number) {
-        fprintf(ctl->err, "No leader is found, and the number of servers "
-                          "stays, so nothing is changed.\n");
+        fprintf(ctl->err, "No leader was found, but the number of servers is "
+                          "unchanged; nothing to do.\n");
     } else {
-        code = ctl_error(ctl,
-                         "the change from %" PRId64 " to %" PRId64
-                         " members needs a quorum, but no leader is found: "
-                         "keep %" PRId64 " until 'pawlctl doctor' shows one. "
-                         "%s: %s",
-                         deployed, ctl->number, deployed, all.list[0].endpoint,
-                         all.list[0].error != NULL ? all.list[0].error
-                                                   : "it has no leader");
+        code = ctl_error(
+            ctl,
+            "scaling from %" PRId64 " to %" PRId64
+            " members requires a quorum, but no leader was found; keep %" PRId64
+            " members until 'pawlctl doctor' reports a leader. %s: %s",
+            deployed, ctl->number, deployed, all.list[0].endpoint,
+            all.list[0].error != NULL ? all.list[0].error
+                                      : "the member has no leader");
     }
     ctl_answers_release(&all);
     return code;
@@ -336,7 +340,7 @@ static int run_list(struct ctl *ctl)
          i++) {
         if (ctl_call_endpoint(ctl->pawl, i, "Cluster/MemberList", NULL, &r) ==
             PAWL_OK) {
-            fprintf(ctl->err, "This list of %s may be stale:\n",
+            fprintf(ctl->err, "This member list from %s may be stale:\n",
                     pawl_endpoint(ctl->pawl, i));
         }
     }
@@ -348,7 +352,7 @@ static int run_list(struct ctl *ctl)
 }
 
 const struct ctl_subcommand ctl_member_subcommands[] = {
-    {"member", "add", "[NAME]", "add a member and print how to start it",
+    {"member", "add", "[NAME]", "add a member and print its settings",
      "Start pawld with the environment variables that this command prints,\n"
      "its --listen-client-urls and an empty data directory. The new member\n"
      "votes only after it has caught up, so a wrong URL does not endanger\n"
@@ -358,14 +362,14 @@ const struct ctl_subcommand ctl_member_subcommands[] = {
      .run = run_add},
     {"member", "remove", "MEMBER", "remove a member",
      "The removed member shuts down automatically. To add it back, empty\n"
-     "its data directory and run 'member add'; it gets a new id.\n",
-     .min = 1, .max = 1, .expected = "the name or id of a member",
+     "its data directory and run 'member add'; it gets a new ID.\n",
+     .min = 1, .max = 1, .expected = "a member name or ID",
      .names_member = true, .run = run_remove},
-    {"member", "update", "MEMBER", "change the peer URLs of a member", .min = 1,
-     .max = 1, .expected = "the name or id of a member", .names_member = true,
+    {"member", "update", "MEMBER", "update a member's peer URLs", .min = 1,
+     .max = 1, .expected = "a member name or ID", .names_member = true,
      .prepare = check_urls, .flags = {CTL_FLAG(peer_urls)}, .run = run_update},
     {"member", "promote", "MEMBER", "promote a learner to a voter", .min = 1,
-     .max = 1, .expected = "the name or id of a member", .names_member = true,
+     .max = 1, .expected = "a member name or ID", .names_member = true,
      .run = run_promote},
     {"member", "replace", "MEMBER [NAME]", "replace a member with a new one",
      "The new member joins as a learner. Once it has caught up, it becomes\n"
@@ -376,7 +380,7 @@ const struct ctl_subcommand ctl_member_subcommands[] = {
      .expected = "the old member, and optionally a name for the new one",
      .names_member = true, .prepare = check_urls,
      .flags = {CTL_FLAG(peer_urls)}, .run = run_replace},
-    {"member", "scale", "N", "add or remove numbered members",
+    {"member", "scale", "N", "scale the cluster to N members",
      "Scales a cluster whose peer URLs differ only in a number, such as the\n"
      "pods of a StatefulSet. --peer-urls is one URL, with {} in place of\n"
      "the number. Adds any of the members 0 to N-1 that are missing, and\n"
@@ -387,7 +391,7 @@ const struct ctl_subcommand ctl_member_subcommands[] = {
      .prepare = check_scale,
      .flags = {CTL_FLAG(peer_urls), CTL_FLAG(learner), CTL_FLAG(deployed)},
      .run = run_scale},
-    {"member", "list", "", "print the members and their status",
+    {"member", "list", "", "list the members and their status",
      "The status is 'unreachable' if a member does not respond at its\n"
      "client URL within a second. Without a quorum, the command prints one\n"
      "member's local view of the list, and exits with 5.\n",

@@ -65,10 +65,10 @@ static int print_status(struct ctl *ctl, const char *path)
         code = ctl_error(ctl, "%s: %s", path, f.error);
     } else {
         if (f.hash.size == 0) {
-            fprintf(
-                ctl->err,
-                "Warning: %s has no SHA-256, so its values are not verified\n",
-                path);
+            fprintf(ctl->err,
+                    "Warning: %s has no SHA-256 checksum, so its values cannot "
+                    "be verified\n",
+                    path);
         }
         c.revision = f.revision;
         c.bytes = (int64_t)f.bytes.size;
@@ -113,13 +113,13 @@ static int fail_to_save(struct ctl *ctl, enum pawl_status st)
         return code;
     }
     if (!ctl->options.stale) {
-        fprintf(ctl->err, "If there is no quorum, --stale saves what one "
-                          "member has; it may lack acknowledged writes.\n");
+        fprintf(ctl->err,
+                "If there is no quorum, use --stale to save one member's local "
+                "data, which may be missing acknowledged writes.\n");
     } else if (ctl->options.user != NULL) {
-        fprintf(
-            ctl->err,
-            "A login with --user needs a quorum. Use a client certificate for "
-            "root, or stop the member and restore from its state.db.\n");
+        fprintf(ctl->err, "Logging in with --user requires a quorum. Use a "
+                          "client certificate for root, or stop the member and "
+                          "restore from its state.db.\n");
     }
     return code;
 }
@@ -171,7 +171,7 @@ static int save_to_directory(struct ctl *ctl, const char *directory)
         return code;
     }
     if (report_saved(ctl, path) != CTL_OK) {
-        fprintf(ctl->err, "%s is removed, older backups stay\n", path);
+        fprintf(ctl->err, "Removed %s; older backups were kept\n", path);
         /* Remove the file, or the next run would count it as a backup. */
         (void)unlink(path);
         return CTL_FAILED;
@@ -186,17 +186,20 @@ static int prepare_save(struct ctl *ctl)
     bool is_directory = stat(path, &st) == 0 && S_ISDIR(st.st_mode);
 
     if (is_directory && ctl->options.keep == 0) {
-        return ctl_usage(ctl, ctl->subcommand,
-                         "'%s' is a directory: that needs --keep", path);
+        return ctl_usage(
+            ctl, ctl->subcommand,
+            "'%s' is a directory; use --keep to save backups into a directory",
+            path);
     }
     if (!is_directory && ctl->options.keep > 0) {
         return ctl_usage(ctl, ctl->subcommand,
-                         "--keep needs a directory, and '%s' is not one", path);
+                         "--keep requires a directory, but '%s' is not one",
+                         path);
     }
     if (is_directory && ctl->options.stale) {
         return ctl_usage(ctl, ctl->subcommand,
-                         "--stale needs a FILE: such a backup must not take "
-                         "the place of a complete one");
+                         "--stale requires a FILE rather than a directory, so "
+                         "that a stale backup never replaces a complete one");
     }
     return CTL_OK;
 }

@@ -210,7 +210,7 @@ static void print_locks(FILE *out, const struct ctl_answers *r)
     fprintf(out, "locks: %" PRIu64 " held, %" PRIu64 " waiting",
             leader->stats->locks_held, leader->stats->locks_waiting);
     if (oldest_ms > 0) {
-        fprintf(out, ", the oldest for %.0f s", (double)oldest_ms / 1000);
+        fprintf(out, ", longest wait %.0f s", (double)oldest_ms / 1000);
     }
     fputc('\n', out);
 }
@@ -414,7 +414,7 @@ static int find_members(struct top *t)
         for (size_t i = 0; i < r.n; i++) {
             ctl_error(t->ctl, "%s",
                       r.list[i].error != NULL ? r.list[i].error
-                                              : "no member list");
+                                              : "cannot get the member list");
         }
     }
     ctl_answers_release(&r);

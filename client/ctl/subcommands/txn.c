@@ -131,7 +131,7 @@ static const char *add_comparison(struct pawl_txn *t, char *line)
     int64_t n;
 
     if (at == NULL) {
-        return "expected something like mod(\"KEY\") = \"0\"";
+        return "expected a comparison such as mod(\"KEY\") = \"0\"";
     }
     *at++ = '\0';
     while (i < ARRAY_LENGTH(targets) && strcmp(targets[i].name, name) != 0) {
@@ -155,7 +155,8 @@ static const char *add_comparison(struct pawl_txn *t, char *line)
         return "the operator must be =, !=, < or >";
     }
     if (value == NULL || bad || at[strspn(at, " \t")] != '\0') {
-        return "one value, in double quotes, must follow the operator";
+        return "the operator must be followed by a single value in double "
+               "quotes";
     }
     if (targets[i].target < 0) {
         pawl_txn_if_value(t, pawl_text(key), comparison, pawl_text(value));
@@ -235,16 +236,18 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
     }
     name = n > 0 ? words[0] : "";
     if (bad || n == WORDS_MAX) {
-        return reject(ctl, "%s: %s", name,
-                      bad ? "a quoted word does not end, or has a wrong escape"
-                          : "too many words");
+        return reject(
+            ctl, "%s: %s", name,
+            bad ? "unterminated quoted string or invalid escape sequence"
+                : "too many arguments");
     }
     while (line.subcommand->name != NULL &&
            strcmp(line.subcommand->name, name) != 0) {
         line.subcommand++;
     }
     if (line.subcommand->name == NULL) {
-        return reject(ctl, "%s: expected get, put, del, or txn alone", name);
+        return reject(
+            ctl, "%s: expected get, put, del, or txn without arguments", name);
     }
     ctl_options_init(&line.options);
     if (ctl_parse(&line, false, n, words) != CTL_OK) {
@@ -252,15 +255,17 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
     }
     if (line.options.fenced || line.options.fence_key != NULL ||
         line.options.fence_token != 0) {
-        return reject(
-            ctl, "a transaction is fenced as a whole: pawlctl txn --fenced");
+        return reject(ctl, "operations in a transaction cannot be fenced "
+                           "individually; use 'pawlctl txn --fenced'");
     }
     if (line.options.at.time_s != 0) {
-        return reject(ctl, "a transaction cannot use --at with a time");
+        return reject(ctl,
+                      "--at must be a revision, not a time, in a transaction");
     }
     if (line.options.stream || line.options.print_value_only) {
         return reject(
-            ctl, "a transaction cannot use --stream or --print-value-only");
+            ctl,
+            "--stream and --print-value-only cannot be used in a transaction");
     }
     return add_operation(&line, t);
 }
@@ -304,13 +309,13 @@ static bool read_part(struct ctl *ctl, FILE *in, struct pawl_txn *t,
         ssize_t size = getline(&line, &capacity, in);
 
         if (size < 0) {
-            ctl_error(ctl, "standard input ended: an empty line must follow "
-                           "each of the three lists");
+            ctl_error(ctl, "unexpected end of input: each of the three lists "
+                           "must end with an empty line");
             ok = false;
             break;
         }
         if (strlen(line) < (size_t)size) {
-            ok = reject(ctl, "a line has a zero byte");
+            ok = reject(ctl, "the input contains a NUL byte");
             break;
         }
         while (size > 0 && strchr(" \t\r\n", line[size - 1]) != NULL) {
@@ -390,7 +395,8 @@ const struct ctl_subcommand ctl_txn_subcommands[] = {
      "\n"
      "Commands take their own flags, as on the command line. The command\n"
      "txn begins a nested transaction: its three lists follow.\n",
-     .expected = "no arguments: standard input is read", .prepare = prepare_txn,
-     .run = run_txn, .flags = {CTL_FLAG(interactive), CTL_FENCE_FLAGS}},
+     .expected = "no arguments; the transaction is read from standard input",
+     .prepare = prepare_txn, .run = run_txn,
+     .flags = {CTL_FLAG(interactive), CTL_FENCE_FLAGS}},
     {0},
 };

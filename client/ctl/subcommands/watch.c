@@ -54,13 +54,14 @@ static void set_plain(struct environment *env, const char *name,
     unset(env, name);
     if (b.size > size_max) {
         fprintf(env->err,
-                "pawlctl: watch: %s is not set: it would have %zu bytes, and "
-                "the limit is %zu\n",
+                "pawlctl: watch: %s is not set: its size (%zu bytes) exceeds "
+                "the limit of %zu bytes\n",
                 name, b.size, size_max);
     } else if (strlen(text) < b.size) {
-        fprintf(env->err,
-                "pawlctl: watch: %s is not set: it would have a zero byte\n",
-                name);
+        fprintf(
+            env->err,
+            "pawlctl: watch: %s is not set: the value contains a NUL byte\n",
+            name);
     } else {
         ARRAY_APPEND(env->variables, env->n,
                      arena_printf(&env->arena, "%s=%s", name, text));
@@ -215,7 +216,7 @@ const struct ctl_subcommand ctl_watch_subcommands[] = {
      "If COMMAND fails, pawlctl exits with its exit code. Signals are\n"
      "forwarded as for 'lock'.\n\n"
      "The value is also passed on COMMAND's standard input. Read it from\n"
-     "there if it may be about 128 KiB or larger, or contain a zero byte,\n"
+     "there if it may be about 128 KiB or larger, or contain a NUL byte,\n"
      "because PAWL_VALUE is not set in those cases.\n",
      .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .takes_command = true,
      .prepare = prepare_watch,
