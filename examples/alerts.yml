@@ -10,7 +10,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} has no leader"
-          description: "Writes and linearizable reads fail on this member. `pawlctl endpoint status` says which members cannot be reached."
+          description: "Writes and linearizable reads fail on this member. Run `pawlctl endpoint status` to see which members are unreachable."
       - alert: PawlMemberDown
         expr: up{job="pawl"} == 0
         for: 3m
@@ -18,7 +18,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is down"
-          description: "The cluster works as long as a majority of its members runs."
+          description: "The cluster remains available as long as a majority of its members are running."
       # Learners do not count. A member that is down has the role that it last reported.
       - alert: PawlQuorumAtRisk
         expr: >-
@@ -29,15 +29,15 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The cluster does not survive another failure"
-          description: "Just a majority of the members runs. Start or replace the others."
+          summary: "The cluster cannot tolerate another failure"
+          description: "At most a bare majority of the members is running. Start or replace the others."
       - alert: PawlLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job="pawl"}[15m]) > 4
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} saw {{ $value | humanize }} leaders in 15 minutes"
-          description: "A slow disk or an overloaded network or machine causes elections."
+          summary: "{{ $labels.instance }} saw {{ $value | humanize }} leader changes in 15 minutes"
+          description: "Frequent elections are usually caused by a slow disk, or by an overloaded network or machine."
       # Only for two members that both run: PawlMemberDown reports the other case.
       - alert: PawlPeerLinkDown
         expr: etcd_network_active_peers{job="pawl"} == 0 and on (job, Remote) label_replace(etcd_server_id{job="pawl"}, "Remote", "$1", "server_id", "(.+)")
@@ -46,7 +46,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} cannot connect to member {{ $labels.Remote }}"
-          description: "Both members run. The next restart of any member may end the quorum. `pawlctl doctor` prints the reason."
+          description: "Both members are running, but restarting any member may now cause a loss of quorum. Run `pawlctl doctor` to find the cause."
       # Raise the limit if the members are far apart.
       - alert: PawlPeerLinkSlow
         expr: histogram_quantile(0.99, rate(etcd_network_peer_round_trip_time_seconds_bucket{job="pawl"}[5m])) > 0.15
@@ -55,29 +55,29 @@ groups:
           severity: warning
         annotations:
           summary: "The link from {{ $labels.instance }} to member {{ $labels.To }} is slow"
-          description: "Writes and linearizable reads wait for round trips between members. Check the network and the load of both machines."
+          description: "Writes and linearizable reads wait for round trips between members. Check the network and the load on both machines."
       - alert: PawlCertificateExpiresSoon
         expr: pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() < 30 * 86400
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.file }} of {{ $labels.instance }} is valid for less than 30 days"
-          description: "Renew it with `pawlctl cert renew`, and copy the file. No restart is needed."
+          summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 30 days"
+          description: "Renew the certificate with `pawlctl cert renew`, and deploy the new file. No restart is needed."
       - alert: PawlCertificateExpiresNow
         expr: pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() < 3 * 86400
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.file }} of {{ $labels.instance }} expires within 3 days, or has expired"
-          description: "New connections fail once it expires. Renew it with `pawlctl cert renew`, and copy the file."
+          summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 3 days, or has expired"
+          description: "New connections fail once the certificate has expired. Renew it with `pawlctl cert renew`, and deploy the new file."
       - alert: PawlSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl"}[5m])) > 0.5
         for: 10m
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.instance }} is slow"
-          description: "One write in a hundred takes {{ $value | humanizeDuration }}. Writes and elections wait for this disk whenever the quorum needs it."
+          summary: "The disk on {{ $labels.instance }} is slow"
+          description: "The 99th percentile of the fsync latency is {{ $value | humanizeDuration }}. This disk delays writes and elections whenever the member is needed for a quorum."
       - alert: PawlMemberLags
         expr: pawl_member_lag_entries{job="pawl"} > 10000
         for: 5m
@@ -85,15 +85,15 @@ groups:
           severity: warning
         annotations:
           summary: "Member {{ $labels.member }} lags by {{ $value | humanize }} entries"
-          description: "It cannot follow the leader, or it is down."
+          description: "The member is down, or cannot keep up with the leader."
       - alert: PawlClusterIDMismatch
         expr: pawl_cluster_id_mismatch{job="pawl"} == 1
         for: 1m
         labels:
           severity: critical
         annotations:
-          summary: "A member of another cluster keeps connecting to {{ $labels.instance }}"
-          description: "This may be a split brain. `pawlctl doctor` names the caller."
+          summary: "A member of a different cluster keeps connecting to {{ $labels.instance }}"
+          description: "This may be a split brain. Run `pawlctl doctor` to identify that member."
       # The quota in this metric includes the one for memory, which has the next rule.
       - alert: PawlDatabaseNearlyFull
         expr: etcd_mvcc_db_total_size_in_bytes{job="pawl"} / etcd_server_quota_backend_bytes{job="pawl"} > 0.9 unless pawl_data_memory_bytes{job="pawl"} / pawl_data_memory_quota_bytes{job="pawl"} > 0.9
@@ -101,24 +101,24 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "state.db of {{ $labels.instance }} is nearly full"
-          description: "At the limit, only reads and deletes work. Delete keys and compact, free space on the disk, or raise --quota-backend-bytes."
+          summary: "state.db on {{ $labels.instance }} is nearly full"
+          description: "Once the limit is reached, only reads and deletes work. Delete keys and compact, free space on the disk, or raise --quota-backend-bytes."
       - alert: PawlMemoryNearlyFull
         expr: pawl_data_memory_bytes{job="pawl"} / pawl_data_memory_quota_bytes{job="pawl"} > 0.9
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "The data of {{ $labels.instance }} nearly fills its memory quota"
-          description: "At the limit, only reads and deletes work. Delete keys and compact, or give the members more memory."
+          summary: "Memory usage on {{ $labels.instance }} is close to the quota"
+          description: "Once the limit is reached, only reads and deletes work. Delete keys and compact, or give the members more memory."
       # pawld rejects connections long before it runs out of file descriptors.
       - alert: PawlConnectionsRejected
         expr: increase(pawl_client_connections_refused_total{job="pawl"}[5m]) > 0
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has reached its limit of client connections"
-          description: "Find clients that do not close their connections, or raise --client-memory-bytes and the limit of open files."
+          summary: "{{ $labels.instance }} has reached its client connection limit"
+          description: "Check for clients that leak connections, or raise --client-memory-bytes and the open file limit."
       # The metric is 0 after a restart, so this looks at all values of a day.
       - alert: PawlBackupIsOld
         expr: time() - max by (job) (max_over_time(pawl_last_backup_timestamp_seconds{job="pawl"}[1d])) > 24 * 3600
@@ -126,12 +126,12 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "No member has sent a backup for more than a day"
-          description: "Check the timer that runs `pawlctl snapshot save`, and its last error."
+          summary: "No backup has been saved for more than a day"
+          description: "Check the job that runs `pawlctl snapshot save` for errors."
       - alert: PawlFencedWrites
         expr: increase(pawl_fenced_writes_refused_total{job="pawl"}[5m]) > 0
         labels:
           severity: info
         annotations:
-          summary: "{{ $value | humanize }} writes came from former lock holders"
-          description: "The store refused them, so nothing is damaged. Their clients paused for longer than the TTL of their lease."
+          summary: "{{ $value | humanize }} writes were rejected because of a stale fencing token"
+          description: "No data was changed. The clients had lost their locks, usually because they paused for longer than their lease TTL."

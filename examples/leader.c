@@ -1,7 +1,7 @@
 /*
  * leader.c - only one instance of this program works at a time. An instance
  * exits when it has lost the leadership, and should then be started again. The
- * server refuses its fenced write once another instance leads.
+ * server rejects its fenced write once another instance leads.
  *
  *     cc leader.c $(pkg-config --cflags --libs pawl) -o leader
  *     ./leader 10.0.0.1:2379 "$HOSTNAME"

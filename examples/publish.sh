@@ -8,7 +8,7 @@ directory=$1 store=$2 key=$3 version=$PAWL_FENCING_TOKEN
 
 previous=$(pawlctl get "$key" --print-value-only)
 if [ "${previous:-0}" -ge "$version" ]; then
-    echo "publish.sh: version $previous is published already, so $version must not change" >&2
+    echo "publish.sh: version $previous is already published, so version $version can no longer be changed" >&2
     exit 1
 fi
 rclone sync "$directory" "$store/$version"

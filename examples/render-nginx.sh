@@ -33,6 +33,6 @@ elif nginx -t -q -c "$file.new"; then
     nginx -c "$file" -s reload
     touch "$file.loaded"
 else
-    echo "render-nginx.sh: nginx rejects $file.new, so $file stays as it is" >&2
+    echo "render-nginx.sh: nginx rejected $file.new, so $file was not changed" >&2
     exit 1 # The caller retries, because the cause may be transient, such as a DNS failure.
 fi

@@ -515,7 +515,7 @@ static void start_raft(struct member *m)
     if (file != NULL) {
         if (!fgets(text, sizeof text, file) ||
             !snapshot_parse(text, &snapshot, &m->lock)) {
-            errx(1, "the snapshot is damaged");
+            errx(1, "the snapshot is corrupt");
         }
         fclose(file);
         snapshot_save(text); /* a crash may have prevented its last sync */

@@ -28,10 +28,10 @@ replicaCount=5                              replicaCount
 replicas=0                                  replicas
 users.app.raed={/a}                         raed
 users.root.read={/a}                        must not list root
-users.app.read={/a},tls.enabled=false       needs tls.enabled
-metrics.rules=true                          needs metrics.podMonitor
-restore.file=a.db                           needs restore.claim
-restore.file=a.db,backup.claim=b            is only for
+users.app.read={/a},tls.enabled=false       requires tls.enabled
+metrics.rules=true                          requires metrics.podMonitor
+restore.file=a.db                           requires restore.claim
+restore.file=a.db,backup.claim=b            can only be used with
 END
 
 render

@@ -98,7 +98,7 @@ for line in 'home = https://a.invalid' 'go-module = a.invalid/b' 'maven-group = 
 done
 echo "$second_names" >packaging/names.txt
 check "publish refuses names that were not written into the sources" \
-    fails_with 'have other names' packaging/publish "v$version"
+    fails_with 'are out of date' packaging/publish "v$version"
 require "these names are set" capture packaging/set-names
 check "publish refuses the tag of another version" fails_with 'the tag is v0' packaging/publish v0
 check "SECURITY.md has the address" grep -qF '<security+pawl@second.test>' SECURITY.md
@@ -118,7 +118,7 @@ build_artefacts() {
 }
 require "the packages are built" build_artefacts source deb chart wheel jar
 check "publish lacks only the image" prints_exactly \
-    "publish: build/artefacts/ lacks: pawl-image-$version.tar.gz" packaging/publish "v$version"
+    "publish: missing from build/artefacts/: pawl-image-$version.tar.gz" packaging/publish "v$version"
 
 check "the Debian packages have the maintainer and the home" prints_exactly \
     "Maintainer: Zoë O'Neill <packages@second.test>"$'\nHomepage: https://git.second.test/Team/pawl' \

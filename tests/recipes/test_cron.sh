@@ -40,7 +40,7 @@ three_machines() { # DAY
 check "all machines succeed" three_machines 2031-05-06
 check "the job has run once" runs_were a
 check "cron has nothing to mail" test -z "$(cat a.log b.log c.log)"
-check "the log says why a run was skipped" logged report 'is skipped'
+check "the log says why a run was skipped" logged report 'Skipping the command'
 check "it has published the table" prints_exactly "text"$'\n'"$(rows)" published
 
 PGPORT=1 check "the next night, the first machine fails" fails cron a '2031-05-07 02:00:00'

@@ -45,10 +45,10 @@ check "a new key adds a server, and a bad value is left out" until_true serves '
 quietly ctl del web/one
 check "a delete removes a server" until_true serves two
 quietly ctl del web/ --prefix
-check "an empty prefix is reported" until_true logged loop 'stays as it is'
+check "an empty prefix is reported" until_true logged loop 'was not changed'
 check "nginx keeps its server" serves two
 check "the script fails if nginx rejects the file, so the loop retries" \
-    fails_with 'nginx rejects' ./render-nginx.sh web/ "$dir/rejected.conf"
+    fails_with 'nginx rejected' ./render-nginx.sh web/ "$dir/rejected.conf"
 member_stop "$dir" n1
 check "the script fails without the cluster" fails quietly ./render-nginx.sh web/ "$dir/nginx.conf"
 check "the file keeps its server" grep -q "server 127.0.0.1:$two" nginx.conf

@@ -61,7 +61,7 @@ for store in "$dir/shared" s3:my-bucket/reports; do
     check "$store: only two versions stay" prints_exactly 2 n_versions
     check "$store: one is the current version" reader_gets third
 done
-check "a holder cannot change the version that it has published" fails_with 'published already' \
+check "a holder cannot change the version that it has published" fails_with 'already published' \
     ctl lock report --ttl 1h -- sh -c "for d in first second; do $program \$d $store reports/current; done"
 check "that version is intact" reader_gets first
 

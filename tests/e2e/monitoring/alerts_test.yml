@@ -31,8 +31,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, severity: critical}
             exp_annotations:
-              summary: "The cluster does not survive another failure"
-              description: "Just a majority of the members runs. Start or replace the others."
+              summary: "The cluster cannot tolerate another failure"
+              description: "At most a bare majority of the members is running. Start or replace the others."
       - eval_time: 5m
         alertname: PawlSlowDisk
       - eval_time: 15m
@@ -40,8 +40,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, severity: warning}
             exp_annotations:
-              summary: "The disk of a is slow"
-              description: "One write in a hundred takes 509.4ms. Writes and elections wait for this disk whenever the quorum needs it."
+              summary: "The disk on a is slow"
+              description: "The 99th percentile of the fsync latency is 509.4ms. This disk delays writes and elections whenever the member is needed for a quorum."
   # A backup after one hour, then a restart.
   - interval: 5m
     input_series:
@@ -55,8 +55,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, severity: warning}
             exp_annotations:
-              summary: "No member has sent a backup for more than a day"
-              description: "Check the timer that runs `pawlctl snapshot save`, and its last error."
+              summary: "No backup has been saved for more than a day"
+              description: "Check the job that runs `pawlctl snapshot save` for errors."
   # a has lost its links to b, which runs, and to c, which does not. Later its round
   # trips to b are slow.
   - interval: 1m
@@ -84,7 +84,7 @@ tests:
           - exp_labels: {job: pawl, instance: a, Local: a1, Remote: b2, severity: warning}
             exp_annotations:
               summary: "a cannot connect to member b2"
-              description: "Both members run. The next restart of any member may end the quorum. `pawlctl doctor` prints the reason."
+              description: "Both members are running, but restarting any member may now cause a loss of quorum. Run `pawlctl doctor` to find the cause."
       - eval_time: 12m
         alertname: PawlPeerLinkSlow
       - eval_time: 28m
@@ -93,7 +93,7 @@ tests:
           - exp_labels: {job: pawl, instance: a, To: b2, severity: warning}
             exp_annotations:
               summary: "The link from a to member b2 is slow"
-              description: "Writes and linearizable reads wait for round trips between members. Check the network and the load of both machines."
+              description: "Writes and linearizable reads wait for round trips between members. Check the network and the load on both machines."
   # Two certificates that cross their limits after ten minutes: 30 days and 3 days.
   - interval: 1m
     input_series:
@@ -111,19 +111,19 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, port: client, file: server.crt, severity: warning}
             exp_annotations:
-              summary: "server.crt of a is valid for less than 30 days"
-              description: "Renew it with `pawlctl cert renew`, and copy the file. No restart is needed."
+              summary: "server.crt on a expires within 30 days"
+              description: "Renew the certificate with `pawlctl cert renew`, and deploy the new file. No restart is needed."
           - exp_labels: {job: pawl, instance: a, port: peer, file: peer.crt, severity: warning}
             exp_annotations:
-              summary: "peer.crt of a is valid for less than 30 days"
-              description: "Renew it with `pawlctl cert renew`, and copy the file. No restart is needed."
+              summary: "peer.crt on a expires within 30 days"
+              description: "Renew the certificate with `pawlctl cert renew`, and deploy the new file. No restart is needed."
       - eval_time: 15m
         alertname: PawlCertificateExpiresNow
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, port: peer, file: peer.crt, severity: critical}
             exp_annotations:
-              summary: "peer.crt of a expires within 3 days, or has expired"
-              description: "New connections fail once it expires. Renew it with `pawlctl cert renew`, and copy the file."
+              summary: "peer.crt on a expires within 3 days, or has expired"
+              description: "New connections fail once the certificate has expired. Renew it with `pawlctl cert renew`, and deploy the new file."
   # a is near its memory quota, b near the limit of state.db. Only b gets this alert.
   - interval: 1m
     input_series:
@@ -139,8 +139,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, instance: b, severity: warning}
             exp_annotations:
-              summary: "state.db of b is nearly full"
-              description: "At the limit, only reads and deletes work. Delete keys and compact, free space on the disk, or raise --quota-backend-bytes."
+              summary: "state.db on b is nearly full"
+              description: "Once the limit is reached, only reads and deletes work. Delete keys and compact, free space on the disk, or raise --quota-backend-bytes."
   # For 20 minutes, a is healthy or has only brief faults. Then its faults persist.
   - interval: 1m
     input_series:
@@ -166,7 +166,7 @@ tests:
           - exp_labels: {job: pawl, instance: a, severity: warning}
             exp_annotations:
               summary: "a is down"
-              description: "The cluster works as long as a majority of its members runs."
+              description: "The cluster remains available as long as a majority of its members are running."
       - eval_time: 19m
         alertname: PawlNoLeader
       - eval_time: 30m
@@ -175,7 +175,7 @@ tests:
           - exp_labels: {job: pawl, instance: a, severity: critical}
             exp_annotations:
               summary: "a has no leader"
-              description: "Writes and linearizable reads fail on this member. `pawlctl endpoint status` says which members cannot be reached."
+              description: "Writes and linearizable reads fail on this member. Run `pawlctl endpoint status` to see which members are unreachable."
       - eval_time: 19m
         alertname: PawlLeaderChanges
       - eval_time: 40m
@@ -183,8 +183,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, severity: warning}
             exp_annotations:
-              summary: "a saw 15 leaders in 15 minutes"
-              description: "A slow disk or an overloaded network or machine causes elections."
+              summary: "a saw 15 leader changes in 15 minutes"
+              description: "Frequent elections are usually caused by a slow disk, or by an overloaded network or machine."
       - eval_time: 19m
         alertname: PawlMemberLags
       - eval_time: 30m
@@ -193,7 +193,7 @@ tests:
           - exp_labels: {job: pawl, instance: a, member: b2, severity: warning}
             exp_annotations:
               summary: "Member b2 lags by 11k entries"
-              description: "It cannot follow the leader, or it is down."
+              description: "The member is down, or cannot keep up with the leader."
       - eval_time: 19m
         alertname: PawlClusterIDMismatch
       - eval_time: 30m
@@ -201,8 +201,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, severity: critical}
             exp_annotations:
-              summary: "A member of another cluster keeps connecting to a"
-              description: "This may be a split brain. `pawlctl doctor` names the caller."
+              summary: "A member of a different cluster keeps connecting to a"
+              description: "This may be a split brain. Run `pawlctl doctor` to identify that member."
       - eval_time: 19m
         alertname: PawlMemoryNearlyFull
       - eval_time: 30m
@@ -210,8 +210,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, severity: warning}
             exp_annotations:
-              summary: "The data of a nearly fills its memory quota"
-              description: "At the limit, only reads and deletes work. Delete keys and compact, or give the members more memory."
+              summary: "Memory usage on a is close to the quota"
+              description: "Once the limit is reached, only reads and deletes work. Delete keys and compact, or give the members more memory."
       - eval_time: 19m
         alertname: PawlConnectionsRejected
       - eval_time: 30m
@@ -219,8 +219,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, severity: warning}
             exp_annotations:
-              summary: "a has reached its limit of client connections"
-              description: "Find clients that do not close their connections, or raise --client-memory-bytes and the limit of open files."
+              summary: "a has reached its client connection limit"
+              description: "Check for clients that leak connections, or raise --client-memory-bytes and the open file limit."
       - eval_time: 19m
         alertname: PawlFencedWrites
       - eval_time: 30m
@@ -228,8 +228,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, severity: info}
             exp_annotations:
-              summary: "5 writes came from former lock holders"
-              description: "The store refused them, so nothing is damaged. Their clients paused for longer than the TTL of their lease."
+              summary: "5 writes were rejected because of a stale fencing token"
+              description: "No data was changed. The clients had lost their locks, usually because they paused for longer than their lease TTL."
   # Three voters and two read replicas. First both replicas are down, and then one voter.
   - interval: 1m
     input_series:
@@ -249,5 +249,5 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, severity: critical}
             exp_annotations:
-              summary: "The cluster does not survive another failure"
+              summary: "The cluster cannot tolerate another failure"
               description: "Just a majority of the members runs. Start or replace the others."

@@ -10,11 +10,11 @@ FILE=$(k logs -l job-name=first-backup --tail -1 | grep -om 1 'pawl-[0-9TZ]*\.db
 export FILE
 ctl_as root put /shop/k later
 check "a restore into a running cluster is refused" \
-    prints_line "only for .helm install" upgrade --set replicas=1,readReplicas=0,restore.file="$FILE"
+    prints_line "only be used with .helm install" upgrade --set replicas=1,readReplicas=0,restore.file="$FILE"
 
 step "the release is uninstalled" uninstall
 check "a restore over the old volumes is refused" \
-    prints_line "only for .helm install" install --set backup.claim=backups,restore.file="$FILE"
+    prints_line "only be used with .helm install" install --set backup.claim=backups,restore.file="$FILE"
 step "it is installed over the old volumes" install --wait --set readReplicas=1,backup.claim=backups
 check "it has the old data" has_value later
 
@@ -25,7 +25,7 @@ FILE='' check "a restore without the name of a file is refused" \
 check "a restore fails if its claim does not exist" \
     fails install -f values.yaml --timeout 20s --set restore.file="$FILE",restore.claim=typo
 check "an upgrade does not go on without the data" \
-    prints_line "the install has failed" upgrade --reset-values -f values.yaml
+    prints_line "the installation failed" upgrade --reset-values -f values.yaml
 check "no member runs" has_pods 0 .
 
 step "the failed restore is removed" follow_the_document "Remove a cluster"

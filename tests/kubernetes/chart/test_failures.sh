@@ -46,7 +46,7 @@ check "a backup is saved from the third pod" \
     ctl_as root snapshot save --stale stale.db --endpoints "$(url_of pawl-2)"
 check "a rollback needs no quorum" helm rollback pawl 1
 check "a hook that must remove members fails" fails upgrade --timeout 20s --set replicas=1
-check "its log shows why" eventually prints_line 'needs a quorum' k logs job/pawl-scale -c step-1
+check "its log shows why" eventually prints_line 'requires a quorum' k logs job/pawl-scale -c step-1
 check "the pods stay as they are" prints_line ' 0/3 ' k get statefulset pawl
 check "the third pod was not restarted" prints_line 'Running +0 ' k get pod pawl-2
 check "it keeps its data" has_value v --consistency s --endpoints "$(url_of pawl-2)"

@@ -2,26 +2,26 @@
 {{- $name := include "pawl.name" . }}
 {{- $voters := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- if gt (len $name) 36 }}
-{{- fail (printf "the name %s has more than 36 characters: choose a shorter name for the release" $name) }}
+{{- fail (printf "the name %s is longer than 36 characters; choose a shorter release name" $name) }}
 {{- end }}
 {{- if and .Values.users (not .Values.tls.enabled) }}
-{{- fail "users needs tls.enabled, because a user is identified by its certificate" }}
+{{- fail "users requires tls.enabled, because a user is identified by its certificate" }}
 {{- end }}
 {{- if hasKey .Values.users "root" }}
 {{- fail "users must not list root: that user always exists, and has all permissions" }}
 {{- end }}
 {{- if and .Values.metrics.rules (not .Values.metrics.podMonitor) }}
-{{- fail "metrics.rules needs metrics.podMonitor, which sets the labels that the rules select" }}
+{{- fail "metrics.rules requires metrics.podMonitor, which sets the labels that the rules select" }}
 {{- end }}
 {{- if and .Release.IsUpgrade (not $voters) (not (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members"))) (lookup "batch/v1" "Job" .Release.Namespace (print $name "-init")) }}
-{{- fail (printf "the install has failed, and an upgrade cannot finish it. `kubectl -n %s describe pods -l job-name=%s-init` shows why. Then see \"Remove a cluster\" in docs/kubernetes.md, and install again" .Release.Namespace $name) }}
+{{- fail (printf "the installation failed, and an upgrade cannot finish it. Run `kubectl -n %s describe pods -l job-name=%s-init` to see why. Then see \"Remove a cluster\" in docs/kubernetes.md, and install again" .Release.Namespace $name) }}
 {{- end }}
 {{- if .Values.restore.file }}
 {{- if not (or .Values.restore.claim .Values.backup.claim) }}
-{{- fail "restore.file needs restore.claim or backup.claim: the volume claim that has the file" }}
+{{- fail "restore.file requires restore.claim or backup.claim to name the volume claim that contains the file" }}
 {{- end }}
 {{- if not (include "pawl.isFirstInstall" .) }}
-{{- fail "restore.file is only for `helm install`, and only if no volume claims of the release exist. To keep the data, add --set restore.file= to the command. To replace it, see \"Start from a backup\" or \"Restore with GitOps\" in docs/kubernetes.md" }}
+{{- fail "restore.file can only be used with `helm install`, and only if the release has no existing volume claims. To keep the data, add --set restore.file= to the command. To replace it, see \"Start from a backup\" or \"Restore with GitOps\" in docs/kubernetes.md" }}
 {{- end }}
 {{- end }}
 
@@ -30,7 +30,7 @@
 {{- range untilStep (len (splitList "," .data.members)) (int $.Values.replicas) 1 }}
 {{- $claim := printf "data-%s-%d" $name . }}
 {{- if lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim }}
-{{- fail (printf "the volume claim %s is left from an earlier member, and a new member needs an empty volume. If `pawlctl member list` does not show %s-%d, run: kubectl -n %s delete pvc %s" $claim $name . $.Release.Namespace $claim) }}
+{{- fail (printf "the volume claim %s is left over from an earlier member, and a new member needs an empty volume. If `pawlctl member list` does not show %s-%d, run: kubectl -n %s delete pvc %s" $claim $name . $.Release.Namespace $claim) }}
 {{- end }}
 {{- end }}
 {{- end }}

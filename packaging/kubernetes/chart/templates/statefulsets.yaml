@@ -20,7 +20,7 @@
 {{- end }}
 {{- $replacesPods := ne $hash (dig "metadata" "annotations" "pawl/pod-hash" "" .) }}
 {{- if and $replacesPods (lt $ready $needed) }}
-{{- fail (printf "this upgrade would replace the pod %s-%d, but the other voters have no quorum: %d are ready, and %d are needed. Bring them back first. If only new values can do that, add --set updateStrategy=OnDelete, and then delete the pods that need them" $name (sub $count 1) $ready $needed) }}
+{{- fail (printf "this upgrade would replace the pod %s-%d, but the other voters have no quorum: %d are ready, and %d are needed. Bring them back first. If that requires new chart values, add --set updateStrategy=OnDelete, and then delete the affected pods" $name (sub $count 1) $ready $needed) }}
 {{- end }}
 {{- end }}
 
