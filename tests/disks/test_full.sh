@@ -193,7 +193,7 @@ reader_makes_the_wal_fill_the_disk() {
     must lock_state n1 'BEGIN; SELECT 1 FROM state WHERE 0 * applied_index'
     trap unlock_states EXIT
     must put_many 700
-    must until_true prints 'reading the state.db of n1' pawlctl doctor
+    must until_true prints 'reading state.db on n1' pawlctl doctor
     # With several btrfs volumes, /proc/locks does not identify a file.
     [ "$fs $n_members" = 'btrfs 3' ] || must log_has 'a reader in process [0-9]+ .sqlite3.' n1
     # In a cluster the others continue to commit, so this member uses up its reserve and exits.
@@ -221,7 +221,7 @@ reader_makes_the_wal_fill_the_disk() {
     [ "$n_members" = 1 ] || must clear_disk n1
     must put_many $((n + 20))
     must each has_all_values
-    must fails prints 'reading the state.db' pawlctl doctor
+    must fails prints 'reading state.db' pawlctl doctor
 }
 
 reserve_returns_its_space() {
@@ -237,7 +237,7 @@ reserve_returns_its_space() {
     must start n1
     must has_all_values n1
     # Root can fill ext4 beyond the point at which it reports no free space.
-    [ "$fs" = ext4 ] || must fails log_has 'has freed only' n1
+    [ "$fs" = ext4 ] || must fails log_has 'freed only' n1
 }
 
 mount_is_read_only() {
@@ -280,7 +280,7 @@ btrfs_snapshot_holds_the_reserve() {
     must ends_with "$no_space" n1
     must member_restart "$dir" n1
     must ends_with "$no_space" n1
-    must log_has 'has freed only 0 MiB: a snapshot' n1
+    must log_has 'freed only 0 MiB: a file system snapshot' n1
     must delete_snapshot n1
     must start n1
     must each has_all_values

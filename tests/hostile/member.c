@@ -140,7 +140,7 @@ static void on_diverged(void *context, raft_index index)
 static void on_state_damaged(void *context, const char *why)
 {
     (void)context;
-    log_die("state.db is damaged: %s", why);
+    log_die("state.db is corrupt: %s", why);
 }
 
 static void continue_start(struct pawld *m)

@@ -490,7 +490,7 @@ async function testAlarm(page) {
     const {members: [{ID, name}]} = await call('cluster/member/list', {});
     const alarm = {memberID: ID, alarm: 'NOSPACE'};
     await call('maintenance/alarm', {...alarm, action: 'ACTIVATE'});
-    await page.waitForSelector(`.problem:has-text("activated for ${name}"):has-text("alarm disarm")`);
+    await page.waitForSelector(`.problem:has-text("alarm is active for ${name}"):has-text("alarm disarm")`);
     await call('maintenance/alarm', {...alarm, action: 'DEACTIVATE'});
     await page.waitForSelector('.problem', {state: 'detached'});
   });
@@ -514,8 +514,8 @@ async function testFailure(page) {
   await test('the web UI works on when the member that served it is killed', async () => {
     await goTo(page, '#/cluster');
     killMember('n1');
-    await page.waitForSelector('.problem:has-text("n1 does not respond")');
-    await page.waitForSelector('.problem:has-text("does not survive another failure")');
+    await page.waitForSelector('.problem:has-text("n1 is not responding")');
+    await page.waitForSelector('.problem:has-text("cannot tolerate another failure")');
     await page.waitForSelector('.leader:not([data-member=n1])');
     await page.waitForSelector('.verdict.bad:has-text("needs attention")');
     await countIs(page, '.link.broken[data-link^=n1]', 2);

@@ -205,7 +205,7 @@ TEST(watch_beyond_the_limit_of_streams_fails_alone, .runs = 2)
     ck_assert_uint_eq(fake_calls(&one, FAKE_WATCH), FAKE_STREAMS);
     ck_assert_int_eq(pawl_watch_next(extra, 0, NULL), PAWL_UNAVAILABLE);
     pawl_watch_error(extra, text, sizeof(text));
-    ck_assert_ptr_nonnull(strstr(text, "limit of streams"));
+    ck_assert_ptr_nonnull(strstr(text, "limit on concurrent streams"));
     pawl_watch_stop(extra);
     for (int i = 0; i < FAKE_STREAMS; i++) {
         pawl_watch_stop(w[i]);

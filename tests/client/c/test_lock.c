@@ -256,7 +256,8 @@ TEST(loss_is_reported_in_time_even_if_the_thread_does_not_run)
     ck_assert(fd_is_readable(pawl_keepalive_fd(k), -1));
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_LOST);
     pawl_keepalive_error(k, text, sizeof(text));
-    ck_assert_ptr_nonnull(strstr(text, "the TTL passed"));
+    ck_assert_ptr_nonnull(
+        strstr(text, "the lease could not be renewed within its TTL"));
     pthread_mutex_unlock(&gate);
     pawl_keepalive_stop(k);
 }
@@ -548,8 +549,7 @@ TEST(J2_wait_that_times_out_leaves_no_lease_or_is_maybe_applied)
 
     one.held_by_other = true;
     ck_assert_int_eq(hold_once(&o), PAWL_NOT_ACQUIRED);
-    ck_assert_str_eq(pawl_error(p),
-                     "pawl: the lock was not free within the wait time");
+    ck_assert_str_eq(pawl_error(p), "pawl: timed out waiting for the lock");
     ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 1);
     ck_assert_int_eq(one.revoked, one.leases[0]);
     refuse(&one, FAKE_REVOKE, ST_PERMISSION_DENIED);
@@ -593,7 +593,7 @@ TEST(release_of_a_hold_does_not_claim_that_the_lock_is_still_held)
     fake_respond_with(&one, FAKE_REVOKE, FAKE_FAIL, GRPC_PERMISSION_DENIED,
                       status_text(ST_PERMISSION_DENIED));
     ck_assert_int_eq(pawl_hold_release(p, hold), PAWL_MAYBE_APPLIED);
-    ck_assert_ptr_nonnull(strstr(pawl_error(p), "the lock is released"));
+    ck_assert_ptr_nonnull(strstr(pawl_error(p), "the lock was released"));
 }
 
 TEST(lock_is_released_and_checked_by_its_token)

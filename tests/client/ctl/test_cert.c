@@ -131,15 +131,16 @@ TEST(existing_files_are_not_replaced)
     ck_assert_int_eq(CERT(W("ca")), CTL_OK);
     before = text_of("ca.key");
     ck_assert_int_eq(CERT(W("ca")), CTL_FAILED);
-    ck_assert_str_eq(err, "Error: ca.crt exists and is not replaced\n"
-                          "'pawlctl cert renew ca.crt' extends it\n");
+    ck_assert_str_eq(
+        err, "Error: ca.crt already exists\n"
+             "to extend its validity, run 'pawlctl cert renew ca.crt'\n");
     ck_assert_int_eq(CERT(W("all"), W("localhost")), CTL_OK); /* with this CA */
     ck_assert_int_eq(unlink("server.crt") + unlink("server.key"), 0);
     ck_assert_int_eq(CERT(W("all"), W("localhost")), CTL_FAILED);
     ck_assert_int_ne(access("server.key", F_OK), 0);
     ck_assert_int_eq(unlink("ca.crt"), 0);
     ck_assert_int_eq(CERT(W("ca")), CTL_FAILED);
-    ck_assert_str_eq(err, "Error: ca.key exists and is not replaced\n");
+    ck_assert_str_eq(err, "Error: ca.key already exists\n");
     after = text_of("ca.key");
     ck_assert_str_eq(before, after);
     free(before);
@@ -192,8 +193,9 @@ TEST(file_with_more_than_a_certificate_is_not_renewed)
     fclose(f);
     before = text_of("root.crt");
     ck_assert_int_eq(CERT(W("renew"), W("root.crt")), CTL_FAILED);
-    ck_assert_str_eq(err, "Error: root.crt: it has more than one certificate, "
-                          "or a key\n");
+    ck_assert_str_eq(
+        err, "Error: root.crt: the file must contain exactly one certificate "
+             "and no private key\n");
     after = text_of("root.crt");
     ck_assert_str_eq(before, after);
     free(key);
@@ -262,7 +264,7 @@ TEST(damaged_revocation_list_is_not_replaced, .runs = 2)
     ck_assert_int_eq(CERT(W("all"), W("n1")), CTL_OK);
     ck_assert_int_eq(truncate("ca.crl", _i == 0 ? 5 : 100), 0);
     ck_assert_int_eq(CERT(W("revoke"), W("root.crt")), CTL_FAILED);
-    ck_assert_ptr_nonnull(strstr(err, "damaged"));
+    ck_assert_ptr_nonnull(strstr(err, "no valid PEM revocation list"));
 }
 
 TEST(old_ca_is_dropped_only_when_no_certificate_needs_it)
@@ -277,7 +279,7 @@ TEST(old_ca_is_dropped_only_when_no_certificate_needs_it)
     ck_assert_int_eq(CERT(W("revoke"), W("server.crt")), CTL_FAILED);
     ck_assert_int_eq(CERT(W("renew"), W("root.crt")), CTL_FAILED);
     ck_assert_int_eq(CERT(W("drop-old-ca")), CTL_FAILED);
-    ck_assert_ptr_nonnull(strstr(err, "has signed server.crt"));
+    ck_assert_ptr_nonnull(strstr(err, "server.crt is still signed"));
     ck_assert_int_eq(CERT(W("renew"), W("server.crt")), CTL_OK);
     ck_assert_int_eq(CERT(W("drop-old-ca")), CTL_OK);
     ck_assert_int_eq(CERT(W("revoke"), W("server.crt")), CTL_OK);
@@ -296,7 +298,7 @@ TEST(certificate_is_shown)
     ck_assert_ptr_nonnull(
         strstr(out, "\"hosts\":[\"10.0.0.1\",\"localhost\","));
     ck_assert_int_eq(CERT(W("show"), W("server.key")), CTL_FAILED);
-    ck_assert_str_eq(err, "Error: server.key: no certificate in PEM format\n");
+    ck_assert_str_eq(err, "Error: server.key: no PEM certificate found\n");
 }
 
 TEST(wrong_arguments_create_nothing)
@@ -304,11 +306,12 @@ TEST(wrong_arguments_create_nothing)
     ck_assert_int_eq(CERT(W("client"), W("alice"), W("--out=-")), CTL_USAGE);
     ck_assert_int_eq(CERT(W("all")), CTL_USAGE);
     ck_assert_int_eq(CERT(W("all"), W("http://10.0.0.1:2379")), CTL_USAGE);
-    ck_assert_ptr_nonnull(strstr(err, "without scheme and port"));
+    ck_assert_ptr_nonnull(strstr(err, "omit the scheme and port"));
     ck_assert_int_eq(CERT(W("client"), W("a/b")), CTL_USAGE);
     ck_assert_int_eq(CERT(W("ca"), W("--days=0")), CTL_USAGE);
     ck_assert_int_eq(CERT(W("server"), W("localhost")), CTL_FAILED);
-    ck_assert_ptr_nonnull(strstr(err, "there is no ca.crt in this directory"));
+    ck_assert_ptr_nonnull(
+        strstr(err, "ca.crt not found in the current directory"));
     ck_assert_int_eq(rmdir(directory), 0); /* still empty */
     ck_assert_int_eq(mkdir(directory, 0700), 0);
 }

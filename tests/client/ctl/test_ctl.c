@@ -85,7 +85,7 @@ TEST(unreadable_backup_does_not_replace_the_old_file)
     ck_assert_int_eq(close(creat(old, 0600)), 0);
     ck_assert_int_eq(RUN(W("snapshot"), W("save"), directory, W("--keep=1")),
                      CTL_FAILED);
-    ck_assert_ptr_nonnull(strstr(err, "older backups stay"));
+    ck_assert_ptr_nonnull(strstr(err, "older backups were kept"));
     ck_assert_int_eq(unlink(old), 0);
     ck_assert_int_eq(rmdir(directory), 0); /* the new file is gone */
 }
@@ -226,16 +226,16 @@ static const struct {
     {"mod(a) = \"1\"\n\n\n\n", "the key must be in double quotes"},
     {"mod(\"a\") == \"1\"\n\n\n\n", "the operator must be"},
     {"mod(\"a\") = \"x\"\n\n\n\n", "the value is not a number"},
-    {"mod(\"a\") =\n\n\n\n", "one value, in double quotes"},
-    {"mod(\"a\") = \"1\" 2\n\n\n\n", "one value, in double quotes"},
+    {"mod(\"a\") =\n\n\n\n", "a single value in double quotes"},
+    {"mod(\"a\") = \"1\" 2\n\n\n\n", "a single value in double quotes"},
     {"\nlock a\n\n\n", "expected get, put, del, or txn"},
     {"\nput a\n\n\n", "expected a key and a value"},
-    {"\nput a \"b\n\n\n", "a quoted word does not end"},
-    {"\nput a \"\\q\"\n\n\n", "a quoted word does not end, or"},
-    {"\nput a b --fence-key=x\n\n\n", "fenced as a whole"},
+    {"\nput a \"b\n\n\n", "unterminated quoted string"},
+    {"\nput a \"\\q\"\n\n\n", "unterminated quoted string or"},
+    {"\nput a b --fence-key=x\n\n\n", "cannot be fenced individually"},
     {"\nput a b --endpoints=other\n\n\n", "unknown flag --endpoints"},
-    {"\nget a --print-value-only\n\n\n", "a transaction cannot use"},
-    {"\nput a b\n\n", "an empty line must follow"},
+    {"\nget a --print-value-only\n\n\n", "cannot be used in a transaction"},
+    {"\nput a b\n\n", "must end with an empty line"},
 };
 
 TEST(wrong_txn_is_not_sent, .runs = ARRAY_LENGTH(bad_txns))
@@ -271,7 +271,7 @@ static const struct {
     {GRPC_INVALID_ARGUMENT, "etcdserver: key is not provided", CTL_FAILED},
     {GRPC_NOT_FOUND, "etcdserver: requested lease not found", CTL_NOT_FOUND},
     {GRPC_FAILED_PRECONDITION,
-     "pawl: fencing token is not the holder's: write refused", CTL_FENCED},
+     "pawl: stale or invalid fencing token: write rejected", CTL_FENCED},
     {GRPC_UNAVAILABLE, "etcdserver: request timed out", CTL_MAYBE_APPLIED},
     {GRPC_UNIMPLEMENTED, "unknown service", CTL_FAILED},
 };
@@ -636,7 +636,7 @@ TEST(waiting_lock_prints_that_no_server_is_reachable)
     setenv("PAWLCTL_ENDPOINTS", dead, 1);
     pid = START(&fd, W("lock"), W("n"), W("--command-timeout=1h"));
     f = fdopen(fd, "r");
-    ck_assert_next_line(f, "Waiting for lock 'n': no server serves requests: ");
+    ck_assert_next_line(f, "Waiting for lock 'n': no server is available: ");
     kill(pid, SIGKILL);
     ck_assert_int_eq(waitpid(pid, NULL, 0), pid);
     fclose(f);
@@ -845,7 +845,7 @@ TEST(daemon_that_keeps_the_lock_is_named)
     char expected[60];
 
     ck_assert_int_gt(daemon, 0);
-    snprintf(expected, sizeof(expected), "such as pid %d; with --leave-daemons",
+    snprintf(expected, sizeof(expected), "such as pid %d; use --leave-daemons",
              daemon);
     ck_assert_next_line(f, expected);
     ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 0);

@@ -101,7 +101,7 @@ TEST(backup_larger_than_the_free_space_is_refused)
     set_hash(&one);
     one.snapshot_surplus = UINT64_C(1) << 60;
     ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_LIMIT);
-    ck_assert_ptr_nonnull(strstr(pawl_error(p), "no space"));
+    ck_assert_ptr_nonnull(strstr(pawl_error(p), "not enough disk space"));
     ck_assert_int_ne(access(path, F_OK), 0);
 }
 
@@ -126,7 +126,7 @@ TEST(next_endpoint_is_used_after_a_failure)
 {
     set_hash(&two);
     fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
-                      "no space");
+                      "not enough disk space");
     ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_OK);
     assert_file(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA) + 32);
 }
@@ -134,7 +134,7 @@ TEST(next_endpoint_is_used_after_a_failure)
 TEST(no_file_is_created_if_all_endpoints_fail)
 {
     fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
-                      "no space");
+                      "not enough disk space");
     fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
                       "no quorum");
     ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_UNAVAILABLE);

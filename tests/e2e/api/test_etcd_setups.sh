@@ -51,7 +51,7 @@ for flag in "${flags[@]}" --debug --max-{request,recv}-bytes=10485760; do
         prints_exactly v ./etcdctl "$flag" get k --print-value-only "$flag" --command-timeout 100s
 done
 check "del accepts --range" prints_exactly 1 ./etcdctl --command-timeout 100s del --range k l
-check "-d is --discovery-srv" fails_with "either --discovery-srv" ./etcdctl -d a.test --endpoints a:1 get k
+check "-d is --discovery-srv" fails_with "cannot be used with --endpoints" ./etcdctl -d a.test --endpoints a:1 get k
 
 # A waiter reads the last write of the previous holder at its ETCD_LOCK_REV.
 has_two_keys() { [ "$(ctl get job/ --prefix --keys-only | grep -c job/)" = 2 ]; }
@@ -107,7 +107,7 @@ check "the log names the address" logged own 'listen-peer-urls: own.test.* loopb
 check "localhost and 127.0.0.1 get no such warning" \
     prints_no_line 'listen-(client|metrics)-urls: .* loopback address' cat own.log
 check "unlike in etcd, a name and its address are different peer URLs" \
-    exits_with 1 'differ from --initial-advertise-peer-urls*must be the same' \
+    exits_with 1 'do not match --initial-advertise-peer-urls*check both flags' \
     timeout 120 pawld --data-dir named.data --listen-client-urls unix://named.sock:0 \
     --listen-peer-urls http://127.0.0.1:0 --initial-advertise-peer-urls http://127.0.0.1:2380 \
     --initial-cluster default=http://localhost:2380

@@ -30,14 +30,14 @@ check "curl reads" until_true prints_line '"dg=="' through absolute /v3/kv/range
 check "a lock is held through a socket" until_true quietly at unix://b pawlctl lock name true
 check "unixs:// uses TLS" until_true quietly at unixs://localhost:0 pawlctl --cacert ca.crt get k
 check "the certificate must have the name of the file" \
-    prints_line "is not for this name" pawlctl --endpoints unixs://other --cacert ca.crt \
+    prints_line "is not valid for this host name" pawlctl --endpoints unixs://other --cacert ca.crt \
     --command-timeout 1s endpoint status
-check "the log warns of that" grep -q "lacks the host of the advertised URL unixs://other" n1.log
+check "the log warns of that" grep -q "is not valid for the advertised URL unixs://other" n1.log
 check "the audit log names the client" until_true grep -q '"client":"unix"' n1.log
 
 # ---- web pages -------------------------------------------------------------------------
 check "the port in the name of a socket is not a trusted origin" \
-    prints_line "not in --cors" curl -sS "http://$tcp1/v3/kv/range" -d '{"key":"aw=="}' \
+    prints_line "not allowed by --cors" curl -sS "http://$tcp1/v3/kv/range" -d '{"key":"aw=="}' \
     -H 'Origin: http://localhost:2379'
 check "the web UI may connect to the members" \
     until_true prints_line "connect-src.*$tcp2" curl -sSi "http://$tcp1/ui/"

@@ -196,15 +196,15 @@ static const struct log_damage {
     const char *logged; /* in its log */
 } log_damages[] = {
     {"UPDATE entry SET data = x'00' WHERE \"index\" = " ROW_OF(150),
-     "is repaired"},
+     "was repaired"},
     {"UPDATE entry SET checksum = 1 WHERE \"index\" = " ROW_OF(150),
-     "is repaired"},
+     "was repaired"},
     {"UPDATE entry SET term = term + 1 WHERE \"index\" = " ROW_OF(150),
-     "is repaired"},
-    {"DELETE FROM entry WHERE \"index\" = 1", "is repaired"},
-    {"DELETE FROM entry WHERE \"index\" BETWEEN 100 AND 200", "is repaired"},
-    {"DELETE FROM entry WHERE \"index\" > 290", "is repaired"},
-    {"DELETE FROM entry", "is repaired"},
+     "was repaired"},
+    {"DELETE FROM entry WHERE \"index\" = 1", "was repaired"},
+    {"DELETE FROM entry WHERE \"index\" BETWEEN 100 AND 200", "was repaired"},
+    {"DELETE FROM entry WHERE \"index\" > 290", "was repaired"},
+    {"DELETE FROM entry", "was repaired"},
     /* misdirected: two rows, valid except for their place */
     {"CREATE TEMP TABLE row AS SELECT " ROW_OF(50) " AS a, " ROW_OF(
          80) " AS b;"
@@ -214,14 +214,14 @@ static const struct log_damage {
              "WHERE \"index\" = (SELECT b FROM row);"
              "UPDATE entry SET \"index\" = (SELECT b FROM row) WHERE \"index\" "
              "= 100000",
-     "is repaired"},
+     "was repaired"},
     /* the term, the vote, the beginning, the tables */
-    {"DELETE FROM state", "does not vote until"},
-    {"UPDATE state SET voted_for = voted_for + 1", "does not vote until"},
-    {"UPDATE state SET last_index = last_index - 10", "does not vote until"},
-    {"DELETE FROM cut", "does not vote until"},
-    {"DELETE FROM meta", "does not vote until"},
-    {"DROP TABLE entry", "does not vote until"},
+    {"DELETE FROM state", "cannot vote until"},
+    {"UPDATE state SET voted_for = voted_for + 1", "cannot vote until"},
+    {"UPDATE state SET last_index = last_index - 10", "cannot vote until"},
+    {"DELETE FROM cut", "cannot vote until"},
+    {"DELETE FROM meta", "cannot vote until"},
+    {"DROP TABLE entry", "cannot vote until"},
 };
 
 /*
@@ -271,7 +271,7 @@ TEST(A15_damaged_member_that_was_removed_exits_without_a_repair)
     cluster_start(c, 1);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 3);
     ck_assert(cluster_log_has(c, 1, "; repairing it"));
-    ck_assert(!cluster_log_has(c, 1, "raft.db is repaired"));
+    ck_assert(!cluster_log_has(c, 1, "raft.db was repaired"));
     cluster_free(c);
 }
 
@@ -355,7 +355,7 @@ TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
     cluster_start(c, 1);
     step_wait_for_log(c, 1, "--force-new-cluster");
     /* The status has the same text. */
-    wait_until(cluster_log_has(c, 1, "reachable; this member does not vote"),
+    wait_until(cluster_log_has(c, 1, "reachable; this member cannot vote"),
                short_sleep());
     cluster_free(c);
 }
@@ -383,7 +383,7 @@ TEST(F3_disjoint_damage_on_all_members_is_repaired, .runs = 2)
     }
     start_all(c);
     for (size_t i = 0; i < 3; i++) {
-        ck_assert(cluster_log_has(c, i, "is repaired"));
+        ck_assert(cluster_log_has(c, i, "was repaired"));
     }
     assert_holds(c, N_KEYS);
     put_keys(c, N_KEYS, 5);
@@ -448,7 +448,7 @@ TEST(F2_F4_damaged_state_is_rebuilt, .runs = ARRAY_LENGTH(state_damages))
     sql(c, 1, "state.db", state_damages[_i]);
     cluster_start(c, 1);
     cluster_settle(c);
-    ck_assert(cluster_log_has(c, 1, "quarantined"));
+    ck_assert(cluster_log_has(c, 1, "quarantining"));
     assert_holds(c, N_KEYS);
     cluster_free(c);
 }
@@ -465,7 +465,7 @@ TEST(F2_bits_flipped_in_state_are_detected)
                       0);
     cluster_start(c, 1);
     cluster_settle(c);
-    ck_assert(cluster_log_has(c, 1, "quarantined"));
+    ck_assert(cluster_log_has(c, 1, "quarantining"));
     assert_holds(c, N_KEYS);
     cluster_free(c);
 }
@@ -477,7 +477,7 @@ static const struct rot {
      * The WAL of state.db then ends before the damage, and the log has the
      * rest.
      */
-    {"state.db", "state.db-wal", "checking state.db", "pawld"},
+    {"state.db", "state.db-wal", "the integrity check of state.db", "pawld"},
     {"raft.db", "raft.db-wal", "checking the Raft log", "; repairing it"},
 };
 
@@ -510,7 +510,7 @@ TEST(F2_scrub_detects_damage_on_a_running_member, .runs = ARRAY_LENGTH(rots))
                       0);
     ck_assert_int_eq(cluster_wait_exit(c, i), 1);
     ck_assert(cluster_log_has(c, i, r->logged));
-    ck_assert(cluster_log_has(c, i, "start it again"));
+    ck_assert(cluster_log_has(c, i, "restart"));
     put_keys(c, N_KEYS, 10); /* the others never stopped */
     cluster_start(c, i);
     cluster_settle(c);
@@ -554,7 +554,7 @@ TEST(F2_damaged_old_value_is_repaired_after_it_is_found, .runs = 2)
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     cluster_start(c, 0);
     cluster_settle(c);
-    ck_assert(cluster_log_has(c, 0, "quarantined"));
+    ck_assert(cluster_log_has(c, 0, "quarantining"));
     client = client_new(cluster_address(c, 0));
     a = client_get(client, "key", revision, false);
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
@@ -740,7 +740,7 @@ TEST(F11_diverged_member_stops_and_is_repaired)
     cluster_start(c, 1);
     put_keys(c, 50, 1100);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 5);
-    ck_assert(cluster_log_has(c, 1, "differs from that of a majority"));
+    ck_assert(cluster_log_has(c, 1, "has diverged from the majority"));
     cluster_start(c, 1);
     cluster_settle(c);
     assert_holds(c, 1150);

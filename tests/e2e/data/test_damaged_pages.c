@@ -85,16 +85,16 @@ static const struct page_damage {
     enum where where;
     const char *logged; /* by the start that repairs it */
 } damages[] = {
-    {"raft.db", "entry", LAST_LEAF, "raft.db is repaired"},
-    {"raft.db", "entry", ROOT, "raft.db is repaired"},
-    {"state.db", "revisions", LAST_LEAF, "its rows are copied to a new file"},
-    {"state.db", "revisions", ROOT, "its rows are copied to a new file"},
+    {"raft.db", "entry", LAST_LEAF, "raft.db was repaired"},
+    {"raft.db", "entry", ROOT, "raft.db was repaired"},
+    {"state.db", "revisions", LAST_LEAF, "its rows to a new file"},
+    {"state.db", "revisions", ROOT, "its rows to a new file"},
 };
 
 /* The start finds this damage itself. */
 static const struct page_damage free_lists[] = {
-    {"raft.db", "entry", FREE_LIST, "raft.db is repaired"},
-    {"state.db", "revisions", FREE_LIST, "its rows are copied to a new file"},
+    {"raft.db", "entry", FREE_LIST, "raft.db was repaired"},
+    {"state.db", "revisions", FREE_LIST, "its rows to a new file"},
 };
 
 static int64_t number(sqlite3 *db, const char *sql)
@@ -237,7 +237,7 @@ TEST(F2_damaged_free_list_is_repaired_before_the_first_write,
 TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
 {
     static const struct page_damage w = {"state.db", "revisions", FIRST_LEAF,
-                                         "its rows are copied to a new file"};
+                                         "its rows to a new file"};
     static const char *const flags[] = {"--snapshot-catchup-entries", "10",
                                         "--log-level", "debug", NULL};
     struct cluster *c = cluster_new(&(struct cluster_config){

@@ -114,7 +114,7 @@ TEST(second_process_on_a_data_directory_exits)
         free(path);
     }
     step_put(c, 0, "k", "v");
-    assert_start_fails(argv, 1, "another process uses it");
+    assert_start_fails(argv, 1, "in use by another process");
     for (size_t i = 0; i < ARRAY_LENGTH(at_work); i++) {
         char *path = mem_printf("%s/%s", cluster_member_dir(c, 0), at_work[i]);
 
@@ -221,8 +221,10 @@ TEST(F6_copy_of_a_running_member_does_not_replace_it)
     cluster_settle(c);
     ck_assert_int_eq(run_program(make, PATIENCE_MS, NULL, 0), 0);
     status = run_program(argv, PATIENCE_MS, output, sizeof(output));
-    ck_assert_msg(strstr(output, "another process runs as this member") != NULL,
-                  "%s", output);
+    ck_assert_msg(
+        strstr(output, "another process is running with the same member") !=
+            NULL,
+        "%s", output);
     ck_assert_int_eq(status, OTHER_DATA);
     ck_assert(!cluster_log_has(c, 0, "another process"));
     step_put(c, 0, "k", "w"); /* at the member itself */
@@ -304,7 +306,7 @@ TEST(F2_damaged_log_is_rejected_and_not_truncated, .runs = 2)
         cluster_kill(c, 0);
     }
     ck_assert_uint_gt(damage_log(c, "value-150-"), 0);
-    assert_ends(c, nothing, BEYOND_REPAIR, "damaged");
+    assert_ends(c, nothing, BEYOND_REPAIR, "corrupt");
     /* A second start fails too: the first did not truncate the damage away. */
     assert_ends(c, nothing, BEYOND_REPAIR, "raft.db");
     cluster_free(c);
@@ -409,7 +411,7 @@ TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
     n = fill(c);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     ck_assert(cluster_log_has(c, 0, "full"));
-    ck_assert(cluster_log_has(c, 0, "start again"));
+    ck_assert(cluster_log_has(c, 0, "then restart"));
     ck_assert_uint_gt(n, 10);
     assert_refuses(c, flags, "full"); /* the disk is still full */
     ck_assert(cluster_log_has(c, 0, "free some space"));

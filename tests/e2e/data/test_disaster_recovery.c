@@ -302,7 +302,7 @@ TEST(file_that_is_not_a_backup_is_reported)
 {
     struct cluster *c = up(2, 1);
 
-    member_restore_fails(c, 1, pawld_path(), "not a backup of pawl or etcd");
+    member_restore_fails(c, 1, pawld_path(), "not a pawl backup or an etcd");
     assert_does_not_start(c, 1);
     member_restore_fails(c, 1, "/no/such/file", "/no/such/file");
     assert_does_not_start(c, 1);
@@ -425,9 +425,9 @@ TEST(J08_force_new_cluster_without_the_key_reports_the_state)
     ck_assert_int_eq(run_program(lose, PATIENCE_MS, NULL, 0), 0);
     member_bootstrap_with(c, 0, 1, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
-    ck_assert(cluster_log_has(c, 0, "has lost its key"));
+    ck_assert(cluster_log_has(c, 0, "has lost its member key"));
     member_bootstrap(c, 0, 1);
-    step_wait_for_log(c, 0, "a member that joins may reject it");
+    step_wait_for_log(c, 0, "new members may reject it");
     cluster_free(c);
 }
 

@@ -36,7 +36,7 @@ until_true quietly ctl snapshot save "$dir/backup"
 check "the data directory has only 'member'" prints_exactly member ls -A "$data"
 mkdir "$dir/linked"
 ln -s "$data/member" "$dir/linked"
-check "the lock is on 'member', by whatever path it is reached" exits_with 1 "another process uses it" \
+check "the lock is on 'member', by whatever path it is reached" exits_with 1 "in use by another process" \
     pawld --data-dir "$dir/linked" --restore-from "$dir/backup"
 stop
 
@@ -80,7 +80,7 @@ member_stop "$dir" image
 
 for path in member/snap/db member/wal/0-0.wal wal/0-0.wal n1.etcd/member/snap/db; do
     with_files $path
-    check "$path is data of etcd" is_refused "data of etcd"
+    check "$path is data of etcd" is_refused "contains etcd data"
 done
 with_files n1.pawl/member/raft.db
 check "the parent of a data directory is refused" is_refused "set --data-dir to $data/n1.pawl"

@@ -93,7 +93,7 @@ TEST(start_waits_for_a_locked_file, .runs = ARRAY_LENGTH(held))
     ck_assert_int_eq(sqlite3_close(shell), SQLITE_OK);
     step_wait_for_log(c, 0, "the lock was released after");
     assert_revision(c, 2);
-    ck_assert(!cluster_log_has(c, 0, "quarantined"));
+    ck_assert(!cluster_log_has(c, 0, "quarantining"));
     cluster_free(c);
 }
 

@@ -136,7 +136,7 @@ TEST(pending_write_gets_a_response_before_the_server_stops)
         ck_assert(!call_wait(&call, 1));
     }
     kill(cluster_pid(c, 0), SIGTERM);
-    while (!cluster_log_has(c, 0, "stopping")) {
+    while (!cluster_log_has(c, 0, "shutting down")) {
         short_sleep();
     }
     atomic_store(&disk->stalled, 0);

@@ -35,12 +35,12 @@ check "doctor names the command" until_true prints pawl-salvage ctl doctor --com
 check "a call without a source prints the usage" fails_with --output salvage out
 check "a running member is refused" prints 'another pawld' salvage out "$dir/n1.data"
 cluster_stop "$dir"
-check "a file that waits for a snapshot is refused" prints 'has no data' restore new "$dir/n1.data/member/state.db"
+check "a file that waits for a snapshot is refused" prints 'contains no data' restore new "$dir/n1.data/member/state.db"
 check "a restore names the command" prints pawl-salvage restore new "$dir/n1.data/member/state.db.damaged-1"
 files=$(hash_of_files)
 check "a source is refused as the output" prints 'use an empty or new directory' salvage n1.data/member "$dir/n1.data"
 # The second source is a directory with the bare files.
-check "the salvage loses nothing" prints 'No current data is lost' \
+check "the salvage loses nothing" prints 'No current data was lost' \
     salvage out "$dir/n1.data" "$dir/n2.data/member" "$dir/n3.data"
 salvage keys "$dir/n1.data" >"$dir/keys.log" 2>&1
 check "one member alone gives no backup" test $? = 4 -a ! -e "$dir/keys/backup.db"

@@ -333,13 +333,13 @@ TEST(D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired, .runs = 2)
     cluster_kill(c, follower); /* and the log that it began is sound */
     cluster_start_with(c, follower, fast);
     verify(c);
-    ck_assert(!cluster_log_has(c, follower, "does not vote until"));
-    ck_assert(!cluster_log_has(c, follower, "quarantined"));
+    ck_assert(!cluster_log_has(c, follower, "cannot vote until"));
+    ck_assert(!cluster_log_has(c, follower, "quarantining"));
     cluster_stop(c, follower);
     shell("cd %s && mv old raft.db && mv old-wal raft.db-wal", directory);
     cluster_start_with(c, follower, fast);
     verify(c);
-    ck_assert(cluster_log_has(c, follower, "does not vote until"));
+    ck_assert(cluster_log_has(c, follower, "cannot vote until"));
     cluster_free(c);
 }
 

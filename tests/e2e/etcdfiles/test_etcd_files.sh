@@ -56,12 +56,12 @@ unpack 3.4.db
 unpack 3.7.snapshot
 check "status" exits_with 0 "revision 49, 45 keys" ctl snapshot status "$dir/3.7.snapshot"
 check "status cannot verify all" exits_with 0 "no SHA-256" ctl snapshot status "$dir/3.4.db"
-check "database of a member" exits_with 0 "may lack the last writes*revision 49, 45 keys, 4 leases" \
+check "database of a member" exits_with 0 "may be missing the latest writes*revision 49, 45 keys, 4 leases" \
     restore 3.4.db --keep-revisions
 check "database in use" exits_with 1 "stop etcd" \
     flock "$dir/3.4.db" "$build/pawld" --data-dir "$dir/restored2" --restore-from "$dir/3.4.db"
 head -c 30000 "$dir/3.7.snapshot" >"$dir/cut"
-check "file that is cut off" exits_with 1 "cut off" restore cut
+check "file that is cut off" exits_with 1 "unexpected end of file" restore cut
 check "it leaves nothing that starts" test ! -e "$dir/restored/member/state.db"
 
 compressed=tests/e2e/etcdfiles/3.7.snapshot.gz
@@ -73,10 +73,10 @@ check "compressed file" exits_with 0 "revision 49, 45 keys" restore_from "$compr
 check "standard input" exits_with 0 "revision 49, 45 keys" restore_from - "$dir/3.7.snapshot"
 check "compressed pipe" exits_with 0 "revision 49, 45 keys" restore_from /dev/stdin "$compressed"
 check "its copy is removed" prints_exactly '' find "$dir/restored" -name 'restoring*'
-check "empty pipe" exits_with 1 "standard input: it is empty" restore_from - /dev/null
-check "pipe that is cut off" exits_with 1 "cut off" restore_from - "$dir/cut"
+check "empty pipe" exits_with 1 "standard input: the file is empty" restore_from - /dev/null
+check "pipe that is cut off" exits_with 1 "unexpected end of file" restore_from - "$dir/cut"
 head -c -4 "$compressed" >"$dir/cut.gz"
-check "gzip data that is cut off" exits_with 1 "gzip data is cut off" restore cut.gz
+check "gzip data that is cut off" exits_with 1 "truncated gzip data" restore cut.gz
 check "the restore can be retried there" exits_with 0 "revision 49, 45 keys" \
     "$build/pawld" --data-dir "$dir/restored" --restore-from "$compressed"
 
@@ -86,10 +86,10 @@ check "and leases are orphaned" exits_with 7 "orphaned*job/7*orphaned*job/8" ctl
 
 RESTORE="--restore-from $dir/3.7.snapshot --keep-revisions" start "$dir/pawld" one two three
 is_unchanged "etcd 3.7 to pawl"
-check "the flag warns" grep -q "tokens repeat" "$dir/one.log"
+check "the flag warns" grep -q "tokens will be reused" "$dir/one.log"
 check "holder and token" quietly ctl lock-check job 6
 check "waiter" exits_with 7 "waits*job/8" ctl lock-check job 7
-check "times are not known" exits_with 1 "are not known" ctl get a --at 1h
+check "times are not known" exits_with 1 "have no timestamps" ctl get a --at 1h
 auth_token=$(at one log_in root root)
 check "a token is valid at each member" exits_with 0 '"count":"1"' post kv/range '{"key": "YQ=="}'
 
@@ -115,8 +115,8 @@ ctl lease revoke 7 >/dev/null
 check "the waiter gets the lock" quietly ctl lock-check job 7
 
 cluster_stop "$dir"
-check "state.db of a member" exits_with 0 "may lack the last writes" restore one.data/member/state.db
-check "also through a pipe" exits_with 0 "may lack the last writes" restore_from - "$dir/one.data/member/state.db"
+check "state.db of a member" exits_with 0 "may be missing the latest writes" restore one.data/member/state.db
+check "also through a pipe" exits_with 0 "may be missing the latest writes" restore_from - "$dir/one.data/member/state.db"
 mapfile -t command <"$dir/one.command"
 check "etcd does not start in the directory" exits_with 1 "member/snap" \
     timeout 120 etcd "${command[@]:1}"

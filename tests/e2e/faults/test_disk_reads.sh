@@ -36,10 +36,10 @@ for row in values:compare history:range snapshot:backup state:scrub; do
     check "$thread: a new lease is renewed" prints 600 at n2 ctl lease keep-alive --once "$lease"
     check "$thread: the stall is logged" until_true logged n1 "disk is stalled: the $thread thread"
     check "$thread: the leader hands over" until_true metric_is etcd_server_is_leader 0
-    check "$thread: doctor names it" until_true prints 'disk of n1 is stalled' at n2 ctl doctor
+    check "$thread: doctor names it" until_true prints 'disk on n1 is stalled' at n2 ctl doctor
     check "$thread: n1 renews the lease too" prints 600 at n1 ctl lease keep-alive --once "$lease"
     stall_reads n1 ''
-    check "$thread: the end is logged" until_true logged n1 'the disk responds again'
+    check "$thread: the end is logged" until_true logged n1 'the disk is responding again'
 done
 
 # ---- a sync of state.db hangs, while the log is written -----------------------
@@ -52,12 +52,12 @@ check "sync: a backup goes on to the next member" quietly pawlctl \
 check "sync: the stall is logged" until_true logged n1 'disk is stalled: the state thread'
 check "sync: the leader hands over" until_true metric_is etcd_server_is_leader 0
 check "sync: the metric shows it" metric_is pawl_disk_stalled 1
-reason='disk of this member is stalled'
+reason='disk is stalled'
 check "sync: n1 is not ready" prints "$reason" curl -s "http://$(endpoint n1)/readyz"
 check "sync: n1 refuses a backup" prints "$reason" backup
 stall_reads n1 ''
 stall_syncs n1 0
-check "sync: the end is logged" until_true logged n1 'the disk responds again'
+check "sync: the end is logged" until_true logged n1 'the disk is responding again'
 
 # ---- reads that fail ----------------------------------------------------------
 # The page stays unreadable, so the repair must replace the file. Only a copy reads the
@@ -96,7 +96,7 @@ disable_leak_check
 start_without_mmap() {
     strace -o /dev/null -P "$file-shm" -e inject=mmap:error=ENODEV "${command[@]}" --core-dumps 2>&1
 }
-check "a start without mmap names the cause" prints 'file system with shared mmap' start_without_mmap
+check "a start without mmap names the cause" prints 'file system that supports shared mmap' start_without_mmap
 rm -r "$dir/n1.data"
 command+=(--initial-cluster "$(cut -d, -f1 "$dir/members")")
-check "a first start does so too" prints 'file system with shared mmap' start_without_mmap
+check "a first start does so too" prints 'file system that supports shared mmap' start_without_mmap

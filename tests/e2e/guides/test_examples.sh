@@ -281,13 +281,13 @@ commit_pool_size 20
 check "history.md: a checkout is imported" run deploy "$in_step" "s,REPOSITORY,$dir/shop.git,"
 commit_pool_size 2000
 check "history.md: the job" run deploy "$in_step 2" "s/ -- / --ttl 1h -- /"
-good=$(sed -n 's/^imported after revision \([0-9]*\).*/\1/p' "$dir/deploy/output")
+good=$(sed -n 's/^imported on top of revision \([0-9]*\).*/\1/p' "$dir/deploy/output")
 check "history.md: the job has imported the commit" value_is shop/db/pool.yaml 'size: 2000'
 check "history.md: the bad change is found" run deploy 'history.md: Revert a bad change'
 check "history.md: it is reverted" run deploy 'history.md: Revert a bad change 2' "s/GOOD/$good/"
 check "history.md: the good value is back" value_is shop/db/pool.yaml 'size: 20'
 check "history.md: the commit is reverted" run deploy 'history.md: Revert a bad change 3'
-check "history.md: git and pawl agree" grep -qx 'nothing differs' "$dir/deploy/output"
+check "history.md: git and pawl agree" grep -qx 'no changes' "$dir/deploy/output"
 
 check "exactly-once.md: a put, twice" until_true run job 'exactly-once.md: How to use it' \
     "s/127.0.0.1:2379/$(pawlctl endpoint health 2>/dev/null | awk '/is healthy/ { print $1; exit }')/; /v3.kv.put/,\$H; \$G"
@@ -380,7 +380,7 @@ rm "$dir"/recipes/tutorial.md:* # test_tutorial.sh runs them
 cannot_run 'README.md: Try it' 'test_demo.sh runs the demo; make check runs for minutes'
 cannot_run 'operating.md: Unix sockets' 'it needs /run/pawl: test_unix_sockets.sh has such commands'
 cannot_run 'members.md: Numbered members' 'its hosts do not exist: test_pawlctl.sh has such commands'
-cannot_run 'recovery.md: Salvage damaged files' 'it needs damage: test_salvage.sh has such a command'
+cannot_run 'recovery.md: Salvage corrupt files' 'it needs damage: test_salvage.sh has such a command'
 rm "$dir"/recipes/install.md:* # tests/packaging/test_deb.sh runs those for Debian
 rm "$dir"/recipes/{locks,lock-protocol,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/two-sites.md:* # the tests of sites/ run them

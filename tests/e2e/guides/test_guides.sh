@@ -71,7 +71,7 @@ begin_with_etcd() {
     step "the migration" migrate laptop "With TLS 2" "1. Freeze etcd" "2. Save" \
         "3. Restore on each member" "4. Compare" "5. Switch"
     step "its last line reports the success" grep -q '^The migration has succeeded' <(tail -n 1 "$dir/output")
-    step "alarm disarm explains its output" grep -qx 'The alarms above have ended' "$dir/output"
+    step "alarm disarm explains its output" grep -qx 'The alarms above were disarmed' "$dir/output"
     step "pawl serves etcd's client, with its certificates" as_etcd_user old 'lock old/job -- true'
     step "the key was migrated" root_reads old/key 1
     step "a backup user with a password" migrate laptop "After the migration 2"
@@ -127,16 +127,16 @@ add_and_change_the_secret() {
     for n in "${members[@]}"; do
         on "n$n" 'sed -i /SECRET/d /etc/pawl/pawld.env; rm /etc/pawl/cluster-secret; systemctl restart pawld'
     done
-    step "doctor recommends a secret, and names the guide" until_true doctor_prints 'restart together.*tls.md'
+    step "doctor recommends a secret, and names the guide" until_true doctor_prints 'restarting all members together.*tls.md'
     step "a secret is added" follow_the_guide_to_secrets
-    step "doctor no longer recommends one" as_root 'pawlctl doctor | (! grep "needs no secret")'
+    step "doctor no longer recommends one" as_root 'pawlctl doctor | (! grep "is not protected by a cluster secret")'
 
     on n1 'cp /etc/pawl/cluster-secret old-secret'
     step "the secret is changed" follow_the_guide_to_secrets
     step "the data is still there" root_reads app/result 42
     on n1 'systemctl stop pawld; rm $HOME-pawld.log; cat old-secret >/etc/pawl/cluster-secret; systemctl start pawld'
     step "a member with the old secret is rejected" \
-        until_true grep -q 'the cluster secret differs' "$dir/10.0.0.1-pawld.log"
+        until_true grep -q 'cluster secret mismatch' "$dir/10.0.0.1-pawld.log"
 }
 
 # After a migration, the members have the port 12380.

@@ -22,7 +22,7 @@ clean_up() {
 normalize() {
     sed -E '/: line [0-9]+: +[0-9]+ Killed /d
         s/127\.[0-9.]+:/HOST:/g; s/\b[0-9a-f]{12,16}\b/ID/g; s/took = .*/took/
-        s/(the lock is lost):.*/\1/
+        s/(the lock was lost):.*/\1/
         s/[0-9-]{10}T[0-9:]{8}Z/TIME/g; s/election +[0-9]+/election TOKEN/; s/ +/ /g; s/ $//'
 }
 

@@ -208,8 +208,9 @@ static const struct bad_peer {
     {WRONG_TO, false,
      "pawl: member ID mismatch: the request is for another member"},
     {WRONG_FROM, false,
-     "pawl: unknown key: no server at the peer URL of a member has it"},
-    {WRONG_VERSION, true, "pawl: unknown version of the peer protocol"},
+     "pawl: unknown member key: it does not match the server at any member's "
+     "peer URL"},
+    {WRONG_VERSION, true, "pawl: unsupported peer protocol version"},
     {NO_HELLO, false, "pawl: a peer stream must begin with a Hello"},
     {NO_HELLO, true, "pawl: a peer stream must begin with a Hello"},
 };

@@ -50,7 +50,7 @@ for command in "get cold" "get cold --rev 3" "history cold" "lock l true" "endpo
     # shellcheck disable=SC2086 # words
     check "$command" quietly ctl $command
 done
-check "the certificate is reloaded" until_true logged n1 'using the new certificate'
+check "the certificate is reloaded" until_true logged n1 'reloaded the peer certificate'
 member_restart "$dir" n3
 check "a snapshot is installed" until_true logged n3 'installed.*snapshot'
 quietly ctl doctor
@@ -58,7 +58,7 @@ quietly ctl doctor
 # To open a FIFO without a writer hangs, as on a mount that does not respond.
 mkfifo "$dir/fifo"
 mv "$dir/fifo" "$PAWL_CERTS/server.key"
-check "a mount that hangs is logged" until_true logged n1 'certificates does not respond'
+check "a mount that hangs is logged" until_true logged n1 'certificates is not responding'
 check "new connections are served meanwhile" quietly ctl put a b
 
 for name in n1 n2 n3; do

@@ -24,7 +24,7 @@ for i in {1..40}; do
     check "put $i fits" until_true quietly ctl put "big/$i/$name" 1
 done
 check "the next one is refused, with the way out" \
-    prints "allows 1000000: delete keys" ctl put small 1
+    prints "is 1000000; delete keys" ctl put small 1
 check "the alarm is raised" prints NOSPACE ctl alarm list
 check "the status names the member" prints "(n3) allows" ctl endpoint status
 check "not healthy" prints "ALARM NOSPACE" http /health

@@ -80,7 +80,7 @@ ends_without_its_key() { # SUBCOMMAND
     pid=$!
     until_true test -e "$dir/$1.runs"
     until_true ctl del "$1/" --prefix >>"$dir/start.log" 2>&1
-    until_true grep -q 'lock is lost: its key was deleted' "$dir/$1.log" || kill "$pid"
+    until_true grep -q 'lock was lost: its key was deleted' "$dir/$1.log" || kill "$pid"
     wait "$pid"
     [ $? -eq 8 ]
 }

@@ -24,7 +24,7 @@ check "the command gets the start of its period" exits_with 4 2031-05-06T02:00:0
     lock job --ttl 1h --once-per 1h -- sh -c 'echo $PAWL_PERIOD >&2; exit 4'
 check "a failure has the exit code of the command" exits_with 3 '' hourly 02:00:00 'exit 3'
 check "the next machine tries again" exits_with 0 '' hourly 02:00:04
-check "the third one skips the command" exits_with 0 'run of 2031-05-06T02:' hourly 02:50:00
+check "the third one skips the command" exits_with 0 'succeeded at 2031-05-06T02:' hourly 02:50:00
 check "the next period begins on the hour" exits_with 0 '' hourly 03:00:00
 check "a machine that is late skips the previous period" exits_with 0 skipped hourly 02:00:00
 check "a success far in the future is an error" exits_with 1 'is in the future' hourly 01:50:00
@@ -37,7 +37,7 @@ quietly ctl guard add job/succeeded job
 check "the record is a fenced write" exits_with 0 '' hourly 05:00:00
 quietly ctl guard remove job/succeeded
 quietly ctl put job/succeeded 17
-check "another value in the key is an error" exits_with 1 'does not contain a time' hourly 06:00:00
+check "another value in the key is an error" exits_with 1 'does not contain a valid timestamp' hourly 06:00:00
 
 stops_gracefully='trap "exit 0" TERM HUP; touch started; while :; do sleep 1; done'
 for signal in TERM HUP; do
@@ -47,7 +47,7 @@ for signal in TERM HUP; do
     until_true test -e started
     kill -s $signal $!
     check "a run that gets SIG$signal fails, although its command exits with 0" exits_with 1 '' wait $!
-    check "it says why" logged stopped 'does not count as done'
+    check "it says why" logged stopped 'may run again in this period'
 done
 check "the next machine runs the job" prints_exactly ran ctl lock stopped --ttl 1h --once-per 1d -q -- echo ran
 
@@ -69,7 +69,7 @@ each_runs_once() { # ZONE PERIOD LOCAL_TIME...
     local time lock=zone$((++n_locks))
     for time in "${@:3}"; do
         prints_line "^${time% *}T" start_in "$1" "$lock" "$2" "$time" &&
-            exits_with 0 'is skipped' start_in "$1" "$lock" "$2" "$time" || return
+            exits_with 0 'Skipping the command' start_in "$1" "$lock" "$2" "$time" || return
     done
 }
 n_locks=0
@@ -83,7 +83,7 @@ check "an hourly job runs in both repeated hours" each_runs_once $london 1h '202
 check "a monthly job runs each month" each_runs_once $london 1d 2027-0{1..4}'-01 00:00'
 for day in 2027-05-0{6,7}; do
     check "$day: Tokyo runs the job" prints_exactly "${day}T00:00:00" start_in JST-9 world 1d "$day 02:00"
-    check "$day: Hawaii skips it" exits_with 0 'is skipped' start_in HST10 world 1d "$day 02:00"
+    check "$day: Hawaii skips it" exits_with 0 'Skipping the command' start_in HST10 world 1d "$day 02:00"
 done
 
 # ---- --leave-daemons ------------------------------------------------------------

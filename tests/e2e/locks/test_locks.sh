@@ -92,9 +92,9 @@ check "a grant's revision, unlike its token, is after the last holder's writes" 
     ctl guard remove old/
 } >>"$dir/start.log"
 guard_is_refused() { fails_with "$1" ctl guard add "$2" "$3"; } # TEXT PREFIX LOCK
-check "an empty prefix is named as the fault" guard_is_refused 'needs a prefix of' '' job
-check "so is an empty lock name" guard_is_refused 'needs a lock name of' job/ ''
-check "so is a lock below its prefix" guard_is_refused 'keys of its own lock' job/ job/lock
+check "an empty prefix is named as the fault" guard_is_refused 'prefix must be' '' job
+check "so is an empty lock name" guard_is_refused 'lock name must be' job/ ''
+check "so is a lock below its prefix" guard_is_refused 'own keys' job/ job/lock
 check "a guard is removed once" exits_with 3 '' ctl guard remove old/
 check "a write without a token is refused, with prefix and lock" \
     exits_with 7 'prefix "data/", lock "report"' ctl put data/x 1

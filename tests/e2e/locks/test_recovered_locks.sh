@@ -29,10 +29,10 @@ restore() { # FLAG...: the member is replaced by a backup of itself
 is_orphaned() { # WHEN
     check "$1: holder and waiter keep their places" queue_is "orphaned orphaned"
     check "$1: no other client gets the lock" exits_with 75 "held by job/7" ctl lock --try job -- true
-    check "$1: the token does not hold it" exits_with 7 "before the recovery" ctl lock-check job "$token"
+    check "$1: the token does not hold it" exits_with 7 "before the cluster was recovered" ctl lock-check job "$token"
     check "$1: nor for the server" test "$(post pawl/lock/check \
         "{\"name\": \"$(encode job)\", \"token\": $token}" | jq -c '[.held, .waiters]')" = '[null,"1"]'
-    check "$1: a fenced write is refused" exits_with 7 "before the recovery" \
+    check "$1: a fenced write is refused" exits_with 7 "before the cluster was recovered" \
         env PAWL_LOCK_KEY=job/7 PAWL_FENCING_TOKEN="$token" pawlctl put data x --fenced
     check "$1: a renewal is refused" exits_with 3 "not found" ctl lease keep-alive --once 7
     check "$1: a leader cannot proclaim" exits_with 0 "lease not found" post election/proclaim \

@@ -36,7 +36,7 @@ publish() { # NUMBER
 
 server_start x pawld --data-dir "$dir/x.data" --discovery-srv broken.test
 check "a member does not bootstrap a cluster from a part of the records" \
-    until_true grep -qs "waiting for DNS.*has failed" "$dir/x.log"
+    until_true grep -qs "waiting for DNS.*DNS lookup for .* failed" "$dir/x.log"
 member_stop "$dir" x
 
 for i in 1 2 3; do
@@ -51,7 +51,7 @@ check "a member waits while there is no record" \
 publish 2
 member_restart "$dir" n3
 check "a member waits for its own record" \
-    until_true grep -qs "waiting for DNS.*exactly one of its records" "$dir/n3.log"
+    until_true grep -qs "waiting for DNS.*exactly one SRV record" "$dir/n3.log"
 publish 1
 check "a member with an incomplete list waits for the others" \
     until_true grep -q "0 of 1 reachable" "$dir/n1.log"
@@ -60,11 +60,11 @@ check "it asks for the records again" until_true grep -q "records have changed" 
 member_restart "$dir" n2
 check "the members bootstrap one cluster, and publish their names" until_true all_are_named
 check "a client finds them" discover put k v
-check "a client with TLS uses no record without" fails_with "no SRV record _etcd-client-ssl-a" \
+check "a client with TLS uses no record without" fails_with "no SRV records found for _etcd-client-ssl-a" \
     discover --insecure-transport=false get k
 check "etcdctl's --insecure-discovery=false has the same effect" \
-    fails_with "no SRV record _etcd-client-ssl-a" discover --insecure-discovery=false get k
-check "a server with TLS must be in the domain" fails_with "outside of forged.test" \
+    fails_with "no SRV records found for _etcd-client-ssl-a" discover --insecure-discovery=false get k
+check "a server with TLS must be in the domain" fails_with "outside the domain forged.test" \
     pawlctl --discovery-srv forged.test get k
 
 echo "h4.pawl.test A 127.0.0.4

@@ -44,7 +44,7 @@ for asked in n1 n2; do
     check "$asked is asked while it runs" quietly init $asked
     require "there is a cluster" serves
     check "$asked has used up the request" test ! -e "$dir/$asked.data/member/init"
-    check "a member with data refuses another one" fails_with "is not new" init $asked
+    check "a member with data refuses another one" fails_with "is incomplete" init $asked
     wipe n1 n2 n3
     start n1 n2 n3
     require "after the loss of all data, the members wait again" all_wait n1 n2 n3
@@ -56,8 +56,8 @@ serves
 for asked in n1 n3; do
     wipe n1 n2
     start n1 n2
-    until_true logged n1 'members of the cluster'
-    until_true logged n2 'members of the cluster'
+    until_true logged n1 'existing cluster members'
+    until_true logged n2 'existing cluster members'
     wipe n3
     start n3
     require "members that have seen the old cluster wait too" all_wait n1 n2 n3
@@ -81,7 +81,7 @@ mv "$dir/n3.data" "$dir/new"
 mv "$dir/old" "$dir/n3.data"
 start n3
 require "the old member calls" until_true logged n3 'no quorum.*cluster'
-check "doctor names the peer" until_true at n1 prints 'rejects connections from another cluster' doctor
+check "doctor names the peer" until_true at n1 prints 'is rejecting connections from a different cluster' doctor
 at n1 check_metric pawl_cluster_id_mismatch 'v == 1'
 check "the cluster with data goes on" quietly at n1 ctl put colour new
 member_stop "$dir" n3

@@ -460,7 +460,7 @@ TEST(F06_wiped_member_rejoins_as_a_learner_with_a_new_id)
     ck_assert_uint_ne(member_id(r.cluster, victim), id);
     members_wait(r.cluster, other, 3);
     ck_assert(!members_count(r.cluster, other, id).has);
-    ck_assert(cluster_log_has(r.cluster, victim, "asking to join again"));
+    ck_assert(cluster_log_has(r.cluster, victim, "requesting to rejoin"));
     run_wait_for_writes(&r, 50);
     verify(&r, w);
     cluster_free(r.cluster);
@@ -480,7 +480,7 @@ TEST(initial_flags_count_only_at_the_first_start)
     cluster_kill(c, 1);
     member_bootstrap_with(c, 1, 2, flags);
     step_put_with_retries(c, 1, "k", "v");
-    step_wait_for_log(c, 1, "if it has moved, run 'pawlctl member update");
+    step_wait_for_log(c, 1, ". If it has moved, run 'pawlctl member update");
     cluster_kill(c, 1);
     cluster_start_with(c, 1, list);
     step_put_with_retries(c, 1, "k", "w");
@@ -504,14 +504,14 @@ TEST(start_with_the_name_of_another_member_is_refused)
     (void)member_add(c, 0, 2, true);
     member_join_with(c, 2, 2, joins);
     ck_assert_int_eq(cluster_wait_exit(c, 2), 1);
-    ck_assert(cluster_log_has(c, 2, "--name m1 is the name of member"));
+    ck_assert(cluster_log_has(c, 2, "--name m1 belongs to member"));
     cluster_stop(c, 1);
     member_bootstrap_with(c, 1, 2, taken);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
-    ck_assert(cluster_log_has(c, 1, "--name m1 is the name of member"));
+    ck_assert(cluster_log_has(c, 1, "--name m1 belongs to member"));
     member_bootstrap_with(c, 1, 2, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
-    ck_assert(!cluster_log_has(c, 1, "the only one of the new cluster"));
+    ck_assert(!cluster_log_has(c, 1, "the only member of the new cluster"));
     member_bootstrap_with(c, 1, 2, unused);
     step_put_with_retries(c, 1, "k", "v");
     free(list);
@@ -529,7 +529,7 @@ TEST(name_of_another_member_is_refused_if_only_the_log_has_it)
     ck_assert_int_eq(unlink(state), 0);
     member_bootstrap_with(c, 1, 2, taken);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 1);
-    ck_assert(cluster_log_has(c, 1, "--name m1 is the name of member"));
+    ck_assert(cluster_log_has(c, 1, "--name m1 belongs to member"));
     free(state);
     cluster_free(c);
 }
@@ -580,7 +580,7 @@ TEST(data_that_came_while_a_member_waited_is_not_replaced)
     member_bootstrap(c, 0, 3);
     member_bootstrap(c, 1, 3);
     ck_assert_int_eq(cluster_wait_exit(c, 2), 1);
-    ck_assert(cluster_log_has(c, 2, "contains data now"));
+    ck_assert(cluster_log_has(c, 2, "now contains data"));
     free(log);
     free(kept);
     cluster_free(c);

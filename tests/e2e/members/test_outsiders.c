@@ -288,7 +288,7 @@ TEST(key_at_the_address_of_a_member_is_not_valid_for_another_member)
     ids.from = 0xbad;
     pretend(cluster_peer_address(c, 0), &ids, ST_UNKNOWN_KEY);
     take_place(c, 1, 0);
-    step_wait_for_log(c, 0, "does not have the key of member");
+    step_wait_for_log(c, 0, "did not present the key of member");
     cluster_free(c);
 }
 

@@ -33,10 +33,10 @@ refused() { # REASON [CERTIFICATE]
 broken() { # REASON BYTES
     printf %b "$2" >"/dev/tcp/127.0.0.1/$port" && until_true logged n1 "rejected: .*$1"
 }
-check "no certificate" refused "has sent no certificate"
+check "no certificate" refused "did not send a certificate"
 check "a certificate of another CA" refused "unknown CA" other-ca/server
 check "an expired certificate" refused "has expired" expired
-check "the certificate of a client" refused "for clients only" root
+check "the certificate of a client" refused "only valid for clients" root
 check "clear text" broken "does not use TLS" 'PRI * HTTP/2.0'
 check "a truncated handshake" broken "during the TLS handshake" '\x16\x03\x01\x02\x00\x01'
 check "a handshake that is too large" broken "excessive message size" \
@@ -77,7 +77,7 @@ for name in n1 n2 n3; do
         --peer-key-file server.key --peer-crl-file list
 done
 check "members with an allowed host name work" all_write
-check "a certificate without that host name" refused "not for this name" root
+check "a certificate without that host name" refused "not valid for this host name" root
 check "a revoked certificate" refused "has been revoked" revoked
 
 # ---- two certificates, and the CA of clients -------------------------------------------
@@ -85,4 +85,4 @@ cluster_stop "$dir"
 restart n1 "${two[@]}" --peer-cert-allowed-hostname= --trusted-ca-file ca.crt --auto-tls \
     --listen-client-urls https://127.0.0.1:0
 check "the certificate of a client is still refused" \
-    until_true refused "for clients only" root
+    until_true refused "only valid for clients" root

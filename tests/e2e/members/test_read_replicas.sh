@@ -56,7 +56,7 @@ check "no replica was promoted" test "$(learners)" = 5
 
 until_true replica_start "$dir" pawld pawlctl r6 --learner=false
 check "a replica that was added as a voter stops" \
-    until_true grep -q 'was added to become a voter' "$dir/r6.log"
+    until_true grep -q 'was added as a voting member' "$dir/r6.log"
 check "and stays a learner" test "$(learners)" = 6
 
 # The health of a voter is checked for as long as the replica runs.
@@ -76,7 +76,7 @@ done
 for quota in memory backend; do
     check "a replica with a low $quota quota stops" \
         until_true ends_and_leaves_voters_healthy "$quota"
-    check "it says why" grep -q "too small.*--quota-$quota-bytes" "$dir/$quota.log"
+    check "it says why" grep -q "cannot hold.*--quota-$quota-bytes" "$dir/$quota.log"
 done
 check "the voters stayed healthy" test ! -s "$dir/unhealthy"
 check "they still grant locks" ctl lock job -- true

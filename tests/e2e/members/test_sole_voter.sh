@@ -41,7 +41,7 @@ start_from_image() {
 }
 
 has_stopped_itself() {
-    logged n1 'another one have different histories' && member_has_ended "$dir" n1
+    logged n1 'log has diverged' && member_has_ended "$dir" n1
 }
 
 # ---- it still is the only voter ----------------------------------------------------------

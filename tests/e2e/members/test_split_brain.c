@@ -257,7 +257,7 @@ TEST(F04_member_with_an_abandoned_history_stops, .runs = 2)
     }
     member_bootstrap_with(c, 2, 3, flags);
     assert_stops(2);
-    ck_assert(cluster_log_has(c, 2, "different histories"));
+    ck_assert(cluster_log_has(c, 2, "log has diverged"));
     put(0);
     put(1);
     cluster_free(c);

@@ -19,7 +19,7 @@ write_on() {
 
 use_new_feature() { at n1 ctl guard add /p/ lock; }
 
-is_refused() { fails_with 'needs all voters running' use_new_feature; }
+is_refused() { fails_with 'all voting members must be running' use_new_feature; }
 
 stop() { member_stop "$dir" "$1" TERM; }
 
@@ -94,7 +94,7 @@ check "the old version refuses a backup of the new level" old_version_refuses "$
 member_stop "$dir" n3
 files=$(files_of n3)
 check "the member was killed with a WAL" test -s "$dir/n3.data/member/raft.db-wal"
-check "the old version refuses the directory" old_version_exits n3 'data of a newer version'
+check "the old version refuses the directory" old_version_exits n3 'was written by a newer version'
 check "and changes no file" test "$(files_of n3)" = "$files"
 start n3 "$new"
 until_true is_healthy
@@ -102,7 +102,7 @@ stop n3
 check "it does not restore the state.db" old_version_refuses "$dir/n3.data/member/state.db"
 rm "$dir/n3.data/member/level-$next"
 check "without the marker file, it finds the level in state.db" \
-    old_version_exits n3 'data of a newer version'
+    old_version_exits n3 'was written by a newer version'
 check "and does not take it for damage" test ! -e "$dir/n3.data/member/state.db.damaged-1"
 start n3 "$new"
 check "the new version writes the marker file again" until_true test -e "$dir/n3.data/member/level-$next"
@@ -111,7 +111,7 @@ check "the new version writes the marker file again" until_true test -e "$dir/n3
 until_true is_healthy
 check "an old member is added" until_true replica_start "$dir" "$old" pawlctl n4
 until_true member_has_ended "$dir" n4
-check "it exits" old_version_exits n4 "has used a feature of level $next"
+check "it exits" old_version_exits n4 "the cluster uses feature level $next"
 start n4 "$new"
 PAWLCTL_ENDPOINTS+=,$(endpoint n4)
 check "it catches up after an upgrade" until_true is_healthy

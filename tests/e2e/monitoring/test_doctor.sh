@@ -71,8 +71,8 @@ for i in 0 2; do
     until_true pawlctl --endpoints "127.0.0.1:${ports[i]}" put a b >>"$dir/put.log" 2>&1
 done
 restart_only_with c0 "--initial-cluster=c0=http://127.0.0.1:${ports[1]},$(cat "$dir/members")"
-finds warning flags 'of c0 names c2 .*, which is in another cluster'
-check "the log has it too" until_true grep -q 'warn.*--initial-cluster names c2' "$dir/c0.log"
+finds warning flags 'on c0 lists c2 .*, which belongs to a different cluster'
+check "the log has it too" until_true grep -q 'warn.*--initial-cluster lists c2' "$dir/c0.log"
 restart_only_with c0
 fixes 'correcting the flag' flags
 cluster_stop "$dir"
@@ -110,7 +110,7 @@ set_clock 0 n1 n3
 set_clock 100 n2
 finds warning clock 'n2 is (99|100) s ahead'
 set_clock -100 n2
-finds warning clock 'ahead of that of n2'
+finds warning clock 'ahead of the clock on n2'
 set_clock 0 n2
 fixes 'setting the clock' clock
 
@@ -138,10 +138,10 @@ until_true curl -sf -o /dev/null "$PAWLCTL_ENDPOINTS/v3/lease/grant" -d '{"TTL":
 until_true sh -c "pawlctl put large/7 --lease 7 <$dir/large" >>"$dir/put.log" 2>&1
 restart_only_with n3 --quota-backend-bytes=1100000 --quota-memory-bytes=1100000
 finds warning space 'n3 has nearly reached --quota-backend-bytes'
-finds warning memory 'nearly reached --quota-memory-bytes of n3'
+finds warning memory 'nearly reached --quota-memory-bytes on n3'
 restart_only_with n3 --quota-backend-bytes=900000 --quota-memory-bytes=900000
 finds error space 'n3 is out of space'
-finds error memory 'has reached --quota-memory-bytes of n3'
+finds error memory 'has reached --quota-memory-bytes on n3'
 restart_only_with n3 --quota-backend-bytes=2000000 --quota-memory-bytes=2000000
 fixes 'raising the quotas' 'space|memory'
 restart_only_with n3 --quota-backend-bytes=900000 --quota-memory-bytes=900000
@@ -169,14 +169,14 @@ fixes 'alarm disarm' alarm
 # ---- open ports ----------------------------------------------------------------
 peer=$(sed 's/.*n3=http:..127.0.0.1//' "$dir/members")
 restart_only_with n3 "--listen-client-urls=http://0.0.0.0:${ports[3]}" "--listen-peer-urls=http://0.0.0.0$peer"
-finds warning ports 'without authentication, at the client port of n3$'
-finds note ports 'peer port of n3 needs no secret'
-finds note endpoint 'n3 does not serve this client' # at the URL that it advertises
+finds warning ports 'client port of n3 .* without authentication$'
+finds note ports 'peer port of n3 is not protected by a cluster secret'
+finds note endpoint 'n3 is unavailable' # at the URL that it advertises
 check "the note advises no repair" grep -q 'The member is running' "$dir/doctor.log"
 cluster_enable_auth || exit
-finds warning ports 'in clear text, at the client port of n3$'
+finds warning ports 'client port of n3 .* in clear text$'
 finds error access 'requires authentication' --user ''
-finds error access 'refuses the login' --user app:wrong
+finds error access 'rejected the login' --user app:wrong
 export ETCDCTL_USER=app:app
 
 # ---- members and quorum --------------------------------------------------------
@@ -198,7 +198,7 @@ cluster_state=existing member_start "$dir" "$dir/member" n4 "http://127.0.0.1:${
     "http://127.0.0.1:${ports[4]}"
 finds warning lag 'is not ready: receiving a snapshot'
 cluster_kill "$dir" n4
-finds warning member 'n3 does not respond'
+finds warning member 'n3 is not responding'
 finds_only 9 'redundancy member member backup' --endpoints "$(cat "$dir/endpoints")"
 cluster_kill "$dir" n2
 finds error quorum 'has no leader.*no quorum: 1 of 3 voting members reachable.*n2' # the login fails
@@ -232,7 +232,7 @@ finds error tls 'https://' --endpoints "http://$PAWLCTL_ENDPOINTS"
 (cd "$PAWL_CERTS" && pawlctl cert renew server.crt) >>"$dir/put.log"
 fixes 'cert renew, and the right flags' 'certificate|tls'
 restart_only_with n2 "--advertise-client-urls=https://$(endpoint n2),https://pawl.example.org:2379"
-finds warning certificate 'n2 lacks the host of its URL https://pawl.example.org'
+finds warning certificate 'n2 is not valid for its advertised URL https://pawl.example.org'
 (cd "$PAWL_CERTS" && pawlctl cert add-host server.crt pawl.example.org) >>"$dir/put.log"
 fixes 'cert add-host' certificate --endpoints "$(<"$dir/endpoints")"
 restart_only_with n2 "--listen-client-urls=https://0.0.0.0:$(endpoint n2 | cut -d : -f 2)"
@@ -326,5 +326,5 @@ quietly ctl alarm disarm
 fixes 'compaction, defrag and alarm disarm' alarm
 cluster_kill "$dir" e2
 finds error quorum 'e1 has no leader'
-finds error endpoint 'e2 does not serve'
+finds error endpoint 'e2 is unavailable'
 cluster_kill "$dir" e1

@@ -70,7 +70,7 @@ quietly http "/health"
 check_metric etcd_server_health_failures 'v == 1'
 
 reads_slowly() { # a range of 20 MB, which takes more than a millisecond
-    quietly ctl get big/ --prefix && logged one 'slow apply: reading a response at revision'
+    quietly ctl get big/ --prefix && logged one 'slow apply: reading keys at revision'
 }
 restart one # an earlier line of this kind would delay the next one
 check "a slow range is logged" until_true reads_slowly
@@ -98,7 +98,7 @@ for file in raft.db state.db; do
         until_true logs_slow_put "slow disk: writing and syncing $file took [0-9]{4,} ms"
 done
 check "a slow request is logged" until_true logs_slow_put \
-    'slow request: /etcdserverpb.KV/Put from 127.0.0.1:.* took [0-9]{4,} ms and ended with OK'
+    'slow request: /etcdserverpb.KV/Put from 127.0.0.1:.* took [0-9]{4,} ms and returned OK'
 for kind in 'slow request' 'syncing raft.db'; do
     check "'$kind' is logged at most every 10 s" \
         test "$(grep -c "$kind" "$dir/one.log")" -le $((1 + (SECONDS - begin + 1) / 10))
@@ -151,7 +151,7 @@ pauses_leader() {
         metric_meets etcd_server_heartbeat_send_failures_total 'v >= 2'
 }
 check "the heartbeats of a paused leader are late" until_true pauses_leader
-check "and that is logged" until_true logged n3 'slow leader: it sent no heartbeat for'
+check "and that is logged" until_true logged n3 'slow leader: no heartbeat was sent for'
 
 printf 127.0.0.2 >"$dir/n1.dns"
 restart n1
@@ -168,13 +168,13 @@ check "a link that works again is not reported" until_true doctor 'all(.severity
 names_secret() { # TEXT FLAG...: what n1 reports after a restart with these flags
     restart n1 "${@:2}"
     member_stop "$dir" n2 && : >"$dir/n2.log" && member_restart "$dir" n2
-    check "$1: in the log of that member" until_true logged n1 "rejected: the cluster secret $1"
-    check "$1: in the log of another member" until_true logged n2 'rejected: the cluster secret differs'
+    check "$1: in the log of that member" until_true logged n1 "rejected: .*cluster secret $1"
+    check "$1: in the log of another member" until_true logged n2 'rejected: cluster secret mismatch'
     check "$1: by doctor" until_true doctor \
-        "any(.check == \"secret\" and (.title | test(\"to n1: .*secret differs\"))) and
+        "any(.check == \"secret\" and (.title | test(\"to n1: .*secret mismatch\"))) and
         any(.check == \"quorum\" and (.title | test(\"secret $1\"))) and all(.check != \"link\")"
 }
-names_secret differs --cluster-secret-file "$dir/wrong"
+names_secret mismatch --cluster-secret-file "$dir/wrong"
 names_secret 'is missing' --cluster-secret-file ''
 
 use_endpoints n1

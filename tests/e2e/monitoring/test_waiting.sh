@@ -12,7 +12,7 @@ responds() {
 
 ends_by_signal() {
     : >"$dir/n1.log"
-    member_stop "$dir" n1 TERM && logged n1 "stopping: signal"
+    member_stop "$dir" n1 TERM && logged n1 "received signal"
 }
 
 # etcdctl sends its put to any member that accepts its connection.

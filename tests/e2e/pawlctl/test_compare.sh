@@ -101,7 +101,7 @@ The stores differ: 16 differences
 END
 counts() { # FIRST SECOND
     ctl compare "$1" "$2" >"$dir/output" 2>"$dir/compare.log"
-    grep -qx '... and 91 more in keys' "$dir/output" && grep -q 'differ: 107 ' "$dir/output"
+    grep -qx '... and 91 more differences in keys' "$dir/output" && grep -q 'differ: 107 ' "$dir/output"
 }
 send "$pawl" del k --prefix
 check "many keys are missing in the second store" counts "$etcd" "$pawl"

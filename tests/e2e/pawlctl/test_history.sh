@@ -74,11 +74,11 @@ leased=$(put leased 1 --lease "$lease")
 put leased 2 --ignore-lease >/dev/null
 ctl revert leased --to "$leased" >/dev/null
 check "an export has no keys with a lease" prints_exactly "[]
-Keys with a lease were left out: 1." ctl export leased
+Keys skipped because they are attached to a lease: 1." ctl export leased
 released=$(put "job/$lease" '' --lease "$lease")
 ctl del "job/$lease" >/dev/null
 check "a revert neither ends a lock nor brings back a holder" \
-    prints_exactly "nothing differs from revision $released" \
+    prints_exactly "no changes since revision $released" \
     ctl lock job --ttl 1h -- pawlctl revert job --prefix --to "$released"
 registered=$(put services/gone old --lease "$lease")
 ctl del services/gone >/dev/null
@@ -90,12 +90,12 @@ check "also for one key" fails_with "add --allow-empty" ctl revert app/colour --
 check "so is one to a revision whose keys all had a lease" \
     fails_with "add --allow-empty" ctl revert services/ --prefix --to "$registered"
 check "a revert of a prefix counts the keys with a lease" prints_exactly \
-    "reverted to revision $registered: 0 put, 1 deleted, 2 with a lease left unchanged" \
+    "reverted to revision $registered: 0 put, 1 deleted, 2 skipped (attached to a lease)" \
     ctl revert services/ --prefix --to "$registered" --allow-empty
 check "and does not change them" prints_exactly 1 ctl get services/ --prefix --print-value-only
 ctl lease revoke "$lease" >/dev/null
 check "a key does not return without its lease" \
-    fails_with "lease that has ended" ctl revert leased --to "$leased"
+    fails_with "lease that no longer exists" ctl revert leased --to "$leased"
 
 # ---- export and import --------------------------------------------------------
 printf 'a "b"\n\303\274' | ctl put x/text >/dev/null
@@ -111,9 +111,9 @@ check "an incomplete file imports nothing" \
 check "nor does one with a wrong item" \
     fails_with "item 2" ctl import <(sed 's/AP8=/AP8!/' "$dir/export")
 check "nor does one with a key twice" \
-    fails_with 'key "x/text" occurs twice' ctl import <(sed 2p "$dir/export")
+    fails_with 'key "x/text" appears more than once' ctl import <(sed 2p "$dir/export")
 check "no key was written" prints_exactly "[]" ctl export x/
-check "import" prints_exactly "imported after revision $(put start 2): 2 put, 0 deleted" \
+check "import" prints_exactly "imported on top of revision $(put start 2): 2 put, 0 deleted" \
     ctl import "$dir/export"
 check "the next export is the same" cmp <(ctl export x/) "$dir/export"
 
@@ -134,7 +134,7 @@ export PAWLCTL_USER=root:root
 put /app/k 1 >/dev/null
 last=$(put /app/k 2 --user app:app)
 times=$(changes /app/k .time)
-check "a denial names user and key" fails_with 'user "app" may not read the key "start"' \
+check "a denial names user and key" fails_with 'user "app" is not allowed to read the key "start"' \
     ctl history start --user app:app
 restart n1
 until_true pawlctl get start >>"$dir/start.log" 2>&1
@@ -142,8 +142,8 @@ check "users survive a restart" prints_exactly "app root" changes /app/k .user
 check "times survive a restart" prints_exactly "$times" changes /app/k .time
 # The lock gives the backup a lease with an exactly-once write.
 ctl lock backup --ttl 1h -- pawlctl snapshot save "$dir/backup" >>"$dir/start.log" 2>&1
-reach() { ctl "$@" 2>&1 | sed -n 's/^The history reaches back to //p'; }
-check "doctor says that the history is complete" grep -q '^revision 1, of 2' <(reach doctor)
+reach() { ctl "$@" 2>&1 | sed -n 's/^History is available from //p'; }
+check "doctor says that the history is complete" grep -q '^revision 1, written at 2' <(reach doctor)
 ctl compaction "$last" --physical >/dev/null
 check "a compacted time names the oldest one" \
     fails_with "the oldest available time is ${times% *} (revision $last)" \

@@ -36,9 +36,9 @@ check "its files are keys, except for those of git" \
 check "a value has the bytes of its file" cmp app/logo <(value app/logo)
 
 before=$(revision)
-check "an equal directory differs in nothing" prints_exactly "nothing differs" ctl import app/ app/ --delete
+check "an equal directory differs in nothing" prints_exactly "no changes" ctl import app/ app/ --delete
 ctl export app/ >app.json
-check "nor does an equal export" prints_exactly "nothing differs" ctl import app.json
+check "nor does an equal export" prints_exactly "no changes" ctl import app.json
 check "neither has written a revision" prints_exactly "$before" revision
 
 lease=$(ctl lease grant 3600 -w json --hex | jq -r .ID)
@@ -62,10 +62,10 @@ check "--dry-run prints the differences" prints_exactly "--- app/db/pool.yaml
 +new
 - app/workers = 4
 + app/workers = 5
-dry run: 3 to put, 1 to delete, 1 with a lease left unchanged" ctl import app app/ --delete --dry-run
+dry run: 3 to put, 1 to delete, 1 skipped (attached to a lease)" ctl import app app/ --delete --dry-run
 check "and writes nothing" prints_exactly "$before" revision
 check "without --delete, other keys stay" \
-    prints_exactly "imported after revision $before: 3 put, 0 deleted" ctl import app app/
+    prints_exactly "imported on top of revision $before: 3 put, 0 deleted" ctl import app app/
 check "--delete removes them" prints_exactly "0 1 1" counts import app app/ --delete
 check "but neither a key with a lease, nor one outside the prefix" \
     prints_exactly "app/.env app/db/pool.yaml app/new app/service app/workers app0" keys app
@@ -79,8 +79,8 @@ check "a key outside the prefix is refused" \
 check "--delete refuses a prefix that ends within a word" \
     refused "did you mean 'app/'" app.json app --delete
 check "also if its last letter is not ASCII" refused "end with a separator" app/db café --delete
-check "a file that is not JSON is refused" refused "expected an export" app/db/pool.yaml
-check "other JSON is refused" refused "not an export" <(echo '{"size": 20}')
+check "a file that is not JSON is refused" refused "expected a JSON export" app/db/pool.yaml
+check "other JSON is refused" refused "not a pawlctl, etcdctl or Consul export" <(echo '{"size": 20}')
 
 # ---- symbolic links -----------------------------------------------------------
 mkdir -p repo/shop/{.git,db} repo/shop2/sub
@@ -91,7 +91,7 @@ for path in repo/link repo/link/ repo//link/. repo/link/sub repo/link/../shop2; 
 done
 for target in ../shop2 ../shop2/sub/key "$dir/app.json" .. .git/config; do
     ln -sfn "$target" repo/shop/x
-    check "a link to $target is refused" refused "repo/shop/x leads out" repo/shop s/
+    check "a link to $target is refused" refused "repo/shop/x points outside" repo/shop s/
 done
 ln -sfn missing repo/shop/x
 check "a link without a target is refused" refused "x: No such file" repo/shop s/
@@ -106,7 +106,7 @@ ln -s ..data/{workers,db} map/
 ctl import map map/ >/dev/null
 check "a ConfigMap gives one key for each entry" prints_exactly "map/db/pool map/workers" keys map/
 ln -s "$dir/app.json" map/db/x
-check "a link below a link is checked too" refused "map/db/x leads out" map map/
+check "a link below a link is checked too" refused "map/db/x points outside" map map/
 
 # ---- exports of other programs ------------------------------------------------
 echo '[{"key": "c/a", "flags": 7, "value": "Ymx1ZQ=="},
@@ -126,12 +126,12 @@ check "a wrong format is refused" refused "does not match" both.json --format et
 jq '. + [{key: "g", flags: 0, value: ""}]' both.json | ctl import >/dev/null
 check "flags in one item decide for all items" prints_exactly blue value f
 check "a word that is base64 by chance gets a warning" \
-    prints_exactly "Warning: assuming --format pawlctl; if the values are in base64, use --format consul
+    prints_exactly "Warning: assuming --format pawlctl; if the values are base64-encoded, use --format consul
 nothing differs" ctl import <(ctl export f)
 for encoding in UTF-16 UTF-16LE UTF-16BE; do
     check "$encoding is refused with advice" refused "iconv -f" <(iconv -t $encoding both.json)
 done
-check "a byte order mark is skipped" prints_exactly "nothing differs" ctl import <(printf '\357\273\277[]')
+check "a byte order mark is skipped" prints_exactly "no changes" ctl import <(printf '\357\273\277[]')
 
 etcdctl_export() {
     etcdctl --endpoints "$PAWLCTL_ENDPOINTS" --dial-timeout 100s --command-timeout 100s \
@@ -139,7 +139,7 @@ etcdctl_export() {
 }
 etcdctl_export >etcd.json
 ctl export app/ >app.json 2>/dev/null
-check "a part of etcdctl's output is refused" refused "lacks keys" <(etcdctl_export --limit 1)
+check "a part of etcdctl's output is refused" refused "is incomplete" <(etcdctl_export --limit 1)
 ctl del app/ --prefix >/dev/null
 ctl import etcd.json >/dev/null
 check "etcdctl's output is imported, without its keys with a lease" \
@@ -158,7 +158,7 @@ ctl del many/ --prefix >/dev/null
 check "a revert of a large delete says so too" \
     prints_exactly "reverted to revision $before: 2400 put, 0 deleted, in 16 transactions" \
     ctl revert many/ --prefix --to "$before"
-check "and brings back each key" prints_exactly "nothing differs" ctl import many.json many/ --delete
+check "and brings back each key" prints_exactly "no changes" ctl import many.json many/ --delete
 
 # The files together also exceed the largest gRPC message that the member accepts.
 mkdir big
@@ -171,7 +171,7 @@ check "so does import, before it writes any key" refused "key big/z: " big big/
 truncate -s -1 big/z
 ctl import big big/ >/dev/null
 check "import takes the largest value that put takes" cmp big/z <(value big/z)
-check "and all other values" prints_exactly "nothing differs" ctl import big big/
+check "and all other values" prints_exactly "no changes" ctl import big big/
 before=$(revision)
 ctl del big/ --prefix >/dev/null
 ctl revert big/ --prefix --to "$before" >/dev/null
@@ -181,7 +181,7 @@ check "so does revert" cmp big/z <(value big/z)
 ctl guard add part/12 job >/dev/null # the second transaction has keys of this prefix
 numbered part/ 300 >part.json
 check "the error says how far the import has come" \
-    fails_with "stopped after 150 of 300 keys; retry it, or revert to revision $(revision): " \
+    fails_with "stopped after 150 of 300 keys; run the command again, or revert to revision $(revision): " \
     ctl import part.json
 ctl guard remove part/12 >/dev/null
 check "a retry writes the remaining keys" prints_exactly "150 0 1" counts import part.json

@@ -31,11 +31,11 @@ check "pawlctl.1 has each flag, and no others" diff <(echo "$flags") \
     <(sed 's/\\-/-/g' client/ctl/pawlctl.1 | grep -oE -e '--[a-z][a-z-]*' | grep -vx -e --restore-from | sort -u)
 
 # ---- flags that exclude each other --------------------------------------------
-check "--discovery-srv with --endpoints is refused" grep -q 'use either' \
+check "--discovery-srv with --endpoints is refused" grep -q 'cannot be used with --endpoints' \
     <(pawlctl --endpoints 127.0.0.1:1 get a --discovery-srv pawl.test 2>&1)
 check "but not with endpoints in the environment" grep -q 'pawlctl version' \
     <(PAWLCTL_ENDPOINTS=127.0.0.1:1 pawlctl --discovery-srv pawl.test version)
-check "--discovery-srv-name alone is refused" grep -q 'needs --discovery-srv' \
+check "--discovery-srv-name alone is refused" grep -q 'requires --discovery-srv' \
     <(pawlctl --discovery-srv-name a get a 2>&1)
 
 # ---- a cluster ----------------------------------------------------------------
@@ -143,7 +143,7 @@ revision=$(ctl snapshot status "$good" -w json | jq -r .revision)
 at empty ctl get key # waits for the server; a backup makes only one attempt
 save_empty
 check "--keep fails if the revision went back" test $? = 1
-check "it names the last good backup" grep -q "went back: $good has revision $revision," "$dir/went-back.log"
+check "it names the last good backup" grep -q "went backwards: $good has revision $revision," "$dir/went-back.log"
 mv "$dir"/went-back/pawl-20[1-9]* "$dir/went-back/pawl-20060101T000000Z.db"
 for ((i = 0; i < revision; i++)); do at empty ctl put key value >/dev/null; done
 save_empty
@@ -257,13 +257,13 @@ check "with --deployed, a first deployment needs no member" scale 2 "${deployed[
 echo 2 >"$dir/deployed"
 check "neither does one that keeps the number" scale 2 "${deployed[@]}" --endpoints 127.0.0.1:1
 scale 3 "${deployed[@]}" --endpoints 127.0.0.1:1
-check "another number is refused if no member responds" logged scale 'from 2 to 3 members needs a quorum'
+check "another number is refused if no member responds" logged scale 'from 2 to 3 members requires a quorum'
 scale 2 "${deployed[@]}" --endpoints "127.0.0.1:1,$PAWLCTL_ENDPOINTS"
 check "it changes a cluster that runs" has_numbers 0 1
 scale 0 --learner
 voter=$(cut -d, -f1 "$dir/members" | cut -d= -f2)
 scale 0 --learner --peer-urls "${voter/.1:/.\{\}:}"
-check "with --learner, it refuses to remove a voter" grep -q 'is a voter' "$dir/scale.log"
+check "with --learner, it refuses to remove a voter" grep -q 'is a voting member' "$dir/scale.log"
 check "it leaves the other members alone" test "$(pawlctl member list | wc -l)" = 4
 
 for words in "user add twice --no-password" "role add twice"; do
@@ -278,7 +278,7 @@ check "a user has each of its permissions" prints_words \
     "User: app Role app KV Read: [/a:, /a;) (prefix /a:) KV Write: [/b, /c) (prefix /b)" \
     ctl user get app --detail
 for word in app:read app:read: app:raed:/a :read:/a; do
-    check "user provision refuses $word" grep -q 'is not USER' <(ctl user provision $word 2>&1)
+    check "user provision refuses $word" grep -q 'expected USER' <(ctl user provision $word 2>&1)
 done
 
 # ---- limits -------------------------------------------------------------------

@@ -58,15 +58,15 @@ check "a certificate of another CA" refused "unknown ca" "signed by an unknown C
 check "an expired certificate" refused "certificate expired" "has expired" attack expired
 check "a certificate for servers only" refused "unsupported certificate" clientAuth \
     attack server-only
-check "a certificate for another host" refused "" "not for this name" attack other-host
-check "TLS 1.1" refused "protocol version" "no version of TLS in common" \
+check "a certificate for another host" refused "" "not valid for this host name" attack other-host
+check "TLS 1.1" refused "protocol version" "no TLS version in common" \
     attack good -tls1_1 -cipher 'DEFAULT:@SECLEVEL=0'
 
 renegotiate() { # s_client does it for an R at the start of a line
-    { echo R && until_true logged server renegotiate; } |
+    { echo R && until_true logged server renegotiation; } |
         openssl s_client -connect "127.0.0.1:$port" -tls1_2 -cert "$dir/good.crt" \
             -key "$dir/good.key" >"$dir/renegotiated" 2>&1
-    logged server "rejected: .*renegotiate"
+    logged server "rejected: .*renegotiation"
 }
 check "renegotiation" renegotiate
 
@@ -137,7 +137,7 @@ guess() { prints "authentication failed" post auth/authenticate '{"name":"eve","
 check "a wrong password" guess
 check "another one" guess
 check "the log has wrong passwords" logged_rarely "rejected: wrong password for user eve"
-check "the log has invalid tokens" logged_rarely "rejected: its token is invalid"
+check "the log has invalid tokens" logged_rarely "rejected: the auth token is invalid"
 check "the audit log has these requests" until_true \
     grep -q '"client":"127.0.0.1:.*UserGet.*invalid auth token' "$dir/audit"
 

@@ -21,7 +21,7 @@ follow() { # HEADING N
     run "$(block "$@")"
 }
 
-reloads() { grep -c 'new connections use the new ones' "$dir/n$1.log"; } # N
+reloads() { grep -c 'new connections will use them' "$dir/n$1.log"; } # N
 has_reloaded() { [ "$(reloads "$1")" -gt "$2" ]; } # N COUNT
 # change HEADING N: follow the commands, and wait until the members use the new file.
 change() {
@@ -87,13 +87,13 @@ pawlctl watch count --rev 1 >"$dir/watch.log" 2>&1 &
 
 # ---- add a host ---------------------------------------------------------------
 check "a member warns of a client URL that its certificate lacks" \
-    until_true logged n1 "of --cert-file lacks the host of the advertised URL $(url 4)"
+    until_true logged n1 "in --cert-file is not valid for the advertised URL $(url 4)"
 check "clients reject it there" \
-    fails_with 'not for this name or address' at "$(url 4)" ctl endpoint health
+    fails_with 'not valid for this host name or address' at "$(url 4)" ctl endpoint health
 check "add a host" change 'Add a host' 1
 check "clients accept it now" at "$(url 4)" is_healthy
 check "writes go on" writes_go_on
-check "there is no other warning" test "$(cat "$dir"/n?.log | grep -c 'lacks the host')" -eq 1
+check "there is no other warning" test "$(cat "$dir"/n?.log | grep -c 'is not valid for the advertised URL')" -eq 1
 
 # ---- renew --------------------------------------------------------------------
 cp "$dir/ca/server.crt" "$dir/before.crt"
@@ -116,7 +116,7 @@ old_client_reads() { # USER
     pawlctl --cert "$dir/old/$1.crt" --key "$dir/old/$1.key" --command-timeout 1s get count
 }
 # A timeout shows neither that the client is served, nor that it is rejected.
-old_client_gets_response() { capture old_client_reads "$1" || [[ $printed == *'our certificate'* ]]; }
+old_client_gets_response() { capture old_client_reads "$1" || [[ $printed == *'our certificate'* || $printed == *'does not trust'* ]]; }
 old_client_is_rejected() { # USER REASON
     until_true old_client_gets_response "$1" && [[ $printed == *"$2"* ]]
 }
@@ -125,8 +125,8 @@ curl_watch root "$dir/old"
 run 'pawlctl cert renew alice.crt'
 check "revoke" change 'Revoke a certificate' 1
 check "the open connection is closed" until_true test -e "$dir/closed-alice"
-check "the log has the reason" until_true logged n2 'certificate of the client has been revoked'
-check "new connections are rejected" old_client_is_rejected alice 'has been revoked'
+check "the log has the reason" until_true logged n2 'client certificate has been revoked'
+check "new connections are rejected" old_client_is_rejected alice 'as revoked'
 check "writes go on" writes_go_on
 check "the connection of another client stays" test ! -e "$dir/closed-root"
 check "openssl accepts the list" grep -q 'certificate revoked' <(cd "$dir/ca" &&
@@ -139,7 +139,7 @@ check "sign with the new CA" change 'Replace the CA' 2
 run 'pawlctl cert renew peer.crt && send peer.crt 127.0.0.3'
 check "writes go on" writes_go_on
 check "the old CA still counts" until_true quietly old_client_reads root
-check "its revocations too" old_client_is_rejected alice 'has been revoked'
+check "its revocations too" old_client_is_rejected alice 'as revoked'
 check "its connections stay" test ! -e "$dir/closed-root"
 check "drop the old CA" change 'Replace the CA' 3
 check "its connections are closed" until_true test -e "$dir/closed-root"
@@ -165,7 +165,7 @@ check "it serves no reads" until_true fails at "$(url 3)" is_healthy
 check "writes go on" writes_go_on
 run "rm peer.* && pawlctl cert server wrong.example.org --out peer && cp peer.* $dir/127.0.0.3"
 check "after a reload, a member warns of a peer URL that its certificate lacks" \
-    until_true logged n3 "of --peer-cert-file lacks the host of the advertised URL $(url 3 1)"
+    until_true logged n3 "in --peer-cert-file is not valid for the advertised URL $(url 3 1)"
 run 'pawlctl cert add-host peer.crt 127.0.0.3 && send peer.crt 127.0.0.3'
 check "with a new certificate it serves again" until_true is_healthy
 
@@ -173,7 +173,7 @@ check "with a new certificate it serves again" until_true is_healthy
 echo "n5=$(url 5 1),n6=$(url 6 1)" >"$dir/members"
 member_start "$dir" pawld n5 "$(url 5)" "$(url 5 1)"
 check "a member warns while it waits for the others" \
-    until_true logged n5 "of --peer-cert-file lacks the host of the advertised URL $(url 5 1)"
+    until_true logged n5 "in --peer-cert-file is not valid for the advertised URL $(url 5 1)"
 
 # ---- the writes ---------------------------------------------------------------
 touch "$dir/stop"

@@ -57,16 +57,16 @@ check "the other port is in clear text" prints '"health":"true"' curl -sS "$clea
 # ---- rejected clients
 refusal=$(bare_ctl --cacert ca.crt get k 2>&1)
 check "without a certificate" prints "requires a client certificate" echo "$refusal"
-check "its log line" until_true logged server "the client has sent no certificate"
+check "its log line" until_true logged server "the client did not send a certificate"
 check "it names the flags" prints "Set --cert and --key" echo "$refusal"
-check "with the key of another certificate" prints "alice.key: this key does not belong" \
+check "with the key of another certificate" prints "alice.key: the private key does not match" \
     bare_ctl --cert alice.crt --key other-ca/alice.key get k
 check "with the certificate of another CA" prints "does not trust the CA" \
     bare_ctl --cacert ca.crt --cert other-ca/alice.crt --key other-ca/alice.key get k
 check "with another CA for the server" prints "--cacert" \
     bare_ctl --cacert other-ca/ca.crt get k
 check "in clear text" prints "This port needs TLS" curl -sS "http://${url#https://}/health"
-check "pawlctl in clear text" prints "its URL may begin with https://" \
+check "pawlctl in clear text" prints "try https://" \
     bare_ctl --endpoints "http://${url#https://}" get k
 check "TLS on a port without it" prints "does not use TLS" \
     bare_ctl --endpoints "https://${clear_url#http://}" --cacert ca.crt get k
@@ -82,7 +82,7 @@ check "a watch begins" until_true is_watched
 old=$(serial)
 cp server.crt server.old
 head -c 300 server.old >server.crt # half-written
-check "a file that is incomplete is logged" until_true logged server "new connections use the previous ones"
+check "a file that is incomplete is logged" until_true logged server "still using the previous ones"
 check "it is not used" test "$(serial)" = "$old"
 cp server.old server.crt
 pawlctl cert renew server.crt >"$dir/renewed.log" 2>&1

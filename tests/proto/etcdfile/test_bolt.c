@@ -136,12 +136,12 @@ static const struct {
     {AT(LEAF, 8), 16, "invalid header"},  /* its kind */
     {AT(LEAF, 11), 99, "invalid header"}, /* its number of elements */
     {AT(LEAF, 15), 1, "invalid header"},  /* its overflow */
-    {AT(LEAF, 16), 1, "wrong flags"},
+    {AT(LEAF, 16), 1, "invalid flags"},
     {AT(LEAF, 23), 1, "outside"},
     {AT(LEAF, 27), 1, "outside"},
     {AT(LEAF, 31), 255, "outside"},
-    {AT(BRANCH, 24), 99, "does not have"},
-    {AT(BRANCH, 24), BRANCH, "not form a tree"},
+    {AT(BRANCH, 24), 99, "out of range"},
+    {AT(BRANCH, 24), BRANCH, "not form a valid B+tree"},
     {AT(BRANCH, 24), LAST_LEAF, "out of order"},
     {AT(ROOT, 44), 15, "bucket has an invalid header"},
 };
@@ -174,7 +174,7 @@ TEST(file_without_its_last_page_is_refused)
 
     file.size -= BOLT_PAGE_BYTES;
     ck_assert(!bolt_open(&b, slice_of_buffer(&file)));
-    ck_assert_str_eq(b.error, "it is cut off");
+    ck_assert_str_eq(b.error, "unexpected end of file");
     buffer_release(&file);
 }
 

@@ -146,7 +146,7 @@ static const struct {
     const ProtobufCMessageDescriptor *type;
     const char *text, *error;
 } errors[] = {
-    {RANGE, "[]", "not an object"},
+    {RANGE, "[]", "not a JSON object"},
     {RANGE, "5", "unexpected EOF"},
     {RANGE, "{\"key\":\"Zm9v\",}", "syntax error"},
     {RANGE, "{\"key\":'Zm9v'}", "syntax error"},
@@ -166,7 +166,7 @@ static const struct {
     {TXN, "{\"success\":{}}", "field success"},
     {TXN, "{\"success\":[null]}", "field success"},
     {TXN, "{\"success\":[{\"request_put\":{},\"request_range\":{}}]}",
-     "exclude each other"},
+     "are mutually exclusive"},
 };
 
 TEST(wrong_text_gets_an_error, .runs = ARRAY_LENGTH(errors))

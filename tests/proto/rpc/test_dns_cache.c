@@ -101,7 +101,7 @@ TEST(name_that_never_resolved_fails_and_is_resolved_again)
 {
     resolver = FAILS;
     ck_assert_int_eq(echo(), GRPC_UNAVAILABLE);
-    ck_assert_str_eq(r.text, "the DNS lookup of its host name has failed");
+    ck_assert_str_eq(r.text, "DNS lookup failed");
     ck_assert(!r.maybe_processed);
     resolver = WORKS;
     ck_assert_int_eq(echo(), GRPC_OK);

@@ -131,7 +131,8 @@ TEST(dropped_response_reports_that_the_request_was_processed)
     raw_until(&raw, held->closed);
     ck_assert_int_eq(held->grpc_status, GRPC_RESOURCE_EXHAUSTED);
     ck_assert_ptr_eq(
-        strstr(held->message, "pawl: done, but the response was dropped"),
+        strstr(held->message,
+               "pawl: the request was executed, but its response was dropped"),
         held->message);
 }
 

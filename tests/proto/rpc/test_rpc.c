@@ -330,7 +330,8 @@ TEST(response_above_the_limit_is_rejected)
     }
     ck_assert_int_eq(r.code, GRPC_RESOURCE_EXHAUSTED);
     /* The text differs from that of a server that refuses a large request. */
-    ck_assert_ptr_nonnull(strstr(r.text, "the response is larger than max"));
+    ck_assert_ptr_nonnull(
+        strstr(r.text, "the response exceeds the maximum size"));
     rpc_channel_free(w.channel);
     w.channel = all;
     w.limits = small;

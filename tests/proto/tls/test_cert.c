@@ -212,7 +212,7 @@ TEST(certificate_of_another_ca_is_not_renewed)
 
     ck_assert_ptr_null(
         cert_add_hosts(client.certificate, &other, DAY_S, NULL, 0, &error));
-    ck_assert_str_eq(error, "the certificate was signed by another issuer");
+    ck_assert_str_eq(error, "the certificate was signed by a different issuer");
     free(error);
     cert_release(&client);
     cert_release(&other);
@@ -232,13 +232,14 @@ TEST(only_a_valid_ca_signs)
     char *error;
 
     error = create_error(r, &client);
-    ck_assert_str_eq(error, "the issuer's certificate is not that of a CA");
+    ck_assert_str_eq(error, "the issuer's certificate is not a CA certificate");
     free(error);
     error = create_error(r, &mixed);
-    ck_assert_str_eq(error, "the issuer's key is not that of its certificate");
+    ck_assert_str_eq(error,
+                     "the issuer's private key does not match its certificate");
     free(error);
     error = create_error(r, &expired);
-    ck_assert_str_eq(error, "the certificate of the CA has expired");
+    ck_assert_str_eq(error, "the CA certificate has expired");
     free(error);
     cert_release(&expired);
     cert_release(&client);
@@ -292,7 +293,7 @@ TEST(certificate_can_be_read)
     ck_assert_int_gt(i.ends, (int64_t)time(NULL) + 9 * DAY_S);
     cert_info_release(&i);
     ck_assert(!cert_read(server.key, &i, &error));
-    ck_assert_str_eq(error, "no certificate in PEM format");
+    ck_assert_str_eq(error, "no PEM certificate found");
     free(error);
     cert_release(&server);
     cert_release(&ca);

@@ -339,7 +339,7 @@ static char *try_client(struct tls *server, const struct cert *client)
 #define REJECTED(server, client, why)                                          \
     do {                                                                       \
         char *error_ = try_client(server, client);                             \
-        ck_assert_str_eq(error_, "the certificate of the client " why);        \
+        ck_assert_str_eq(error_, "the client certificate " why);               \
         free(error_);                                                          \
     } while (0)
 
@@ -409,7 +409,7 @@ TEST(only_allowed_names_are_accepted, .runs = ARRAY_LENGTH(allowed))
     } else if (allowed[_i].names != NULL) {
         REJECTED(s, &c, "has a common name that is not allowed");
     } else {
-        REJECTED(s, &c, "is not for this name or address");
+        REJECTED(s, &c, "is not valid for this host name or address");
     }
     tls_free(s);
     remove_file(trusted);
@@ -512,7 +512,7 @@ TEST(key_of_another_type_than_the_certificate_is_an_error)
     BIO_get_mem_data(out, &text);
     ck_assert_ptr_null(tls_new(
         &(struct tls_config){.cert = a.certificate, .key = text}, &error));
-    ck_assert_ptr_nonnull(strstr(error, "does not belong to the certificate"));
+    ck_assert_ptr_nonnull(strstr(error, "does not match the certificate"));
     free(error);
     BIO_free(out);
     EVP_PKEY_free(key);
@@ -659,7 +659,7 @@ TEST(renegotiation_ends_the_session)
     ck_assert_int_gt(n, 0);
     ck_assert_int_eq(tls_decrypt(p.server, records, (size_t)n, data), -1);
     ck_assert_str_eq(tls_error(p.server),
-                     "the other side tried to renegotiate");
+                     "the peer attempted TLS renegotiation");
     peer_release(&p);
     tls_free(t);
     cert_release(&i);

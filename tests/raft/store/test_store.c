@@ -462,7 +462,7 @@ TEST(D2_restored_log_has_valid_checksums)
     tamper("UPDATE cut SET term = 3");
     open_as(1, 2, false);
     ck_assert_ptr_null(store);
-    ck_assert_ptr_nonnull(strstr(error, "damaged"));
+    ck_assert_ptr_nonnull(strstr(error, "corrupt"));
 }
 
 /* ---- opening ------------------------------------------------------------- */
@@ -594,18 +594,19 @@ static const struct {
      "entry 8 "},
     {"INSERT INTO entry SELECT 21, term, type, data, checksum FROM entry"
      " WHERE \"index\" = 20",
-     "it should be entry 20"},
-    {"UPDATE state SET voted_for = 1", "term and vote is damaged"},
-    {"UPDATE state SET term = term - 1", "term and vote is damaged"},
-    {"DELETE FROM state", "term and vote is missing"},
-    {"DELETE FROM cut", "start of the log is missing"},
-    {"UPDATE cut SET \"index\" = 3", "start of the log is damaged"},
-    {"DELETE FROM meta", "member's id is missing"},
-    {"UPDATE meta SET member_id = 5", "member's id is damaged"},
+     "the last entry should be 20"},
+    {"UPDATE state SET voted_for = 1", "term and vote record is corrupt"},
+    {"UPDATE state SET term = term - 1", "term and vote record is corrupt"},
+    {"DELETE FROM state", "term and vote record is missing"},
+    {"DELETE FROM cut", "the log start record is missing"},
+    {"UPDATE cut SET \"index\" = 3", "the log start record is corrupt"},
+    {"DELETE FROM meta", "member ID record is missing"},
+    {"UPDATE meta SET member_id = 5", "member ID record is corrupt"},
     {"DROP TABLE cut", "schema"},
-    {"DROP TABLE identity", "(damaged)"},
-    {"DELETE FROM identity", "identity is missing"},
-    {"UPDATE identity SET removed = 1", "identity is missing or damaged"},
+    {"DROP TABLE identity", "(corrupt)"},
+    {"DELETE FROM identity", "identity record is missing"},
+    {"UPDATE identity SET removed = 1",
+     "identity record is missing or corrupt"},
 };
 
 /*

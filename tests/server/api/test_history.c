@@ -129,9 +129,9 @@ TEST(time_maps_to_the_last_revision_written_until_then)
     users_apply("{\"compact\":{\"revision\":12}}");
     let_time_pass();
     ck_assert_str_eq(AT(200), "12 200");
-    ck_assert_str_eq(AT(199),
-                     "pawl: that time has been compacted: the oldest available "
-                     "time is 1970-01-01T00:03:20Z (revision 12)");
+    ck_assert_str_eq(AT(199), "pawl: the history at the requested time has "
+                              "been compacted; the oldest available "
+                              "time is 1970-01-01T00:03:20Z (revision 12)");
 }
 
 static void put_at(int64_t time_s)
@@ -141,8 +141,9 @@ static void put_at(int64_t time_s)
 }
 
 #define UNCERTAIN                                                              \
-    "pawl: the revision of that time is not known, because a member's clock "  \
-    "was wrong; give a revision"
+    "pawl: cannot map the requested time to a revision, because a member's "   \
+    "clock "                                                                   \
+    "was wrong; specify a revision"
 
 TEST(search_around_a_clock_that_was_behind_is_refused)
 {

@@ -510,8 +510,9 @@ TEST(TXN1_error_has_the_limit_and_etcds_text)
     }
     start_txn(&q, TXN_REQUEST(.success = ops, .n_success = ARRAY_LENGTH(ops)));
     ck_assert_int_eq(call_wait(&q), GRPC_INVALID_ARGUMENT);
-    ck_assert_str_eq(q.text, "etcdserver: too many operations in txn request: "
-                             "129 operations, at most 128: see --max-txn-ops");
+    ck_assert_str_eq(
+        q.text, "etcdserver: too many operations in txn request: "
+                "129 operations exceed the limit of 128; see --max-txn-ops");
     call_and_wait(&q, "/pawl.v1.KV/Txn", &TXN_REQUEST(ON_SUCCESS(op)).base);
     ck_assert_str_eq(q.text, status_text(ST_BAD_FENCE)); /* no token */
 }

@@ -623,7 +623,8 @@ TEST(revision_that_a_connection_cannot_queue_cancels_only_its_watch)
     ck_assert_int_eq(s.n_events, 8);
     buffer_append(&s.text, "", 1);
     ck_assert_ptr_nonnull(strstr((char *)s.text.data, "1 canceled @10: pawl:"));
-    ck_assert_ptr_nonnull(strstr((char *)s.text.data, "the limit is 6291456"));
+    ck_assert_ptr_nonnull(
+        strstr((char *)s.text.data, "memory limit of 6291456"));
     s.text.size = 0;
     one_node_put("a", "x", 0);
     expect(&s, "0 @11 a=x@11\n");

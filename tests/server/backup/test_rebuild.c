@@ -300,7 +300,7 @@ TEST(file_without_a_hash_that_lacks_a_revision_is_refused)
 TEST(delete_of_a_key_that_never_existed_is_refused)
 {
     add_change(2, 0, "a", 0, 0);
-    assert_refused("cannot be loaded");
+    assert_refused("cannot load the data");
 }
 
 /* The key is valid until the next call. */
@@ -330,7 +330,7 @@ TEST(key_above_the_limit_is_refused_also_if_it_was_deleted)
     ck_assert_uint_eq(kv_count(restore(false)), 1);
     add_change(3, 0, long_key(KV_KEY_BYTES_MAX, "k"), 3, 0);
     add_change(4, 0, long_key(KV_KEY_BYTES_MAX, "k"), 0, 0);
-    assert_refused("at most 32768 bytes");
+    assert_refused("the limit is 32768 bytes");
 }
 
 TEST(lock_with_a_name_above_the_limit_is_refused)
@@ -339,7 +339,7 @@ TEST(lock_with_a_name_above_the_limit_is_refused)
     add_change(2, 0, long_key(LOCK_NAME_BYTES_MAX, "/1"), 2, 1);
     ck_assert_uint_eq(kv_count(restore(false)), 1);
     add_change(3, 0, long_key(LOCK_NAME_BYTES_MAX, "k/1"), 3, 1);
-    assert_refused("at most 4096 bytes");
+    assert_refused("the limit is 4096 bytes");
 }
 
 /* etcd adds a range again if another one with the same key comes first. */

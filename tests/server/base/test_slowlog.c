@@ -37,7 +37,7 @@ TEST(operations_within_the_interval_are_reported_by_the_next_line)
     slowlog_add(&l, SLOWLOG_INTERVAL_MS, 400, "fourth");
     ck_assert_str_eq(
         last_line,
-        "fourth (and 2 more since the last such line, of up to 900 ms)");
+        "fourth (2 similar messages suppressed; the slowest took 900 ms)");
     slowlog_add(&l, (uint64_t)2 * SLOWLOG_INTERVAL_MS, 400, "fifth");
     ck_assert_str_eq(last_line, "fifth");
 }

@@ -48,15 +48,17 @@ TEST(address_with_most_connections_is_reported_once_a_minute)
     ck_assert(!connections_report(&r, s, 1000, text, sizeof(text)));
     ends[2] = come(base, s);
     ck_assert(connections_report(&r, s, 1000, text, sizeof(text)));
-    ck_assert_ptr_nonnull(strstr(text, ": 0 refused, 1 closed"));
-    ck_assert_ptr_nonnull(strstr(text, "of 2 that are open, 10.0.0.7 has 2:"));
+    ck_assert_ptr_nonnull(strstr(text, ": 0 rejected, 1 evicted"));
+    ck_assert_ptr_nonnull(
+        strstr(text, "of the 2 open connections, 10.0.0.7 has 2;"));
     ends[3] = come(base, s);
     ck_assert(!connections_report(&r, s, 60999, text, sizeof(text)));
     ck_assert(connections_report(&r, s, 61000, text, sizeof(text)));
     ck_assert(!connections_report(&r, s, 200000, text, sizeof(text)));
     r = (struct connections_report){0};
     ck_assert(connections_report_members(&r, s, 1000, text, sizeof(text)));
-    ck_assert_ptr_nonnull(strstr(text, "peer port: 0 refused, 2 without"));
+    ck_assert_ptr_nonnull(
+        strstr(text, "peer port: 0 rejected, 2 unauthenticated"));
     for (int i = 0; i < 4; i++) {
         close(ends[i]);
     }
@@ -144,7 +146,7 @@ TEST(each_reason_of_a_rejection_is_reported_once_a_minute)
     ck_assert(REPORT("b", 1000));
     ck_assert(!REPORT("a", 60999));
     ck_assert(REPORT("a", 61000));
-    ck_assert_ptr_nonnull(strstr(text, "a (and 1 others since"));
+    ck_assert_ptr_nonnull(strstr(text, "a (1 similar messages suppressed"));
     for (int i = 1; i < REJECTIONS_MAX; i++) {
         snprintf(reason, sizeof(reason), "reason %d", i);
         ck_assert(REPORT(reason, 61000));

@@ -339,7 +339,7 @@ TEST(F6_cluster_is_created_only_on_request_by_any_member, .runs = 2)
     identify.is_requested = false;
     others[0].waits = others[1].waits = true;
     ck_assert_int_eq(run(), JOIN_WAITING);
-    assert_text(_i == 1 ? "members of the cluster" : "pawld --init");
+    assert_text(_i == 1 ? "existing cluster members" : "pawld --init");
     identify.is_requested = true;
     ck_assert_int_eq(run(), JOIN_DONE);
 }
@@ -452,7 +452,7 @@ TEST(server_that_two_clusters_list_joins_neither)
     give_data(&others[1], 13, 0);
     others[1].cluster = 1;
     ck_assert_int_eq(run(), JOIN_WAITING);
-    assert_text("both list this server");
+    assert_text("a member of both");
 }
 
 int main(void)

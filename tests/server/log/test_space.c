@@ -101,7 +101,8 @@ static bool has_blamed_a_snapshot;
 static void on_line(enum log_level level, const char *text)
 {
     (void)level;
-    has_blamed_a_snapshot |= strstr(text, "only 0 MiB: a snapshot") != NULL;
+    has_blamed_a_snapshot |=
+        strstr(text, "only 0 MiB: a file system snapshot") != NULL;
 }
 
 TEST(F7_release_is_an_error_only_if_it_frees_nothing, .runs = 2)

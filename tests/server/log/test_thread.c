@@ -210,7 +210,7 @@ static bool check_disk(raft_term before, raft_term term, raft_index last)
     struct raft_store *s;
 
     if (try_store(&s) == RAFT_STORE_CORRUPT) {
-        ck_assert_ptr_nonnull(strstr(error, "the header of its WAL"));
+        ck_assert_ptr_nonnull(strstr(error, "the WAL header"));
         return false;
     }
     ck_assert_ptr_nonnull(s);

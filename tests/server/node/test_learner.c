@@ -140,7 +140,7 @@ static unsigned n_promotions;
 static void count_promotions(enum log_level level, const char *text)
 {
     (void)level;
-    n_promotions += strstr(text, "becomes a voter") != NULL;
+    n_promotions += strstr(text, "promoting it to a voter") != NULL;
 }
 
 TEST(automatic_promotion_is_logged_once)

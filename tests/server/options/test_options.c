@@ -414,7 +414,8 @@ TEST(a_peer_url_that_the_cluster_does_not_list_gets_a_warning)
     ck_assert_int_eq(PARSE(&o, "--initial-cluster=default=http://h:1",
                            "--initial-advertise-peer-urls=http://h:2", ),
                      OPTIONS_RUN);
-    ck_assert_ptr_nonnull(strstr(printed, "is not in --initial-cluster"));
+    ck_assert_ptr_nonnull(
+        strstr(printed, "is not listed in --initial-cluster"));
     options_release(&o);
 }
 
@@ -426,20 +427,20 @@ static const struct {
     {{"--listen-client-http-urls=unixs://s"},
      "--listen-client-http-urls 'unixs://s': https://"},
     {{"--listen-client-urls=http://h:1,https://h:1", "--auto-tls"},
-     "http:// and https:// on one port"},
+     "http:// and https:// on the same port"},
     {{"--listen-client-urls=http://0.0.0.0:1,https://h:1", "--auto-tls"},
-     "http:// and https:// on one port"},
+     "http:// and https:// on the same port"},
     {{"--listen-client-urls=unix://s,unixs:s", "--auto-tls"},
-     "http:// and https:// on one port"},
+     "http:// and https:// on the same port"},
     {{"--listen-peer-urls=http://127.0.0.1:2379"},
      "the same port as --listen-peer-urls"},
     {{"--listen-metrics-urls=http://0.0.0.0:2379"},
      "--listen-metrics-urls 'http://0.0.0.0:2379' has the same port"},
     {{"--listen-peer-urls=unix://s:1", "--initial-cluster-state=existing"},
-     "--listen-peer-urls 'unix://s:1': only a member that is alone"},
+     "--listen-peer-urls 'unix://s:1': a Unix socket can be a peer URL only"},
     {{"--listen-peer-urls=unix://s:1",
       "--initial-cluster=default=http://h:1,b=http://h:2"},
-     "--listen-peer-urls 'unix://s:1': only a member that is alone"},
+     "--listen-peer-urls 'unix://s:1': a Unix socket can be a peer URL only"},
     {{"--name=a", "etcd"}, "unexpected argument 'etcd'"},
     {{"--listen-client-urls=http://h:1,unix://"},
      "--listen-client-urls 'unix://': a Unix socket"},
@@ -475,7 +476,7 @@ TEST(clear_text_on_loopback_beside_a_trusted_ca_gets_a_warning)
               "--listen-client-urls=https://h:1,http://127.0.0.1:1", ),
         OPTIONS_RUN);
     ck_assert_ptr_nonnull(
-        strstr(printed, "'http://127.0.0.1:1': every program"));
+        strstr(printed, "'http://127.0.0.1:1': any local process"));
     options_release(&o);
 }
 
@@ -548,7 +549,7 @@ TEST(an_unknown_variable_is_reported_with_the_nearest_name,
     if (nearest == NULL) {
         ck_assert_str_eq(printed, "");
     } else {
-        advice = strstr(printed, "the nearest name is");
+        advice = strstr(printed, "the closest match is");
         ck_assert_msg(advice != NULL && strstr(advice, nearest) != NULL, "%s",
                       printed);
         ck_assert_ptr_nonnull(strstr(printed, variables[_i].name));
@@ -716,7 +717,7 @@ TEST(the_default_data_directory_is_not_created_beside_that_of_etcd)
     ck_assert_int_eq(chdir(suite_directory()), 0);
     ck_assert_int_eq(mkdir("a.etcd", 0700), 0);
     ck_assert_int_eq(PARSE(&o, "--name=a", ), OPTIONS_BAD);
-    ck_assert_ptr_nonnull(strstr(printed, "a.etcd contains data of etcd"));
+    ck_assert_ptr_nonnull(strstr(printed, "a.etcd contains etcd data"));
     options_release(&o);
     ck_assert_int_eq(PARSE(&o, "--name=a", "--data-dir=a.pawl", ), OPTIONS_RUN);
     options_release(&o);

@@ -315,7 +315,7 @@ TEST(error_text_without_a_list_of_members_names_the_flag)
     start_node(&(struct raft_start){0});
     q = quorum_new(me.node, me.peers, 1, 1000);
     ck_assert_ptr_nonnull(
-        strstr(quorum_problem(q), "--initial-cluster must name"));
+        strstr(quorum_problem(q), "--initial-cluster must include"));
     quorum_free(q);
 }
 

@@ -522,8 +522,8 @@ static unsigned n_impossible;
 
 static void count_impossible(enum log_level level, const char *text)
 {
-    n_impossible += level == LOG_ERROR &&
-                    strstr(text, "no working member can have reached") != NULL;
+    n_impossible +=
+        level == LOG_ERROR && strstr(text, "implausibly far ahead") != NULL;
 }
 
 static ProtobufCBinaryData encode(const struct raft_message *m)

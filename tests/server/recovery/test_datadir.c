@@ -194,7 +194,7 @@ TEST(unreadable_metadata_is_not_reported_as_damaged)
     ck_assert_int_eq(symlink("metadata", path), 0);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, strerror(ELOOP)));
-    ck_assert_ptr_null(strstr(dir.error, "damaged"));
+    ck_assert_ptr_null(strstr(dir.error, "corrupt"));
     free(path);
 }
 
@@ -239,7 +239,7 @@ TEST(F6_marker_for_etcd_shows_that_a_member_has_lost_its_data)
 {
     claim_mark(suite_directory());
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
-    ck_assert_msg(strstr(dir.error, "is not new") != NULL, "%s", dir.error);
+    ck_assert_msg(strstr(dir.error, "is incomplete") != NULL, "%s", dir.error);
 }
 
 static const char *const files_of_etcd[] = {"snap/db", "wal/0-0.wal"};
@@ -253,7 +253,7 @@ static void check_refusal_of_etcd(const char *name)
     free(parent);
     make_file(name);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
-    ck_assert_ptr_nonnull(strstr(dir.error, "data of etcd"));
+    ck_assert_ptr_nonnull(strstr(dir.error, "contains etcd data"));
     ck_assert_ptr_nonnull(strstr(dir.error, "pawld --restore-from"));
     ck_assert_ptr_null(strstr(dir.error, "empty"));
     datadir_release(&dir);
@@ -393,7 +393,7 @@ TEST(F4_member_without_either_copy_of_its_term_does_not_start)
     remove_here("metadata");
     damaged_dir_sql("DELETE FROM state");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
-    ck_assert_ptr_nonnull(strstr(dir.error, "does not know its votes"));
+    ck_assert_ptr_nonnull(strstr(dir.error, "has no record of its votes"));
     datadir_release(&dir);
     remove_here("raft.db");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
@@ -436,7 +436,7 @@ TEST(F4_one_of_two_metadata_records_does_not_replace_a_lost_log, .runs = 2)
     free(path);
     remove_here("raft.db");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
-    ck_assert_ptr_nonnull(strstr(dir.error, "does not know its votes"));
+    ck_assert_ptr_nonnull(strstr(dir.error, "has no record of its votes"));
 }
 
 TEST(F2_state_without_its_log_is_not_treated_as_a_first_start)
@@ -464,7 +464,7 @@ TEST(F4_lost_log_stays_lost_if_its_repair_is_interrupted)
     datadir_release(&dir);
     remove_here("metadata");
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
-    ck_assert_ptr_nonnull(strstr(dir.error, "does not know its votes"));
+    ck_assert_ptr_nonnull(strstr(dir.error, "has no record of its votes"));
 }
 
 TEST(F2_damaged_sole_member_does_not_start)
@@ -662,7 +662,7 @@ TEST(F4_state_of_another_history_than_the_log_is_refused)
     state_machine_release(&machine);
     datadir_release(&dir);
     ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
-    ck_assert_ptr_nonnull(strstr(dir.error, "different histories at entry 6"));
+    ck_assert_ptr_nonnull(strstr(dir.error, "diverged at entry 6"));
 }
 
 TEST(database_of_another_format_needs_another_version, .runs = 2)

@@ -291,13 +291,14 @@ static const struct row denials[] = {
     {KV "Txn", "rita",
      "{\"compare\":[{\"key\":<a/1>}],"
      "\"success\":[{\"request_put\":{\"key\":<a/2>}}]}",
-     "user \"rita\" may not write the key \"a/2\""},
+     "user \"rita\" is not allowed to write the key \"a/2\""},
     {KV "Range", "anna", "{\"key\":<a/>,\"range_end\":<\\0>}",
-     "user \"anna\" may not read all keys from \"a/\" to \"\\x00\""},
+     "user \"anna\" is not allowed to read all keys from \"a/\" to \"\\x00\""},
     {KV "Put", "anna", "{\"key\":<a/1>,\"lease\":12}",
-     "user \"anna\" may not write all keys of the lease"},
+     "user \"anna\" is not allowed to write all keys attached to the lease"},
     {KV "Compact", "anna", "{}",
-     "user \"anna\" may not do this: it needs the role root"},
+     "user \"anna\" is not allowed to perform this operation, which requires "
+     "the root role"},
 };
 
 /* A channel appends the detail to etcd's text. */

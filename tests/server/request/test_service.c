@@ -173,8 +173,9 @@ TEST(error_of_a_large_request_names_size_and_limit)
     start_put(&r, 5000);
     one_node_until(r.closed);
     ck_assert_int_eq(r.code, GRPC_INVALID_ARGUMENT);
-    ck_assert_str_eq(r.text, "etcdserver: request is too large: 5001 bytes, at "
-                             "most 5000: see --max-request-bytes");
+    ck_assert_str_eq(r.text,
+                     "etcdserver: request is too large: 5001 bytes "
+                     "exceed the limit of 5000; see --max-request-bytes");
 }
 
 TEST(max_txn_ops_limits_a_transaction_and_is_named)
@@ -188,10 +189,11 @@ TEST(max_txn_ops_limits_a_transaction_and_is_named)
     for (rq.n_success = 2; rq.n_success <= 3; rq.n_success++) {
         call_and_wait(&r, "/etcdserverpb.KV/Txn", &rq.base);
         ck_assert_str_eq(
-            r.text, rq.n_success == 2
-                        ? ""
-                        : "etcdserver: too many operations in txn request: 3 "
-                          "operations, at most 2: see --max-txn-ops");
+            r.text,
+            rq.n_success == 2
+                ? ""
+                : "etcdserver: too many operations in txn request: 3 "
+                  "operations exceed the limit of 2; see --max-txn-ops");
     }
 }
 

@@ -79,7 +79,7 @@ TEST(largest_size_is_accepted_and_a_larger_one_is_not_stored,
     ck_assert_int_eq(kv_revision(kv), revision);
     ck_assert_int_eq(x.n_messages, rows[_i].beyond == ST_OK);
     if (rows[_i].beyond != ST_OK) {
-        char *limit = mem_printf("at most %zu bytes", rows[_i].size_max);
+        char *limit = mem_printf("the limit is %zu bytes", rows[_i].size_max);
 
         ck_assert_str_eq(x.text, status_text(rows[_i].beyond));
         ck_assert_ptr_nonnull(strstr(x.text, limit));

@@ -589,7 +589,7 @@ static bool compare_key(void *context, const struct kv_change *want)
 /* Fails if the report is untrue. Returns the number of dropped keys. */
 static size_t check_backup(void)
 {
-    size_t index = reported("The state at entry ");
+    size_t index = reported("Verified the state at entry ");
     struct applier *want = model_at(index);
     struct comparison c = {0};
     struct statedb *db;
@@ -608,7 +608,7 @@ static size_t check_backup(void)
     kv_each(applier_kv(want), compare_key, &c);
     REQUIRE(kv_count(state_machine_kv(&c.got)) == c.n_equal, "a deleted key");
     REQUIRE((c.n_named > 0) == logged("lost: the key"), "a named key");
-    REQUIRE(logged("No current data is lost") != logged("lost: "), "the loss");
+    REQUIRE(logged("No current data was lost") != logged("lost: "), "the loss");
     compare_users(applier_auth(want), applier_auth(c.got.applier));
     compare_guards_and_leases(want, c.got.applier);
     state_machine_release(&c.got);
@@ -643,7 +643,7 @@ static const bool *check_keys(void)
 
     ck_assert(json_object_is_type(items, json_type_array));
     REQUIRE(json_object_array_length(items) == reported("Wrote "), "the count");
-    REQUIRE(logged("possibly outdated"), "the warning");
+    REQUIRE(logged("missing or outdated"), "the warning");
     for (size_t i = 0; i < json_object_array_length(items); i++) {
         struct json_object *item = json_object_array_get_idx(items, i);
         bool is_real = false;
@@ -681,7 +681,7 @@ static size_t assert_loss(const char *members, const char *line)
 static void assert_ends_at(const char *members, raft_index index)
 {
     ck_assert_uint_eq(assert_loss(members, "lost: any later writes"), 0);
-    REQUIRE(reported("The state at entry ") == index, "the entry");
+    REQUIRE(reported("Verified the state at entry ") == index, "the entry");
 }
 
 /* Returns the number of keys of member 1 that the export lacks, or has in
@@ -1172,7 +1172,7 @@ TEST(F2_damage_in_the_last_write_of_the_log_is_reported)
     fd = open("1/raft.db-wal", O_RDONLY);
     flip_bit("1/raft.db-wal", disk_survey_wal(fd).n_frames * FRAME_BYTES, 0);
     close(fd);
-    (void)assert_loss("1", "truncated or damaged");
+    (void)assert_loss("1", "truncated or corrupt");
 }
 
 /* The last byte of this file cannot be read; st_ino is 0 if there is none. */
@@ -1202,7 +1202,7 @@ TEST(F2_unreadable_end_of_the_wal_of_the_log_is_reported)
     ck_assert_int_eq(truncate("1/raft.db-wal", st.st_size + FRAME_BYTES), 0);
     assert_complete("1");
     ck_assert_int_eq(stat("1/raft.db-wal", &unreadable), 0);
-    (void)assert_loss("1", "truncated or damaged");
+    (void)assert_loss("1", "truncated or corrupt");
 }
 
 /* Move the entries from place on to the next term. */
@@ -1487,7 +1487,7 @@ TEST(F2_files_of_another_cluster_are_refused)
         statedb_set_cluster("2/state.db", CLUSTER + 1, error, sizeof(error)),
         STATEDB_OK);
     REQUIRE(salvage("123", true) == SALVAGE_FAILED, "the status");
-    REQUIRE(logged("2/state.db belongs to another cluster"), "the reason");
+    REQUIRE(logged("2/state.db belongs to a different cluster"), "the reason");
 }
 
 /* ---- what the damage has left, according to SQLite ----------------------- */

@@ -790,7 +790,7 @@ TEST(I8_a_write_under_an_old_token_is_refused)
     m.fence_key = "job/1";
     ck_assert_int_eq(state_machine_put(&m, "data", "late", 0), ST_FENCED);
     ck_assert_str_eq(m.out.text,
-                     "pawl: fencing token is not the holder's: write refused: "
+                     "pawl: stale or invalid fencing token: write rejected: "
                      "lock \"job\", token 2, the holder's token is 4");
     ck_assert_int_eq(state_machine_delete(&m, "data", NULL), ST_FENCED);
     ck_assert_int_eq(state_machine_grant(&m, 9, 10), ST_FENCED);
@@ -830,7 +830,7 @@ TEST(I8_token_of_a_waiter_does_not_permit_a_fenced_write)
     m.fence_key = "nobody/1";
     ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_FENCED);
     ck_assert_str_eq(m.out.text,
-                     "pawl: fencing token is not the holder's: write refused: "
+                     "pawl: stale or invalid fencing token: write rejected: "
                      "lock \"nobody\", token 3, the lock is free");
     m.fence_key = "no\xff\"lock";
     ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_FENCED);

@@ -759,7 +759,7 @@ TEST(foreign_file_is_left_unchanged)
     ck_assert_ptr_nonnull(strstr(error, path));
     sql("INSERT INTO theirs VALUES (1); PRAGMA user_version = 5");
     ck_assert_int_eq(open_with(NULL, &db), STATEDB_VERSION);
-    ck_assert_ptr_nonnull(strstr(error, "not a state.db"));
+    ck_assert_ptr_nonnull(strstr(error, "not a pawl state database"));
     remove_files();
     f = fopen(path, "w");
     for (int i = 0; i < 1000; i++) {
@@ -838,7 +838,7 @@ TEST(F4_F11_changed_lost_or_added_row_is_detected)
             statedb_close(db);
         } else {
             ck_assert_ptr_nonnull(strstr(error, path));
-            ck_assert_ptr_null(strstr(error, "wrong data directory"));
+            ck_assert_ptr_null(strstr(error, "check --data-dir"));
         }
         state_machine_release(&loaded);
         remove_files();

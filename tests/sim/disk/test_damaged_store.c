@@ -184,10 +184,10 @@ TEST(F4_empty_or_old_wal_header_is_detected)
         memcmp(disk_file_bytes(first, WAL), disk_file_bytes(d, WAL), 32) != 0);
     disk_put_bytes(empty, WAL, 0, zeros, sizeof zeros);
     ck_assert_int_eq(open_store(empty, &s), RAFT_STORE_CORRUPT);
-    ck_assert_ptr_nonnull(strstr(error, "the header of its WAL is damaged"));
+    ck_assert_ptr_nonnull(strstr(error, "the WAL header is corrupt"));
     disk_put_bytes(d, WAL, 0, disk_file_bytes(first, WAL), 32);
     ck_assert_int_eq(open_store(d, &s), RAFT_STORE_CORRUPT);
-    ck_assert_ptr_nonnull(strstr(error, "older than its frames"));
+    ck_assert_ptr_nonnull(strstr(error, "older than the WAL frames"));
     disk_free(empty);
     disk_free(first);
     disk_free(d);

@@ -51,26 +51,26 @@ static const struct {
     const char *list;
     const char *says;
 } bad[] = {
-    {"", "not host:port"},
-    {"a:1,", "not host:port"},
-    {",a:1", "not host:port"},
+    {"", "expected host:port"},
+    {"a:1,", "expected host:port"},
+    {",a:1", "expected host:port"},
     {"a:0", "port"},
     {"a:65536", "port"},
     {"a:", "port"},
     {"a:1x", "port"},
     {"a:-1", "port"},
     {"a: 1", "port"},
-    {"::1", "not host:port"},
+    {"::1", "expected host:port"},
     {"fe80::1:2379", "[::1]:2379"}, /* which colon is it? */
-    {"[::1", "not host:port"},
-    {"[]:1", "not host:port"},
+    {"[::1", "expected host:port"},
+    {"[]:1", "expected host:port"},
     {"[::1]2379", "port"},
     {"ftp://h:1", "only http://"},
     {"unix://", "Unix socket"},
     {"unix:///run/a%20b", "Unix socket"},
-    {"a b:1", "not host:port"},
-    {"http://", "not host:port"},
-    {"user@host:1", "not host:port"},
+    {"a b:1", "expected host:port"},
+    {"http://", "expected host:port"},
+    {"user@host:1", "expected host:port"},
     {"a:1/path", "port"},
 };
 

@@ -41,7 +41,7 @@ static const struct {
      */
     {{{0, NO_LEADER}, {1, REFUSED}, {2, TIMEOUT}},
      3,
-     "a:1: etcdserver: no leader; c:1: no response in time; "
+     "a:1: etcdserver: no leader; c:1: timed out waiting for a response; "
      "b:1: Connection refused"},
     /* Among failures of one kind, the latest comes first. */
     {{{0, REFUSED}, {1, REFUSED}},
@@ -55,7 +55,8 @@ static const struct {
      */
     {{{0, NO_LEADER}, {0, TIMEOUT}},
      2,
-     "a:1: no response in time, previous attempt: etcdserver: no leader"},
+     "a:1: timed out waiting for a response, previous attempt: etcdserver: no "
+     "leader"},
     {{{0, WITHOUT_TEXT}}, 1, "a:1: INTERNAL"},
 };
 

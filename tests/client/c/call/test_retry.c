@@ -46,8 +46,9 @@ static const struct {
     {(enum grpc_code)99, "", YES, PAWL_INTERNAL, NO, PAWL_MAYBE_APPLIED, NO,
      "no code of gRPC"},
 
-    {GRPC_RESOURCE_EXHAUSTED, "the response is larger than max (9 vs. 8)", YES,
-     PAWL_LIMIT, NO, PAWL_MAYBE_APPLIED, NO, "there is an answer, so it was"},
+    {GRPC_RESOURCE_EXHAUSTED, "the response exceeds the maximum size (9 vs. 8)",
+     YES, PAWL_LIMIT, NO, PAWL_MAYBE_APPLIED, NO,
+     "there is an answer, so it was"},
 
     /* the server reports that the request was not applied */
     {GRPC_UNAVAILABLE, "etcdserver: no leader", YES, PAWL_UNAVAILABLE, YES,
@@ -70,9 +71,7 @@ static const struct {
      PAWL_LIMIT, NO, PAWL_MAYBE_APPLIED, NO,
      "etcd may write it and say so all the same"},
     {GRPC_RESOURCE_EXHAUSTED,
-     "pawl: done, but the response was dropped: it has 9 bytes, and 8 of at "
-     "most "
-     "16 wait for clients to read them",
+     "pawl: the request was executed, but its response was dropped (9 bytes)",
      YES, PAWL_LIMIT, NO, PAWL_MAYBE_APPLIED, NO, "it was applied"},
 
     /* final errors of requests that had no effect */
