@@ -125,6 +125,7 @@ static bool load_tls(struct pawl *p, const struct pawl_options *o, char *error)
     p->shared->tls = tls_new(
         &(struct tls_config){
             .check = o->tls_skip_verify ? TLS_CHECK_NONE : TLS_CHECK_CA,
+            .role = TLS_ROLE_CLIENT,
             .ca_file = absolute(&arena, o->ca_file),
             .cert_file = absolute(&arena, o->cert_file),
             .key_file = absolute(&arena, o->key_file),

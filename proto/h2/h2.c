@@ -324,6 +324,21 @@ static bool continue_handshake(struct h2 *c, bool ok)
     return false;
 }
 
+/* Explains why a client has received this HTTP/1 response. */
+static const char *explain_http1(const struct h2 *c, const uint8_t *data,
+                                 size_t size)
+{
+    if (c->tls != NULL) {
+        return "the server does not speak HTTP/2";
+    }
+    if (memmem(data, size, TLS_PEER_PORT_ERROR, strlen(TLS_PEER_PORT_ERROR)) !=
+        NULL) {
+        return TLS_PEER_PORT_ERROR;
+    }
+    return "the server does not speak HTTP/2 without TLS; check the port, or "
+           "try https://";
+}
+
 /* Read the socket once, and pass the input on. This may free c. */
 static void read_input(struct h2 *c)
 {
@@ -370,9 +385,7 @@ static void read_input(struct h2 *c)
         feed_http1(c, data, (size_t)n);
     } else if (!c->server && !c->up && n >= 5 &&
                memcmp(data, "HTTP/", 5) == 0) {
-        h2_fail(c, c->tls != NULL ? "the server does not speak HTTP/2"
-                                  : "the server does not speak HTTP/2 without "
-                                    "TLS; check the port, or try https://");
+        h2_fail(c, explain_http1(c, data, (size_t)n));
     } else if (c->state == H2_OPEN) {
         (void)feed(c, data, (size_t)n);
     } else if (c->state == H2_PREFACE) {

@@ -166,18 +166,20 @@ static int accept_any(X509_STORE_CTX *store, void *context)
  * offer nothing else. Clients that offer both, such as browsers and curl, want
  * the HTTP/1.1 routes.
  */
-static const unsigned char protocols[] = "\x08http/1.1\x02h2";
+#define PROTOCOLS "\x08http/1.1\x02h2"
 
 static int choose_protocol(SSL *ssl, const unsigned char **out,
                            unsigned char *size, const unsigned char *offered,
                            unsigned offered_size, void *context)
 {
+    const struct tls *t = context;
+    const char *protocols =
+        t->role == TLS_ROLE_PEER ? TLS_ALPN_PEER_PORT PROTOCOLS : PROTOCOLS;
     unsigned char *chosen;
 
     (void)ssl;
-    (void)context;
-    if (SSL_select_next_proto(&chosen, size, protocols, sizeof(protocols) - 1,
-                              offered,
+    if (SSL_select_next_proto(&chosen, size, (const unsigned char *)protocols,
+                              (unsigned)strlen(protocols), offered,
                               offered_size) != OPENSSL_NPN_NEGOTIATED) {
         return SSL_TLSEXT_ERR_ALERT_FATAL;
     }
@@ -189,7 +191,7 @@ static int choose_protocol(SSL *ssl, const unsigned char **out,
  * No session is resumed: a resumed one would not check the certificate again,
  * which may have expired. Connections live long, so this costs little.
  */
-static void set_options(SSL_CTX *ctx)
+static void set_options(SSL_CTX *ctx, const struct tls *t)
 {
     SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
                                  SSL_OP_NO_COMPRESSION |
@@ -201,7 +203,7 @@ static void set_options(SSL_CTX *ctx)
     SSL_CTX_set_session_cache_mode(ctx, SSL_SESS_CACHE_OFF);
     SSL_CTX_set_num_tickets(ctx, 0);
     SSL_CTX_set_mode(ctx, SSL_MODE_RELEASE_BUFFERS);
-    SSL_CTX_set_alpn_select_cb(ctx, choose_protocol, NULL);
+    SSL_CTX_set_alpn_select_cb(ctx, choose_protocol, (void *)(uintptr_t)t);
 }
 
 static void set_check(SSL_CTX *ctx, const struct tls *t)
@@ -296,7 +298,7 @@ static SSL_CTX *load(const struct tls *t, int cert, int key, int64_t *expires,
     const char *const *files = (const char *const *)t->files;
 
     ASSERT(ctx != NULL);
-    set_options(ctx);
+    set_options(ctx, t);
     set_check(ctx, t);
     tls_set_chain_rules(ctx);
     SSL_CTX_set_min_proto_version(ctx, t->min_version);
@@ -459,6 +461,7 @@ struct tls *tls_new(const struct tls_config *config, char **error)
     t->ca = copy(config->ca);
     t->any_host = config->any_host;
     t->only_servers = config->only_servers;
+    t->role = config->role;
     t->names = copy(config->names);
     t->hosts = copy(config->hosts);
     t->unknown_ca_error = copy(config->unknown_ca_error);

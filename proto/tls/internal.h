@@ -42,6 +42,7 @@ struct tls {
     char *files[N_FILES];  /* NULL: none */
     char *cert, *key, *ca; /* PEM texts, instead of files */
     /* These and the next three fields are as in struct tls_config. */
+    enum tls_role role;
     bool any_host, only_servers;
     char *names, *hosts;
     char *unknown_ca_error;
@@ -103,5 +104,8 @@ int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain);
 
 /* OpenSSL's access to the buffers of a session. */
 BIO_METHOD *tls_new_bio_method(void);
+
+/* The protocol that identifies a peer port, in ALPN's wire format. */
+#define TLS_ALPN_PEER_PORT "\x09pawl-peer"
 
 #endif

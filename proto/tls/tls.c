@@ -335,6 +335,18 @@ static bool check_result(struct tls_session *s, int n)
     }
 }
 
+/* The server selects the protocol before it sends its certificate. */
+static bool is_client_at_peer_port(const struct tls_session *s)
+{
+    const char *name = &TLS_ALPN_PEER_PORT[1];
+    const unsigned char *selected;
+    unsigned size;
+
+    SSL_get0_alpn_selected(s->ssl, &selected, &size);
+    return !SSL_is_server(s->ssl) && size == strlen(name) &&
+           memcmp(selected, name, size) == 0;
+}
+
 static bool continue_handshake(struct tls_session *s)
 {
     X509 *cert;
@@ -344,6 +356,11 @@ static bool continue_handshake(struct tls_session *s)
     begin_counting(s);
     n = SSL_do_handshake(s->ssl);
     end_counting(s);
+    if (is_client_at_peer_port(s)) {
+        free(s->error);
+        s->error = mem_strdup(TLS_PEER_PORT_ERROR);
+        return false;
+    }
     if (n != 1) {
         return check_result(s, n);
     }
@@ -359,9 +376,12 @@ static bool continue_handshake(struct tls_session *s)
 struct tls_session *tls_connect(struct tls *t, const char *host)
 {
     struct tls_session *s = new_session(t, true);
+    const char *protocols =
+        t->role == TLS_ROLE_CLIENT ? "\x02h2" TLS_ALPN_PEER_PORT : "\x02h2";
 
     SSL_set_connect_state(s->ssl);
-    (void)SSL_set_alpn_protos(s->ssl, (const unsigned char *)"\x02h2", 3);
+    (void)SSL_set_alpn_protos(s->ssl, (const unsigned char *)protocols,
+                              (unsigned)strlen(protocols));
     if (!t->any_host) {
         tls_expect_host(s->ssl, host);
     }
@@ -381,14 +401,25 @@ void tls_session_free(struct tls_session *s)
     free(s);
 }
 
-static const char clear_text_answer[] = "HTTP/1.1 400 Bad Request\r\n"
-                                        "Content-Type: text/plain\r\n"
-                                        "Content-Length: 35\r\n"
-                                        "Connection: close\r\n"
-                                        "\r\n"
-                                        "This port needs TLS: use https://.\n";
-
 /* A plaintext client gets a response that it can read. */
+static void reject_plaintext(struct tls_session *s)
+{
+    const char *hint = s->owner->role == TLS_ROLE_PEER
+                           ? TLS_PEER_PORT_ERROR
+                           : "this port requires TLS; connect with https://";
+    char *response = mem_printf("HTTP/1.1 400 Bad Request\r\n"
+                                "Content-Type: text/plain\r\n"
+                                "Content-Length: %zu\r\n"
+                                "Connection: close\r\n"
+                                "\r\n"
+                                "%s\n",
+                                strlen(hint) + 1, hint);
+
+    s->error = mem_printf("the client does not use TLS: %s", hint);
+    buffer_append(&s->out, response, strlen(response));
+    free(response);
+}
+
 static bool check_first_byte(struct tls_session *s, const uint8_t *received)
 {
     ASSERT(s->state == SESSION_NEW);
@@ -396,8 +427,7 @@ static bool check_first_byte(struct tls_session *s, const uint8_t *received)
     if (received[0] == SSL3_RT_HANDSHAKE || !SSL_is_server(s->ssl)) {
         return true;
     }
-    s->error = mem_strdup("the client does not use TLS; connect with https://");
-    buffer_append(&s->out, clear_text_answer, sizeof(clear_text_answer) - 1);
+    reject_plaintext(s);
     return false;
 }
 

@@ -41,12 +41,29 @@ enum tls_check {
 enum tls_version { TLS_VERSION_DEFAULT, TLS_VERSION_1_2, TLS_VERSION_1_3 };
 
 /*
+ * Using a member's peer port as a client endpoint is a common mistake, which
+ * would look like a certificate problem. So a client offers an additional ALPN
+ * protocol that only a peer port selects. This affects only the error message:
+ * it is not an access check.
+ */
+enum tls_role {
+    TLS_ROLE_OTHER,
+    TLS_ROLE_CLIENT, /* fails with TLS_PEER_PORT_ERROR at a peer port */
+    TLS_ROLE_PEER,   /* accepts connections on a peer port */
+};
+
+/* A peer port also sends this text to a plaintext client. */
+#define TLS_PEER_PORT_ERROR                                                    \
+    "this is a peer port; connect to the client port (2379 by default)"
+
+/*
  * All strings are copied. Files and texts are in PEM format. The files are read
  * again when they have changed; new connections use their new contents. If
  * these cannot be used, the old ones stay in use.
  */
 struct tls_config {
     enum tls_check check;
+    enum tls_role role;
     /* A certificate, followed by the certificates of its CAs, if any. */
     const char *cert_file;
     const char *key_file; /* its private key */

@@ -58,6 +58,7 @@ static bool use_own_key(struct peertls *p, const struct options *o,
                         char **error)
 {
     struct tls_config config = {.check = TLS_CHECK_KEY,
+                                .role = TLS_ROLE_PEER,
                                 .min_version = TLS_VERSION_1_3};
     const char *path = given(o->cluster_secret_file);
     char *certificate, *key, *ca, *secret = NULL;
@@ -153,6 +154,7 @@ static bool use_certificates(struct peertls *p, const struct options *o,
 {
     const struct tls_config config = {
         .check = TLS_CHECK_CA,
+        .role = TLS_ROLE_PEER,
         .cert_file = given(o->peer_cert_file),
         .key_file = given(o->peer_key_file),
         .client_cert_file = given(o->peer_client_cert_file),

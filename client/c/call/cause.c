@@ -110,6 +110,7 @@ static const unsigned symptoms[STATUS_COUNT] = {
  * (proto/tls).
  */
 static const char *const phrases[N_SYMPTOMS] = {
+    [SYMPTOM_PEER_PORT] = "is a peer port",
     [SYMPTOM_NO_CERTIFICATE] = "requires a client certificate",
     [SYMPTOM_UNKNOWN_CA] = "unknown CA",
     [SYMPTOM_BAD_CERTIFICATE] = "certificate",

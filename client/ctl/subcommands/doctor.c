@@ -250,6 +250,9 @@ static const struct diagnosis {
     [SYMPTOM_DENIED] = {"access", "rejected this user",
                         "Set --user, or use a client certificate whose common "
                         "name is an existing user."},
+    [SYMPTOM_PEER_PORT] =
+        {"endpoint", "is a peer port",
+         "Set --endpoints to one of the member's --advertise-client-urls."},
     [SYMPTOM_NO_CERTIFICATE] =
         {"tls", "rejected this client",
          "Set --cert and --key, or PAWLCTL_CERT and PAWLCTL_KEY."},

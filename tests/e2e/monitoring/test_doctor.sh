@@ -168,6 +168,8 @@ fixes 'alarm disarm' alarm
 
 # ---- open ports ----------------------------------------------------------------
 peer=$(sed 's/.*n3=http:..127.0.0.1//' "$dir/members")
+finds error endpoint 'is a peer port' --endpoints "http://127.0.0.1$peer"
+finds error endpoint 'is a peer port' --endpoints "https://127.0.0.1$peer"
 restart_only_with n3 "--listen-client-urls=http://0.0.0.0:${ports[3]}" "--listen-peer-urls=http://0.0.0.0$peer"
 finds warning ports 'client port of n3 .* without authentication$'
 finds note ports 'peer port of n3 is not protected by a cluster secret'

@@ -65,11 +65,20 @@ check "with the certificate of another CA" prints "does not trust the CA" \
     bare_ctl --cacert ca.crt --cert other-ca/alice.crt --key other-ca/alice.key get k
 check "with another CA for the server" prints "--cacert" \
     bare_ctl --cacert other-ca/ca.crt get k
-check "in clear text" prints "This port needs TLS" curl -sS "http://${url#https://}/health"
+check "in clear text" prints "this port requires TLS" curl -sS "http://${url#https://}/health"
 check "pawlctl in clear text" prints "try https://" \
     bare_ctl --endpoints "http://${url#https://}" get k
 check "TLS on a port without it" prints "does not use TLS" \
     bare_ctl --endpoints "https://${clear_url#http://}" --cacert ca.crt get k
+
+peer=$(ctl member list -w json | jq -r '.members[0].peerURLs[0]')
+for scheme in http https; do
+    check "pawlctl recognises the peer port with $scheme://" fails_with "this is a peer port" \
+        bare_ctl --endpoints "$scheme://${peer#*://}" get k
+done
+check "it does so even if the peer port would accept its certificate" fails_with "this is a peer port" \
+    bare_ctl --endpoints "https://${peer#*://}" --cacert ca.crt --cert peer.crt --key peer.key get k
+check "curl gets the same hint" prints "this is a peer port" curl -sS "http://${peer#*://}/health"
 
 # ---- new certificates, while a client is connected
 serial() {
