@@ -59,21 +59,6 @@ static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
     return true;
 }
 
-/* Set a flag from any source; the last value counts. */
-static bool take(struct options *o, const char *name, const char *value)
-{
-    const struct flag *f = flags_find(name);
-    const struct etcd_flag *other = etcd_flag_find(name);
-
-    if (f != NULL) {
-        set(o, f, value);
-        return true;
-    }
-    return other != NULL
-               ? take_etcd_flag(other, name, value)
-               : report_bad(name, value, "unknown flag; see 'pawld --help'");
-}
-
 static bool is_known(const char *name)
 {
     return flags_find(name) != NULL || etcd_flag_find(name) != NULL;
@@ -96,6 +81,33 @@ static const char *nearest_flag(const char *name)
         nearest = nearer(name, nearest, etcd_flag_name(i));
     }
     return nearest;
+}
+
+static bool report_unknown_flag(const char *name)
+{
+    const char *nearest = nearest_flag(name);
+
+    if (unknown_is_close(name, nearest)) {
+        report_line(LOG_ERROR, "unknown flag --%s; did you mean --%s?", name,
+                    nearest);
+    } else {
+        report_line(LOG_ERROR, "unknown flag --%s; see 'pawld --help'", name);
+    }
+    return false;
+}
+
+/* Set a flag from any source; the last value counts. */
+static bool take(struct options *o, const char *name, const char *value)
+{
+    const struct flag *f = flags_find(name);
+    const struct etcd_flag *other = etcd_flag_find(name);
+
+    if (f != NULL) {
+        set(o, f, value);
+        return true;
+    }
+    return other != NULL ? take_etcd_flag(other, name, value)
+                         : report_unknown_flag(name);
 }
 
 static bool is_misspelled_protection(const char *name)
@@ -263,8 +275,13 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
         } else if (value == NULL && i + 1 < argc) {
             value = argv[++i];
         }
-        ok = value != NULL ? take(o, name, value)
-                           : report_bad(name, "", "requires a value");
+        if (!is_known(name)) {
+            ok = report_unknown_flag(name);
+        } else if (value == NULL) {
+            ok = report_bad(name, "", "requires a value");
+        } else {
+            ok = take(o, name, value);
+        }
         free(name);
         result = ok ? result : OPTIONS_BAD;
     }

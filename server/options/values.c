@@ -56,6 +56,18 @@ static bool parse_etcd_number(const char *flag, const char *text,
     return true;
 }
 
+/* As in etcd, these flags take a plain number, not a duration such as 1s. */
+static bool parse_milliseconds(const char *flag, const char *text,
+                               unsigned long minimum, unsigned long maximum,
+                               unsigned long *out)
+{
+    if (!gonumber_parse(text, out)) {
+        return report_bad(flag, text,
+                          "expected a number of milliseconds, without a unit");
+    }
+    return parse_etcd_number(flag, text, minimum, maximum, out);
+}
+
 /*
  * The largest request. It leaves 1 MiB of RAFT_ENTRY_BYTES_MAX for the rest of
  * the command.
@@ -77,10 +89,10 @@ static bool parse_numbers(struct options *o)
     unsigned long heartbeat, election, bytes, entries, rate, reserve, bump;
     unsigned long ops, streams, memory, quota, cache, priority;
 
-    if (!parse_etcd_number("heartbeat-interval", o->heartbeat_interval, 10,
-                           60000, &heartbeat) ||
-        !parse_etcd_number("election-timeout", o->election_timeout, 50, 600000,
-                           &election) ||
+    if (!parse_milliseconds("heartbeat-interval", o->heartbeat_interval, 10,
+                            60000, &heartbeat) ||
+        !parse_milliseconds("election-timeout", o->election_timeout, 50, 600000,
+                            &election) ||
         !parse_etcd_number("max-request-bytes", o->max_request_bytes, 1024,
                            REQUEST_BYTES_MAX, &bytes) ||
         !parse_etcd_number("max-txn-ops", o->max_txn_ops, 1, TXN_OPS_LIMIT,

@@ -415,6 +415,7 @@ void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p)
 {
     uint64_t ms = ctl->options.command_timeout_ms;
     unsigned symptoms = ctl_last_symptoms(p);
+    bool has_response = false;
     struct ctl_answers all;
 
     if (HAS_SYMPTOM(symptoms, SYMPTOM_NO_LEADER)) {
@@ -435,10 +436,16 @@ void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p)
     all =
         ctl_query_all(ctl, ctl_scaled_ms(ctl, (uint32_t)ms), ctl_query_status);
     for (size_t i = 0; i < all.n; i++) {
+        has_response |= all.list[i].status != NULL;
         if (ctl_record_if_no_leader(&all.list[i])) {
             fprintf(ctl->err, "%s: %s\n", all.list[i].endpoint,
                     all.list[i].error);
         }
+    }
+    if (!has_response && symptoms == 0) {
+        fputs("Check that the server is running, and that --endpoints or "
+              "PAWLCTL_ENDPOINTS is correct.\n",
+              ctl->err);
     }
     ctl_answers_release(&all);
 }

@@ -421,6 +421,7 @@ TEST(lock_without_a_server_ends_with_the_command_timeout)
         RUN(W("lock"), W("n"), W("--command-timeout=50ms"), W("--"), W("true")),
         CTL_UNAVAILABLE);
     ck_assert_ptr_nonnull(strstr(err, "Connection refused"));
+    ck_assert_ptr_nonnull(strstr(err, "--endpoints"));
     ck_assert_int_eq(
         RUN(W("lock"), W("n"), W("--timeout=50ms"), W("--"), W("true")),
         CTL_UNAVAILABLE);

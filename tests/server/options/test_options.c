@@ -445,6 +445,11 @@ static const struct {
     {{"--listen-client-urls=http://h:1,unix://"},
      "--listen-client-urls 'unix://': a Unix socket"},
     {{"--heartbeat-interval=500"}, "--heartbeat-interval"},
+    {{"--heartbeat-interval=100ms"}, "a number of milliseconds"},
+    {{"--election-timeout=1s"}, "a number of milliseconds"},
+    {{"--datadir", "d"}, "unknown flag --datadir; did you mean --data-dir?"},
+    {{"--datadir"}, "unknown flag --datadir; did you mean --data-dir?"},
+    {{"--xyzzy=1"}, "unknown flag --xyzzy; see 'pawld --help'"},
 };
 
 TEST(error_names_the_wrong_flag, .runs = ARRAY_LENGTH(named))
