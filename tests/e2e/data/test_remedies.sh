@@ -78,7 +78,7 @@ serves n1
 
 # ---- a restore beside the old cluster ------------------------------------------
 restore_and_start n1
-advises n1 'stop all its members, and restore the backup into a new data directory for each'
+advises n1 'stop all its members, and restore the backup into a new data directory on each'
 restore_and_start "$all"
 for name in $all; do
     serves "$name"

@@ -250,4 +250,4 @@ tests:
           - exp_labels: {job: pawl, severity: critical}
             exp_annotations:
               summary: "The cluster cannot tolerate another failure"
-              description: "Just a majority of the members runs. Start or replace the others."
+              description: "At most a bare majority of the members is running. Start or replace the others."

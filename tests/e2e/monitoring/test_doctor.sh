@@ -153,9 +153,9 @@ check "writes work again" until_true quietly at n3 pawlctl put a b
 restart_only_with n3
 
 lock_state n1 'BEGIN; SELECT 1 FROM state WHERE 0 * applied_index'
-grows_wal() { quietly ctl put large <"$dir/large" && logged n1 'a reader in .* prevents checkpoints'; }
+grows_wal() { quietly ctl put large <"$dir/large" && logged n1 'a reader in .* is blocking checkpoints'; }
 delay_ms_max=20 until_true grows_wal
-finds warning reader 'reading the state.db of n1'
+finds warning reader 'reading state.db on n1'
 unlock_states
 fixes 'ending the reader' reader
 quietly ctl compaction "$(revision)"
@@ -268,7 +268,7 @@ with_700_connections() ( # COMMAND...
 )
 check_metric pawl_client_connections_refused_total 'v == 0'
 check "the log names the client" \
-    with_700_connections until_true logged limited 'closed to accept others.*127.0.0.1'
+    with_700_connections until_true logged limited 'evicted.*127.0.0.1'
 check_metric pawl_client_connections_refused_total 'v >= 700 - 590 && v < 700'
 finds warning limit 'closed client connections'
 grant_many() { post 'lease/grant?[1-17000]' '{"TTL":6000}' --parallel 2>/dev/null | grep -c 'too many leases'; }

@@ -44,7 +44,7 @@ restart n2 --quota-backend-bytes=400000
 check "n1 is unhealthy if a majority is full" until_true is_unhealthy NOSPACE
 restart n2 --quota-backend-bytes=0
 restart n3 --quota-backend-bytes=0 --quota-memory-bytes=100
-until_true prints 'quota-memory-bytes of n3' post pawl/maintenance/clusterstats '{}' || exit
+until_true prints 'quota-memory-bytes on n3' post pawl/maintenance/clusterstats '{}' || exit
 check "the memory quota of n3 stops the writes of n1 too" until_true is_unhealthy NOSPACE
 restart n3 --quota-memory-bytes=0
 until_true at n3 passes_all_checks
@@ -58,11 +58,11 @@ done
 
 stall_syncs n3 1
 quietly ctl put a b
-stays_healthy 'disk of n3 is stalled'
+stays_healthy 'disk on n3 is stalled'
 stall_syncs n3 0
 rm -r "$dir/n3.data"
 stays_healthy 'files of n3 were deleted'
 cluster_kill "$dir" n3 STOP
-stays_healthy 'n3 does not respond'
+stays_healthy 'n3 is not responding'
 member_stop "$dir" n3
-stays_healthy 'n3 does not respond: Connection refused'
+stays_healthy 'n3 is not responding: Connection refused'
