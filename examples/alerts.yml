@@ -113,7 +113,7 @@ groups:
           description: "Once the limit is reached, only reads and deletes work. Delete keys and compact, or give the members more memory."
       # pawld rejects connections long before it runs out of file descriptors.
       - alert: PawlConnectionsRejected
-        expr: increase(pawl_client_connections_refused_total{job="pawl"}[5m]) > 0
+        expr: increase(pawl_client_connections_rejected_total{job="pawl"}[5m]) > 0
         labels:
           severity: warning
         annotations:
@@ -129,7 +129,7 @@ groups:
           summary: "No backup has been saved for more than a day"
           description: "Check the job that runs `pawlctl snapshot save` for errors."
       - alert: PawlFencedWrites
-        expr: increase(pawl_fenced_writes_refused_total{job="pawl"}[5m]) > 0
+        expr: increase(pawl_fenced_writes_rejected_total{job="pawl"}[5m]) > 0
         labels:
           severity: info
         annotations:

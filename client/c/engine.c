@@ -183,7 +183,7 @@ void *job_open(struct pawl *p, const struct job_kind *kind)
         p->engine = engine_new(p);
     }
     if (p->engine == NULL) {
-        (void)pawl_fail(p, PAWL_LIMIT, RESOURCES_ERROR);
+        (void)pawl_fail(p, PAWL_LIMIT_EXCEEDED, RESOURCES_ERROR);
         return NULL;
     }
     (void)pawl_succeed(p);

@@ -109,7 +109,7 @@ void engine_release(struct engine *g);
 /* ---- for the application's threads, without the mutex -------------------- */
 
 /* Returns a new job, with the mutex locked. Returns NULL and fails p with
- * PAWL_LIMIT if the engine cannot be started. */
+ * PAWL_LIMIT_EXCEEDED if the engine cannot be started. */
 void *job_open(struct pawl *p, const struct job_kind *kind);
 /*
  * Stops a job that job_open() returned. Closing the last one may stop the

@@ -88,7 +88,7 @@ enum pawl_status pawl_history(struct pawl *p, struct pawl_bytes key,
     do {
         st = call_run_into(p, &r, result);
         m.limit /= 2;
-    } while (st == PAWL_LIMIT && m.limit > 0);
+    } while (st == PAWL_LIMIT_EXCEEDED && m.limit > 0);
     return explain_unsupported(p, st);
 }
 

@@ -210,7 +210,7 @@ static void on_subscription_end(struct job *j, struct reply *reply)
             continue;
         }
         w->n_reports = 0;
-        if (reply->status == PAWL_OTHER_CLUSTER) {
+        if (reply->status == PAWL_CLUSTER_ID_MISMATCH) {
             keepalive_end(k, reply->status, NULL);
         } else if (!reply->is_transient && waits_for_report(w)) {
             give_up(w, reply->status, NULL);
@@ -495,7 +495,7 @@ static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
      * before trusting the grant.
      */
     bool trusts_grant =
-        w->is_granted && pawl_keepalive_left_ms(k) >= k->ttl_ms / 3;
+        w->is_granted && pawl_keepalive_remaining_ms(k) >= k->ttl_ms / 3;
 
     if (trusts_grant) {
         begin_hold(w);
@@ -621,7 +621,8 @@ static void leave(struct pawl_waiter *w)
     }
     w->state = OVER;
     has_revoke_failed = k != NULL && k->job.status != PAWL_OK;
-    if (has_revoke_failed && w->may_exist && j->status != PAWL_OTHER_CLUSTER) {
+    if (has_revoke_failed && w->may_exist &&
+        j->status != PAWL_CLUSTER_ID_MISMATCH) {
         report_lease_left(w);
     }
 }
@@ -690,7 +691,7 @@ static enum pawl_status start(struct pawl *p, struct pawl_bytes name,
     }
     w = job_open(p, &kind);
     if (w == NULL) {
-        return PAWL_LIMIT;
+        return PAWL_LIMIT_EXCEEDED;
     }
     *waiter = w;
     pawl__v1__acquire_request__init(&w->acquire);

@@ -73,7 +73,7 @@ static bool move_loss(struct pawl_keepalive *k, uint64_t until_ms)
 {
     bool is_in_time;
 
-    if (k->is_relied_on && pawl_keepalive_left_ms(k) == 0) {
+    if (k->is_relied_on && pawl_keepalive_remaining_ms(k) == 0) {
         return false;
     }
     k->lacks_confirmation = until_ms < k->valid_ms;
@@ -217,7 +217,7 @@ static void on_renewed(struct job *j, struct reply *reply)
         if (k->state != LEASE_RENEWING) {
             continue;
         }
-        if (reply->status == PAWL_OTHER_CLUSTER) {
+        if (reply->status == PAWL_CLUSTER_ID_MISMATCH) {
             /* That cluster may give the lease's locks to other clients. */
             keepalive_end(k, reply->status, NULL);
         } else if (!renews(r, k)) {
@@ -464,7 +464,7 @@ int pawl_keepalive_fd(struct pawl_keepalive *k)
     return job_fd(&k->job);
 }
 
-uint64_t pawl_keepalive_left_ms(struct pawl_keepalive *k)
+uint64_t pawl_keepalive_remaining_ms(struct pawl_keepalive *k)
 {
     uint64_t now, left;
 
@@ -477,7 +477,7 @@ uint64_t pawl_keepalive_left_ms(struct pawl_keepalive *k)
 
 enum pawl_status pawl_keepalive_status(struct pawl_keepalive *k)
 {
-    return pawl_keepalive_left_ms(k) > 0 ? PAWL_OK : PAWL_LOST;
+    return pawl_keepalive_remaining_ms(k) > 0 ? PAWL_OK : PAWL_LOST;
 }
 
 void pawl_keepalive_error(struct pawl_keepalive *k, char *text,
@@ -485,7 +485,8 @@ void pawl_keepalive_error(struct pawl_keepalive *k, char *text,
 {
     job_lock(&k->job);
     snprintf(text, text_bytes, "%s",
-             pawl_keepalive_left_ms(k) > 0 ? k->job.error : expiry_reason(k));
+             pawl_keepalive_remaining_ms(k) > 0 ? k->job.error
+                                                : expiry_reason(k));
     job_unlock(&k->job);
 }
 

@@ -33,9 +33,9 @@ const char *pawl_status_text(enum pawl_status status)
         [PAWL_NOT_ACQUIRED] = "lock not acquired",
         [PAWL_LOST] = "lease lost",
         [PAWL_FENCED] = "fencing token rejected",
-        [PAWL_REFUSED] = "rejected",
+        [PAWL_REJECTED] = "rejected",
         [PAWL_OUT_OF_RANGE] = "out of range",
-        [PAWL_LIMIT] = "limit exceeded",
+        [PAWL_LIMIT_EXCEEDED] = "limit exceeded",
         [PAWL_DENIED] = "permission denied",
         [PAWL_UNSUPPORTED] = "not supported",
         [PAWL_UNAVAILABLE] = "unavailable",
@@ -43,9 +43,9 @@ const char *pawl_status_text(enum pawl_status status)
         [PAWL_MAYBE_APPLIED] = "maybe applied",
         [PAWL_INTERNAL] = "internal error",
         [PAWL_RESULT_LOST] = "applied, but the result was lost",
-        [PAWL_COMPARE_FAILED] =
+        [PAWL_COMPARISON_FAILED] =
             "the comparison failed, and the result was lost",
-        [PAWL_OTHER_CLUSTER] = "cluster ID mismatch",
+        [PAWL_CLUSTER_ID_MISMATCH] = "cluster ID mismatch",
     };
 
     return (size_t)status < ARRAY_LENGTH(texts) ? texts[status]
@@ -278,7 +278,8 @@ struct pawl *pawl_open(const struct pawl_options *options, char *error)
         snprintf(error, PAWL_ERROR_BYTES, RESOURCES_ERROR);
         return NULL;
     }
-    p->current = o.in_order ? 0 : (size_t)(random_u64() % endpoints.n);
+    p->current =
+        o.endpoints_in_order ? 0 : (size_t)(random_u64() % endpoints.n);
     p->connect_timeout_ms =
         o.connect_timeout_ms > 0 ? o.connect_timeout_ms : CONNECT_TIMEOUT_MS;
     pawl_set_call_timeout(p, o.call_timeout_ms);
@@ -370,7 +371,7 @@ enum pawl_status pawl_on_connection(struct pawl *p, pawl_listener *listener,
 {
     if (!listener_attach(p->shared->listeners, &p->shared->reachable, listener,
                          context)) {
-        return pawl_fail(p, PAWL_LIMIT, RESOURCES_ERROR);
+        return pawl_fail(p, PAWL_LIMIT_EXCEEDED, RESOURCES_ERROR);
     }
     return pawl_succeed(p);
 }

@@ -23,7 +23,7 @@
  *
  * All keepalives, watches, holds and registrations of a handle share one thread
  * and its connections. The first of them starts that thread, or fails with
- * PAWL_LIMIT if the process has no thread or descriptor left.
+ * PAWL_LIMIT_EXCEEDED if the process has no thread or descriptor left.
  *
  * Descriptors: a function whose name ends with _fd creates its descriptor at
  * the first call, and returns -1 if the process has none left. The library
@@ -41,7 +41,7 @@
  * s.
  *
  * A failed call has changed nothing, and will change nothing later, unless its
- * status is PAWL_MAYBE_APPLIED, PAWL_RESULT_LOST or PAWL_COMPARE_FAILED. The
+ * status is PAWL_MAYBE_APPLIED, PAWL_RESULT_LOST or PAWL_COMPARISON_FAILED. The
  * status is PAWL_MAYBE_APPLIED if an attempt had no response, and no later
  * attempt has shown whether it was applied.
  *
@@ -96,11 +96,11 @@ enum pawl_status {
     PAWL_NOT_ACQUIRED = 4, /* another holder had the lock until the timeout */
     /* The lease expired or was revoked; its keys and locks are gone. */
     PAWL_LOST = 5,
-    PAWL_FENCED = 6,       /* fenced write refused: the lock is not held */
-    PAWL_REFUSED = 7,      /* the server's state does not allow it */
-    PAWL_OUT_OF_RANGE = 8, /* a compacted or future revision; TTL too large */
-    PAWL_LIMIT = 9,        /* too large, too many, no space */
-    PAWL_DENIED = 10,      /* authentication or permission */
+    PAWL_FENCED = 6,         /* fenced write refused: the lock is not held */
+    PAWL_REJECTED = 7,       /* the server's state does not allow it */
+    PAWL_OUT_OF_RANGE = 8,   /* a compacted or future revision; TTL too large */
+    PAWL_LIMIT_EXCEEDED = 9, /* too large, too many, no space */
+    PAWL_DENIED = 10,        /* authentication or permission */
     PAWL_UNSUPPORTED = 11, /* not supported by the server or by this libpawl */
     PAWL_UNAVAILABLE = 12, /* no server could serve it; nothing was changed */
     PAWL_TIMEOUT = 13,     /* no response in time; nothing was changed */
@@ -113,12 +113,12 @@ enum pawl_status {
     PAWL_RESULT_LOST = 16,
     /* As PAWL_RESULT_LOST, for a transaction whose comparison failed: its else
      * branch was executed. */
-    PAWL_COMPARE_FAILED = 17,
+    PAWL_COMPARISON_FAILED = 17,
     /*
      * The server is in another cluster, as after a disaster recovery: open a
      * new handle.
      */
-    PAWL_OTHER_CLUSTER = 18,
+    PAWL_CLUSTER_ID_MISMATCH = 18,
 };
 
 /*
@@ -178,7 +178,7 @@ struct pawl_options {
      * Try the first endpoint first. By default the handle begins at a random
      * endpoint, so that clients spread over the servers.
      */
-    bool in_order;
+    bool endpoints_in_order;
     /*
      * The TLS files are in PEM format, and are read again when they change;
      * their names are copied. If they cannot be used then, the last good ones
@@ -240,15 +240,16 @@ PAWL_API size_t pawl_endpoint_count(const struct pawl *p);
 PAWL_API const char *pawl_endpoint(const struct pawl *p, size_t index);
 
 /*
- * Check that all endpoints belong to one cluster, and return PAWL_OTHER_CLUSTER
- * if they do not. A handle with several endpoints does this automatically
- * before its first call. The check waits for an eighth of connect_timeout_ms,
- * or of call_timeout_ms if that is less. Endpoints that do not respond are
- * skipped.
+ * Check that all endpoints belong to one cluster, and return
+ * PAWL_CLUSTER_ID_MISMATCH if they do not. A handle with several endpoints does
+ * this automatically before its first call. The check waits for an eighth of
+ * connect_timeout_ms, or of call_timeout_ms if that is less. Endpoints that do
+ * not respond are skipped.
  *
  * Every handle is bound to the first cluster that responds to it: a server of
- * another cluster rejects its calls with PAWL_OTHER_CLUSTER. A cluster that was
- * restored from a backup counts as another cluster, and needs a new handle.
+ * another cluster rejects its calls with PAWL_CLUSTER_ID_MISMATCH. A cluster
+ * that was restored from a backup counts as another cluster, and needs a new
+ * handle.
  */
 PAWL_API enum pawl_status pawl_compare_endpoints(struct pawl *p);
 
@@ -263,8 +264,8 @@ typedef void pawl_listener(void *context, bool state);
 /*
  * Set the connection listener; NULL removes it. It is called with false when no
  * server has served the handle for call_timeout_ms, and with true at the next
- * response. An idle handle detects nothing. Returns PAWL_LIMIT if the process
- * cannot create the thread.
+ * response. An idle handle detects nothing. Returns PAWL_LIMIT_EXCEEDED if the
+ * process cannot create the thread.
  */
 PAWL_API enum pawl_status
 pawl_on_connection(struct pawl *p, pawl_listener *listener, void *context);
@@ -336,9 +337,9 @@ struct pawl_get_options {
      * revision: after PAWL_RESULT_LOST, or a pawl_lease_revoke() whose first
      * response was lost.
      *
-     * The read fails with PAWL_OTHER_CLUSTER if the cluster was restored from a
-     * backup meanwhile: open a new handle. Transactions and etcd servers ignore
-     * both fields.
+     * The read fails with PAWL_CLUSTER_ID_MISMATCH if the cluster was restored
+     * from a backup meanwhile: open a new handle. Transactions and etcd servers
+     * ignore both fields.
      */
     bool monotonic;
     int64_t min_revision;
@@ -412,7 +413,8 @@ struct pawl_put_result {
  * PAWL_NOT_FOUND  the lease does not exist; or the key does not, and
  *                 ignore_value or ignore_lease is set
  * PAWL_FENCED     see struct pawl_fence
- * PAWL_LIMIT      the request is too large, or the cluster has no space left
+ * PAWL_LIMIT_EXCEEDED
+ *                 the request is too large, or the cluster has no space left
  */
 PAWL_API enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
                                    struct pawl_bytes value,
@@ -690,7 +692,7 @@ struct pawl_keepalive;
 /*
  * Start a keepalive. Do so right after the grant: before the first renewal the
  * lease counts as valid for only half of ttl_s. Returns NULL if the background
- * thread cannot be started (PAWL_LIMIT).
+ * thread cannot be started (PAWL_LIMIT_EXCEEDED).
  */
 PAWL_API struct pawl_keepalive *
 pawl_keepalive_start(struct pawl *p, int64_t lease, int64_t ttl_s);
@@ -700,7 +702,7 @@ PAWL_API int pawl_keepalive_fd(struct pawl_keepalive *k);
 PAWL_API enum pawl_status pawl_keepalive_status(struct pawl_keepalive *k);
 /* The time until the lease is lost, unless it is renewed. Returns 0 if it is
  * lost. */
-PAWL_API uint64_t pawl_keepalive_left_ms(struct pawl_keepalive *k);
+PAWL_API uint64_t pawl_keepalive_remaining_ms(struct pawl_keepalive *k);
 /* Copies to text why the lease was lost, or why the last renewal failed. The
  * text is empty if neither has happened. */
 PAWL_API void pawl_keepalive_error(struct pawl_keepalive *k, char *text,
@@ -724,7 +726,7 @@ PAWL_API enum pawl_status
 pawl_register(struct pawl *p, struct pawl_bytes key, struct pawl_bytes value,
               int64_t ttl_s, struct pawl_registration **registration);
 /* Change the value. The key is put back with this value even if the call fails.
- * Returns PAWL_REFUSED if another client has overwritten the key. */
+ * Returns PAWL_REJECTED if another client has overwritten the key. */
 PAWL_API enum pawl_status pawl_registration_update(struct pawl *p,
                                                    struct pawl_registration *r,
                                                    struct pawl_bytes value);
@@ -968,7 +970,7 @@ PAWL_API enum pawl_status pawl_lock_break(struct pawl *p, struct pawl_bytes key,
 struct pawl_hold {
     const struct pawl_lock_result *lock;
     struct pawl_fence fence; /* for fenced writes */
-    /* For pawl_keepalive_status(), _fd(), _left_ms() and _error(). */
+    /* For pawl_keepalive_status(), _fd(), _remaining_ms() and _error(). */
     struct pawl_keepalive *keepalive;
 };
 
@@ -979,8 +981,8 @@ struct pawl_hold {
  * than wait_ms. *hold gets NULL on failure.
  *
  * Returns PAWL_NOT_ACQUIRED if another holder had the lock until the timeout.
- * After PAWL_MAYBE_APPLIED or PAWL_OTHER_CLUSTER, a key may stay in the queue
- * for the TTL. Any other failure leaves no key.
+ * After PAWL_MAYBE_APPLIED or PAWL_CLUSTER_ID_MISMATCH, a key may stay in the
+ * queue for the TTL. Any other failure leaves no key.
  */
 PAWL_API enum pawl_status
 pawl_lock_hold(struct pawl *p, struct pawl_bytes name,

@@ -145,7 +145,7 @@ static void on_put_failed(struct pawl_registration *r,
     bool has_lease_ended =
         reply->cause == CAUSE_NO_LEASE || reply->cause == CAUSE_SESSION;
     bool is_result_lost = reply->status == PAWL_RESULT_LOST ||
-                          reply->status == PAWL_COMPARE_FAILED;
+                          reply->status == PAWL_COMPARISON_FAILED;
     bool is_malformed = reply->result != NULL; /* a response without the read */
 
     if (has_lease_ended) {
@@ -265,7 +265,7 @@ static void keep_key(struct pawl_registration *r)
     } else if (is_own || is_vacant || r->state == TAKING) {
         put_key(r);
     } else {
-        respond(r, PAWL_REFUSED, "another client has overwritten the key");
+        respond(r, PAWL_REJECTED, "another client has overwritten the key");
     }
 }
 
@@ -335,7 +335,7 @@ enum pawl_status pawl_register(struct pawl *p, struct pawl_bytes key,
 
     *registration = r;
     if (r == NULL) {
-        return PAWL_LIMIT;
+        return PAWL_LIMIT_EXCEEDED;
     }
     r->key = result_bytes(r, bytes_to(key));
     buffer_append(&r->value, value.data, value.size);
@@ -391,7 +391,7 @@ enum pawl_status pawl_registration_on_change(struct pawl_registration *r,
 {
     bool ok = listener_attach(listeners_of(r), &r->listener, listener, context);
 
-    return ok ? PAWL_OK : PAWL_LIMIT;
+    return ok ? PAWL_OK : PAWL_LIMIT_EXCEEDED;
 }
 
 enum pawl_status pawl_registration_close(struct pawl *p,

@@ -509,7 +509,7 @@ enum pawl_status pawl_watch_start(struct pawl *p, struct pawl_bytes key,
         job_unlock(&(*watch)->job);
     }
     free(range.own);
-    return *watch != NULL ? PAWL_OK : PAWL_LIMIT;
+    return *watch != NULL ? PAWL_OK : PAWL_LIMIT_EXCEEDED;
 }
 
 int pawl_watch_fd(struct pawl_watch *w)

@@ -148,7 +148,7 @@ func (c *Client) backoffAfter(err error, failures int, limit time.Duration) time
 func (c *Client) isTransient(err error) bool {
 	hasLostLogin := c.clusterID.Load() != 0 && isNamed(err, "INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "AUTH_FAILED")
 	isUnserved := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrMaybeApplied)
-	isRefusedForNow := isNamed(err, "NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED", "SESSION_ENDED")
+	isRefusedForNow := isNamed(err, "NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "CLIENT_LIMIT_EXCEEDED", "RESPONSE_DROPPED", "SESSION_ENDED")
 	return hasLostLogin || isUnserved || isRefusedForNow
 }
 
@@ -197,7 +197,7 @@ func (c *Client) attempt(ctx context.Context, class trafficClass, limit time.Dur
 	case f.needsLogin && token != nil:
 		c.token.forget(token)
 		f.mayRetry = true
-	case f.kind == ErrOtherCluster:
+	case f.kind == ErrClusterIDMismatch:
 		c.end(because(f.kind, f.err))
 	case ctx.Err() == context.Canceled: // The member is not at fault.
 	case f.mayRetry:
@@ -310,5 +310,5 @@ func (c *Client) checkCluster(out headed) *failure {
 		return nil
 	}
 	err := fmt.Errorf("cluster ID mismatch: got %x, expected %x", id, c.clusterID.Load())
-	return &failure{err: err, kind: ErrOtherCluster, outcome: outcomeUnknown}
+	return &failure{err: err, kind: ErrClusterIDMismatch, outcome: outcomeUnknown}
 }

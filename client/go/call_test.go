@@ -171,7 +171,7 @@ func TestOutcomeOfAWrite(t *testing.T) {
 		"future outcome":       {success, []reply{{codes.FailedPrecondition, "new", "new"}}, ErrMaybeApplied, once},
 		"session ended":        {success, []reply{noSession, success}, nil, "a/s/64 a/ss/64"},
 		"session ended, doubt": {success, []reply{timedOut, noSession, success}, ErrMaybeApplied, twice},
-		"other cluster":        {success, []reply{{codes.FailedPrecondition, "OTHER_CLUSTER", outcomeNotApplied}}, ErrOtherCluster, once},
+		"other cluster":        {success, []reply{{codes.FailedPrecondition, "CLUSTER_ID_MISMATCH", outcomeNotApplied}}, ErrClusterIDMismatch, once},
 		"etcd":                 {reply{codes.Unimplemented, "unknown service", ""}, []reply{success}, ErrUnsupported, ""},
 		"404 of a proxy":       {success, []reply{{codes.Unimplemented, "404", ""}, success}, nil, twice},
 		"403 of a proxy":       {success, []reply{{codes.PermissionDenied, "403", ""}, success}, nil, twice},

@@ -18,7 +18,7 @@ type Client struct {
 	user, password string
 	usesEtcd       bool // Connections and logins go through Config.Etcd.
 
-	ctx        context.Context // cancelled with ErrClosed or ErrOtherCluster
+	ctx        context.Context // cancelled with ErrClosed or ErrClusterIDMismatch
 	end        context.CancelCauseFunc
 	clusterID  atomic.Uint64 // 0 until the first response
 	isPawl     atomic.Bool   // A response has shown that the cluster is not etcd.

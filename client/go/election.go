@@ -19,7 +19,7 @@ import (
 //
 // If f returns while the process is still the leader, Lead resigns and returns f's error. Lead
 // also returns if ctx is done or a campaign fails permanently, for example with [ErrDenied] or
-// [ErrOtherCluster]. [TTL], [Delay] and [Timeout] apply to each campaign.
+// [ErrClusterIDMismatch]. [TTL], [Delay] and [Timeout] apply to each campaign.
 func (c *Client) Lead(ctx context.Context, name, value string, f func(context.Context, *Lock) error, options ...LockOption) error {
 	options = append(slices.Clone(options), func(o *lockOptions) {
 		o.request.Campaign, o.request.Value = true, []byte(value)

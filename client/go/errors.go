@@ -33,9 +33,9 @@ var (
 	// ErrUnsupported means that a write cannot be fenced or deduplicated, because the server is
 	// not pawl or a proxy drops request metadata.
 	ErrUnsupported error = &kind{"unsupported", ErrNotApplied}
-	// ErrOtherCluster means that the cluster ID has changed, as it does after disaster
+	// ErrClusterIDMismatch means that the cluster ID has changed, as it does after disaster
 	// recovery. The client has terminated; create a new one.
-	ErrOtherCluster error = &kind{"wrong cluster", ErrNotApplied}
+	ErrClusterIDMismatch error = &kind{"wrong cluster", ErrNotApplied}
 	// ErrUnavailable means that no member has served the call in time.
 	ErrUnavailable error = &kind{"unavailable", ErrNotApplied}
 	// ErrCompacted means that the next change for [Client.Changes] has been compacted.

@@ -121,9 +121,9 @@ func classify(err error, trailer metadata.MD) *failure {
 	f := &failure{err: serverError{code, name, text}, kind: ErrNotApplied, outcome: outcomeNotApplied, isTimeout: code == codes.DeadlineExceeded}
 	f.isFromMember = name != "" || strings.HasPrefix(text, "etcdserver: ")
 	switch {
-	case name == "OTHER_CLUSTER":
-		f.kind = ErrOtherCluster
-	case name == "FENCED", name == "GUARDED", name == "SHARED_TOKEN":
+	case name == "CLUSTER_ID_MISMATCH":
+		f.kind = ErrClusterIDMismatch
+	case name == "FENCED", name == "GUARDED", name == "SHARED_LOCK_READ_ONLY":
 		f.kind = ErrFenced
 	case code == codes.Unauthenticated, name == "USER_EMPTY", name == "AUTH_OLD_REVISION":
 		f.kind, f.needsLogin = ErrDenied, true
@@ -131,7 +131,7 @@ func classify(err error, trailer metadata.MD) *failure {
 		f.kind = ErrDenied
 	case code == codes.Unimplemented:
 		f.kind, f.err = ErrUnsupported, fmt.Errorf("the endpoint does not support this request (it may be etcd or a misconfigured proxy): %w", f.err)
-	case name == "BAD_FENCE":
+	case name == "INVALID_FENCE":
 		f.kind, f.err = ErrUnsupported, errors.New("the write was rejected because its pawl-* headers are missing; configure the proxy to forward them")
 	case name == "NOT_SUPPORTED_FOR_LEARNER":
 		f.mayRetry = true

@@ -132,7 +132,7 @@ func (v *View) Changes(ctx context.Context) iter.Seq2[*Snapshot, error] {
 }
 
 // Err returns nil while the view is active. After it has terminated, Err returns the reason,
-// such as [ErrClosed], [ErrDenied] or [ErrOtherCluster].
+// such as [ErrClosed], [ErrDenied] or [ErrClusterIDMismatch].
 func (v *View) Err() error { return context.Cause(v.ctx) }
 
 // Close stops the view. Its last snapshot remains available.

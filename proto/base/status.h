@@ -40,7 +40,7 @@ enum grpc_code {
 const char *grpc_code_name(int code);
 
 enum status_class {
-    CLASS_REFUSED,   /* not applied; do not retry automatically */
+    CLASS_REJECTED,  /* not applied; do not retry automatically */
     CLASS_BUSY,      /* not applied; another attempt can help */
     CLASS_UNCERTAIN, /* maybe applied; another attempt can help */
     CLASS_APPLIED,   /* applied, but the result is lost */
@@ -53,37 +53,38 @@ enum status_class {
  */
 #define STATUS_TABLE(X)                                                        \
     X(OK, OK, APPLIED, "")                                                     \
-    X(EMPTY_KEY, INVALID_ARGUMENT, REFUSED, "etcdserver: key is not provided") \
-    X(KEY_NOT_FOUND, INVALID_ARGUMENT, REFUSED, "etcdserver: key not found")   \
-    X(VALUE_PROVIDED, INVALID_ARGUMENT, REFUSED,                               \
+    X(EMPTY_KEY, INVALID_ARGUMENT, REJECTED,                                   \
+      "etcdserver: key is not provided")                                       \
+    X(KEY_NOT_FOUND, INVALID_ARGUMENT, REJECTED, "etcdserver: key not found")  \
+    X(VALUE_PROVIDED, INVALID_ARGUMENT, REJECTED,                              \
       "etcdserver: value is provided")                                         \
-    X(LEASE_PROVIDED, INVALID_ARGUMENT, REFUSED,                               \
+    X(LEASE_PROVIDED, INVALID_ARGUMENT, REJECTED,                              \
       "etcdserver: lease is provided")                                         \
-    X(INVALID_SORT, INVALID_ARGUMENT, REFUSED,                                 \
+    X(INVALID_SORT, INVALID_ARGUMENT, REJECTED,                                \
       "etcdserver: invalid sort option")                                       \
-    X(COMPACTED, OUT_OF_RANGE, REFUSED,                                        \
+    X(COMPACTED, OUT_OF_RANGE, REJECTED,                                       \
       "etcdserver: mvcc: required revision has been compacted")                \
-    X(FUTURE_REVISION, OUT_OF_RANGE, REFUSED,                                  \
+    X(FUTURE_REVISION, OUT_OF_RANGE, REJECTED,                                 \
       "etcdserver: mvcc: required revision is a future revision")              \
-    X(LEASE_NOT_FOUND, NOT_FOUND, REFUSED,                                     \
+    X(LEASE_NOT_FOUND, NOT_FOUND, REJECTED,                                    \
       "etcdserver: requested lease not found")                                 \
-    X(LEASE_EXIST, FAILED_PRECONDITION, REFUSED,                               \
+    X(LEASE_EXIST, FAILED_PRECONDITION, REJECTED,                              \
       "etcdserver: lease already exists")                                      \
-    X(LEASE_TTL_TOO_LARGE, OUT_OF_RANGE, REFUSED,                              \
+    X(LEASE_TTL_TOO_LARGE, OUT_OF_RANGE, REJECTED,                             \
       "etcdserver: too large lease TTL")                                       \
-    X(REQUEST_TOO_LARGE, INVALID_ARGUMENT, REFUSED,                            \
+    X(REQUEST_TOO_LARGE, INVALID_ARGUMENT, REJECTED,                           \
       "etcdserver: request is too large")                                      \
     X(NOT_CAUGHT_UP, UNAVAILABLE, BUSY,                                        \
       "pawl: not applied: this member has not caught up yet; use another "     \
       "endpoint")                                                              \
-    X(RESPONSE_TOO_LARGE, RESOURCE_EXHAUSTED, REFUSED,                         \
+    X(RESPONSE_TOO_LARGE, RESOURCE_EXHAUSTED, REJECTED,                        \
       "pawl: the response needs more than 256 MiB of memory; set a limit to "  \
       "read fewer keys per request")                                           \
     X(TOO_MANY_REQUESTS, UNAVAILABLE, BUSY, "etcdserver: too many requests")   \
-    X(NO_SPACE, RESOURCE_EXHAUSTED, REFUSED,                                   \
+    X(NO_SPACE, RESOURCE_EXHAUSTED, REJECTED,                                  \
       "etcdserver: mvcc: database space exceeded")                             \
     X(NO_LEADER, UNAVAILABLE, BUSY, "etcdserver: no leader")                   \
-    X(NOT_LEADER, FAILED_PRECONDITION, REFUSED, "etcdserver: not leader")      \
+    X(NOT_LEADER, FAILED_PRECONDITION, REJECTED, "etcdserver: not leader")     \
     X(STOPPED, UNAVAILABLE, BUSY, "etcdserver: server stopped")                \
     X(TIMEOUT, UNAVAILABLE, UNCERTAIN, "etcdserver: request timed out")        \
     X(TIMEOUT_LEADER_FAILED, UNAVAILABLE, UNCERTAIN,                           \
@@ -92,213 +93,216 @@ enum status_class {
     X(TRANSFER_TIMEOUT, UNAVAILABLE, UNCERTAIN,                                \
       "etcdserver: request timed out, leader transfer took too long")          \
     X(PROPOSAL_DROPPED, UNAVAILABLE, BUSY, "raft proposal dropped")            \
-    X(BAD_LEADER_TRANSFEREE, FAILED_PRECONDITION, REFUSED,                     \
+    X(BAD_LEADER_TRANSFEREE, FAILED_PRECONDITION, REJECTED,                    \
       "etcdserver: bad leader transferee")                                     \
-    X(MEMBER_EXIST, FAILED_PRECONDITION, REFUSED,                              \
+    X(MEMBER_EXIST, FAILED_PRECONDITION, REJECTED,                             \
       "etcdserver: member ID already exist")                                   \
-    X(PEER_URL_EXIST, FAILED_PRECONDITION, REFUSED,                            \
+    X(PEER_URL_EXIST, FAILED_PRECONDITION, REJECTED,                           \
       "etcdserver: Peer URLs already exists")                                  \
-    X(MEMBER_NOT_ENOUGH_STARTED, UNKNOWN, REFUSED,                             \
+    X(MEMBER_NOT_ENOUGH_STARTED, UNKNOWN, REJECTED,                            \
       "etcdserver: re-configuration failed due to not enough started members") \
-    X(MEMBER_BAD_URLS, INVALID_ARGUMENT, REFUSED,                              \
+    X(MEMBER_BAD_URLS, INVALID_ARGUMENT, REJECTED,                             \
       "etcdserver: given member URLs are invalid")                             \
-    X(MEMBER_NOT_FOUND, NOT_FOUND, REFUSED, "etcdserver: member not found")    \
-    X(MEMBER_NOT_LEARNER, FAILED_PRECONDITION, REFUSED,                        \
+    X(MEMBER_NOT_FOUND, NOT_FOUND, REJECTED, "etcdserver: member not found")   \
+    X(MEMBER_NOT_LEARNER, FAILED_PRECONDITION, REJECTED,                       \
       "etcdserver: can only promote a learner member")                         \
-    X(LEARNER_NOT_READY, FAILED_PRECONDITION, REFUSED,                         \
+    X(LEARNER_NOT_READY, FAILED_PRECONDITION, REJECTED,                        \
       "etcdserver: can only promote a learner member which is in sync with "   \
       "leader")                                                                \
-    X(TOO_MANY_LEARNERS, FAILED_PRECONDITION, REFUSED,                         \
+    X(TOO_MANY_LEARNERS, FAILED_PRECONDITION, REJECTED,                        \
       "etcdserver: too many learner members in cluster")                       \
-    X(UNHEALTHY, UNAVAILABLE, REFUSED, "etcdserver: unhealthy cluster")        \
+    X(UNHEALTHY, UNAVAILABLE, REJECTED, "etcdserver: unhealthy cluster")       \
     X(NOT_SUPPORTED_FOR_LEARNER, FAILED_PRECONDITION, BUSY,                    \
       "etcdserver: rpc not supported for learner")                             \
-    X(MEMBER_REPLACED, FAILED_PRECONDITION, REFUSED,                           \
+    X(MEMBER_BEING_REPLACED, FAILED_PRECONDITION, REJECTED,                    \
       "pawl: this member is already being replaced")                           \
-    X(MEMBER_ALIVE, FAILED_PRECONDITION, REFUSED,                              \
+    X(MEMBER_ALIVE, FAILED_PRECONDITION, REJECTED,                             \
       "pawl: the member with these peer URLs is still running and has not "    \
       "lost its data")                                                         \
-    X(REMOVED, FAILED_PRECONDITION, BUSY,                                      \
+    X(MEMBER_REMOVED, FAILED_PRECONDITION, BUSY,                               \
       "pawl: this member was removed from the cluster")                        \
-    X(FENCED, FAILED_PRECONDITION, REFUSED,                                    \
+    X(FENCED, FAILED_PRECONDITION, REJECTED,                                   \
       "pawl: stale or invalid fencing token: write rejected")                  \
-    X(BAD_FENCE, INVALID_ARGUMENT, REFUSED,                                    \
+    X(INVALID_FENCE, INVALID_ARGUMENT, REJECTED,                               \
       "pawl: pawl-fence-key-bin and pawl-fence-token must be sent together, "  \
       "and the token must be a decimal number")                                \
-    X(CANNOT_FENCE, FAILED_PRECONDITION, REFUSED,                              \
+    X(FENCE_NOT_SUPPORTED, FAILED_PRECONDITION, REJECTED,                      \
       "pawl: this request does not accept a fencing token")                    \
-    X(LOCK_LOST, FAILED_PRECONDITION, REFUSED,                                 \
+    X(LOCK_LOST, FAILED_PRECONDITION, REJECTED,                                \
       "pawl: the lease expired or was revoked, or the lock key was deleted, "  \
       "while waiting for the lock")                                            \
-    X(LOCK_NEEDS_LEASE, INVALID_ARGUMENT, REFUSED,                             \
+    X(MISSING_LOCK_LEASE, INVALID_ARGUMENT, REJECTED,                          \
       "pawl: a lock requires a lease; grant one first")                        \
-    X(LOCK_KEY_TAKEN, FAILED_PRECONDITION, REFUSED,                            \
+    X(LOCK_LEASE_MISMATCH, FAILED_PRECONDITION, REJECTED,                      \
       "pawl: the lock key for this lease already exists, but is not attached " \
       "to the lease; delete the key, or use another lease")                    \
-    X(BAD_LOCK_NAME, INVALID_ARGUMENT, REFUSED,                                \
+    X(INVALID_LOCK_NAME, INVALID_ARGUMENT, REJECTED,                           \
       "pawl: lock name is not provided")                                       \
-    X(NOT_APPLIED, FAILED_PRECONDITION, BUSY,                                  \
+    X(INVALID_COMMAND, FAILED_PRECONDITION, BUSY,                              \
       "pawl: not applied: the command is not valid in the current state")      \
-    X(NO_HELLO, FAILED_PRECONDITION, REFUSED,                                  \
+    X(MISSING_PEER_HELLO, FAILED_PRECONDITION, REJECTED,                       \
       "pawl: a peer stream must begin with a Hello message")                   \
-    X(OTHER_CLUSTER, FAILED_PRECONDITION, REFUSED,                             \
+    X(CLUSTER_ID_MISMATCH, FAILED_PRECONDITION, REJECTED,                      \
       "pawl: cluster ID mismatch")                                             \
-    X(OTHER_MEMBER, FAILED_PRECONDITION, REFUSED,                              \
+    X(MEMBER_ID_MISMATCH, FAILED_PRECONDITION, REJECTED,                       \
       "pawl: member ID mismatch: the request is for another member")           \
-    X(OWN_MEMBER_ID, FAILED_PRECONDITION, REFUSED,                             \
+    X(MEMBER_ID_CONFLICT, FAILED_PRECONDITION, REJECTED,                       \
       "pawl: the caller has the same member ID as this member")                \
-    X(PEER_PROTOCOL, FAILED_PRECONDITION, REFUSED,                             \
+    X(PEER_PROTOCOL_MISMATCH, FAILED_PRECONDITION, REJECTED,                   \
       "pawl: unsupported peer protocol version")                               \
-    X(NOT_A_MEMBER, FAILED_PRECONDITION, REFUSED,                              \
+    X(NOT_A_MEMBER, FAILED_PRECONDITION, REJECTED,                             \
       "pawl: the caller is not a member of this cluster")                      \
-    X(RUNS_TWICE, FAILED_PRECONDITION, REFUSED,                                \
+    X(DUPLICATE_MEMBER, FAILED_PRECONDITION, REJECTED,                         \
       "pawl: another process is running with the same member ID")              \
-    X(TOO_MANY_OPS, INVALID_ARGUMENT, REFUSED,                                 \
+    X(TOO_MANY_OPS, INVALID_ARGUMENT, REJECTED,                                \
       "etcdserver: too many operations in txn request")                        \
-    X(DUPLICATE_KEY, INVALID_ARGUMENT, REFUSED,                                \
+    X(DUPLICATE_KEY, INVALID_ARGUMENT, REJECTED,                               \
       "etcdserver: duplicate key given in txn request")                        \
-    X(MUTEX_EXPIRED, UNKNOWN, REFUSED, "mutex: session is expired")            \
-    X(CANDIDATE_GONE, UNKNOWN, REFUSED,                                        \
+    X(MUTEX_SESSION_EXPIRED, UNKNOWN, REJECTED, "mutex: session is expired")   \
+    X(CANDIDATE_KEY_DELETED, UNKNOWN, REJECTED,                                \
       "pawl: the candidate's key was deleted")                                 \
-    X(ELECTION_NO_LEADER, UNKNOWN, REFUSED, "election: no leader")             \
-    X(ELECTION_NOT_LEADER, UNKNOWN, REFUSED, "election: not leader")           \
-    X(DOWNGRADE_FORMAT, INVALID_ARGUMENT, REFUSED,                             \
+    X(ELECTION_NO_LEADER, UNKNOWN, REJECTED, "election: no leader")            \
+    X(ELECTION_NOT_LEADER, UNKNOWN, REJECTED, "election: not leader")          \
+    X(INVALID_DOWNGRADE_FORMAT, INVALID_ARGUMENT, REJECTED,                    \
       "etcdserver: wrong downgrade target version format")                     \
-    X(DOWNGRADE_TARGET, INVALID_ARGUMENT, REFUSED,                             \
+    X(INVALID_DOWNGRADE_TARGET, INVALID_ARGUMENT, REJECTED,                    \
       "etcdserver: invalid downgrade target version")                          \
-    X(CORRUPT, DATA_LOSS, REFUSED, "etcdserver: corrupt cluster")              \
-    X(LEADER_MISSING, UNKNOWN, REFUSED, "\"leader\" field must be provided")   \
-    X(COMPARE_TOO_LARGE, INVALID_ARGUMENT, REFUSED,                            \
+    X(CORRUPT, DATA_LOSS, REJECTED, "etcdserver: corrupt cluster")             \
+    X(MISSING_LEADER_KEY, UNKNOWN, REJECTED,                                   \
+      "\"leader\" field must be provided")                                     \
+    X(COMPARE_TOO_LARGE, INVALID_ARGUMENT, REJECTED,                           \
       "pawl: the transaction's comparisons cover more than 50000 keys; "       \
       "compare smaller ranges")                                                \
-    X(ROOT_USER_NOT_EXIST, FAILED_PRECONDITION, REFUSED,                       \
+    X(ROOT_USER_NOT_EXIST, FAILED_PRECONDITION, REJECTED,                      \
       "etcdserver: root user does not exist")                                  \
-    X(ROOT_ROLE_NOT_EXIST, FAILED_PRECONDITION, REFUSED,                       \
+    X(ROOT_ROLE_NOT_EXIST, FAILED_PRECONDITION, REJECTED,                      \
       "etcdserver: root user does not have root role")                         \
-    X(USER_EXIST, FAILED_PRECONDITION, REFUSED,                                \
+    X(USER_EXIST, FAILED_PRECONDITION, REJECTED,                               \
       "etcdserver: user name already exists")                                  \
-    X(USER_EMPTY, INVALID_ARGUMENT, REFUSED, "etcdserver: user name is empty") \
-    X(USER_NOT_FOUND, FAILED_PRECONDITION, REFUSED,                            \
+    X(USER_EMPTY, INVALID_ARGUMENT, REJECTED,                                  \
+      "etcdserver: user name is empty")                                        \
+    X(USER_NOT_FOUND, FAILED_PRECONDITION, REJECTED,                           \
       "etcdserver: user name not found")                                       \
-    X(ROLE_EXIST, FAILED_PRECONDITION, REFUSED,                                \
+    X(ROLE_EXIST, FAILED_PRECONDITION, REJECTED,                               \
       "etcdserver: role name already exists")                                  \
-    X(ROLE_NOT_FOUND, FAILED_PRECONDITION, REFUSED,                            \
+    X(ROLE_NOT_FOUND, FAILED_PRECONDITION, REJECTED,                           \
       "etcdserver: role name not found")                                       \
-    X(ROLE_EMPTY, INVALID_ARGUMENT, REFUSED, "etcdserver: role name is empty") \
-    X(AUTH_FAILED, INVALID_ARGUMENT, REFUSED,                                  \
+    X(ROLE_EMPTY, INVALID_ARGUMENT, REJECTED,                                  \
+      "etcdserver: role name is empty")                                        \
+    X(AUTH_FAILED, INVALID_ARGUMENT, REJECTED,                                 \
       "etcdserver: authentication failed, invalid user ID or password")        \
-    X(NO_PASSWORD_USER, UNKNOWN, REFUSED,                                      \
+    X(NO_PASSWORD_USER, UNKNOWN, REJECTED,                                     \
       "auth: authentication failed, password was given for no password user")  \
-    X(PASSWORD_TOO_LONG, UNKNOWN, REFUSED,                                     \
+    X(PASSWORD_TOO_LONG, UNKNOWN, REJECTED,                                    \
       "bcrypt: password length exceeds 72 bytes")                              \
-    X(PERMISSION_NOT_GIVEN, INVALID_ARGUMENT, REFUSED,                         \
+    X(PERMISSION_NOT_GIVEN, INVALID_ARGUMENT, REJECTED,                        \
       "etcdserver: permission not given")                                      \
-    X(PERMISSION_DENIED, PERMISSION_DENIED, REFUSED,                           \
+    X(PERMISSION_DENIED, PERMISSION_DENIED, REJECTED,                          \
       "etcdserver: permission denied")                                         \
-    X(ROLE_NOT_GRANTED, FAILED_PRECONDITION, REFUSED,                          \
+    X(ROLE_NOT_GRANTED, FAILED_PRECONDITION, REJECTED,                         \
       "etcdserver: role is not granted to the user")                           \
-    X(PERMISSION_NOT_GRANTED, FAILED_PRECONDITION, REFUSED,                    \
+    X(PERMISSION_NOT_GRANTED, FAILED_PRECONDITION, REJECTED,                   \
       "etcdserver: permission is not granted to the role")                     \
-    X(AUTH_NOT_ENABLED, FAILED_PRECONDITION, REFUSED,                          \
+    X(AUTH_NOT_ENABLED, FAILED_PRECONDITION, REJECTED,                         \
       "etcdserver: authentication is not enabled")                             \
-    X(INVALID_AUTH_TOKEN, UNAUTHENTICATED, REFUSED,                            \
+    X(INVALID_AUTH_TOKEN, UNAUTHENTICATED, REJECTED,                           \
       "etcdserver: invalid auth token")                                        \
-    X(INVALID_AUTH_MGMT, INVALID_ARGUMENT, REFUSED,                            \
+    X(INVALID_AUTH_MGMT, INVALID_ARGUMENT, REJECTED,                           \
       "etcdserver: invalid auth management")                                   \
-    X(AUTH_OLD_REVISION, INVALID_ARGUMENT, REFUSED,                            \
+    X(AUTH_OLD_REVISION, INVALID_ARGUMENT, REJECTED,                           \
       "etcdserver: revision of auth store is old")                             \
-    X(OTHER_KEY, FAILED_PRECONDITION, REFUSED,                                 \
+    X(MEMBER_KEY_MISMATCH, FAILED_PRECONDITION, REJECTED,                      \
       "pawl: member key mismatch: this is a different server, or the "         \
       "member's data directory was lost or replaced")                          \
-    X(UNKNOWN_KEY, UNAVAILABLE, BUSY,                                          \
+    X(UNKNOWN_MEMBER_KEY, UNAVAILABLE, BUSY,                                   \
       "pawl: unknown member key: it does not match the server at any "         \
       "member's peer URL")                                                     \
-    X(VALUES_TOO_LARGE, INVALID_ARGUMENT, REFUSED,                             \
+    X(VALUES_TOO_LARGE, INVALID_ARGUMENT, REJECTED,                            \
       "pawl: the transaction reads more than 8 MiB of stored values for "      \
       "comparisons or ignore_value; compare revisions instead, or split the "  \
       "transaction")                                                           \
-    X(LOCK_KEY_LEASE, FAILED_PRECONDITION, REFUSED,                            \
+    X(LOCK_LEASE_IMMUTABLE, FAILED_PRECONDITION, REJECTED,                     \
       "pawl: a put cannot move an existing key (NAME/<lease in hex>) into or " \
       "out of a lock queue; use ignore_lease, or delete the key first")        \
-    X(LOCK_KEY_TWICE, INVALID_ARGUMENT, REFUSED,                               \
+    X(DUPLICATE_LOCK_KEY, INVALID_ARGUMENT, REJECTED,                          \
       "pawl: a transaction cannot add two keys (NAME/<lease in hex>) to the "  \
       "same lock queue, because they would get the same fencing token")        \
     X(OVERLOADED, UNAVAILABLE, BUSY,                                           \
       "pawl: this member is overloaded; try again later")                      \
-    X(BAD_LOCK_MODE, INVALID_ARGUMENT, REFUSED,                                \
+    X(INVALID_LOCK_MODE, INVALID_ARGUMENT, REJECTED,                           \
       "pawl: invalid lock mode: a lock can either be shared or have up to "    \
       "1000000 permits; a campaign allows neither, and its value must not "    \
       "begin with \"pawl-lock: \"")                                            \
-    X(LOCK_MODE, FAILED_PRECONDITION, REFUSED,                                 \
+    X(LOCK_MODE_MISMATCH, FAILED_PRECONDITION, REJECTED,                       \
       "pawl: this lease already holds or is waiting for the lock in a "        \
       "different mode; release the lock first, or use another lease")          \
-    X(SHARED_TOKEN, FAILED_PRECONDITION, REFUSED,                              \
+    X(SHARED_LOCK_READ_ONLY, FAILED_PRECONDITION, REJECTED,                    \
       "pawl: a shared lock's token can only fence reads: write rejected")      \
-    X(BAD_REASON, INVALID_ARGUMENT, REFUSED,                                   \
+    X(INVALID_BREAK_REASON, INVALID_ARGUMENT, REJECTED,                        \
       "pawl: breaking a lock requires a reason of 1 to 1024 bytes")            \
-    X(GUARDED, FAILED_PRECONDITION, REFUSED,                                   \
+    X(GUARDED, FAILED_PRECONDITION, REJECTED,                                  \
       "pawl: the key is under a guarded prefix: write rejected")               \
-    X(BAD_GUARD, INVALID_ARGUMENT, REFUSED,                                    \
+    X(INVALID_GUARD_PREFIX, INVALID_ARGUMENT, REJECTED,                        \
       "pawl: a guard's prefix must be 1 to 1024 bytes long")                   \
-    X(GUARD_OVERLAP, FAILED_PRECONDITION, REFUSED,                             \
+    X(GUARD_OVERLAP, FAILED_PRECONDITION, REJECTED,                            \
       "pawl: the prefix overlaps an existing guarded prefix")                  \
-    X(TOO_MANY_GUARDS, FAILED_PRECONDITION, REFUSED,                           \
+    X(TOO_MANY_GUARDS, FAILED_PRECONDITION, REJECTED,                          \
       "pawl: too many guards (the limit is 1000)")                             \
-    X(BAD_SEQUENCE, INVALID_ARGUMENT, REFUSED,                                 \
+    X(INVALID_SEQUENCE, INVALID_ARGUMENT, REJECTED,                            \
       "pawl: pawl-session and pawl-sequence must be sent together; the "       \
       "session must be the value returned by LeaseGrant, and the sequence "    \
       "must be a decimal number")                                              \
-    X(CANNOT_SEQUENCE, FAILED_PRECONDITION, REFUSED,                           \
+    X(SEQUENCE_NOT_SUPPORTED, FAILED_PRECONDITION, REJECTED,                   \
       "pawl: this request does not accept pawl-session and pawl-sequence")     \
-    X(SESSION_ENDED, FAILED_PRECONDITION, REFUSED,                             \
+    X(SESSION_ENDED, FAILED_PRECONDITION, REJECTED,                            \
       "pawl: unknown session: its lease has expired, was revoked, or belongs " \
       "to another user")                                                       \
-    X(OLD_SEQUENCE, FAILED_PRECONDITION, REFUSED,                              \
+    X(SEQUENCE_TOO_OLD, FAILED_PRECONDITION, REJECTED,                         \
       "pawl: the session has already used a higher sequence number in this "   \
       "slot")                                                                  \
-    X(REUSED_SEQUENCE, FAILED_PRECONDITION, REFUSED,                           \
+    X(REUSED_SEQUENCE, FAILED_PRECONDITION, REJECTED,                          \
       "pawl: the session has already used this sequence number for a "         \
       "different request")                                                     \
     X(RESPONSE_LOST, ALREADY_EXISTS, APPLIED,                                  \
       "pawl: the write was applied, but its response cannot be replayed")      \
-    X(BAD_MIN_REVISION, INVALID_ARGUMENT, REFUSED,                             \
+    X(INVALID_MIN_REVISION, INVALID_ARGUMENT, REJECTED,                        \
       "pawl: pawl-min-revision must be a decimal number")                      \
-    X(KEY_TOO_LONG, INVALID_ARGUMENT, REFUSED,                                 \
+    X(KEY_TOO_LONG, INVALID_ARGUMENT, REJECTED,                                \
       "pawl: key is too long (the limit is 32768 bytes)")                      \
-    X(LOCK_NAME_TOO_LONG, INVALID_ARGUMENT, REFUSED,                           \
+    X(LOCK_NAME_TOO_LONG, INVALID_ARGUMENT, REJECTED,                          \
       "pawl: lock or election name is too long (the limit is 4096 bytes)")     \
-    X(NOT_UPGRADED, FAILED_PRECONDITION, REFUSED,                              \
+    X(CLUSTER_NOT_UPGRADED, FAILED_PRECONDITION, REJECTED,                     \
       "pawl: all voting members must be running a version that supports this " \
       "feature before its first use; see 'pawlctl top'")                       \
-    X(TOO_OLD, FAILED_PRECONDITION, REFUSED,                                   \
+    X(VERSION_TOO_OLD, FAILED_PRECONDITION, REJECTED,                          \
       "pawl: this member's version is too old for the cluster")                \
     X(COMPARISON_FAILED, FAILED_PRECONDITION, APPLIED,                         \
       "pawl: the transaction's comparison failed, and its response cannot be " \
       "replayed")                                                              \
-    X(BAD_GUARD_LOCK, INVALID_ARGUMENT, REFUSED,                               \
+    X(INVALID_GUARD_LOCK, INVALID_ARGUMENT, REJECTED,                          \
       "pawl: a guard's lock name must be 1 to 1024 bytes long")                \
-    X(GUARD_COVERS_LOCK, INVALID_ARGUMENT, REFUSED,                            \
+    X(GUARD_COVERS_LOCK, INVALID_ARGUMENT, REJECTED,                           \
       "pawl: the prefix overlaps the lock's own keys (under LOCK/), so the "   \
       "lock could never be acquired; choose a lock name outside the prefix")   \
     X(STARTING, UNAVAILABLE, BUSY, "pawl: this member is starting")            \
     X(RESPONSE_DROPPED, RESOURCE_EXHAUSTED, APPLIED,                           \
       "pawl: the request was executed, but its response was dropped")          \
-    X(OVER_SHARE, RESOURCE_EXHAUSTED, REFUSED,                                 \
+    X(CLIENT_LIMIT_EXCEEDED, RESOURCE_EXHAUSTED, REJECTED,                     \
       "pawl: too many requests, watches or unread responses")                  \
-    X(TOO_MANY_LEASES, RESOURCE_EXHAUSTED, REFUSED, "pawl: too many leases")   \
-    X(MESSAGE_TOO_LARGE, RESOURCE_EXHAUSTED, REFUSED,                          \
+    X(TOO_MANY_LEASES, RESOURCE_EXHAUSTED, REJECTED, "pawl: too many leases")  \
+    X(MESSAGE_TOO_LARGE, RESOURCE_EXHAUSTED, REJECTED,                         \
       "grpc: received message larger than max")                                \
-    X(HEADERS_TOO_LARGE, RESOURCE_EXHAUSTED, REFUSED,                          \
+    X(HEADERS_TOO_LARGE, RESOURCE_EXHAUSTED, REJECTED,                         \
       "pawl: the request headers are too large")                               \
-    X(BAD_AUTH_NAME, INVALID_ARGUMENT, REFUSED,                                \
+    X(INVALID_AUTH_NAME, INVALID_ARGUMENT, REJECTED,                           \
       "pawl: a user or role name must be valid UTF-8 without control "         \
       "characters, and at most 32768 bytes long")                              \
-    X(CANNOT_SIGN, UNKNOWN, REFUSED,                                           \
+    X(AUTH_VERIFY_ONLY, UNKNOWN, REJECTED,                                     \
       "auth: token signing attempted with verify-only key")                    \
-    X(CALLER_NOT_FOUND, PERMISSION_DENIED, REFUSED,                            \
+    X(CALLER_NOT_FOUND, PERMISSION_DENIED, REJECTED,                           \
       "etcdserver: permission denied")                                         \
     X(BACKUP_FAILED, UNAVAILABLE, BUSY, "pawl: backup failed")                 \
-    X(FILES_LOST, UNAVAILABLE, BUSY,                                           \
+    X(DATA_FILES_LOST, UNAVAILABLE, BUSY,                                      \
       "pawl: not applied: this member's data files were deleted or moved; "    \
       "see 'pawlctl doctor'")
 

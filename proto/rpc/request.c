@@ -302,7 +302,7 @@ static bool refuse_headers(struct rpc_call *c)
     } else if (c->deadline_ms != 0 && c->deadline_ms <= clock_ms()) {
         rpc_call_abort(c, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
     } else if (server_call_exceeds_share(c)) {
-        abort_with(c, ST_OVER_SHARE, rpc_call_over_share(c));
+        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_over_share(c));
     }
     return call_has_ended(c);
 }
@@ -390,7 +390,7 @@ static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
     }
     if (!call_has_ended(c) && held_for_requests(c) > before &&
         server_call_exceeds_share(c)) {
-        abort_with(c, ST_OVER_SHARE, rpc_call_over_share(c));
+        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_over_share(c));
     }
 }
 
@@ -415,7 +415,7 @@ static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
     arena_limit_allocator(arena, available + DECODE_FACTOR * size);
     message = call_decode(c, arena, data, size);
     if (message == NULL && arena->was_refused && available < DECODE_BYTES) {
-        abort_with(c, ST_OVER_SHARE, rpc_call_over_share(c));
+        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_over_share(c));
     } else if (message == NULL) {
         fail_unmarshal(c);
     }
@@ -446,7 +446,7 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
      */
     if (rpc_call_queued(c) > H2_STREAM_OWN_BYTES &&
         h2_is_unread(c->stream.h2) && server_call_exceeds_share(c)) {
-        abort_with(c, ST_OVER_SHARE, rpc_call_over_share(c));
+        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_over_share(c));
         return;
     }
     c->n_sweeps = 0;

@@ -44,7 +44,7 @@ static void report_over_share(const struct server_connection *connection,
         snprintf(text, SHARE_TEXT_BYTES,
                  "%s: %s is using %zu of the %zu bytes available to all "
                  "clients (--client-memory-bytes)",
-                 status_text(ST_OVER_SHARE), client, bytes,
+                 status_text(ST_CLIENT_LIMIT_EXCEEDED), client, bytes,
                  connection->server->clients.memory->max);
     }
     report_refused(connection, text);

@@ -143,7 +143,7 @@ static bool check_name(struct rpc_call *c, const char *name)
     if (strlen(name) <= NAME_BYTES_MAX && utf8_is_plain_text(name)) {
         return true;
     }
-    rpc_call_fail(c, ST_BAD_AUTH_NAME);
+    rpc_call_fail(c, ST_INVALID_AUTH_NAME);
     return false;
 }
 
@@ -289,7 +289,7 @@ static void reply_token(struct rpc_call *c, const struct apply_result *result)
                      applier_index(s->applier), caller_clock_for_tokens(s));
 
     if (token == NULL) {
-        rpc_call_fail(c, ST_CANNOT_SIGN);
+        rpc_call_fail(c, ST_AUTH_VERIFY_ONLY);
         return;
     }
     rpc_call_admit(c); /* the connection now counts as authenticated */

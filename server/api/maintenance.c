@@ -202,14 +202,14 @@ static enum status check_downgrade(struct rpc_call *c, const void *m)
         return ST_OK; /* there is no downgrade to cancel */
     }
     if (!parse_version(rq->version, &major, &minor)) {
-        return ST_DOWNGRADE_FORMAT;
+        return ST_INVALID_DOWNGRADE_FORMAT;
     }
     (void)parse_version(ETCD_VERSION, &our_major, &our_minor);
     return rq->action ==
                        ETCDSERVERPB__DOWNGRADE_REQUEST__DOWNGRADE_ACTION__VALIDATE &&
                    major == our_major && minor == our_minor - 1
                ? ST_OK
-               : ST_DOWNGRADE_TARGET;
+               : ST_INVALID_DOWNGRADE_TARGET;
 }
 
 static void on_downgrade(struct rpc_call *c, const void *m)

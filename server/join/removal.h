@@ -8,7 +8,7 @@
 
 /* Zero-initialise it. */
 struct removal {
-    bool is_reported;       /* the caller sets it after ST_REMOVED */
+    bool is_reported;       /* the caller sets it after ST_MEMBER_REMOVED */
     uint64_t committed_ms;  /* when the removal was committed here; or 0 */
     uint64_t leaderless_ms; /* since when there is no leader; or 0 */
 };

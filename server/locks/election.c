@@ -33,8 +33,8 @@ static void respond_campaign(struct rpc_call *c, const struct waiter_outcome *o)
         bool has_lease =
             lease_exists(applier_leases(service_of(c)->applier), o->lease);
 
-        service_fail(c, has_lease ? ST_CANDIDATE_GONE : ST_LEASE_NOT_FOUND,
-                     NULL);
+        service_fail(
+            c, has_lease ? ST_CANDIDATE_KEY_DELETED : ST_LEASE_NOT_FOUND, NULL);
         return;
     }
     if (o->status != ST_OK) {
@@ -95,7 +95,7 @@ static enum status check_leader_key(struct rpc_call *c,
                                     size_t value_bytes)
 {
     if (leader == NULL || leader->key.len == 0) {
-        return leader == NULL ? ST_LEADER_MISSING : ST_EMPTY_KEY;
+        return leader == NULL ? ST_MISSING_LEADER_KEY : ST_EMPTY_KEY;
     }
     return service_check_size(c, leader->key.len + value_bytes);
 }

@@ -11,7 +11,8 @@
 #include "server/request/response.h"
 #include "server/request/write.h"
 
-#define REASON_BYTES_MAX 1024 /* also in the message of ST_BAD_REASON */
+/* Also in the message of ST_INVALID_BREAK_REASON. */
+#define REASON_BYTES_MAX 1024
 #define FIELD_ITEMS 2 /* a field number in InspectResponse and ListResponse */
 #define ITEM_WORK 4   /* units of work for an item's searches */
 
@@ -26,7 +27,8 @@ static uint32_t mode_of(const Pawl__V1__AcquireRequest *rq)
 
 static enum status check_name(ProtobufCBinaryData name)
 {
-    return name.len == 0 ? ST_BAD_LOCK_NAME : lock_check_name(slice_of(name));
+    return name.len == 0 ? ST_INVALID_LOCK_NAME
+                         : lock_check_name(slice_of(name));
 }
 
 /* A campaign is exclusive, and its value must not look like a lock mode
@@ -54,10 +56,10 @@ static enum status check_acquire(struct rpc_call *c, const void *m)
         return check_name(rq->name);
     }
     if (rq->lease == 0) {
-        return ST_LOCK_NEEDS_LEASE;
+        return ST_MISSING_LOCK_LEASE;
     }
     if (!has_valid_mode(rq)) {
-        return ST_BAD_LOCK_MODE;
+        return ST_INVALID_LOCK_MODE;
     }
     return service_check_size(c, rq->name.len + rq->value.len);
 }
@@ -145,7 +147,7 @@ static enum status check_break(struct rpc_call *c, const void *m)
     const Pawl__V1__BreakRequest *rq = m;
 
     if (rq->reason[0] == '\0' || strlen(rq->reason) > REASON_BYTES_MAX) {
-        return ST_BAD_REASON;
+        return ST_INVALID_BREAK_REASON;
     }
     return service_check_size(c, rq->key.len);
 }

@@ -197,9 +197,9 @@ static void release(struct subscription *sub)
 static void fail(struct subscription *sub, enum status st)
 {
     release(sub);
-    rpc_call_fail_with(sub->call, st,
-                       st == ST_OVER_SHARE ? rpc_call_over_share(sub->call)
-                                           : NULL);
+    rpc_call_fail_with(
+        sub->call, st,
+        st == ST_CLIENT_LIMIT_EXCEEDED ? rpc_call_over_share(sub->call) : NULL);
 }
 
 /*
@@ -252,7 +252,7 @@ static void queue_notification(struct subscription *sub,
     }
     STAILQ_INSERT_TAIL(&sub->notifications, n, link);
     if (!rpc_call_hold(sub->call, sizeof(*n) + n->reason_size)) {
-        fail_soon(sub, ST_OVER_SHARE);
+        fail_soon(sub, ST_CLIENT_LIMIT_EXCEEDED);
     }
     if (!can_wait) {
         set_ready(sub);

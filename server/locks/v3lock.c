@@ -16,9 +16,9 @@ static void respond_lock(struct rpc_call *c, const struct waiter_outcome *o)
     V3lockpb__LockResponse rs = V3LOCKPB__LOCK_RESPONSE__INIT;
 
     if (o->status != ST_OK) {
-        service_fail(c,
-                     o->status == ST_LOCK_LOST ? ST_MUTEX_EXPIRED : o->status,
-                     o->text);
+        service_fail(
+            c, o->status == ST_LOCK_LOST ? ST_MUTEX_SESSION_EXPIRED : o->status,
+            o->text);
         return;
     }
     rs.header = service_header_now(c);

@@ -118,10 +118,10 @@ static void print_server(struct buffer *out, const struct service *s)
         "Version of pawl that this member is running. Label: server_version.");
     text_printf(out, "pawl_server_version{server_version=\"%s\"} 1\n",
                 PAWL_VERSION);
-    gauge(out, "pawl_server_level",
+    gauge(out, "pawl_server_feature_level",
           "Highest feature level that this member supports.",
           node_levels(s->node).supported);
-    gauge(out, "pawl_cluster_level",
+    gauge(out, "pawl_cluster_feature_level",
           "Highest feature level that the cluster has used.",
           node_levels(s->node).cluster);
     gauge(out, "pawl_cluster_id_mismatch",
@@ -378,7 +378,7 @@ static void print_locks(struct buffer *out, const struct service *s,
         out, "pawl_locks_oldest_wait_seconds",
         "Time in seconds that the oldest waiter for any lock has been waiting.",
         (double)oldest_ms / 1000);
-    counter(out, "pawl_fenced_writes_refused_total",
+    counter(out, "pawl_fenced_writes_rejected_total",
             "Total number of writes received by this member that were rejected "
             "because of a stale or invalid fencing token.",
             node_stats(s->node).fenced_writes);
@@ -567,22 +567,21 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
         "Memory used by all client requests, watches and responses, in bytes.",
         (double)f->memory_bytes);
     if (bytes > 0) {
-        describe(out, "pawl_client_largest_memory_bytes", "gauge",
+        describe(out, "pawl_top_client_memory_bytes", "gauge",
                  "Memory used by the client (address or user) with the highest "
                  "usage, in bytes. Label: client.");
-        text_printf(out,
-                    "pawl_client_largest_memory_bytes{client=\"%s\"} %zu\n",
+        text_printf(out, "pawl_top_client_memory_bytes{client=\"%s\"} %zu\n",
                     client, bytes);
     }
-    counter(out, "pawl_client_requests_refused_total",
+    counter(out, "pawl_client_requests_rejected_total",
             "Total number of requests and responses rejected because a client "
             "exceeded its limit on memory, leases, writes, logins or backups.",
             f->over_share);
     if (f->over_share > 0) {
-        describe(out, "pawl_client_last_refused_info", "gauge",
+        describe(out, "pawl_client_last_rejected_info", "gauge",
                  "The client (address or user) that most recently exceeded a "
                  "per-client limit. Always 1. Label: client.");
-        text_printf(out, "pawl_client_last_refused_info{client=\"%s\"} 1\n",
+        text_printf(out, "pawl_client_last_rejected_info{client=\"%s\"} 1\n",
                     f->last_over_share);
     }
 }
@@ -594,10 +593,10 @@ static void print_largest_connections(struct buffer *out,
     size_t n = rpc_server_largest_client(s, client);
 
     if (n > 0) {
-        describe(out, "pawl_client_largest_connections", "gauge",
+        describe(out, "pawl_top_client_connections", "gauge",
                  "Highest number of open connections from a single client "
                  "(address or user). Label: client.");
-        text_printf(out, "pawl_client_largest_connections{client=\"%s\"} %zu\n",
+        text_printf(out, "pawl_top_client_connections{client=\"%s\"} %zu\n",
                     client, n);
     }
 }
@@ -615,7 +614,7 @@ static void print_network(struct buffer *out, const struct service *s)
     gauge(out, "pawl_client_connections",
           "Current number of client connections.", (double)f.connections_now);
     print_largest_connections(out, clients);
-    counter(out, "pawl_client_connections_refused_total",
+    counter(out, "pawl_client_connections_rejected_total",
             "Total number of client connections closed because the connection "
             "limit was reached.",
             f.refused + f.evicted);

@@ -338,7 +338,7 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
         return ST_REQUEST_TOO_LARGE;
     }
     if (node_has_lost_files(n)) {
-        return ST_FILES_LOST;
+        return ST_DATA_FILES_LOST;
     }
     /*
      * Reject the proposal if this member cannot apply it in time. A member's
@@ -353,7 +353,7 @@ static enum status try_propose(struct node *n, struct node_proposal *p)
         return NODE_TRY_LATER;
     }
     if (!node_may_use_level(n, p->level)) {
-        return ST_NOT_UPGRADED;
+        return ST_CLUSTER_NOT_UPGRADED;
     }
     if (leader != n->config.id) {
         forward_proposal(n, p, leader);
@@ -452,8 +452,8 @@ bool node_proposal_rejected(struct node *n,
                PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REFUSED) {
         bool is_known = item->why != ST_OK && item->why < STATUS_COUNT;
 
-        end_proposal(n, p, is_known ? (enum status)item->why : ST_NOT_APPLIED,
-                     NULL);
+        end_proposal(
+            n, p, is_known ? (enum status)item->why : ST_INVALID_COMMAND, NULL);
     }
     return true;
 }

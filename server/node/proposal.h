@@ -52,7 +52,8 @@ enum proposal_state {
  *     ST_NO_LEADER, ST_TOO_MANY_REQUESTS, ST_NO_SPACE, ST_STOPPED
  *     ST_NOT_CAUGHT_UP      this member needs a snapshot, or its disk hangs
  *     ST_REQUEST_TOO_LARGE  the command exceeds RAFT_ENTRY_BYTES_MAX
- *     ST_NOT_UPGRADED       see node_may_use_level()
+ *     ST_CLUSTER_NOT_UPGRADED
+ *                           see node_may_use_level()
  *
  * From the call of done() on, the struct belongs to the caller again.
  */

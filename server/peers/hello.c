@@ -108,7 +108,7 @@ static enum status check_key(const struct peers *p,
         return ST_OK;
     }
     return peers_names_other_key(p, h)
-               ? ST_OTHER_KEY
+               ? ST_MEMBER_KEY_MISMATCH
                : trust_check_caller(p->config.trust, peers_key_of(p, h->from),
                                     listed_address(p, h->from), c);
 }
@@ -117,22 +117,22 @@ enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
                               const Pawl__Peer__V1__Hello *h)
 {
     if (h == NULL) {
-        return ST_NO_HELLO;
+        return ST_MISSING_PEER_HELLO;
     }
     if (h->cluster != p->config.cluster_id) {
-        return ST_OTHER_CLUSTER;
+        return ST_CLUSTER_ID_MISMATCH;
     }
     if (members_is_removed(peers_known_members(p), h->from)) {
-        return ST_REMOVED;
+        return ST_MEMBER_REMOVED;
     }
     if (h->to != p->config.self) {
-        return ST_OTHER_MEMBER;
+        return ST_MEMBER_ID_MISMATCH;
     }
     if (h->from == p->config.self) {
-        return ST_OWN_MEMBER_ID;
+        return ST_MEMBER_ID_CONFLICT;
     }
     if (h->version != PEERS_PROTOCOL_VERSION) {
-        return ST_PEER_PROTOCOL;
+        return ST_PEER_PROTOCOL_MISMATCH;
     }
     return check_key(p, h, c);
 }
@@ -160,7 +160,7 @@ bool peers_runs_twice(struct link *k, uint64_t incarnation)
 const char *peers_refusal_text(const struct link *k, enum status fault,
                                struct arena *arena)
 {
-    if (fault != ST_RUNS_TWICE) {
+    if (fault != ST_DUPLICATE_MEMBER) {
         return status_text(fault);
     }
     ASSERT(!LIST_EMPTY(&k->inbounds)); /* see peers_runs_twice() */
@@ -175,7 +175,7 @@ void peers_check_runs_twice(struct link *k, enum status why)
     const struct peers_config *c = &k->peers->config;
     uint64_t now_ms = clock_ms();
 
-    if (why != ST_RUNS_TWICE) {
+    if (why != ST_DUPLICATE_MEMBER) {
         k->twice_since_ms = 0;
         return;
     }

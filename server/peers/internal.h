@@ -190,12 +190,13 @@ void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to);
  * may have been copied, and the two processes would vote twice. */
 bool peers_runs_twice(struct link *k, uint64_t incarnation);
 /* Returns the text for a rejection, which is static or from the arena. For
- * ST_RUNS_TWICE it names the connected process; otherwise k may be NULL. */
+ * ST_DUPLICATE_MEMBER it names the connected process; otherwise k may be
+ * NULL. */
 const char *peers_refusal_text(const struct link *k, enum status fault,
                                struct arena *arena);
 /*
  * The member of k has ended this member's Raft stream with the status why. If
- * the status has been ST_RUNS_TWICE for PEERS_TWICE_MS, call on_refused.
+ * the status has been ST_DUPLICATE_MEMBER for PEERS_TWICE_MS, call on_refused.
  */
 void peers_check_runs_twice(struct link *k, enum status why);
 

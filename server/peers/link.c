@@ -115,9 +115,10 @@ static bool is_expected_server(const struct peer_stream *s)
 /* Report a rejection that means that this process must exit. */
 static void report_refusal(const struct peers_config *c, enum status why)
 {
-    if ((why == ST_REMOVED || why == ST_OTHER_KEY) && c->on_refused != NULL) {
-        c->on_refused(c->context,
-                      why == ST_REMOVED ? PEERS_REMOVED : PEERS_LOST_DATA);
+    if ((why == ST_MEMBER_REMOVED || why == ST_MEMBER_KEY_MISMATCH) &&
+        c->on_refused != NULL) {
+        c->on_refused(c->context, why == ST_MEMBER_REMOVED ? PEERS_REMOVED
+                                                           : PEERS_LOST_DATA);
     }
 }
 
@@ -145,10 +146,10 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     bool lost = s->up && code != GRPC_CANCELLED && is_loss_logged(s, why);
     bool stays_unknown, refused;
 
-    if (why == ST_UNKNOWN_KEY) {
+    if (why == ST_UNKNOWN_MEMBER_KEY) {
         s->n_unknown++;
     }
-    stays_unknown = why == ST_UNKNOWN_KEY && s->n_unknown >= UNKNOWN_MAX;
+    stays_unknown = why == ST_UNKNOWN_MEMBER_KEY && s->n_unknown >= UNKNOWN_MAX;
     refused = (code == GRPC_FAILED_PRECONDITION || stays_unknown) &&
               now_ms - s->link->refused_ms >= REFUSED_LOG_MS;
 
@@ -209,14 +210,16 @@ static void return_unsent(struct peer_stream *s)
 /*
  * Returns the status `why` of a rejection if it can be trusted, or else ST_OK.
  * A rejection may terminate this process, so it must come from a server with
- * the member's key. ST_REMOVED is accepted from any server at the address,
- * because all members whose keys are known here may be gone. ST_REMOVED takes
- * effect only while there is no leader (server/join/removal.h).
+ * the member's key. ST_MEMBER_REMOVED is accepted from any server at the
+ * address, because all members whose keys are known here may be gone.
+ * ST_MEMBER_REMOVED takes effect only while there is no leader
+ * (server/join/removal.h).
  */
 static enum status trusted_refusal(const struct peer_stream *s, enum status why)
 {
-    return why == ST_OK || why == ST_REMOVED || is_expected_server(s) ? why
-                                                                      : ST_OK;
+    return why == ST_OK || why == ST_MEMBER_REMOVED || is_expected_server(s)
+               ? why
+               : ST_OK;
 }
 
 /* Warn once if the server at a member's address has another key. That server
@@ -269,18 +272,18 @@ static enum status find_fault(const struct peer_stream *s,
     struct link *k = s->link;
 
     if (h == NULL) {
-        return s->up ? ST_OK : ST_NO_HELLO;
+        return s->up ? ST_OK : ST_MISSING_PEER_HELLO;
     }
     if (h->cluster != k->peers->config.cluster_id) {
-        return ST_OTHER_CLUSTER;
+        return ST_CLUSTER_ID_MISMATCH;
     }
     if (h->from != k->id) {
-        return ST_OTHER_MEMBER;
+        return ST_MEMBER_ID_MISMATCH;
     }
     if (!is_expected_server(s) || peers_names_other_key(k->peers, h)) {
-        return ST_OTHER_KEY;
+        return ST_MEMBER_KEY_MISMATCH;
     }
-    return peers_runs_twice(k, h->incarnation) ? ST_RUNS_TWICE : ST_OK;
+    return peers_runs_twice(k, h->incarnation) ? ST_DUPLICATE_MEMBER : ST_OK;
 }
 
 /*

@@ -188,7 +188,8 @@ static void sweep(struct peers *p)
         struct link *k = p->links[i];
 
         if (is_obsolete(k, now_ms)) {
-            link_free(k, k->kind == LINK_REMOVED ? ST_REMOVED : ST_STOPPED);
+            link_free(k,
+                      k->kind == LINK_REMOVED ? ST_MEMBER_REMOVED : ST_STOPPED);
         } else {
             try_other_address(k);
             link_reconnect(k);

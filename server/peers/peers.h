@@ -211,7 +211,8 @@ bool peers_state_at(const struct peers *p, size_t i, struct peers_state *s);
  */
 void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h);
 /* Does the caller have the key of the server at the listed address of that
- * member? The published key is ignored. Returns ST_OK or ST_UNKNOWN_KEY. */
+ * member? The published key is ignored. Returns ST_OK or
+ * ST_UNKNOWN_MEMBER_KEY. */
 enum status peers_check_address(const struct peers *p, raft_id id,
                                 const struct rpc_call *c);
 /* Log that a call is rejected, at most once a minute for each reason, because a

@@ -83,7 +83,7 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
     if (h != NULL && p->config.on_hello != NULL) {
         p->config.on_hello(p->config.context, h, rpc_call_peer(c));
     }
-    if (fault == ST_UNKNOWN_KEY) {
+    if (fault == ST_UNKNOWN_MEMBER_KEY) {
         /*
          * Connect to the sender's address, to learn the key of the server
          * there.
@@ -95,10 +95,10 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
         fault = k == NULL ? ST_NOT_A_MEMBER : ST_OK;
     }
     if (fault == ST_OK && peers_runs_twice(k, h->incarnation)) {
-        fault = ST_RUNS_TWICE;
+        fault = ST_DUPLICATE_MEMBER;
     }
     if (fault == ST_OK && !node_on_cluster_level(p->node, h->cluster_level)) {
-        fault = ST_TOO_OLD;
+        fault = ST_VERSION_TOO_OLD;
     }
     if (fault != ST_OK) {
         const char *text = peers_refusal_text(k, fault, rpc_call_arena(c));

@@ -120,15 +120,18 @@ enum status trust_check_caller(const struct trust *t, struct slice known,
         return ST_OK;
     }
     if (!rpc_call_peer_key(c, key)) {
-        return ST_UNKNOWN_KEY;
+        return ST_UNKNOWN_MEMBER_KEY;
     }
     if (known.size > 0) {
         ASSERT(known.size == sizeof(key));
-        return memcmp(key, known.data, sizeof(key)) == 0 ? ST_OK : ST_OTHER_KEY;
+        return memcmp(key, known.data, sizeof(key)) == 0
+                   ? ST_OK
+                   : ST_MEMBER_KEY_MISMATCH;
     }
     s = address != NULL ? find(t, address) : NULL;
-    return s != NULL && memcmp(key, s->key, sizeof(key)) == 0 ? ST_OK
-                                                              : ST_UNKNOWN_KEY;
+    return s != NULL && memcmp(key, s->key, sizeof(key)) == 0
+               ? ST_OK
+               : ST_UNKNOWN_MEMBER_KEY;
 }
 
 bool trust_check_server(const struct trust *t, struct slice known,

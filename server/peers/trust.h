@@ -45,9 +45,11 @@ void trust_keep_only(struct trust *t, const struct member *members, size_t n);
  * address? known is empty if no key is published, and address is NULL if the
  * member is not listed.
  *
- * ST_OTHER_KEY      the key of the caller is not the published one
- * ST_UNKNOWN_KEY    no key is published, and the caller's key has not been
- *                   seen at that address
+ * ST_MEMBER_KEY_MISMATCH
+ *                   the key of the caller is not the published one
+ * ST_UNKNOWN_MEMBER_KEY
+ *                   no key is published, and the caller's key has not been seen
+ *                   at that address
  */
 enum status trust_check_caller(const struct trust *t, struct slice known,
                                const char *address, const struct rpc_call *c);

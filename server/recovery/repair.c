@@ -140,10 +140,10 @@ static enum status check_caller(const struct repair *r,
     const Pawl__Peer__V1__Hello *own = &r->config.hello;
 
     if (h == NULL || h->version != own->version) {
-        return ST_NO_HELLO;
+        return ST_MISSING_PEER_HELLO;
     }
     if (h->cluster != own->cluster || h->to != own->from) {
-        return ST_OTHER_MEMBER;
+        return ST_MEMBER_ID_MISMATCH;
     }
     for (size_t i = 0; i < r->n_sources; i++) {
         const struct source *s = &r->sources[i];
@@ -242,7 +242,7 @@ static void on_reply(struct rpc_call *c, const ProtobufCMessage *m)
     if (!trust_check_server(r->config.trust, member_key(s->member),
                             s->channel)) {
         (void)snprintf(s->last_error, sizeof(s->last_error), "%s",
-                       status_text(ST_OTHER_KEY));
+                       status_text(ST_MEMBER_KEY_MISMATCH));
         return;
     }
     (void)snprintf(s->last_error, sizeof(s->last_error),
@@ -284,7 +284,7 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     /* Any server at a member's address could report that this member was
      * removed. So the report is trusted only if no running member has accepted
      * a request for a while. */
-    if (rpc_call_status(c) == ST_REMOVED &&
+    if (rpc_call_status(c) == ST_MEMBER_REMOVED &&
         has_waited_since(r, r->last_reply_ms)) {
         r->is_removed = true;
     }

@@ -111,11 +111,11 @@ static bool add_metadata(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
     struct auth_subject who = caller_subject(c);
 
     if (md->has_fence && md->fence == NULL) {
-        rpc_call_fail(c, ST_BAD_FENCE);
+        rpc_call_fail(c, ST_INVALID_FENCE);
         return false;
     }
     if (md->has_sequence && md->sequence == NULL) {
-        rpc_call_fail(c, ST_BAD_SEQUENCE);
+        rpc_call_fail(c, ST_INVALID_SEQUENCE);
         return false;
     }
     cmd->fence = md->fence;
@@ -217,7 +217,7 @@ static bool reserve_bytes(struct rpc_call *c,
 static bool check_connection_memory(struct rpc_call *c, size_t bytes)
 {
     if (!budget_allows(rpc_call_memory(c), bytes)) {
-        rpc_call_fail_with(c, ST_OVER_SHARE, rpc_call_over_share(c));
+        rpc_call_fail_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_over_share(c));
         return false;
     }
     return true;
@@ -228,7 +228,7 @@ static bool check_connection_memory(struct rpc_call *c, size_t bytes)
 static bool check_no_sequence(struct rpc_call *c)
 {
     if (caller_of(c)->metadata.has_sequence) {
-        rpc_call_fail(c, ST_CANNOT_SEQUENCE);
+        rpc_call_fail(c, ST_SEQUENCE_NOT_SUPPORTED);
         return false;
     }
     return true;

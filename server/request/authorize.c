@@ -366,13 +366,13 @@ static enum rpc_verdict postpone(struct authorizer *a, struct rpc_call *c,
 static void refuse_other_cluster(const struct service *s, struct rpc_call *c)
 {
     rpc_call_fail_with(
-        c, ST_OTHER_CLUSTER,
+        c, ST_CLUSTER_ID_MISMATCH,
         arena_printf(
             rpc_call_arena(c),
             "%s: member %s belongs to cluster %" PRIx64
             ", but the client previously used a different cluster; check the "
             "client's endpoints, or restart it if the cluster was restored",
-            status_text(ST_OTHER_CLUSTER), s->config.self->name,
+            status_text(ST_CLUSTER_ID_MISMATCH), s->config.self->name,
             s->config.cluster_id));
 }
 

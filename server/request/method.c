@@ -44,13 +44,13 @@ enum status method_check_kind(struct rpc_call *c,
                           (serializable || md->has_min_revision);
 
     if (!is_write(m) && md->has_fence) {
-        return ST_CANNOT_FENCE;
+        return ST_FENCE_NOT_SUPPORTED;
     }
     if (!is_write(m) && md->has_sequence) {
-        return ST_CANNOT_SEQUENCE;
+        return ST_SEQUENCE_NOT_SUPPORTED;
     }
     if (m->kind == METHOD_FENCED && !md->has_fence && !md->has_sequence) {
-        return ST_BAD_FENCE;
+        return ST_INVALID_FENCE;
     }
     if (is_local_range && service_is_restricted(service_of(c))) {
         return ST_OK;

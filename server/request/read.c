@@ -82,7 +82,7 @@ void read_keys(struct rpc_call *c, enum read_mode mode, method_handler *serve)
         mode = READ_SERIALIZABLE_NEWEST;
     }
     if (md->min_revision < 0) {
-        rpc_call_fail(c, ST_BAD_MIN_REVISION);
+        rpc_call_fail(c, ST_INVALID_MIN_REVISION);
     } else if (mode == READ_SERIALIZABLE ||
                (mode == READ_SERIALIZABLE_NEWEST &&
                 kv_revision(applier_kv(s->applier)) >= md->min_revision &&

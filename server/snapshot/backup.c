@@ -256,7 +256,7 @@ static void find_copy(struct backup *b)
          * others has synced it.
          */
         if (!b->is_stale || node_state_index(n) == 0) {
-            fail(b, ST_FILES_LOST, status_text(ST_FILES_LOST));
+            fail(b, ST_DATA_FILES_LOST, status_text(ST_DATA_FILES_LOST));
             return;
         }
         b->wanted = node_state_index(n);

@@ -296,7 +296,7 @@ static void on_ack(struct rpc_call *c, const ProtobufCMessage *m)
     }
     if (t->state == OPENING &&
         !peers_is_server(t->owner->parts.peers, t->to, t->channel)) {
-        fail_transfer(t, status_text(ST_OTHER_KEY));
+        fail_transfer(t, status_text(ST_MEMBER_KEY_MISMATCH));
         return;
     }
     if (ack->installed) {

@@ -224,23 +224,27 @@ bool applier_is_compacted(const struct applier *a);
  *
  * ST_FENCED           the command's fence is not the holder's; text names the
  *                     holder's
- * ST_SHARED_TOKEN     the fence is a shared holder's, and the command is not a
+ * ST_SHARED_LOCK_READ_ONLY
+ *                     the fence is a shared holder's, and the command is not a
  *                     transaction that only reads
  * ST_GUARDED          it may write below a guarded prefix, and has no fence of
  *                     that prefix's lock; text names both
- * ST_BAD_LOCK_NAME    LockAcquire without a name
- * ST_LOCK_NEEDS_LEASE LockAcquire without a lease id
- * ST_SESSION_ENDED, ST_OLD_SEQUENCE, ST_REUSED_SEQUENCE, ST_RESPONSE_LOST
+ * ST_INVALID_LOCK_NAME
+ *                     LockAcquire without a name
+ * ST_MISSING_LOCK_LEASE
+ *                     LockAcquire without a lease id
+ * ST_SESSION_ENDED, ST_SEQUENCE_TOO_OLD, ST_REUSED_SEQUENCE, ST_RESPONSE_LOST
  *                     for a command with a sequence: see session.c
- * ST_BAD_LOCK_MODE    a campaign whose value begins like a mode
- * ST_LOCK_KEY_LEASE, ST_LOCK_MODE, ST_LOCK_KEY_TWICE
+ * ST_INVALID_LOCK_MODE
+ *                     a campaign whose value begins like a mode
+ * ST_LOCK_LEASE_IMMUTABLE, ST_LOCK_MODE_MISMATCH, ST_DUPLICATE_LOCK_KEY
  *                     it would break a rule of lock queues (lock.h)
- * ST_LOCK_KEY_TAKEN   LockAcquire whose key exists but is not a lock key
- * ST_NOT_APPLIED      text says why: the command does not parse, is of a
- *                     kind that its level does not have, publishes for a
- *                     member that is unknown or with another key than it
- *                     had (F6), or is an expiry that the leader of another
- *                     term had seen (I1)
+ * ST_LOCK_LEASE_MISMATCH
+ *                     LockAcquire whose key exists but is not a lock key
+ * ST_INVALID_COMMAND  text says why: the command does not parse, is of a kind
+ *                     that its level does not have, publishes for a member that
+ *                     is unknown or with another key than it had (F6), or is an
+ *                     expiry that the leader of another term had seen (I1)
  *
  * If a request caused a configuration entry, the entry sets member, incarnation
  * and request as a command does.

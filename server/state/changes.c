@@ -72,5 +72,5 @@ enum status command_refuse(const char *why, struct arena *arena,
                            struct apply_result *out)
 {
     out->text = arena_printf(arena, "pawl: not applied: %s", why);
-    return ST_NOT_APPLIED;
+    return ST_INVALID_COMMAND;
 }

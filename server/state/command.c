@@ -142,7 +142,7 @@ static enum status check_guards(const struct applier *a, const command *c,
 static enum status refuse_write(void *context, const struct access *access)
 {
     (void)context;
-    return access->kind == AUTH_READ ? ST_OK : ST_SHARED_TOKEN;
+    return access->kind == AUTH_READ ? ST_OK : ST_SHARED_LOCK_READ_ONLY;
 }
 
 /* Returns true for a transaction that writes nothing. Unlike
@@ -176,8 +176,9 @@ static enum status check_fence(const struct applier *a, const command *c,
         return ST_FENCED;
     }
     if (lock_is_holder(a->locks, key, fence->token)) {
-        return state.mode != LOCK_SHARED || only_reads(c) ? ST_OK
-                                                          : ST_SHARED_TOKEN;
+        return state.mode != LOCK_SHARED || only_reads(c)
+                   ? ST_OK
+                   : ST_SHARED_LOCK_READ_ONLY;
     }
     out->text = arena_printf(
         arena, "%s: lock \"%s\", token %lld%s", status_text(ST_FENCED),

@@ -64,10 +64,10 @@ enum status guard_check(const struct guard *g)
     uint8_t queue[GUARD_NAME_BYTES_MAX + 1];
 
     if (g->prefix.size == 0 || g->prefix.size > GUARD_NAME_BYTES_MAX) {
-        return ST_BAD_GUARD;
+        return ST_INVALID_GUARD_PREFIX;
     }
     if (g->lock.size == 0 || g->lock.size > GUARD_NAME_BYTES_MAX) {
-        return ST_BAD_GUARD_LOCK;
+        return ST_INVALID_GUARD_LOCK;
     }
     memcpy(queue, g->lock.data, g->lock.size);
     queue[g->lock.size] = '/';

@@ -44,9 +44,9 @@ size_t guards_seek(const struct guards *gs, struct slice key);
 bool guard_touches(const struct guard *g, struct slice key,
                    struct slice range_end);
 
-/* Returns ST_BAD_GUARD or ST_BAD_GUARD_LOCK if the size of the prefix or of the
- * lock name is invalid. Returns ST_GUARD_COVERS_LOCK if the prefix overlaps the
- * queue of the lock, which could then never be acquired. */
+/* Returns ST_INVALID_GUARD_PREFIX or ST_INVALID_GUARD_LOCK if the size of the
+ * prefix or of the lock name is invalid. Returns ST_GUARD_COVERS_LOCK if the
+ * prefix overlaps the queue of the lock, which could then never be acquired. */
 enum status guard_check(const struct guard *g);
 /* The first guard whose prefix overlaps this one, or NULL. */
 const struct guard *guards_find_overlap(const struct guards *gs,

@@ -97,7 +97,7 @@ static enum status check_put_of_txn(void *context,
     }
     name.size++; /* Include the slash, because the index allows no empty key. */
     if (index_find(t->locks, name) != NULL) {
-        return ST_LOCK_KEY_TWICE;
+        return ST_DUPLICATE_LOCK_KEY;
     }
     item = arena_alloc(t->arena, sizeof(*item));
     *item = (struct index_item){name.data, (uint32_t)name.size, .live = true};

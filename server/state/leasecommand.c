@@ -152,7 +152,7 @@ enum status command_lease_revoke(struct applier *a, const command *c,
             "pawl: not applied: the lease expiry was proposed in term %llu, "
             "but the current term is %llu",
             (unsigned long long)rq->expiry_term, (unsigned long long)a->term);
-        return ST_NOT_APPLIED;
+        return ST_INVALID_COMMAND;
     }
     if (!lease_exists(a->leases, rq->id)) {
         return ST_LEASE_NOT_FOUND;
@@ -234,17 +234,17 @@ static enum status check_acquire(const struct applier *a,
     struct kv_change pair;
 
     if (rq->name.len == 0) {
-        return ST_BAD_LOCK_NAME;
+        return ST_INVALID_LOCK_NAME;
     }
     if (rq->lease == 0) {
-        return ST_LOCK_NEEDS_LEASE;
+        return ST_MISSING_LOCK_LEASE;
     }
     if (lock_check_name(slice_of(rq->name)) != ST_OK) {
         return ST_LOCK_NAME_TOO_LONG;
     }
     if (rq->campaign && slice_begins_with(slice_of(rq->value),
                                           slice_of_text(LOCK_VALUE_PREFIX))) {
-        return ST_BAD_LOCK_MODE;
+        return ST_INVALID_LOCK_MODE;
     }
     if (rq->ttl > LEASE_TTL_MAX_S) {
         return ST_LEASE_TTL_TOO_LARGE;
@@ -260,12 +260,13 @@ static enum status check_acquire(const struct applier *a,
      * lock could outlive the lease (I7, I10), or the key would become a lock
      * key with a lower token than those given out since its creation (I9). */
     if (pair.lease != rq->lease) {
-        return ST_LOCK_KEY_TAKEN;
+        return ST_LOCK_LEASE_MISMATCH;
     }
     /* A lease has only one key in a queue, so a retried request must have
      * the same mode. A shared lock must not be reported as exclusive. */
-    return lock_parse_value(pair.value).mode == mode_of(rq) ? ST_OK
-                                                            : ST_LOCK_MODE;
+    return lock_parse_value(pair.value).mode == mode_of(rq)
+               ? ST_OK
+               : ST_LOCK_MODE_MISMATCH;
 }
 
 /*

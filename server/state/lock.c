@@ -224,12 +224,12 @@ enum status lock_check_put(const struct kv *kv,
     }
     is_lock_key = lock_is_key(key, pair.lease, NULL);
     if (!rq->ignore_lease && lock_is_key(key, rq->lease, NULL) != is_lock_key) {
-        return ST_LOCK_KEY_LEASE;
+        return ST_LOCK_LEASE_IMMUTABLE;
     }
     if (is_lock_key && !rq->ignore_value &&
         lock_parse_value(slice_of(rq->value)).mode !=
             lock_parse_value(pair.value).mode) {
-        return ST_LOCK_MODE;
+        return ST_LOCK_MODE_MISMATCH;
     }
     return ST_OK;
 }

@@ -96,9 +96,11 @@ struct slice lock_make_value(uint32_t mode, struct slice owner,
 /*
  * Check that a put into kv obeys rule 1 above.
  *
- * ST_LOCK_KEY_LEASE  it would turn an ordinary key into a lock key, or a lock
+ * ST_LOCK_LEASE_IMMUTABLE
+ *                    it would turn an ordinary key into a lock key, or a lock
  *                    key into an ordinary one
- * ST_LOCK_MODE       it would change the mode of a lock key
+ * ST_LOCK_MODE_MISMATCH
+ *                    it would change the mode of a lock key
  * ST_LOCK_NAME_TOO_LONG
  */
 enum status lock_check_put(const struct kv *kv,

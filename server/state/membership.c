@@ -248,7 +248,7 @@ static enum status check_replace(const struct membership_view *v,
         return ST_MEMBER_ALIVE;
     }
     if (replacement_of(v->members, m->id) != 0) {
-        return ST_MEMBER_REPLACED;
+        return ST_MEMBER_BEING_REPLACED;
     }
     /*
      * A member that is itself a replacement may share URLs with the member that
@@ -275,7 +275,7 @@ enum status membership_check(const struct membership_view *v,
     case PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REPLACE:
         return check_replace(v, change);
     default:
-        return ST_NOT_APPLIED; /* a kind of change from a newer release */
+        return ST_INVALID_COMMAND; /* a kind of change from a newer release */
     }
 }
 

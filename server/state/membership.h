@@ -28,7 +28,8 @@ struct membership_view {
  * Returns ST_OK, or the reason to reject the change. MemberChange describes its
  * fields. In addition to etcd's statuses, there are:
  *
- * ST_MEMBER_REPLACED  a learner is already waiting to replace the member
+ * ST_MEMBER_BEING_REPLACED
+ *                     a learner is already waiting to replace the member
  * ST_MEMBER_ALIVE     only_if_unresponsive is set, and the member responds
  */
 enum status membership_check(const struct membership_view *v,

@@ -158,7 +158,7 @@ static enum status check(const struct applier *a, const command *c,
     const Pawl__Command__V1__Sequence *s = c->sequence;
 
     if (s->number < 0 || s->granted_index == 0) {
-        return ST_BAD_SEQUENCE;
+        return ST_INVALID_SEQUENCE;
     }
     if (lease_granted_index(a->leases, s->lease) != s->granted_index) {
         return ST_SESSION_ENDED;
@@ -171,7 +171,7 @@ static enum status check(const struct applier *a, const command *c,
         return ST_SESSION_ENDED;
     }
     if (last != NULL && s->number < last->sequence) {
-        return ST_OLD_SEQUENCE;
+        return ST_SEQUENCE_TOO_OLD;
     }
     if (last != NULL && s->number == last->sequence &&
         hash_of(c) != last->request_hash) {

@@ -122,10 +122,10 @@ def test_recovery_ends_the_locks_of_the_old_cluster(start, cluster):
     assert old("fenced-put k before") == "ok"
     cluster.ctl("snapshot", "save", "backup")
     cluster.restore(cluster.directory / "backup")
-    assert old("fenced-put k after") in ("error fenced", "error other-cluster")
+    assert old("fenced-put k after") in ("error fenced", "error cluster-id-mismatch")
     old.event("lost")
-    assert old("put k after") == "error other-cluster"
-    until(lambda: any(event.startswith("failed other-cluster") for event in old.events))
+    assert old("put k after") == "error cluster-id-mismatch"
+    until(lambda: any(event.startswith("failed cluster-id-mismatch") for event in old.events))
     cluster.ctl("lock-break", "job", "--reason", "recovered")
     assert int(start()("lock job")) > token
     assert cluster.get("k") == "before"

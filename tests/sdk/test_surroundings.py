@@ -274,11 +274,11 @@ def test_only_endpoint_that_leads_back_to_the_old_cluster_is_refused(
     waiter.send("lock job ttl=600")
     watcher.event("change")
     network.set(target=old.members[0].address)
-    assert waiter.receive() == "error other-cluster"
-    watcher.event("failed other-cluster")
-    for event in ("lost", "registered false", "failed other-cluster"):
+    assert waiter.receive() == "error cluster-id-mismatch"
+    watcher.event("failed cluster-id-mismatch")
+    for event in ("lost", "registered false", "failed cluster-id-mismatch"):
         until(lambda event=event: holder.all_events(event))
     assert holder("stale").isdigit()
     for client in (holder, waiter, watcher):
-        assert client("get k") == client("put k v") == "error other-cluster"
+        assert client("get k") == client("put k v") == "error cluster-id-mismatch"
     assert old.revision() == revision

@@ -80,11 +80,11 @@ static void reject_other_cluster(struct attempt *a)
 {
     rpc_call_cancel(a->rpc); /* on_close() sets an outcome, which is replaced */
     a->outcome = (struct outcome){
-        .code = status_code(ST_OTHER_CLUSTER),
-        .text = status_text(ST_OTHER_CLUSTER),
+        .code = status_code(ST_CLUSTER_ID_MISMATCH),
+        .text = status_text(ST_CLUSTER_ID_MISMATCH),
         .maybe_processed = true,
         .claim = RPC_OUTCOME_UNKNOWN,
-        .error = ST_OTHER_CLUSTER,
+        .error = ST_CLUSTER_ID_MISMATCH,
         .retry = RPC_RETRY_NO,
     };
 }

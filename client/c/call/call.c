@@ -637,7 +637,7 @@ static void on_backoff_end(struct attempt *a)
     }
     if (c->request->endpoint == NULL && !p->endpoints_agree) {
         /* pawl_compare_endpoints() has set the message */
-        c->reply.status = PAWL_OTHER_CLUSTER;
+        c->reply.status = PAWL_CLUSTER_ID_MISMATCH;
         end(c);
     } else if (c->is_cancelled) {
         end_early(c, "interrupted");
@@ -713,7 +713,7 @@ struct reply call_run(struct pawl *p, const struct request *r)
     }
     if (r->endpoint == NULL && !p->endpoints_agree &&
         pawl_compare_endpoints(p) != PAWL_OK) {
-        return (struct reply){.status = PAWL_OTHER_CLUSTER};
+        return (struct reply){.status = PAWL_CLUSTER_ID_MISMATCH};
     }
     if (c.needs_session && session_is_short(p)) {
         call_close_session(p);

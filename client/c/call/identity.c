@@ -138,7 +138,7 @@ static enum pawl_status compare(struct pawl *p)
             first.cluster_id = h->cluster_id;
             first_address = p->endpoints.addresses[i];
         } else if (h->cluster_id != 0 && h->cluster_id != first.cluster_id) {
-            return pawl_fail(p, PAWL_OTHER_CLUSTER,
+            return pawl_fail(p, PAWL_CLUSTER_ID_MISMATCH,
                              "the endpoints belong to different clusters: %s "
                              "is in cluster %" PRIx64
                              ", but %s is in cluster %" PRIx64,

@@ -36,9 +36,9 @@ static enum pawl_status status_of_code(enum grpc_code code)
     case GRPC_UNAUTHENTICATED:
         return PAWL_DENIED;
     case GRPC_RESOURCE_EXHAUSTED:
-        return PAWL_LIMIT;
+        return PAWL_LIMIT_EXCEEDED;
     case GRPC_FAILED_PRECONDITION:
-        return PAWL_REFUSED;
+        return PAWL_REJECTED;
     case GRPC_OUT_OF_RANGE:
         return PAWL_OUT_OF_RANGE;
     case GRPC_UNIMPLEMENTED:
@@ -106,7 +106,7 @@ struct retry_decision retry_decide(enum retry_class class,
     if (o->claim == RPC_OUTCOME_APPLIED) {
         v.status = PAWL_RESULT_LOST;
     } else if (o->claim == RPC_OUTCOME_COMPARISON_FAILED) {
-        v.status = PAWL_COMPARE_FAILED;
+        v.status = PAWL_COMPARISON_FAILED;
     }
     v.maybe_applied = may_be_applied(o, &v);
     is_unavailable = v.status == PAWL_UNAVAILABLE || v.status == PAWL_TIMEOUT;

@@ -208,7 +208,7 @@ static int watch_lease(struct child *c)
     if (c->keepalive == NULL || c->terminating) {
         return -1;
     }
-    left = pawl_keepalive_left_ms(c->keepalive);
+    left = pawl_keepalive_remaining_ms(c->keepalive);
     if (left > c->grace_ms) {
         return left - c->grace_ms < 60000 ? (int)(left - c->grace_ms) : 60000;
     }

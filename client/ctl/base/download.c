@@ -75,7 +75,7 @@ static bool check_space(struct save *s, uint64_t bytes)
     if (free_bytes >= spare_bytes && free_bytes - spare_bytes >= bytes) {
         return true;
     }
-    return fail(s, PAWL_LIMIT,
+    return fail(s, PAWL_LIMIT_EXCEEDED,
                 "not enough disk space for the backup: %" PRIu64
                 " MiB available, at least %" PRIu64
                 " MiB required (including %" PRIu64
@@ -113,7 +113,7 @@ static bool take(void *context, const ProtobufCMessage *message)
     if (s->bytes >= s->next_check) {
         s->next_check = s->bytes + WRITEBACK_BYTES;
         if (writeback_pace(s->file.fd) != 0) {
-            return fail(s, PAWL_LIMIT, "cannot write the snapshot: %s",
+            return fail(s, PAWL_LIMIT_EXCEEDED, "cannot write the snapshot: %s",
                         strerror(errno));
         }
         if (!check_space(s, m->blob.len + m->remaining_bytes)) {
@@ -123,7 +123,7 @@ static bool take(void *context, const ProtobufCMessage *message)
     /* The hash is written even if it is wrong. Without a hash, a damaged backup
      * on standard output could be restored unnoticed. */
     if (!outfile_write(&s->file, m->blob.data, m->blob.len)) {
-        return fail(s, PAWL_LIMIT, "cannot write the snapshot: %s",
+        return fail(s, PAWL_LIMIT_EXCEEDED, "cannot write the snapshot: %s",
                     strerror(errno));
     }
     if (s->state == SAVE_HASH && !check_hash(s, &m->blob)) {
@@ -169,8 +169,8 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
     if ((s->bytes > 0 && (ftruncate(s->file.fd, 0) != 0 ||
                           lseek(s->file.fd, 0, SEEK_SET) != 0)) ||
         EVP_DigestInit_ex(s->hash, EVP_sha256(), NULL) != 1) {
-        (void)fail(s, PAWL_LIMIT, "cannot start saving the snapshot: %s",
-                   strerror(errno));
+        (void)fail(s, PAWL_LIMIT_EXCEEDED,
+                   "cannot start saving the snapshot: %s", strerror(errno));
         return s->failed;
     }
     s->bytes = s->next_check = 0;
@@ -229,8 +229,8 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
      * every backup that it has sent as successful. */
     status = check_space(&s, 0) ? receive_from_any(&s) : s.failed;
     if (status == PAWL_OK && !outfile_commit(&s.file)) {
-        (void)fail(&s, PAWL_LIMIT, "cannot move the snapshot into place: %s",
-                   strerror(errno));
+        (void)fail(&s, PAWL_LIMIT_EXCEEDED,
+                   "cannot move the snapshot into place: %s", strerror(errno));
     }
     if (s.failed != PAWL_OK) {
         status = pawl_fail(p, s.failed, "%s", s.error);

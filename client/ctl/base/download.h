@@ -25,8 +25,8 @@ struct ctl_download_options {
  * written as the data arrives.
  *
  * There is no timeout; a lost connection is detected. options may be NULL.
- * Returns PAWL_LIMIT if the file cannot be written, or would leave less than 64
- * MiB free.
+ * Returns PAWL_LIMIT_EXCEEDED if the file cannot be written, or would leave
+ * less than 64 MiB free.
  */
 enum pawl_status ctl_download(struct pawl *p, const char *path,
                               const struct ctl_download_options *options);

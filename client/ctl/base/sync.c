@@ -53,7 +53,8 @@ static enum pawl_status read_page(struct pawl *p, struct pages *s)
 
     pawl_free(s->page);
     s->at = 0;
-    while ((st = pawl_get(p, from, &s->options, &s->page)) == PAWL_LIMIT &&
+    while ((st = pawl_get(p, from, &s->options, &s->page)) ==
+               PAWL_LIMIT_EXCEEDED &&
            s->options.limit > 1) {
         s->options.limit /= 2;
     }
@@ -311,7 +312,7 @@ static enum pawl_status commit(struct pawl *p, struct plan *plan, size_t n,
     if (st == PAWL_OK) {
         plan->result.header = r->header;
         if (!r->succeeded) {
-            st = pawl_fail(p, PAWL_REFUSED, "a key was modified concurrently");
+            st = pawl_fail(p, PAWL_REJECTED, "a key was modified concurrently");
         }
     }
     pawl_free(r);
@@ -368,7 +369,7 @@ static enum pawl_status explain_failure(struct pawl *p, struct plan *plan,
             ? "a deleted key was attached to a lease that no longer exists"
             : pawl_error(p);
 
-    if (n == 1 && (st == PAWL_LIMIT || st == PAWL_INVALID)) {
+    if (n == 1 && (st == PAWL_LIMIT_EXCEEDED || st == PAWL_INVALID)) {
         struct slice key = slice_from(plan->steps[plan->n_done].key);
 
         why = arena_printf(&plan->arena, "key %s: %s",
@@ -398,8 +399,9 @@ static enum pawl_status write_plan(struct pawl *p, struct plan *plan)
     while (plan->n_done < plan->n_steps) {
         size_t bytes, n = count_steps(plan, keys_max, bytes_max, &bytes);
         enum pawl_status st = commit(p, plan, n, true);
-        enum cause cause =
-            st == PAWL_LIMIT || st == PAWL_INVALID ? p->cause : CAUSE_NONE;
+        enum cause cause = st == PAWL_LIMIT_EXCEEDED || st == PAWL_INVALID
+                               ? p->cause
+                               : CAUSE_NONE;
 
         if (cause == CAUSE_TOO_MANY_OPS && n > 1) {
             keys_max = (n + 1) / 2;

@@ -54,7 +54,7 @@ struct ctl_sync_result {
  * after it has changed some keys; pawl_error() reports how many. It is safe to
  * retry the call. call_timeout_ms applies to each request.
  *
- * PAWL_REFUSED    a key was changed between the read and the write
+ * PAWL_REJECTED   a key was changed between the read and the write
  * PAWL_NOT_FOUND  the old lease of a deleted key no longer exists
  */
 enum pawl_status ctl_revert(struct pawl *p, struct pawl_bytes key, int64_t to,
@@ -80,7 +80,8 @@ struct ctl_sync_options {
  * delete_others.
  *
  * PAWL_INVALID  a key is empty, occurs twice, or does not have the prefix
- * PAWL_REFUSED  a key was changed between the read and the write
+ * PAWL_REJECTED
+ *               a key was changed between the read and the write
  */
 enum pawl_status ctl_sync(struct pawl *p, const struct pawl_kv *kvs, size_t n,
                           const struct ctl_sync_options *options,

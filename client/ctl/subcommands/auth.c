@@ -20,7 +20,8 @@ static int run_enable(struct ctl *ctl)
     ProtobufCMessage *r;
     enum pawl_status st = ctl_call(ctl->pawl, "Auth/AuthEnable", NULL, &r);
 
-    if (st == PAWL_REFUSED && ctl_last_cause(ctl->pawl) == CAUSE_NO_ROOT_ROLE) {
+    if (st == PAWL_REJECTED &&
+        ctl_last_cause(ctl->pawl) == CAUSE_NO_ROOT_ROLE) {
         /*
          * The result is ignored, because this fails if the role exists already.
          */

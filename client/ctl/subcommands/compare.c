@@ -358,7 +358,7 @@ static struct pawl_get_result *read_page(struct comparison *c,
     struct pawl_get_result *page;
     enum pawl_status st;
 
-    while ((st = pawl_get(s->pawl, from, &o, &page)) == PAWL_LIMIT &&
+    while ((st = pawl_get(s->pawl, from, &o, &page)) == PAWL_LIMIT_EXCEEDED &&
            o.limit > 1) {
         o.limit /= 2;
     }

@@ -104,7 +104,7 @@ static void notice_start(struct notice *n)
     }
     o.connect_timeout_ms = o.call_timeout_ms =
         ctl_scaled_ms(ctl, NOTICE_CHECK_MS);
-    o.in_order = false;
+    o.endpoints_in_order = false;
     n->pawl = pawl_open(&o, NULL);
     n->stop = eventfd(0, EFD_CLOEXEC);
     ASSERT(n->stop >= 0);
@@ -194,7 +194,7 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
     st = request(ctl->pawl, name, value, &options, hold);
     /* A full or frozen cluster may recover. Any other such refusal fails the
      * second call too. */
-    is_refused = st == PAWL_LIMIT || st == PAWL_REFUSED;
+    is_refused = st == PAWL_LIMIT_EXCEEDED || st == PAWL_REJECTED;
     if (is_refused && waits && !o->quiet) {
         fprintf(ctl->err, "Waiting for lock '%s': %s\n", name,
                 pawl_error(ctl->pawl));

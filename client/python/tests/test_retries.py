@@ -25,10 +25,10 @@ DENIED = (7, "PERMISSION_DENIED", "not-applied")
 OLD_TOKEN = (16, "INVALID_AUTH_TOKEN", "not-applied")
 NO_SESSION = (9, "SESSION_ENDED", "not-applied")
 FENCED = (9, "FENCED", "failed")
-MISMATCH = (9, "OTHER_CLUSTER", "not-applied")
+MISMATCH = (9, "CLUSTER_ID_MISMATCH", "not-applied")
 APPLIED = (6, "RESPONSE_LOST", "applied")
 NOT_SWAPPED = (9, "COMPARISON_FAILED", "comparison-failed")
-NO_METADATA = (3, "BAD_FENCE", "")
+NO_METADATA = (3, "INVALID_FENCE", "")
 
 
 class Member:
@@ -123,7 +123,7 @@ def put(client: pawl.aio.Client) -> Awaitable[int]:
         (["drop", DENIED], pawl.MaybeApplied, 1),
         (["drop", FENCED], pawl.Fenced, 1),
         (["drop", APPLIED], pawl.ResultLost, 1),
-        ([MISMATCH], pawl.OtherCluster, 1),
+        ([MISMATCH], pawl.ClusterIdMismatch, 1),
         (["drop", MISMATCH], pawl.MaybeApplied, 1),
         ([NO_METADATA], pawl.Unsupported, 1),
         (["404", "ok"], 7, 1),

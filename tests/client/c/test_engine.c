@@ -29,8 +29,9 @@ int clock_gettime(clockid_t id, struct timespec *ts)
 static void open_at(const char *endpoints)
 {
     pawl_close(p);
-    p = pawl_open(
-        &(struct pawl_options){.endpoints = endpoints, .in_order = true}, NULL);
+    p = pawl_open(&(struct pawl_options){.endpoints = endpoints,
+                                         .endpoints_in_order = true},
+                  NULL);
 }
 
 static void setup(void)
@@ -70,7 +71,7 @@ TEST(failed_comparison_of_the_endpoints_is_retried)
     open_at(list);
     two.cluster_id = 0xb;
     ck_assert_int_eq(pawl_lock_hold(p, pawl_text("n"), NULL, &h),
-                     PAWL_OTHER_CLUSTER);
+                     PAWL_CLUSTER_ID_MISMATCH);
     two.cluster_id = one.cluster_id;
     hold_once();
 }

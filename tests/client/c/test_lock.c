@@ -19,7 +19,7 @@ static struct pawl *p;
 static void setup(void)
 {
     char list[80];
-    struct pawl_options o = {.endpoints = list, .in_order = true};
+    struct pawl_options o = {.endpoints = list, .endpoints_in_order = true};
 
     fake_start(&one);
     fake_start(&two);
@@ -165,12 +165,12 @@ TEST(lease_is_valid_for_a_ttl_after_the_first_renewal)
 
     fake_set_ttl(&one, 1000);
     k = pawl_keepalive_start(p, 7, 10);
-    while (pawl_keepalive_left_ms(k) <=
+    while (pawl_keepalive_remaining_ms(k) <=
            10000) { /* the test's timeout bounds it */
         ck_assert(!fd_is_readable(pawl_keepalive_fd(k), 1));
     }
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_OK);
-    ck_assert_uint_le(pawl_keepalive_left_ms(k), 1000000);
+    ck_assert_uint_le(pawl_keepalive_remaining_ms(k), 1000000);
     ck_assert(!fd_is_readable(pawl_keepalive_fd(k), 0));
     pawl_keepalive_stop(k);
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 1);
@@ -199,7 +199,7 @@ TEST(keepalive_reports_an_ended_lease_as_lost)
     k = pawl_keepalive_start(p, 7, 1000);
     ck_assert(fd_is_readable(pawl_keepalive_fd(k), -1));
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_LOST);
-    ck_assert_uint_eq(pawl_keepalive_left_ms(k), 0);
+    ck_assert_uint_eq(pawl_keepalive_remaining_ms(k), 0);
     pawl_keepalive_error(k, text, sizeof(text));
     ck_assert_str_eq(text, status_text(ST_LEASE_NOT_FOUND));
     pawl_keepalive_stop(k);
@@ -300,8 +300,8 @@ TEST(I5_ttl_counts_from_when_the_renewal_was_sent)
     fake_await_calls(&one, FAKE_RENEW, 1);
     forward_s = 100;
     fake_let_go(&one);
-    wait_until(pawl_keepalive_left_ms(k) > 1000000, poll(NULL, 0, 1));
-    ck_assert_uint_le(pawl_keepalive_left_ms(k), 1900000);
+    wait_until(pawl_keepalive_remaining_ms(k) > 1000000, poll(NULL, 0, 1));
+    ck_assert_uint_le(pawl_keepalive_remaining_ms(k), 1900000);
     pawl_keepalive_stop(k);
 }
 
@@ -311,7 +311,7 @@ TEST(keepalive_survives_the_loss_of_a_server)
 
     fake_respond_with(&one, FAKE_RENEW, FAKE_DROP, GRPC_OK, NULL);
     k = pawl_keepalive_start(p, 7, 10);
-    while (pawl_keepalive_left_ms(k) <= 10000) {
+    while (pawl_keepalive_remaining_ms(k) <= 10000) {
         ck_assert(!fd_is_readable(pawl_keepalive_fd(k), 1));
     }
     ck_assert_uint_eq(fake_calls(&two, FAKE_RENEW), 1);
@@ -339,7 +339,8 @@ TEST(leases_at_an_etcd_are_renewed_one_by_one)
         k[i] = pawl_keepalive_start(p, 7 + i, 1000);
     }
     for (int i = 0; i < 2; i++) {
-        wait_until(pawl_keepalive_left_ms(k[i]) > 1000000, poll(NULL, 0, 1));
+        wait_until(pawl_keepalive_remaining_ms(k[i]) > 1000000,
+                   poll(NULL, 0, 1));
         pawl_keepalive_stop(k[i]);
     }
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 2);
@@ -352,7 +353,8 @@ TEST(keepalive_survives_an_unresponsively_lost_connection)
 
     fake_set_ttl(&one, 5);
     k = pawl_keepalive_start(single, 7, 5);
-    while (pawl_keepalive_left_ms(k) <= 2500) { /* until it has the answer */
+    while (pawl_keepalive_remaining_ms(k) <=
+           2500) { /* until it has the answer */
         ck_assert(!fd_is_readable(pawl_keepalive_fd(k), 1));
     }
     ck_assert_uint_eq(fake_lose_silently(&one), 1);
@@ -463,14 +465,14 @@ TEST(late_grant_is_trusted_only_after_a_renewal, .runs = 2)
     fake_let_go(&one);
     ck_assert(pawl_waiter_wait(w, -1));
     ck_assert_int_eq(pawl_waiter_finish(p, w, &h), PAWL_OK);
-    ck_assert_uint_gt(pawl_keepalive_left_ms(h->keepalive), 500000);
+    ck_assert_uint_gt(pawl_keepalive_remaining_ms(h->keepalive), 500000);
     ck_assert((h->lock->lease == one.leases[0]) == (_i == 0));
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
 }
 
-static const enum status transient[] = {ST_NO_SPACE, ST_CORRUPT,
-                                        ST_TOO_MANY_LEASES, ST_OVER_SHARE,
-                                        ST_RESPONSE_DROPPED};
+static const enum status transient[] = {
+    ST_NO_SPACE, ST_CORRUPT, ST_TOO_MANY_LEASES, ST_CLIENT_LIMIT_EXCEEDED,
+    ST_RESPONSE_DROPPED};
 
 TEST(transient_refusal_ends_a_try_but_no_wait, .runs = ARRAY_LENGTH(transient))
 {

@@ -35,7 +35,7 @@ int fstatvfs(int fd, struct statvfs *out)
 static void setup(void)
 {
     char error[PAWL_ERROR_BYTES], list[80];
-    struct pawl_options o = {.endpoints = list, .in_order = true};
+    struct pawl_options o = {.endpoints = list, .endpoints_in_order = true};
 
     free_mib = 1000;
     fake_start(&one);
@@ -100,7 +100,7 @@ TEST(backup_larger_than_the_free_space_is_refused)
 {
     set_hash(&one);
     one.snapshot_surplus = UINT64_C(1) << 60;
-    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_LIMIT);
+    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_LIMIT_EXCEEDED);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "not enough disk space"));
     ck_assert_int_ne(access(path, F_OK), 0);
 }
@@ -118,7 +118,7 @@ TEST(backup_ends_if_another_program_takes_its_space)
     const struct ctl_download_options o = {.progress = fill_disk};
 
     one.snapshot_zeros = 1 << 20;
-    ck_assert_int_eq(ctl_download(p, path, &o), PAWL_LIMIT);
+    ck_assert_int_eq(ctl_download(p, path, &o), PAWL_LIMIT_EXCEEDED);
     ck_assert_int_ne(access(path, F_OK), 0);
 }
 

@@ -43,7 +43,7 @@ check "a session is opened" \
     grep -q '"session":"' <<<"$(request /v3/pawl/session/open -d '{"TTL":"600"}')"
 responds "an error" '{"error":"etcdserver: key is not provided","name":"EMPTY_KEY","retry":false,"code":3,"message":"etcdserver: key is not provided"} 400' \
     /v3/kv/put -d '{}'
-check "the error of a stream has a name" grep -q '"name":"OTHER_CLUSTER","retry":false' \
+check "the error of a stream has a name" grep -q '"name":"CLUSTER_ID_MISMATCH","retry":false' \
     <<<"$(request /v3/watch -H 'pawl-cluster-id: 1' -d '{"create_request":{"key":"Zm9v"}}')"
 responds "malformed JSON" '{"error":"unexpected EOF","code":3,"message":"unexpected EOF"} 400' \
     /v3/kv/put -d '{"key":"Zm9v"'

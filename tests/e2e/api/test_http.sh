@@ -171,11 +171,11 @@ put_fenced() {
     PAWL_LOCK_KEY=l/1 PAWL_FENCING_TOKEN=$token ctl put --fenced a 1 >/dev/null 2>&1
 }
 check "the holder writes" put_fenced
-check_metric pawl_fenced_writes_refused_total 'v == 0'
+check_metric pawl_fenced_writes_rejected_total 'v == 0'
 call lease/revoke '{"ID":1}'
 call lease/revoke '{"ID":2}'
 put_fenced
-check_metric pawl_fenced_writes_refused_total 'v == 1'
+check_metric pawl_fenced_writes_rejected_total 'v == 1'
 check_metric pawl_locks_waiting 'v == 0'
 check_metric pawl_locks_oldest_wait_seconds 'v == 0'
 # Each of the two puts of pawlctl had a lease as its session.
@@ -238,7 +238,7 @@ done
 # ---- metrics name a client that exceeds its share ----------------------------
 
 start --client-memory-bytes $((32 << 20)) # 16384 leases for one address
-check_metric 'pawl_client_largest_connections{client="127.0.0.1"}' 'v >= 1'
+check_metric 'pawl_top_client_connections{client="127.0.0.1"}' 'v >= 1'
 curl -s --parallel --interface 127.0.0.2 -d '{"TTL":6000}' \
     "$url/v3/lease/grant?[1-17000]" >/dev/null 2>&1
-check_metric 'pawl_client_last_refused_info{client="127.0.0.2"}' 'v == 1'
+check_metric 'pawl_client_last_rejected_info{client="127.0.0.2"}' 'v == 1'

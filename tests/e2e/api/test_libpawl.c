@@ -27,7 +27,7 @@ static void open_handle(void)
     struct pawl_options o = {.endpoints = list,
                              .connect_timeout_ms = (uint32_t)PATIENCE_MS,
                              .call_timeout_ms = (uint32_t)PATIENCE_MS,
-                             .in_order = true};
+                             .endpoints_in_order = true};
 
     p = pawl_open(&o, NULL);
     ck_assert_ptr_nonnull(p);
@@ -337,7 +337,7 @@ TEST(lock_delay_does_not_extend_the_time_left_for_the_holder)
     struct pawl_hold *h =
         hold("l", (struct pawl_lock_options){.ttl_s = 1000, .delay_s = 1000});
 
-    ck_assert_uint_le(pawl_keepalive_left_ms(h->keepalive), 1000000);
+    ck_assert_uint_le(pawl_keepalive_remaining_ms(h->keepalive), 1000000);
     ck_assert_int_gt(ttl_of(h->lock->lease), 1000);
     assert_ok(pawl_hold_release(p, h));
 }

@@ -165,9 +165,9 @@ TEST(invalid_arguments_return_the_error)
     a = client_put(client, "k", large, 0, NULL);
     assert_fails(&a, ST_REQUEST_TOO_LARGE);
     a = client_acquire(client, &(struct lock_request){.name = "", .ttl_s = 5});
-    assert_fails(&a, ST_BAD_LOCK_NAME);
+    assert_fails(&a, ST_INVALID_LOCK_NAME);
     a = client_acquire(client, &(struct lock_request){.name = "l"});
-    assert_fails(&a, ST_LOCK_NEEDS_LEASE);
+    assert_fails(&a, ST_MISSING_LOCK_LEASE);
     a = client_get(client, "k", 0, false);
     ck_assert_uint_eq(a.range->n_kvs, 0);
     answer_release(&a);

@@ -309,7 +309,7 @@ TEST(fence_without_key_or_token_is_rejected)
         call_start(&call, clients[0], "/etcdserverpb.KV/Put", &rq.base,
                    &etcdserverpb__put_response__descriptor, &halves[i], 1);
         ck_assert(call_wait(&call, PATIENCE_MS));
-        assert_failed(&call.answer, ST_BAD_FENCE);
+        assert_failed(&call.answer, ST_INVALID_FENCE);
     }
 }
 

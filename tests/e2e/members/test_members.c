@@ -611,7 +611,7 @@ TEST(J08_member_starts_with_force_new_cluster)
     members_wait(c, 2, 1);
     /* It was left out, and belongs to another cluster now. */
     member_bootstrap(c, 0, 3);
-    step_wait_for_log(c, 0, status_text(ST_OTHER_CLUSTER));
+    step_wait_for_log(c, 0, status_text(ST_CLUSTER_ID_MISMATCH));
     cluster_kill(c, 0);
     member_wipe(c, 0);
     (void)member_add(c, 2, 0, false);

@@ -169,7 +169,7 @@ static void take_place(struct cluster *c, size_t victim, size_t via)
     rq.rejoin = true;
     assert_rejected(send_request(cluster_peer_address(c, via), own_key,
                                  PEER "Identify", &rq.base),
-                    ST_UNKNOWN_KEY);
+                    ST_UNKNOWN_MEMBER_KEY);
     free(url);
 }
 
@@ -248,9 +248,9 @@ TEST(outsiders_are_rejected_by_every_method)
     struct ids ids = find_ids(c, other, leader);
     struct member_status s;
 
-    pretend(address, &ids, ST_OTHER_KEY);
+    pretend(address, &ids, ST_MEMBER_KEY_MISMATCH);
     ids.from = 0xbad; /* it might be a member that was just added */
-    pretend(address, &ids, ST_UNKNOWN_KEY);
+    pretend(address, &ids, ST_UNKNOWN_MEMBER_KEY);
     take_place(c, other, leader);
     ck_assert(cluster_log_has(c, leader, "rejected a connection from"));
     for (size_t i = 0; i < 3; i++) {
@@ -270,7 +270,7 @@ TEST(place_of_a_member_that_is_down_cannot_be_taken)
     struct ids ids = find_ids(c, other, leader);
 
     cluster_kill(c, other);
-    pretend(cluster_peer_address(c, leader), &ids, ST_OTHER_KEY);
+    pretend(cluster_peer_address(c, leader), &ids, ST_MEMBER_KEY_MISMATCH);
     take_place(c, other, leader);
     cluster_start(c, other);
     ck_assert_uint_eq(member_id(c, other), id);
@@ -286,7 +286,7 @@ TEST(key_at_the_address_of_a_member_is_not_valid_for_another_member)
     cluster_kill(c, 2);
     occupy(cluster_peer_address(c, 2), ids.to);
     ids.from = 0xbad;
-    pretend(cluster_peer_address(c, 0), &ids, ST_UNKNOWN_KEY);
+    pretend(cluster_peer_address(c, 0), &ids, ST_UNKNOWN_MEMBER_KEY);
     take_place(c, 1, 0);
     step_wait_for_log(c, 0, "did not present the key of member");
     cluster_free(c);
@@ -306,7 +306,7 @@ TEST(rejected_request_for_entries_is_logged)
     fetch.hello = &hello;
     assert_rejected(send_request(cluster_peer_address(c, 0), own_key,
                                  PEER "FetchEntries", &fetch.base),
-                    ST_UNKNOWN_KEY);
+                    ST_UNKNOWN_MEMBER_KEY);
     step_wait_for_log(c, 0, "(member bad,");
     cluster_free(c);
 }
@@ -365,8 +365,10 @@ TEST(F06_outsider_stops_only_an_initial_member_without_data)
     cluster_stop(c, 0);
     cluster_start(c, 0); /* it has data, so it does not wait */
     cluster_settle(c);
-    ck_assert_int_eq(call_as_member(c, ids.cluster, ids.to), ST_UNKNOWN_KEY);
-    ck_assert_int_eq(call_as_member(c, ~ids.cluster, ids.to), ST_OTHER_CLUSTER);
+    ck_assert_int_eq(call_as_member(c, ids.cluster, ids.to),
+                     ST_UNKNOWN_MEMBER_KEY);
+    ck_assert_int_eq(call_as_member(c, ~ids.cluster, ids.to),
+                     ST_CLUSTER_ID_MISMATCH);
     member_assert_keeps_running(c, 0);
     cluster_stop(c, 0);
 

@@ -195,7 +195,7 @@ TEST(C11_forced_new_cluster_does_not_stop_the_quorum)
         /* There is an election, and it gets messages of both. */
         cluster_kill(c, i);
         member_bootstrap(c, i, 3);
-        step_wait_for_log(c, i, status_text(ST_OTHER_CLUSTER));
+        step_wait_for_log(c, i, status_text(ST_CLUSTER_ID_MISMATCH));
         step_put_with_retries(c, 1 - i, "k", "v");
         step_put_with_retries(c, i, "k", "v");
     }

@@ -120,7 +120,7 @@ TEST(F06_cluster_with_data_continues_when_a_former_member_calls)
     bootstrap_twice(true);
     put(0);
     start_from(1);
-    step_wait_for_log(c, 0, status_text(ST_OTHER_CLUSTER));
+    step_wait_for_log(c, 0, status_text(ST_CLUSTER_ID_MISMATCH));
     member_assert_keeps_running(c, 0);
     cluster_free(c);
 }
@@ -180,7 +180,7 @@ TEST(F06_directories_that_return_are_not_stopped_by_the_new_cluster, .runs = 2)
                            cluster_log_has(c, 2, SPLIT_BRAIN_MESSAGE),
                        short_sleep());
         } else if (i == 0) {
-            step_wait_for_log(c, 1, status_text(ST_OTHER_CLUSTER));
+            step_wait_for_log(c, 1, status_text(ST_CLUSTER_ID_MISMATCH));
             put(1);
             member_assert_keeps_running(c, 1);
         }
@@ -300,8 +300,8 @@ TEST(J08_forced_member_is_not_stopped_by_its_old_cluster)
     cluster_kill(c, 0);
     put(1);
     member_bootstrap_with(c, 0, 1, forced);
-    wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
-                   cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
+    wait_until(cluster_log_has(c, 1, status_text(ST_CLUSTER_ID_MISMATCH)) &&
+                   cluster_log_has(c, 2, status_text(ST_CLUSTER_ID_MISMATCH)),
                short_sleep());
     member_assert_keeps_running(c, 0);
     cluster_stop(c, 0);
@@ -324,8 +324,8 @@ TEST(J08_forced_member_does_not_stop_its_old_cluster)
     cluster_stop(c, 0); /* so state.db has the members that it calls */
     put(1);
     member_bootstrap_with(c, 0, 3, forced);
-    wait_until(cluster_log_has(c, 1, status_text(ST_OTHER_CLUSTER)) &&
-                   cluster_log_has(c, 2, status_text(ST_OTHER_CLUSTER)),
+    wait_until(cluster_log_has(c, 1, status_text(ST_CLUSTER_ID_MISMATCH)) &&
+                   cluster_log_has(c, 2, status_text(ST_CLUSTER_ID_MISMATCH)),
                short_sleep());
     member_assert_keeps_running(c, 1);
     cluster_stop(c, 0);

@@ -153,8 +153,8 @@ tests:
       - {series: 'pawl_data_memory_quota_bytes{job="pawl", instance="a"}', values: '100x31'}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{job="pawl", instance="a"}', values: '89x31'}
       - {series: 'etcd_server_quota_backend_bytes{job="pawl", instance="a"}', values: '100x31'}
-      - {series: 'pawl_client_connections_refused_total{job="pawl", instance="a"}', values: '7x20 8+1x10'}
-      - {series: 'pawl_fenced_writes_refused_total{job="pawl", instance="a"}', values: '7x20 8+1x10'}
+      - {series: 'pawl_client_connections_rejected_total{job="pawl", instance="a"}', values: '7x20 8+1x10'}
+      - {series: 'pawl_fenced_writes_rejected_total{job="pawl", instance="a"}', values: '7x20 8+1x10'}
     alert_rule_test:
       - eval_time: 19m
         alertname: PawlDatabaseNearlyFull

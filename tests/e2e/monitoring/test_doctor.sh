@@ -266,10 +266,10 @@ with_700_connections() ( # COMMAND...
     done
     "$@"
 )
-check_metric pawl_client_connections_refused_total 'v == 0'
+check_metric pawl_client_connections_rejected_total 'v == 0'
 check "the log names the client" \
     with_700_connections until_true logged limited 'evicted.*127.0.0.1'
-check_metric pawl_client_connections_refused_total 'v >= 700 - 590 && v < 700'
+check_metric pawl_client_connections_rejected_total 'v >= 700 - 590 && v < 700'
 finds warning limit 'closed client connections'
 grant_many() { post 'lease/grant?[1-17000]' '{"TTL":6000}' --parallel 2>/dev/null | grep -c 'too many leases'; }
 quietly grant_many
@@ -278,7 +278,7 @@ restart limited --client-memory-bytes $((128 << 20))
 until_true is_healthy
 check_equal "more client memory allows more leases" 0 "$(grant_many)"
 check "it also allows more connections" with_700_connections is_healthy
-check_metric pawl_client_connections_refused_total 'v == 0'
+check_metric pawl_client_connections_rejected_total 'v == 0'
 fixes 'more client memory' limit
 cluster_stop "$dir"
 

@@ -166,9 +166,9 @@ check "the alerts use only metrics and labels that exist" prints_exactly '' unkn
 
 PAWL_LOCK_KEY=l/1 PAWL_FENCING_TOKEN=2 check "a write with the token of a free lock is rejected" \
     at n2 fails_with 'token 2' ctl put --fenced a 1
-at n2 check_metric pawl_fenced_writes_refused_total 'v == 1'
+at n2 check_metric pawl_fenced_writes_rejected_total 'v == 1'
 until_true is_healthy # n1 has applied the entry too
-check_metric pawl_fenced_writes_refused_total 'v == 0'
+check_metric pawl_fenced_writes_rejected_total 'v == 0'
 
 check_metric "pawl_member_lag_entries{member=\"$n3\"}" 'v == 0'
 check_metric "pawl_member_lag_seconds{member=\"$n3\"}" 'v == 0'

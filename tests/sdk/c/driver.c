@@ -82,8 +82,8 @@ static const char *kind_of(enum pawl_status st)
         return "result-lost";
     case PAWL_INTERNAL:
         return "other";
-    case PAWL_OTHER_CLUSTER:
-        return "other-cluster";
+    case PAWL_CLUSTER_ID_MISMATCH:
+        return "cluster-id-mismatch";
     case PAWL_OUT_OF_RANGE:
         return "compacted";
     default:

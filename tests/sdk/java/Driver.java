@@ -39,7 +39,7 @@ import pawl.MaybeAppliedException;
 import pawl.NotAcquiredException;
 import pawl.NotAppliedException;
 import pawl.Op;
-import pawl.OtherClusterException;
+import pawl.ClusterIdMismatchException;
 import pawl.Pawl;
 import pawl.Registration;
 import pawl.ResultLostException;
@@ -424,8 +424,8 @@ public final class Driver {
       kind = "denied";
     } else if (e instanceof UnsupportedException) {
       kind = "unsupported";
-    } else if (e instanceof OtherClusterException) {
-      kind = "other-cluster";
+    } else if (e instanceof ClusterIdMismatchException) {
+      kind = "cluster-id-mismatch";
     } else if (e instanceof CompactedException) {
       kind = "compacted";
     } else if (e instanceof NotAppliedException) {

@@ -14,7 +14,7 @@ _KINDS: list[tuple[type[Exception], str]] = [
     (pawl.NotAcquired, "not-acquired"),
     (pawl.Denied, "denied"),
     (pawl.Unsupported, "unsupported"),
-    (pawl.OtherCluster, "other-cluster"),
+    (pawl.ClusterIdMismatch, "cluster-id-mismatch"),
     (pawl.Compacted, "compacted"),
     (pawl.NotApplied, "not-applied"),
     (pawl.MaybeApplied, "maybe-applied"),

@@ -514,7 +514,7 @@ TEST(TXN1_error_has_the_limit_and_etcds_text)
         q.text, "etcdserver: too many operations in txn request: "
                 "129 operations exceed the limit of 128; see --max-txn-ops");
     call_and_wait(&q, "/pawl.v1.KV/Txn", &TXN_REQUEST(ON_SUCCESS(op)).base);
-    ck_assert_str_eq(q.text, status_text(ST_BAD_FENCE)); /* no token */
+    ck_assert_str_eq(q.text, status_text(ST_INVALID_FENCE)); /* no token */
 }
 
 /* ---- calls that wait for state.db ---------------------------------------- */

@@ -450,7 +450,7 @@ TEST(I8_pawls_own_writes_need_the_holders_token)
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
         assert_fenced(rows[i].method, rows[i].rq);
         call_and_wait(&r, rows[i].method, rows[i].rq);
-        ck_assert_str_eq(r.text, status_text(ST_BAD_FENCE));
+        ck_assert_str_eq(r.text, status_text(ST_INVALID_FENCE));
     }
     ck_assert_int_eq(kv_revision(applier_kv(one_node.applier)), 1);
 }

@@ -69,10 +69,10 @@ TEST(acquire_without_a_name_or_a_lease_has_its_own_error)
     one_node_grant(5, 60);
     start_acquire(&r, "", 5);
     ck_assert_int_eq(call_wait(&r), GRPC_INVALID_ARGUMENT);
-    ck_assert_str_eq(r.text, status_text(ST_BAD_LOCK_NAME));
+    ck_assert_str_eq(r.text, status_text(ST_INVALID_LOCK_NAME));
     start_acquire_with(&r, "job", ACQUIRE_REQUEST(.queue_only = true));
     ck_assert_int_eq(call_wait(&r), GRPC_INVALID_ARGUMENT);
-    ck_assert_str_eq(r.text, status_text(ST_LOCK_NEEDS_LEASE));
+    ck_assert_str_eq(r.text, status_text(ST_MISSING_LOCK_LEASE));
 }
 
 /* The first call gets its response (0), or its client disconnects before (1).

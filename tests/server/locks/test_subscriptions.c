@@ -301,7 +301,7 @@ TEST(stream_ends_if_its_notices_exceed_the_share)
     memory->max = 400000;
     memory->peak = 0;
     delete_all();
-    expect_end(&stream, ST_OVER_SHARE);
+    expect_end(&stream, ST_CLIENT_LIMIT_EXCEEDED);
     ck_assert_uint_lt(memory->peak, memory->max / 2);
 }
 
@@ -367,7 +367,7 @@ TEST(queue_only_returns_the_token_and_a_duplicate_keeps_the_value)
     ck_assert(slice_is(one_node_get(first.key).value, "new"));
     rq.value = text_bytes("pawl-lock: shared");
     start_acquire_with(&again, "other", rq);
-    expect_end(&again, ST_BAD_LOCK_MODE);
+    expect_end(&again, ST_INVALID_LOCK_MODE);
 }
 
 TEST(key_without_a_call_counts_for_the_longest_wait)

@@ -60,8 +60,8 @@ TEST(member_reports_its_versions)
 {
     check_metric("etcd_server_version{server_version=\"" ETCD_VERSION "\"}", ==,
                  1);
-    check_metric("pawl_server_level", ==, LEVEL_MAX);
-    check_metric("pawl_cluster_level", ==, 1);
+    check_metric("pawl_server_feature_level", ==, LEVEL_MAX);
+    check_metric("pawl_cluster_feature_level", ==, 1);
 }
 
 TEST(keys_and_revisions_follow_writes_and_compactions)
@@ -156,7 +156,7 @@ TEST(slow_request_holds_memory_and_is_timed_in_seconds)
     start_put(&put, "k", MIB / 2);
     one_node_until(metric("etcd_server_proposals_pending") > 0);
     check_metric("pawl_client_memory_bytes", >, MIB / 2);
-    check_metric("pawl_client_largest_memory_bytes{client=\"127.0.0.1\"}", >,
+    check_metric("pawl_top_client_memory_bytes{client=\"127.0.0.1\"}", >,
                  MIB / 2);
     test_clock_advance(3000);
     one_node.disk_hangs = false;
@@ -194,10 +194,10 @@ TEST(lease_above_the_limit_is_a_rejected_request)
 
     one_node.service->config.leases_max = 4;
     do {
-        check_metric("pawl_client_requests_refused_total", ==, 0);
+        check_metric("pawl_client_requests_rejected_total", ==, 0);
     } while (call_and_wait(&c, "/etcdserverpb.Lease/LeaseGrant",
                            &GRANT_REQUEST(.ttl = 60).base) == GRPC_OK);
-    check_metric("pawl_client_requests_refused_total", ==, 1);
+    check_metric("pawl_client_requests_rejected_total", ==, 1);
 }
 
 TEST(file_metrics_follow_the_process)

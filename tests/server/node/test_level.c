@@ -47,8 +47,8 @@ static enum status use_new_feature(raft_id at)
 TEST(J9_new_feature_is_refused_while_a_member_is_old)
 {
     restart(other, false);
-    ck_assert_int_eq(use_new_feature(leader), ST_NOT_UPGRADED);
-    ck_assert_int_eq(use_new_feature(follower), ST_NOT_UPGRADED);
+    ck_assert_int_eq(use_new_feature(leader), ST_CLUSTER_NOT_UPGRADED);
+    ck_assert_int_eq(use_new_feature(follower), ST_CLUSTER_NOT_UPGRADED);
     ck_assert_int_eq(three_nodes_put_at(w, follower), ST_OK);
     ck_assert_uint_eq(applier_level(applier_of(leader)), LEVEL_FIRST);
     restart(other, true);
@@ -59,7 +59,7 @@ TEST(J9_new_feature_is_refused_while_a_member_is_old)
 TEST(J9_only_the_first_use_needs_all_members)
 {
     three_nodes_isolate(w, other, true);
-    ck_assert_int_eq(use_new_feature(leader), ST_NOT_UPGRADED);
+    ck_assert_int_eq(use_new_feature(leader), ST_CLUSTER_NOT_UPGRADED);
     three_nodes_isolate(w, other, false);
     ck_assert_int_eq(use_new_feature(leader), ST_OK);
     three_nodes_isolate(w, other, true);

@@ -143,7 +143,7 @@ static void turn(void)
 TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal)
 {
     build_node(1);
-    other_refuses = ST_REMOVED;
+    other_refuses = ST_MEMBER_REMOVED;
     until(refused != 0);
     ck_assert_int_eq(refused, PEERS_REMOVED);
     ck_assert_uint_eq(n_messages, 0);
@@ -217,7 +217,7 @@ TEST(F6_address_is_named_only_for_a_member_with_a_key)
 TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
 {
     build_node(0);
-    other_refuses = ST_REMOVED;
+    other_refuses = ST_MEMBER_REMOVED;
     until(refused == PEERS_REMOVED);
 }
 
@@ -436,9 +436,9 @@ TEST(C11_removed_member_is_rejected_as_removed)
     build_node(1);
     applier_load_removed(me.applier, 9);
     call(&x, 9, CLUSTER);
-    assert_rejected(&x, ST_REMOVED);
+    assert_rejected(&x, ST_MEMBER_REMOVED);
     call(&x, 9, CLUSTER + 1);
-    assert_rejected(&x, ST_OTHER_CLUSTER);
+    assert_rejected(&x, ST_CLUSTER_ID_MISMATCH);
 }
 
 /* The member was added and removed within the entries of one snapshot, so no
@@ -452,7 +452,7 @@ TEST(C11_unlisted_member_is_informed_of_its_removal)
     until(x.answered);
     applier_load_removed(me.applier, 9);
     keep_members();
-    assert_rejected(&x, ST_REMOVED);
+    assert_rejected(&x, ST_MEMBER_REMOVED);
 }
 
 /* This member's list may be older than the other member's last move. */

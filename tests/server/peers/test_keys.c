@@ -169,7 +169,7 @@ TEST(caller_needs_the_published_key)
     known = trust_own_key(b.tls.trust);
     ck_assert_int_eq(verdict_on_call(), ST_OK);
     known = trust_own_key(a.tls.trust);
-    ck_assert_int_eq(verdict_on_call(), ST_OTHER_KEY);
+    ck_assert_int_eq(verdict_on_call(), ST_MEMBER_KEY_MISMATCH);
     stop();
 }
 
@@ -182,20 +182,20 @@ TEST(key_seen_at_a_members_address_is_accepted_if_none_is_published)
     struct rpc_channel *channel;
 
     start(NULL, NULL);
-    ck_assert_int_eq(verdict_on_call(), ST_UNKNOWN_KEY);
+    ck_assert_int_eq(verdict_on_call(), ST_UNKNOWN_MEMBER_KEY);
     ck_assert_int_eq(call(a.tls.tls, &channel), GRPC_OK);
-    ck_assert_int_eq(verdict, ST_UNKNOWN_KEY);
+    ck_assert_int_eq(verdict, ST_UNKNOWN_MEMBER_KEY);
     trust_record_server(a.tls.trust, address, channel);
     rpc_channel_free(channel);
     ck_assert_int_eq(call(a.tls.tls, &channel), GRPC_OK);
     ck_assert_int_eq(verdict, ST_OK);
-    ck_assert_int_eq(verdict_on_call(), ST_UNKNOWN_KEY);
+    ck_assert_int_eq(verdict_on_call(), ST_UNKNOWN_MEMBER_KEY);
     /* The member is removed: its key does not count any more. */
     snprintf(url, sizeof(url), "http://127.0.0.1:1");
     trust_keep_only(a.tls.trust, &other, 1);
     rpc_channel_free(channel);
     ck_assert_int_eq(call(a.tls.tls, &channel), GRPC_OK);
-    ck_assert_int_eq(verdict, ST_UNKNOWN_KEY);
+    ck_assert_int_eq(verdict, ST_UNKNOWN_MEMBER_KEY);
     rpc_channel_free(channel);
     stop();
 }

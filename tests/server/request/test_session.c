@@ -223,7 +223,7 @@ TEST(request_for_a_lock_refuses_a_sequence)
     for (size_t i = 0; i < ARRAY_LENGTH(methods); i++) {
         struct call x = send_with("64", methods[i], ACQUIRE);
 
-        ck_assert_status(x, ST_CANNOT_SEQUENCE);
+        ck_assert_status(x, ST_SEQUENCE_NOT_SUPPORTED);
         ck_assert(!has_key("a/lock/b"));
     }
 }
@@ -331,7 +331,7 @@ TEST(J1_later_write_stops_an_earlier_one_in_its_slot_only)
 
     ck_assert_status(send_with("129", KV "Put", PUT_1), ST_OK);
     x = send_with("65", KV "Put", PUT_1);
-    ck_assert_status(x, ST_OLD_SEQUENCE);
+    ck_assert_status(x, ST_SEQUENCE_TOO_OLD);
     ck_assert_int_eq(x.outcome, RPC_OUTCOME_NOT_APPLIED);
     ck_assert_status(send_with("66", KV "Put", PUT_1), ST_OK);
     ck_assert_int_eq(revision(), 11);
@@ -401,7 +401,7 @@ TEST(malformed_metadata_are_refused)
     for (size_t i = 0; i < ARRAY_LENGTH(malformed); i++) {
         snprintf(session, sizeof(session), "%s", malformed[i][0]);
         ck_assert_status(send_with(malformed[i][1], KV "Put", PUT_1),
-                         ST_BAD_SEQUENCE);
+                         ST_INVALID_SEQUENCE);
     }
 }
 
@@ -409,7 +409,7 @@ TEST(method_that_would_ignore_a_sequence_refuses_it)
 {
     ck_assert_status(
         send_with("1", "/etcdserverpb.Auth/RoleAdd", "{\"name\":\"x\"}"),
-        ST_CANNOT_SEQUENCE);
+        ST_SEQUENCE_NOT_SUPPORTED);
 }
 
 /* ---- permissions, shares, audit log -------------------------------------- */

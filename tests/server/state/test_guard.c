@@ -125,7 +125,7 @@ TEST(guard_must_overlap_neither_another_one_nor_its_queue)
         {"d/", "m", ST_GUARD_OVERLAP},
         {"d", "l", ST_GUARD_OVERLAP},
         {"d/x", "l", ST_GUARD_OVERLAP},
-        {"", "l", ST_BAD_GUARD},
+        {"", "l", ST_INVALID_GUARD_PREFIX},
         {"j", "job", ST_GUARD_COVERS_LOCK},
         {"job/a", "job", ST_GUARD_COVERS_LOCK},
         {"d/x", NULL, ST_OK}, /* there is none to remove */

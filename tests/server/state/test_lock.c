@@ -164,9 +164,9 @@ TEST(LCK6_I7_lock_is_not_granted_without_a_live_lease)
     ck_assert_int_eq(state_machine_acquire(&m, "job", 5, 0, true),
                      ST_LEASE_NOT_FOUND);
     ck_assert_int_eq(state_machine_acquire(&m, "job", 0, 10, false),
-                     ST_LOCK_NEEDS_LEASE);
+                     ST_MISSING_LOCK_LEASE);
     ck_assert_int_eq(state_machine_acquire(&m, "", 5, 10, false),
-                     ST_BAD_LOCK_NAME);
+                     ST_INVALID_LOCK_NAME);
     ck_assert_int_eq(
         state_machine_acquire(&m, "job", 5, LEASE_TTL_MAX_S + 1, false),
         ST_LEASE_TTL_TOO_LARGE);
@@ -227,9 +227,9 @@ TEST(I10_acquire_is_refused_if_its_key_has_another_lease_or_no_lease)
     for (size_t i = 0; i < ARRAY_LENGTH(leases); i++) {
         state_machine_put(&m, "job/1", "data", leases[i]);
         ck_assert_int_eq(state_machine_acquire(&m, "job", 1, 0, false),
-                         ST_LOCK_KEY_TAKEN);
+                         ST_LOCK_LEASE_MISMATCH);
         ck_assert_int_eq(state_machine_acquire(&m, "job", 1, 0, true),
-                         ST_LOCK_KEY_TAKEN);
+                         ST_LOCK_LEASE_MISMATCH);
         ck_assert_int_eq(state_machine_get(&m, "job/1").lease, leases[i]);
         ck_assert(slice_is(state_machine_get(&m, "job/1").value, "data"));
         ck_assert(!inspect("job").held);
@@ -300,8 +300,9 @@ TEST(I9_a_put_cannot_take_the_lease_of_a_lock_key_away)
     ck_assert_int_eq(state_machine_put(&m, "job/1", "owner", 1), ST_OK);
     for (int64_t lease = 0; lease <= 2; lease += 2) {
         ck_assert_int_eq(state_machine_put(&m, "job/1", "", lease),
-                         ST_LOCK_KEY_LEASE);
-        ck_assert_int_eq(put_two("data", 0, "job/1", lease), ST_LOCK_KEY_LEASE);
+                         ST_LOCK_LEASE_IMMUTABLE);
+        ck_assert_int_eq(put_two("data", 0, "job/1", lease),
+                         ST_LOCK_LEASE_IMMUTABLE);
     }
     ck_assert(is_holder("job/1", 2));
     ck_assert_int_eq(state_machine_revision(&m), 4);
@@ -316,8 +317,9 @@ TEST(I9_a_put_cannot_make_a_lock_key_of_an_older_key)
         ck_assert_int_eq(state_machine_put(&m, "job/1", "data", lease), ST_OK);
         ck_assert(acquire("job", 2));
         ck_assert_int_eq(state_machine_put(&m, "job/1", "", 1),
-                         ST_LOCK_KEY_LEASE);
-        ck_assert_int_eq(put_two("data", 0, "job/1", 1), ST_LOCK_KEY_LEASE);
+                         ST_LOCK_LEASE_IMMUTABLE);
+        ck_assert_int_eq(put_two("data", 0, "job/1", 1),
+                         ST_LOCK_LEASE_IMMUTABLE);
         ck_assert(is_holder("job/2", 3));
     }
     state_machine_delete(&m, "job/1", NULL);
@@ -334,8 +336,8 @@ TEST(I9_a_transaction_cannot_put_two_keys_of_one_lock)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
-    ck_assert_int_eq(put_two("job/1", 1, "job/2", 2), ST_LOCK_KEY_TWICE);
-    ck_assert_int_eq(put_two("/1", 1, "/2", 2), ST_LOCK_KEY_TWICE);
+    ck_assert_int_eq(put_two("job/1", 1, "job/2", 2), ST_DUPLICATE_LOCK_KEY);
+    ck_assert_int_eq(put_two("/1", 1, "/2", 2), ST_DUPLICATE_LOCK_KEY);
     ck_assert_int_eq(state_machine_revision(&m), 1);
     ck_assert_int_eq(put_two("job/1", 1, "job/2", 1), ST_OK);
     ck_assert_int_eq(put_two("a/1", 1, "a/b/2", 2), ST_OK);
@@ -541,11 +543,13 @@ TEST(lease_has_one_mode_and_one_permit)
     enqueue("2");
     ck_assert_int_eq(ask(9, value_of('2'), false, false), ST_OK);
     ck_assert_int_eq(m.out.lock_acquire.token, 2);
-    ck_assert_int_eq(ask(9, value_of('s'), false, false), ST_LOCK_MODE);
+    ck_assert_int_eq(ask(9, value_of('s'), false, false),
+                     ST_LOCK_MODE_MISMATCH);
     /* These are the requests of etcd's Lock and Campaign. */
-    ck_assert_int_eq(ask(9, slice_of_text(""), false, false), ST_LOCK_MODE);
-    ck_assert_int_eq(ask(9, ann, false, true), ST_LOCK_MODE);
-    ck_assert_int_eq(ask(1, value_of('2'), false, true), ST_BAD_LOCK_MODE);
+    ck_assert_int_eq(ask(9, slice_of_text(""), false, false),
+                     ST_LOCK_MODE_MISMATCH);
+    ck_assert_int_eq(ask(9, ann, false, true), ST_LOCK_MODE_MISMATCH);
+    ck_assert_int_eq(ask(1, value_of('2'), false, true), ST_INVALID_LOCK_MODE);
     assert_queue(applier_locks(m.applier), "H");
 }
 
@@ -553,8 +557,9 @@ TEST(lease_has_one_mode_and_one_permit)
 TEST(put_cannot_change_the_mode_of_a_lock_key)
 {
     enqueue("ss");
-    ck_assert_int_eq(state_machine_put(&m, "job/9", "", 9), ST_LOCK_MODE);
-    ck_assert_int_eq(put_two("data", 0, "job/8", 8), ST_LOCK_MODE);
+    ck_assert_int_eq(state_machine_put(&m, "job/9", "", 9),
+                     ST_LOCK_MODE_MISMATCH);
+    ck_assert_int_eq(put_two("data", 0, "job/8", 8), ST_LOCK_MODE_MISMATCH);
     ck_assert_int_eq(
         state_machine_put(&m, "job/9", "pawl-lock: shared\nbob", 9), ST_OK);
 }
@@ -602,8 +607,9 @@ TEST(each_permit_may_write_and_a_shared_token_may_only_read)
     state_machine_revoke(&m, 8, 0);
     m.fence_key = "job/7";
     m.fence_token = 4;
-    ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_SHARED_TOKEN);
-    ck_assert_int_eq(put_two("a", 0, "b", 0), ST_SHARED_TOKEN);
+    ck_assert_int_eq(state_machine_put(&m, "data", "", 0),
+                     ST_SHARED_LOCK_READ_ONLY);
+    ck_assert_int_eq(put_two("a", 0, "b", 0), ST_SHARED_LOCK_READ_ONLY);
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_TXN;
     cmd.txn = &reads;
     op.request_case = ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_TXN;

@@ -66,10 +66,10 @@ void elections_record(struct cluster *c, const struct model_outcome *m,
                       bool is_attack)
 {
     c->stats.attacks += is_attack;
-    c->stats.attacks_refused +=
-        m->status == ST_LOCK_KEY_LEASE || m->status == ST_LOCK_KEY_TWICE;
-    c->stats.modes_refused +=
-        m->status == ST_LOCK_MODE || m->status == ST_SHARED_TOKEN;
+    c->stats.attacks_refused += m->status == ST_LOCK_LEASE_IMMUTABLE ||
+                                m->status == ST_DUPLICATE_LOCK_KEY;
+    c->stats.modes_refused += m->status == ST_LOCK_MODE_MISMATCH ||
+                              m->status == ST_SHARED_LOCK_READ_ONLY;
     c->stats.guarded += m->status == ST_GUARDED;
     end_hold_periods(c, is_attack);
     for (size_t i = 0; i < c->model.n_locks; i++) {

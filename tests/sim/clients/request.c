@@ -177,7 +177,7 @@ static struct op_answer answer_of(const struct request *rq, enum status st,
     } else {
         a.not_applied = st == ST_NO_LEADER || st == ST_TOO_MANY_REQUESTS ||
                         st == ST_STOPPED || st == ST_NOT_CAUGHT_UP ||
-                        st == ST_NOT_UPGRADED || st == ST_NO_SPACE;
+                        st == ST_CLUSTER_NOT_UPGRADED || st == ST_NO_SPACE;
         a.unknown = !a.not_applied;
     }
     return a;

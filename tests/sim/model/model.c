@@ -285,9 +285,10 @@ enum status model_check_put(const struct model *m,
     was_lock_key = model_would_be_lock_key(key, p->lease, name);
     if (!rq->ignore_lease &&
         was_lock_key != model_would_be_lock_key(key, rq->lease, name)) {
-        return ST_LOCK_KEY_LEASE;
+        return ST_LOCK_LEASE_IMMUTABLE;
     }
-    return was_lock_key && !has_mode_of(p, rq->value) ? ST_LOCK_MODE : ST_OK;
+    return was_lock_key && !has_mode_of(p, rq->value) ? ST_LOCK_MODE_MISMATCH
+                                                      : ST_OK;
 }
 
 /* Does a key with this token and value hold the lock, or would it? */
@@ -351,11 +352,11 @@ static void acquire(struct model *m, const Pawl__Command__V1__LockAcquire *rq,
     (void)snprintf(key, sizeof key, "%s/%" PRIx64, name, rq->lease);
     mine = model_find(m, key);
     if (mine != NULL && mine->lease != rq->lease) {
-        out->status = ST_LOCK_KEY_TAKEN;
+        out->status = ST_LOCK_LEASE_MISMATCH;
         return;
     }
     if (mine != NULL && !has_mode_of(mine, rq->value)) {
-        out->status = ST_LOCK_MODE;
+        out->status = ST_LOCK_MODE_MISMATCH;
         return;
     }
     if (!rq->try_only || mine != NULL || may_hold(m, name, INT64_MAX, value)) {
@@ -489,7 +490,7 @@ static enum status check_fence(struct model *m, const command *c)
     l = lock_named(m, key);
     return model_mode_of(l->holders[0].value) == MODE_SHARED &&
                    model_may_write(c, "", "\x7f")
-               ? ST_SHARED_TOKEN
+               ? ST_SHARED_LOCK_READ_ONLY
                : ST_OK;
 }
 
@@ -608,7 +609,7 @@ static void apply_revoke(struct model *m,
 {
     out->is_own = rq->expiry_term != 0;
     if (rq->expiry_term != 0 && rq->expiry_term != m->term) {
-        out->status = ST_NOT_APPLIED;
+        out->status = ST_INVALID_COMMAND;
     } else if (find_lease(m, rq->id) == NULL ||
                (rq->expiry_term != 0 &&
                 find_lease(m, rq->id)->granted_index > rq->applied_index)) {
@@ -660,7 +661,7 @@ static void apply_publish(struct model *m,
     out->is_own = true;
     if (known == NULL || (m->n_members > 1 && known->key != 0 && key != 0 &&
                           known->key != key)) {
-        out->status = ST_NOT_APPLIED;
+        out->status = ST_INVALID_COMMAND;
     } else if (key != 0) {
         known->key = key;
     }
@@ -783,7 +784,7 @@ static bool admit_sequence(struct model *m, const command *c,
         c->user[0] != '\0') {
         out->status = ST_SESSION_ENDED;
     } else if (s->number < l->sequence) {
-        out->status = ST_OLD_SEQUENCE;
+        out->status = ST_SEQUENCE_TOO_OLD;
     } else if (s->number > l->sequence) {
         l->sequence = s->number;
         l->written_index = m->index;

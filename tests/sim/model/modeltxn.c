@@ -211,7 +211,7 @@ static enum status check_put(struct execution *x,
     if (st != ST_OK || !model_would_be_lock_key(key, rq->lease, name)) {
         return st;
     }
-    st = strcmp(x->lock, name) == 0 ? ST_LOCK_KEY_TWICE : ST_OK;
+    st = strcmp(x->lock, name) == 0 ? ST_DUPLICATE_LOCK_KEY : ST_OK;
     memcpy(x->lock, name, sizeof x->lock);
     return st;
 }

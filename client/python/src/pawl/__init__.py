@@ -10,6 +10,7 @@
 from . import aio
 from ._blocking import Client, Lock, Registration, View, connect
 from ._errors import (
+    ClusterIdMismatch,
     Compacted,
     Denied,
     Fenced,
@@ -17,7 +18,6 @@ from ._errors import (
     MaybeApplied,
     NotAcquired,
     NotApplied,
-    OtherCluster,
     PawlError,
     ResultLost,
     Unavailable,
@@ -39,6 +39,7 @@ from ._types import (
 __all__ = [
     "Change",
     "Client",
+    "ClusterIdMismatch",
     "Compacted",
     "Compare",
     "Delete",
@@ -53,7 +54,6 @@ __all__ = [
     "MaybeApplied",
     "NotAcquired",
     "NotApplied",
-    "OtherCluster",
     "PawlError",
     "Put",
     "Registration",

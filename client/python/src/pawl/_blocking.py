@@ -166,7 +166,7 @@ class Client(Writer):
         """Return `key` with its value, or None if it does not exist.
 
         Raises:
-            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `OtherCluster`).
+            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `ClusterIdMismatch`).
         """
         return self._thread.run(self._core.get(key))
 
@@ -174,7 +174,7 @@ class Client(Writer):
         """Return all keys that begin with `prefix`, at one revision.
 
         Raises:
-            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `OtherCluster`).
+            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `ClusterIdMismatch`).
         """
         return self._thread.run(self._core.get_prefix(prefix))
 
@@ -213,7 +213,8 @@ class Client(Writer):
         Raises:
             NotAcquired: The lock was not free within `timeout`.
             Unavailable: `timeout` has passed while no member served the request.
-            NotApplied: The request was rejected (e.g. `Denied`, `Unsupported` or `OtherCluster`).
+            NotApplied: The request was rejected (e.g. `Denied`, `Unsupported` or
+                `ClusterIdMismatch`).
             ValueError: `ttl` is not positive, a time is negative, or `permits` is invalid.
         """
         core = self._core.lock(
@@ -282,7 +283,8 @@ class Client(Writer):
         returned.
 
         Raises:
-            NotApplied: A campaign was rejected (e.g. `Denied`, `Unsupported` or `OtherCluster`).
+            NotApplied: A campaign was rejected (e.g. `Denied`, `Unsupported` or
+                `ClusterIdMismatch`).
             ValueError: `ttl` is not positive, or `delay` is negative.
             TypeError: `function` is an async function.
             Exception: Whatever `function` raised while the process was the leader.
@@ -321,7 +323,7 @@ class Client(Writer):
 
         Raises:
             NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
-                `OtherCluster`). An outage does not raise.
+                `ClusterIdMismatch`). An outage does not raise.
         """
         return self._iterate(self._core.observe(name))
 
@@ -331,7 +333,7 @@ class Client(Writer):
         Raises:
             Compacted: The next change has been compacted.
             NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
-                `OtherCluster`). An outage does not raise.
+                `ClusterIdMismatch`). An outage does not raise.
         """
         return self._iterate(self._core.changes(prefix, after))
 
@@ -354,7 +356,7 @@ class Client(Writer):
         """Read the keys that begin with `prefix`, and keep a local copy of them up to date.
 
         Raises:
-            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `OtherCluster`).
+            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `ClusterIdMismatch`).
         """
         return View(self._thread.run(self._core.view(prefix).__aenter__()), self._thread)
 
@@ -507,7 +509,7 @@ class View:
         """The newest snapshot.
 
         Raises:
-            NotApplied: The view has failed permanently (e.g. `Denied` or `OtherCluster`).
+            NotApplied: The view has failed permanently (e.g. `Denied` or `ClusterIdMismatch`).
                 A forked process gets this too.
         """
         self._thread.check_process()
@@ -538,7 +540,7 @@ class View:
         Return None if `timeout` passes first, or if the view is closed.
 
         Raises:
-            NotApplied: The view has failed permanently (e.g. `Denied` or `OtherCluster`).
+            NotApplied: The view has failed permanently (e.g. `Denied` or `ClusterIdMismatch`).
         """
         return self._thread.wait_if_open(self._core.wait(after, timeout))
 

@@ -35,10 +35,10 @@ _USABLE = 0.9  # The fraction of the timeout during which a new attempt may star
 # These are error names from docs/reference/errors.md.
 _BAD_LOGIN = ("AUTH_FAILED", "NO_PASSWORD_USER")
 _STALE_LOGIN = ("INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "USER_EMPTY")
-_STALE_SESSION = ("SESSION_ENDED", "OLD_SEQUENCE", "REUSED_SEQUENCE")
-_TRANSIENT = ("CORRUPT", "NO_SPACE", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED")
+_STALE_SESSION = ("SESSION_ENDED", "SEQUENCE_TOO_OLD", "REUSED_SEQUENCE")
+_TRANSIENT = ("CORRUPT", "NO_SPACE", "TOO_MANY_LEASES", "CLIENT_LIMIT_EXCEEDED", "RESPONSE_DROPPED")
 _DENIED = ("PERMISSION_DENIED", *_BAD_LOGIN, *_STALE_LOGIN)
-_FENCED = ("FENCED", "GUARDED", "SHARED_TOKEN")
+_FENCED = ("FENCED", "GUARDED", "SHARED_LOCK_READ_ONLY")
 
 _BAD_REQUEST = (Code.INVALID_ARGUMENT, Code.RESOURCE_EXHAUSTED)  # A quick retry would be useless.
 
@@ -303,7 +303,9 @@ class Connection:
                 async with self._revoking:  # Queueing here does not use up the timeout.
                     await self.call("lease/revoke", {"ID": str(lease.id)}, check=lambda: None)
             except errors.PawlError as error:
-                is_gone = name_of(error) == "LEASE_NOT_FOUND" or type(error) is errors.OtherCluster
+                is_gone = (
+                    name_of(error) == "LEASE_NOT_FOUND" or type(error) is errors.ClusterIdMismatch
+                )
                 if not is_gone:
                     log.warning(
                         "failed to revoke lease %x; leaving it to expire: %s", lease.id, error
@@ -457,7 +459,9 @@ class Connection:
             self._cluster_id = self._cluster_id or f"{number:x}"
             if self._cluster_id != f"{number:x}":
                 text = f"pawl: cluster ID mismatch: got {number:x}, expected {self._cluster_id}"
-                raise Failure(route, Code.FAILED_PRECONDITION, text, "unknown", "OTHER_CLUSTER")
+                raise Failure(
+                    route, Code.FAILED_PRECONDITION, text, "unknown", "CLUSTER_ID_MISMATCH"
+                )
         self._served_at = now()
         self.reachable.set(True)
         return response
@@ -484,9 +488,9 @@ class Connection:
     def _recover(self, failure: Failure, path: str, token: str | None, write: _Write) -> bool:
         """Prepare the next attempt, and return whether there should be one."""
         log.debug("request attempt failed: %s", failure)
-        if failure.name == "OTHER_CLUSTER":
+        if failure.name == "CLUSTER_ID_MISMATCH":
             self.stop(
-                errors.OtherCluster(f"{failure}; create a new client after disaster recovery")
+                errors.ClusterIdMismatch(f"{failure}; create a new client after disaster recovery")
             )
             return False
         self._allow_for_proxies(failure, path, write)
@@ -524,11 +528,13 @@ class Connection:
             return lost
         if write.is_uncertain:
             return errors.MaybeApplied(f"the write may have been applied: {failure}")
-        if failure.name == "OTHER_CLUSTER":
-            return errors.OtherCluster(f"{failure}; create a new client after disaster recovery")
+        if failure.name == "CLUSTER_ID_MISMATCH":
+            return errors.ClusterIdMismatch(
+                f"{failure}; create a new client after disaster recovery"
+            )
         if failure.name in _FENCED:
             return errors.Fenced(failure.text)
-        if failure.name == "BAD_FENCE":
+        if failure.name == "INVALID_FENCE":
             return errors.Unsupported(
                 f"the write to {failure.route.url} was rejected because its pawl-* headers are "
                 "missing; configure the proxy to forward them"

@@ -25,7 +25,7 @@ class Unsupported(NotApplied):
     """The server is not pawl, or a proxy drops the headers that protect a write."""
 
 
-class OtherCluster(NotApplied):
+class ClusterIdMismatch(NotApplied):
     """The cluster ID has changed, as it does after disaster recovery. Create a new client."""
 
 

@@ -41,7 +41,7 @@ class Lock(Writer):
     Raises:
         NotAcquired: The lock was not free within its timeout, or `release()` cancelled the wait.
         Unavailable: The timeout has passed while no member served the request.
-        NotApplied: The request was rejected (e.g. `Denied`, `Unsupported` or `OtherCluster`).
+        NotApplied: The request was rejected (e.g. `Denied`, `Unsupported` or `ClusterIdMismatch`).
         LockLost: The lock was lost before the end of the block.
         RuntimeError: The object was used for another block, or for a wait that has failed.
     """

@@ -7,7 +7,7 @@ from typing import Any
 
 from ._base import log, next_change
 from ._connection import Connection, Flag, Listener, Loop
-from ._errors import NotApplied, OtherCluster, PawlError
+from ._errors import ClusterIdMismatch, NotApplied, PawlError
 from ._http import name_of
 from ._keys import Mirror
 from ._leases import ENDED, Lease
@@ -160,7 +160,7 @@ class Registration:
 
     def _end(self) -> asyncio.Task[None] | None:
         """Stop all work. Return the task that revokes the lease, if there is a lease."""
-        if isinstance(self._connection.end, OtherCluster) and not self._is_closed:
+        if isinstance(self._connection.end, ClusterIdMismatch) and not self._is_closed:
             self._registered.set(False)
         self._is_closed = True
         self._connection.on_end.discard(self._end)

@@ -15,7 +15,7 @@ from . import _keys, _settings
 from . import _types as types
 from ._base import time_limit
 from ._connection import Connection, Listener, Loop
-from ._errors import NotApplied, OtherCluster, PawlError
+from ._errors import ClusterIdMismatch, NotApplied, PawlError
 from ._lock import Lock, default_owner
 from ._registration import Registration
 from ._settings import Path
@@ -57,7 +57,7 @@ class Client(_keys.Writer):
         """Return `key` with its value, or None if it does not exist.
 
         Raises:
-            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `OtherCluster`).
+            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `ClusterIdMismatch`).
         """
         return await self._get(key)
 
@@ -65,7 +65,7 @@ class Client(_keys.Writer):
         """Return all keys that begin with `prefix`, at one revision.
 
         Raises:
-            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `OtherCluster`).
+            NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `ClusterIdMismatch`).
         """
         return Snapshot(*await _keys.read(self._connection, types.prefix_range(prefix)))
 
@@ -164,7 +164,8 @@ class Client(_keys.Writer):
         and the result or exception is passed on to the caller.
 
         Raises:
-            NotApplied: A campaign was rejected (e.g. `Denied`, `Unsupported` or `OtherCluster`).
+            NotApplied: A campaign was rejected (e.g. `Denied`, `Unsupported` or
+                `ClusterIdMismatch`).
             ValueError: `ttl` is not positive, or `delay` is negative.
             Exception: Whatever `function` raised while the process was the leader.
         """
@@ -193,7 +194,7 @@ class Client(_keys.Writer):
 
         Raises:
             NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
-                `OtherCluster`). An outage does not raise.
+                `ClusterIdMismatch`). An outage does not raise.
         """
         queue = types.prefix_range(types.to_bytes(name) + b"/")
         with closing(_keys.Mirror(self._connection, queue)) as mirror:
@@ -210,7 +211,7 @@ class Client(_keys.Writer):
         Raises:
             Compacted: The next change has been compacted.
             NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
-                `OtherCluster`). An outage does not raise.
+                `ClusterIdMismatch`). An outage does not raise.
         """
         with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
             await self._connection.persist("failed to start a watch", watch.probe)
@@ -297,7 +298,7 @@ class View:
         """The newest snapshot.
 
         Raises:
-            NotApplied: The view has failed permanently (e.g. `Denied` or `OtherCluster`).
+            NotApplied: The view has failed permanently (e.g. `Denied` or `ClusterIdMismatch`).
             RuntimeError: The view is not open yet.
         """
         if self._error:
@@ -323,7 +324,7 @@ class View:
         Return None if `timeout` passes first, or if the view is closed.
 
         Raises:
-            NotApplied: The view has failed permanently (e.g. `Denied` or `OtherCluster`).
+            NotApplied: The view has failed permanently (e.g. `Denied` or `ClusterIdMismatch`).
             RuntimeError: The view is not open yet.
         """
         with suppress(asyncio.TimeoutError):
@@ -373,7 +374,7 @@ class View:
             self._mirror.read_again()  # This matters only after the loop has crashed.
 
     def _end(self) -> None:
-        if not self._is_closed and isinstance(self._connection.end, OtherCluster):
+        if not self._is_closed and isinstance(self._connection.end, ClusterIdMismatch):
             self._error = self._connection.end
         self._is_closed = True
         self._mirror.close()

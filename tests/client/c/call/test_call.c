@@ -23,7 +23,7 @@ static struct pawl *open_at(const char *endpoints, uint32_t timeout_ms)
         .endpoints = endpoints,
         .call_timeout_ms = timeout_ms,
         .connect_timeout_ms = 300,
-        .in_order = true,
+        .endpoints_in_order = true,
     };
     struct pawl *opened = pawl_open(&o, error);
 
@@ -263,7 +263,7 @@ TEST(revert_fails_if_a_key_has_changed_since_its_read)
 
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     one.comparisons_fail = true;
-    ck_assert_int_eq(ctl_revert(p, pawl_text("k"), 2, &o, &r), PAWL_REFUSED);
+    ck_assert_int_eq(ctl_revert(p, pawl_text("k"), 2, &o, &r), PAWL_REJECTED);
     ck_assert_ptr_null(r);
     ck_assert_str_eq(one.txn, "mod k = 3; mod k < 4: put k old:");
 }
@@ -276,7 +276,7 @@ TEST(sync_fails_if_a_key_has_changed_since_its_read)
 
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     one.comparisons_fail = true;
-    ck_assert_int_eq(ctl_sync(p, kvs, 2, &o, NULL), PAWL_REFUSED);
+    ck_assert_int_eq(ctl_sync(p, kvs, 2, &o, NULL), PAWL_REJECTED);
     ck_assert_says("nothing was changed");
     ck_assert_str_eq(one.txn, "mod k = 3; mod l = 0: put k x; put l y:");
 }
@@ -484,8 +484,9 @@ TEST(delete_is_not_retried_when_its_connection_is_lost)
 TEST(write_is_retried_when_the_server_reports_not_applied)
 {
     reopen(one.address, two.address, 5000);
-    fake_respond_with(&one, FAKE_PUT, FAKE_FAIL, status_code(ST_NOT_APPLIED),
-                      status_text(ST_NOT_APPLIED));
+    fake_respond_with(&one, FAKE_PUT, FAKE_FAIL,
+                      status_code(ST_INVALID_COMMAND),
+                      status_text(ST_INVALID_COMMAND));
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);
@@ -559,7 +560,7 @@ TEST(J3_call_after_a_lost_write_begins_at_another_endpoint)
 TEST(response_of_another_cluster_fails_its_call)
 {
     ctl_set_cluster(p, 0xb);
-    ck_assert_int_eq(get("k"), PAWL_OTHER_CLUSTER);
+    ck_assert_int_eq(get("k"), PAWL_CLUSTER_ID_MISMATCH);
     ck_assert_int_eq(put("k", "v"), PAWL_MAYBE_APPLIED);
 }
 
@@ -643,12 +644,12 @@ TEST(endpoints_of_different_clusters_get_no_request)
     two.cluster_id = 0xb;
     pawl_close(p);
     p = pawl_open(&o, NULL);
-    ck_assert_int_eq(put("k", "v"), PAWL_OTHER_CLUSTER);
+    ck_assert_int_eq(put("k", "v"), PAWL_CLUSTER_ID_MISMATCH);
     ck_assert_says("different clusters");
     ck_assert_says(two.address);
-    ck_assert_int_eq(get("k"), PAWL_OTHER_CLUSTER);
+    ck_assert_int_eq(get("k"), PAWL_CLUSTER_ID_MISMATCH);
     ck_assert_int_eq(pawl_watch_start(p, pawl_text("k"), NULL, &w), PAWL_OK);
-    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_OTHER_CLUSTER);
+    ck_assert_int_eq(pawl_watch_next(w, -1, NULL), PAWL_CLUSTER_ID_MISMATCH);
     pawl_watch_stop(w);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT) + fake_calls(&two, FAKE_PUT),
                       0);

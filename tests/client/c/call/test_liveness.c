@@ -17,8 +17,9 @@ static struct pawl *p;
 static void setup(void)
 {
     char list[80];
-    struct pawl_options o = {
-        .endpoints = list, .in_order = true, .call_timeout_ms = 60000};
+    struct pawl_options o = {.endpoints = list,
+                             .endpoints_in_order = true,
+                             .call_timeout_ms = 60000};
 
     fake_start(&one);
     fake_start(&two);
@@ -149,9 +150,10 @@ TEST(renewal_that_times_out_at_a_busy_member_ends_no_other_call)
     slow = pawl_keepalive_start(p, 7, 1000);
     fake_await_calls(&one, FAKE_RENEW, 1);
     fast = pawl_keepalive_start(p, 8, 2);
-    wait_until(pawl_keepalive_left_ms(fast) > 2000, poll(NULL, 0, 1));
+    wait_until(pawl_keepalive_remaining_ms(fast) > 2000, poll(NULL, 0, 1));
     ck_assert_uint_eq(fake_calls(&two, FAKE_RENEW), 1);
-    ck_assert_uint_gt(pawl_keepalive_left_ms(slow), 60000); /* not renewed */
+    /* Not renewed. */
+    ck_assert_uint_gt(pawl_keepalive_remaining_ms(slow), 60000);
     pawl_keepalive_stop(slow);
     pawl_keepalive_stop(fast);
 }

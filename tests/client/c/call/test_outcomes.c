@@ -106,7 +106,7 @@ static enum status execute(const struct sent *s, enum event_kind e,
         return ST_SESSION_ENDED;
     }
     if (s->sequence < model.sequence) {
-        return ST_OLD_SEQUENCE;
+        return ST_SEQUENCE_TOO_OLD;
     }
     *claim = RPC_OUTCOME_FAILED;
     if (s->sequence > model.sequence) {

@@ -41,13 +41,13 @@ static const struct {
      "an answer that cannot be read"},
     {GRPC_UNKNOWN, "?", YES, PAWL_INTERNAL, NO, PAWL_MAYBE_APPLIED, NO,
      "the server does not know either"},
-    {GRPC_DATA_LOSS, "etcdserver: corrupt cluster", YES, PAWL_REFUSED, NO,
+    {GRPC_DATA_LOSS, "etcdserver: corrupt cluster", YES, PAWL_REJECTED, NO,
      PAWL_MAYBE_APPLIED, NO, "better not"},
     {(enum grpc_code)99, "", YES, PAWL_INTERNAL, NO, PAWL_MAYBE_APPLIED, NO,
      "no code of gRPC"},
 
     {GRPC_RESOURCE_EXHAUSTED, "the response exceeds the maximum size (9 vs. 8)",
-     YES, PAWL_LIMIT, NO, PAWL_MAYBE_APPLIED, NO,
+     YES, PAWL_LIMIT_EXCEEDED, NO, PAWL_MAYBE_APPLIED, NO,
      "there is an answer, so it was"},
 
     /* the server reports that the request was not applied */
@@ -58,7 +58,7 @@ static const struct {
     {GRPC_UNKNOWN, "raft proposal dropped", YES, PAWL_UNAVAILABLE, YES,
      PAWL_UNAVAILABLE, YES, "not in the log"},
     {GRPC_FAILED_PRECONDITION, "etcdserver: rpc not supported for learner", YES,
-     PAWL_REFUSED, YES, PAWL_REFUSED, YES, "another member can"},
+     PAWL_REJECTED, YES, PAWL_REJECTED, YES, "another member can"},
 
     /* the server reports that the outcome is unknown */
     {GRPC_UNAVAILABLE, "etcdserver: request timed out", YES, PAWL_UNAVAILABLE,
@@ -68,19 +68,19 @@ static const struct {
     {GRPC_UNAVAILABLE, "etcdserver: server stopped", YES, PAWL_UNAVAILABLE, YES,
      PAWL_MAYBE_APPLIED, NO, "it was waiting for its entry"},
     {GRPC_RESOURCE_EXHAUSTED, "etcdserver: mvcc: database space exceeded", YES,
-     PAWL_LIMIT, NO, PAWL_MAYBE_APPLIED, NO,
+     PAWL_LIMIT_EXCEEDED, NO, PAWL_MAYBE_APPLIED, NO,
      "etcd may write it and say so all the same"},
     {GRPC_RESOURCE_EXHAUSTED,
      "pawl: the request was executed, but its response was dropped (9 bytes)",
-     YES, PAWL_LIMIT, NO, PAWL_MAYBE_APPLIED, NO, "it was applied"},
+     YES, PAWL_LIMIT_EXCEEDED, NO, PAWL_MAYBE_APPLIED, NO, "it was applied"},
 
     /* final errors of requests that had no effect */
     {GRPC_INVALID_ARGUMENT, "etcdserver: key is not provided", YES,
      PAWL_INVALID, NO, PAWL_INVALID, NO, ""},
     {GRPC_INVALID_ARGUMENT, "etcdserver: key not found", YES, PAWL_NOT_FOUND,
      NO, PAWL_NOT_FOUND, NO, ""},
-    {GRPC_INVALID_ARGUMENT, "etcdserver: request is too large", YES, PAWL_LIMIT,
-     NO, PAWL_LIMIT, NO, ""},
+    {GRPC_INVALID_ARGUMENT, "etcdserver: request is too large", YES,
+     PAWL_LIMIT_EXCEEDED, NO, PAWL_LIMIT_EXCEEDED, NO, ""},
     {GRPC_NOT_FOUND, "etcdserver: requested lease not found", YES,
      PAWL_NOT_FOUND, NO, PAWL_NOT_FOUND, NO, ""},
     {GRPC_UNKNOWN, "etcdserver: requested lease not found", YES, PAWL_NOT_FOUND,
@@ -91,14 +91,14 @@ static const struct {
      "etcdserver: mvcc: required revision has been compacted", YES,
      PAWL_OUT_OF_RANGE, NO, PAWL_OUT_OF_RANGE, NO, ""},
     {GRPC_RESOURCE_EXHAUSTED, "grpc: received message larger than max", YES,
-     PAWL_LIMIT, NO, PAWL_LIMIT, NO, ""},
+     PAWL_LIMIT_EXCEEDED, NO, PAWL_LIMIT_EXCEEDED, NO, ""},
     {GRPC_PERMISSION_DENIED, "etcdserver: permission denied", YES, PAWL_DENIED,
      NO, PAWL_DENIED, NO, ""},
     {GRPC_UNAUTHENTICATED, "etcdserver: invalid auth token", YES, PAWL_DENIED,
      NO, PAWL_DENIED, NO, ""},
     {GRPC_UNIMPLEMENTED, "unknown service pawl.v1.Lock", YES, PAWL_UNSUPPORTED,
      NO, PAWL_UNSUPPORTED, NO, ""},
-    {GRPC_FAILED_PRECONDITION, NULL, YES, PAWL_REFUSED, NO, PAWL_REFUSED, NO,
+    {GRPC_FAILED_PRECONDITION, NULL, YES, PAWL_REJECTED, NO, PAWL_REJECTED, NO,
      "no text at all"},
 };
 
@@ -151,23 +151,23 @@ static const struct {
     enum pawl_status status;
     enum cause cause;
 } names[] = {
-    {ST_NOT_APPLIED, PAWL_UNAVAILABLE, CAUSE_BUSY},
+    {ST_INVALID_COMMAND, PAWL_UNAVAILABLE, CAUSE_BUSY},
     {ST_FENCED, PAWL_FENCED, CAUSE_NONE},
     {ST_GUARDED, PAWL_FENCED, CAUSE_NONE},
-    {ST_SHARED_TOKEN, PAWL_FENCED, CAUSE_NONE},
+    {ST_SHARED_LOCK_READ_ONLY, PAWL_FENCED, CAUSE_NONE},
     {ST_OVERLOADED, PAWL_UNAVAILABLE, CAUSE_BUSY},
     {ST_LOCK_LOST, PAWL_LOST, CAUSE_NONE},
     {ST_ELECTION_NO_LEADER, PAWL_NOT_FOUND, CAUSE_NONE},
     {ST_INVALID_AUTH_TOKEN, PAWL_DENIED, CAUSE_TOKEN},
     {ST_AUTH_OLD_REVISION, PAWL_DENIED, CAUSE_TOKEN},
     {ST_USER_EMPTY, PAWL_DENIED, CAUSE_TOKEN},
-    {ST_AUTH_NOT_ENABLED, PAWL_REFUSED, CAUSE_NO_AUTH},
+    {ST_AUTH_NOT_ENABLED, PAWL_REJECTED, CAUSE_NO_AUTH},
     {ST_PERMISSION_DENIED, PAWL_DENIED, CAUSE_PERMISSION},
-    {ST_SESSION_ENDED, PAWL_REFUSED, CAUSE_SESSION},
-    {ST_OLD_SEQUENCE, PAWL_REFUSED, CAUSE_SESSION},
-    {ST_REUSED_SEQUENCE, PAWL_REFUSED, CAUSE_SESSION},
-    {ST_BAD_FENCE, PAWL_INVALID, CAUSE_NO_METADATA},
-    {ST_OTHER_CLUSTER, PAWL_OTHER_CLUSTER, CAUSE_NONE},
+    {ST_SESSION_ENDED, PAWL_REJECTED, CAUSE_SESSION},
+    {ST_SEQUENCE_TOO_OLD, PAWL_REJECTED, CAUSE_SESSION},
+    {ST_REUSED_SEQUENCE, PAWL_REJECTED, CAUSE_SESSION},
+    {ST_INVALID_FENCE, PAWL_INVALID, CAUSE_NO_METADATA},
+    {ST_CLUSTER_ID_MISMATCH, PAWL_CLUSTER_ID_MISMATCH, CAUSE_NONE},
     {ST_LEASE_NOT_FOUND, PAWL_NOT_FOUND, CAUSE_NO_LEASE},
     {ST_COMPACTED, PAWL_OUT_OF_RANGE, CAUSE_COMPACTED},
 };
@@ -206,7 +206,7 @@ static const struct {
     {RPC_OUTCOME_FAILED, GRPC_UNAVAILABLE, PAWL_UNAVAILABLE, NO, NO},
     {RPC_OUTCOME_APPLIED, GRPC_RESOURCE_EXHAUSTED, PAWL_RESULT_LOST, NO, NO},
     {RPC_OUTCOME_COMPARISON_FAILED, GRPC_FAILED_PRECONDITION,
-     PAWL_COMPARE_FAILED, NO, NO},
+     PAWL_COMPARISON_FAILED, NO, NO},
 };
 
 TEST(outcome_in_the_trailer_overrules_the_code, .runs = ARRAY_LENGTH(claims))

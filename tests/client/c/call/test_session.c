@@ -20,8 +20,9 @@ static void setup(void)
     fake_start(&two);
     one.has_sessions = two.has_sessions = true;
     snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
-    p = pawl_open(&(struct pawl_options){.endpoints = list, .in_order = true},
-                  NULL);
+    p = pawl_open(
+        &(struct pawl_options){.endpoints = list, .endpoints_in_order = true},
+        NULL);
 }
 
 static void teardown(void)
@@ -76,9 +77,9 @@ static const struct {
 } retries[] = {
     {FAKE_FAIL, ST_SESSION_ENDED, PAWL_MAYBE_APPLIED},
     {FAKE_FAIL, ST_PERMISSION_DENIED, PAWL_MAYBE_APPLIED},
-    {FAKE_FAIL, ST_OTHER_CLUSTER, PAWL_MAYBE_APPLIED},
+    {FAKE_FAIL, ST_CLUSTER_ID_MISMATCH, PAWL_MAYBE_APPLIED},
     {FAKE_RECORDED, ST_FENCED, PAWL_FENCED},
-    {FAKE_RECORDED, ST_NO_SPACE, PAWL_LIMIT},
+    {FAKE_RECORDED, ST_NO_SPACE, PAWL_LIMIT_EXCEEDED},
     {FAKE_RECORDED, ST_RESPONSE_LOST, PAWL_RESULT_LOST},
 };
 
@@ -94,7 +95,7 @@ TEST(J2_only_a_recorded_error_settles_the_outcome_of_an_earlier_attempt,
 }
 
 /* After the last two, another client has used the session. */
-static const enum status ends[] = {ST_SESSION_ENDED, ST_OLD_SEQUENCE,
+static const enum status ends[] = {ST_SESSION_ENDED, ST_SEQUENCE_TOO_OLD,
                                    ST_REUSED_SEQUENCE};
 
 TEST(write_that_was_only_refused_gets_a_new_session, .runs = ARRAY_LENGTH(ends))
@@ -126,8 +127,9 @@ TEST(J1_write_is_not_retried_at_an_endpoint_without_sessions)
     fake_stop(&two);
     fake_start_etcd(&two);
     snprintf(list, sizeof(list), "%s,%s", one.address, two.address);
-    p = pawl_open(&(struct pawl_options){.endpoints = list, .in_order = true},
-                  NULL);
+    p = pawl_open(
+        &(struct pawl_options){.endpoints = list, .endpoints_in_order = true},
+        NULL);
     fake_respond_with(&one, FAKE_PUT, FAKE_DROP, GRPC_OK, NULL);
     ck_assert_int_eq(put(), PAWL_MAYBE_APPLIED);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
@@ -140,12 +142,12 @@ TEST(handle_gives_up_sessions_if_a_proxy_drops_their_metadata)
     const struct pawl_fence wrong = {pawl_text("l/7"), 0};
 
     /* The same error can also result from a mistake of the caller. */
-    fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_BAD_FENCE);
+    fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_INVALID_FENCE);
     ck_assert_int_eq(pawl_put(p, pawl_text("k"), pawl_text("v"),
                               &(struct pawl_put_options){.fence = &wrong},
                               NULL),
                      PAWL_INVALID);
-    fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_BAD_FENCE);
+    fail_with(&one, FAKE_PUT, FAKE_FAIL, ST_INVALID_FENCE);
     ck_assert_int_eq(put(), PAWL_OK);
     ck_assert_sequences(&one, "s1/64 s1/128 ");
 }

@@ -38,7 +38,7 @@ func kind(err error) string {
 		{pawl.ErrNotAcquired, "not-acquired"},
 		{pawl.ErrDenied, "denied"},
 		{pawl.ErrUnsupported, "unsupported"},
-		{pawl.ErrOtherCluster, "other-cluster"},
+		{pawl.ErrClusterIDMismatch, "cluster-id-mismatch"},
 		{pawl.ErrCompacted, "compacted"},
 		{pawl.ErrNotApplied, "not-applied"},
 		{pawl.ErrMaybeApplied, "maybe-applied"},

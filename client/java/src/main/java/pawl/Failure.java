@@ -154,13 +154,13 @@ record Failure(
   }
 
   private NotAppliedException newException() {
-    if (is("OTHER_CLUSTER")) {
-      return new OtherClusterException(text);
+    if (is("CLUSTER_ID_MISMATCH")) {
+      return new ClusterIdMismatchException(text);
     }
-    if (is("FENCED", "GUARDED", "SHARED_TOKEN")) {
+    if (is("FENCED", "GUARDED", "SHARED_LOCK_READ_ONLY")) {
       return new FencedException(text);
     }
-    if (is("BAD_FENCE")) {
+    if (is("INVALID_FENCE")) {
       return new UnsupportedException(
           "the write was rejected because its pawl-* headers are missing; "
               + "configure the proxy to forward them: "

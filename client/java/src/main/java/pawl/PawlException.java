@@ -25,6 +25,7 @@ public abstract class PawlException extends RuntimeException {
     return isMarkedTransient
         || this instanceof UnavailableException
         || this instanceof ResultLostException
-        || is("NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "OVER_SHARE", "RESPONSE_DROPPED");
+        || is(
+            "NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "CLIENT_LIMIT_EXCEEDED", "RESPONSE_DROPPED");
   }
 }

@@ -129,7 +129,7 @@ final class Transport {
       } else {
         recordServed(); // A rejection shows that the member is serving requests.
       }
-      if (call.failure.is("OTHER_CLUSTER")) {
+      if (call.failure.is("CLUSTER_ID_MISMATCH")) {
         end(call.failure::toException);
       }
       applyOutcome(call);
@@ -362,7 +362,7 @@ final class Transport {
     if (clusterId.get() != id) {
       call.isUncertain |= call.isWrite();
       String text = "cluster ID mismatch: got %x, expected %x".formatted(id, clusterId.get());
-      end(() -> new OtherClusterException(text));
+      end(() -> new ClusterIdMismatchException(text));
       checkOpen();
     }
   }

@@ -15,7 +15,7 @@ import java.util.concurrent.TimeUnit;
  * last state.
  *
  * <p>A view terminates when it or its client is closed, or when it fails with {@link
- * DeniedException} or {@link OtherClusterException}. It is then no longer current, and {@code
+ * DeniedException} or {@link ClusterIdMismatchException}. It is then no longer current, and {@code
  * awaitChange} throws that error.
  */
 public final class View implements AutoCloseable {

@@ -36,8 +36,8 @@ class RetryTest {
   private static final Reply FENCED = error(9, "FENCED", "failed");
   private static final Reply NO_SESSION = error(9, "SESSION_ENDED", "not-applied");
   private static final Reply EXPIRED = error(16, "INVALID_AUTH_TOKEN", "not-applied");
-  private static final Reply RECOVERED = error(9, "OTHER_CLUSTER", "not-applied");
-  private static final Reply NO_METADATA = error(3, "BAD_FENCE", "");
+  private static final Reply RECOVERED = error(9, "CLUSTER_ID_MISMATCH", "not-applied");
+  private static final Reply NO_METADATA = error(3, "INVALID_FENCE", "");
   private static final Reply BAD_GATEWAY =
       exchange -> respond(exchange, 502, "<html>\n<p>\n</html>");
   private static final Reply NO_ROUTE = exchange -> respond(exchange, 404, "no route");
@@ -161,7 +161,7 @@ class RetryTest {
         row("new name, retry", DeniedException.class, error(9, "NEW_BUSY", "not-applied"), DENIED),
         row("new name", NotAppliedException.class, error(14, "NEW_REFUSAL", "not-applied")),
         row("the response is gone", ResultLostException.class, DROP, error(6, "gone", "applied")),
-        row("another cluster", OtherClusterException.class, RECOVERED),
+        row("another cluster", ClusterIdMismatchException.class, RECOVERED),
         row("another cluster after a lost response", MaybeAppliedException.class, DROP, RECOVERED),
         row("a proxy drops the metadata", UnsupportedException.class, NO_METADATA));
   }

@@ -4,10 +4,10 @@ package pawl;
  * A member reported a different cluster ID from the first response, for example after disaster
  * recovery. The client's locks are lost, and all its calls fail. Close it, and create a new one.
  */
-public final class OtherClusterException extends NotAppliedException {
+public final class ClusterIdMismatchException extends NotAppliedException {
   private static final long serialVersionUID = 1L;
 
-  OtherClusterException(String message) {
+  ClusterIdMismatchException(String message) {
     super(message, null);
   }
 }
