@@ -153,7 +153,7 @@ void election_become_follower(struct raft *r, raft_term term, raft_id leader)
         replication_end(r);
         r->election.transferee = 0;
         r->election.steps_down = false;
-        r->election.stall_probe = 0;
+        r->election.stall_noop_index = 0;
     }
     set_role(r, RAFT_FOLLOWER);
     election_reset_timer(r);
@@ -573,13 +573,13 @@ static void hand_over_if_others_sync(struct raft *r)
         if (p != NULL && p->cannot_campaign) {
             e->transferee = 0; /* accept proposals again */
         }
-    } else if (e->stall_probe == 0) {
-        e->stall_probe = replication_append_noop(r);
-    } else if (replication_quorum_can_sync(r, e->stall_probe)) {
+    } else if (e->stall_noop_index == 0) {
+        e->stall_noop_index = replication_append_noop(r);
+    } else if (replication_quorum_can_sync(r, e->stall_noop_index)) {
         p = replication_choose_transferee(r);
         if (p != NULL && !p->cannot_campaign &&
-            p->match_index >= e->stall_probe) {
-            e->stall_probe = 0; /* another attempt needs a new probe */
+            p->match_index >= e->stall_noop_index) {
+            e->stall_noop_index = 0; /* another attempt needs a new no-op */
             begin_transfer(r, p);
         }
     }
@@ -621,7 +621,7 @@ static void leader_tick(struct raft *r)
         !config_is_sole_voter(raft_members(r), r->config.id)) {
         hand_over_if_others_sync(r);
     } else {
-        r->election.stall_probe = 0;
+        r->election.stall_noop_index = 0;
     }
     /*
      * Check quorum (§6.2): a leader that is partitioned from a quorum steps

@@ -438,7 +438,7 @@ struct election {
      * On a leader with a stalled disk: the index of the no-op entry that tests
      * whether the other members' disks work; 0: none.
      */
-    raft_index stall_probe;
+    raft_index stall_noop_index;
 };
 
 struct read_request {

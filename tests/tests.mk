@@ -381,9 +381,9 @@ $(ETCDUTL_3_7): tests/bench/etcd/go.mod
 build/bench/kube: tests/bench/etcd/go.mod $(wildcard tests/bench/etcd/kube/*.go)
 	@scripts/deps --go
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./kube
-build/bench/probe: tests/bench/etcd/go.mod tests/bench/etcd/probe/main.go
+build/bench/canary: tests/bench/etcd/go.mod tests/bench/etcd/canary/main.go
 	@scripts/deps --go
-	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./probe
+	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./canary
 
 DIFFERENTIAL := $(B)/tests/e2e/differential
 build-search-differential check-differential: $(PROGRAMS) $(DIFFERENTIAL)/test_differential \
@@ -496,11 +496,11 @@ hazards: ## list the known bugs of replicated stores, with the tests and mutants
 bench: ## benchmark pawl against etcd; QUICK=1 takes three minutes; DATA=2G adds a large data set
 	@tests/bench/run
 
-bench-faults: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## benchmark pawl and etcd under faults, alone and in pairs (half an hour, needs root); FAULTS="pause pairs" selects some
+bench-faults: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## benchmark pawl and etcd under faults, alone and in pairs (half an hour, needs root); FAULTS="pause pairs" selects some
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/faults/sweep.py $(FAULTS)
 
-bench-chart: $(B)/pawld build/bench/probe $(if $(ETCD),,$(ETCD_3_7)) ## measure and draw the README's chart and the plot of value sizes (25 minutes, needs root)
+bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure and draw the README's chart and the plot of value sizes (25 minutes, needs root)
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/chart.py
 

@@ -334,7 +334,7 @@ struct pawl *pawl_clone(const struct pawl *p)
  */
 void pawl_close_clone(struct pawl *p)
 {
-    identity_stop_probes(p);
+    identity_stop_queries(p);
     for (size_t i = 0; i < CONNECTIONS_PER_ENDPOINT * p->endpoints.n; i++) {
         rpc_channel_free(p->connections[i].channel);
     }

@@ -169,7 +169,7 @@ func (ls *links) raceConnections(ctx context.Context, m *member, endpoint, addre
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ls.mu.Lock()
-	delay, timeout := m.probeDelay(), m.probeTimeout()
+	delay, timeout := m.healthCheckDelay(), m.healthCheckTimeout()
 	ls.mu.Unlock()
 	type result struct {
 		link *link

@@ -15,34 +15,35 @@ import (
 // unresponsive member from a busy one: see "Failover" in docs/lock-protocol.md. All times come
 // from now().
 //
-// If a call is pending and nothing arrives for the probe delay, a probe is sent. A member that
-// answers the probe is busy. One that sends nothing within the probe timeout is unresponsive.
+// If a call is pending and nothing arrives for the health check delay, a health check is sent. A
+// member that answers the health check is busy. One that sends nothing within the health check
+// timeout is unresponsive.
 type member struct {
 	address        string
 	heardAt        atomic.Int64 // when anything last arrived, on any connection
-	isUnresponsive atomic.Bool  // It missed a probe, and nothing has arrived since.
+	isUnresponsive atomic.Bool  // It missed a health check, and nothing has arrived since.
 	failedInRound  atomic.Bool  // It has failed in the current round: see links.drop.
 
 	// links.mu guards the other fields.
-	liveCtx      context.Context // cancelled with errUnresponsive; nil until a link needs it
-	cancelLive   context.CancelCauseFunc
-	waiting      map[*link]int // the number of pending calls on each link
-	waitingSince time.Duration
-	isMonitored  bool          // The monitor goroutine is running.
-	roundTrip    time.Duration // the shortest recent time to connect or to respond
-	busyProbes   int           // the number of probes answered since the last prompt response
-	slowestProbe time.Duration
-	slowestAt    time.Duration
+	liveCtx            context.Context // cancelled with errUnresponsive; nil until a link needs it
+	cancelLive         context.CancelCauseFunc
+	waiting            map[*link]int // the number of pending calls on each link
+	waitingSince       time.Duration
+	isMonitored        bool          // The monitor goroutine is running.
+	roundTrip          time.Duration // the shortest recent time to connect or to respond
+	busyHealthChecks   int           // the number answered since the last prompt response
+	slowestHealthCheck time.Duration
+	slowestAt          time.Duration
 }
 
 const (
-	probeDelayMin   = 150 * time.Millisecond
-	probeTimeoutMin = 250 * time.Millisecond
-	probeMemory     = 10 * time.Second        // how long a slow probe extends the probe timeout
-	probeTimeMax    = 1500 * time.Millisecond // A probe's measured time is capped at this value.
-	doublingsMax    = 4                       // how many times the probe delay can double
-	stepsPerTimeout = 5                       // The probe timeout is counted in this many steps: see probe.
-	probeStepsMax   = 8 * stepsPerTimeout     // how many steps a probe stays open for a late response
+	healthCheckDelayMin   = 150 * time.Millisecond
+	healthCheckTimeoutMin = 250 * time.Millisecond
+	healthCheckMemory     = 10 * time.Second        // how long a slow check extends the timeout
+	healthCheckTimeMax    = 1500 * time.Millisecond // the cap on a check's measured time
+	doublingsMax          = 4                       // how many times the health check delay can double
+	stepsPerTimeout       = 5                       // The timeout is counted in steps: see checkHealth.
+	healthCheckStepsMax   = 8 * stepsPerTimeout     // how long a check stays open for a late response
 )
 
 var errUnresponsive = errors.New("the member is unresponsive")
@@ -61,23 +62,23 @@ func (m *member) measure(d time.Duration) {
 	m.roundTrip = d
 }
 
-// probeDelay returns the idle time after which the first probe is due. A response that arrives
-// within this time counts as prompt.
-func (m *member) probeDelay() time.Duration { return max(probeDelayMin, 2*m.roundTrip) }
+// healthCheckDelay returns the idle time after which the first health check is due. A response that
+// arrives within this time counts as prompt.
+func (m *member) healthCheckDelay() time.Duration { return max(healthCheckDelayMin, 2*m.roundTrip) }
 
-// probeAt returns when the next probe is due, if a call is still pending at that time.
-func (m *member) probeAt() time.Duration {
+// healthCheckAt returns when the next health check is due, if a call is still pending at that time.
+func (m *member) healthCheckAt() time.Duration {
 	quietSince := max(m.waitingSince, time.Duration(m.heardAt.Load()))
-	delay := m.probeDelay() << min(m.busyProbes, doublingsMax)
+	delay := m.healthCheckDelay() << min(m.busyHealthChecks, doublingsMax)
 	return quietSince + delay
 }
 
-// probeTimeout returns the time within which the member must answer a probe.
-func (m *member) probeTimeout() time.Duration {
-	if now()-m.slowestAt > probeMemory {
-		m.slowestProbe = 0
+// healthCheckTimeout returns the time within which the member must answer a health check.
+func (m *member) healthCheckTimeout() time.Duration {
+	if now()-m.slowestAt > healthCheckMemory {
+		m.slowestHealthCheck = 0
 	}
-	return max(probeTimeoutMin, 2*m.slowestProbe, 2*m.roundTrip)
+	return max(healthCheckTimeoutMin, 2*m.slowestHealthCheck, 2*m.roundTrip)
 }
 
 // expect records that a call is pending on l, until the caller calls done.
@@ -105,14 +106,14 @@ func (ls *links) expect(l *link) (done func(hasResponse bool)) {
 		}
 		took := now() - start
 		m.recordArrival()
-		if took < m.probeDelay() {
-			m.busyProbes = 0
+		if took < m.healthCheckDelay() {
+			m.busyHealthChecks = 0
 		}
 		m.measure(took)
 	}
 }
 
-// monitor probes a member, one probe at a time, as long as calls to it are pending.
+// monitor sends health checks to a member, one at a time, as long as calls to it are pending.
 func (ls *links) monitor(m *member) {
 	for ls.ctx.Err() == nil {
 		step, isWaiting := ls.nextStep(m)
@@ -120,7 +121,7 @@ func (ls *links) monitor(m *member) {
 			return
 		}
 		if step.link != nil {
-			ls.probe(step.link, step.timeout)
+			ls.checkHealth(step.link, step.timeout)
 			ls.release(step.link)
 		} else {
 			sleep(ls.ctx, step.delay)
@@ -128,9 +129,9 @@ func (ls *links) monitor(m *member) {
 	}
 }
 
-// A monitorStep is a probe that is due, or else a delay.
+// A monitorStep is a health check that is due, or else a delay.
 type monitorStep struct {
-	link    *link // the link to probe, which the monitor must release
+	link    *link // the link to check, which the monitor must release
 	timeout time.Duration
 	delay   time.Duration
 }
@@ -141,30 +142,30 @@ func (ls *links) nextStep(m *member) (_ monitorStep, isWaiting bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for l := range m.waiting { // Any of these links will do.
-		if left := m.probeAt() - now(); left > 0 {
-			return monitorStep{delay: min(left, probeDelayMin)}, true // A prompt response may shorten the delay.
+		if left := m.healthCheckAt() - now(); left > 0 {
+			return monitorStep{delay: min(left, healthCheckDelayMin)}, true // A prompt response may shorten the delay.
 		}
 		l.users++
-		return monitorStep{link: l, timeout: m.probeTimeout()}, true
+		return monitorStep{link: l, timeout: m.healthCheckTimeout()}, true
 	}
 	m.isMonitored = false
 	return monitorStep{}, false
 }
 
-// probe sends a probe, and fails over if nothing arrives within timeout. It counts the time in
-// steps, and disregards steps that finish late, because the process was not running during
+// checkHealth sends a health check, and fails over if nothing arrives within timeout. It counts the
+// time in steps, and disregards steps that finish late, because the process was not running during
 // them.
 //
-// A probe that fails without a response does not count as answered. Unless other data has
-// arrived, probe still waits for the full timeout, so that the monitor does not spin.
-func (ls *links) probe(l *link, timeout time.Duration) {
+// A health check that fails without a response does not count as answered. Unless other data has
+// arrived, checkHealth still waits for the full timeout, so that the monitor does not spin.
+func (ls *links) checkHealth(l *link, timeout time.Duration) {
 	ctx, cancel := context.WithCancel(ls.ctx)
 	defer cancel()
 	sentAt, step := now(), timeout/stepsPerTimeout
 	result := make(chan bool, 1)
-	go func() { result <- l.answersProbe(ctx) }()
+	go func() { result <- l.answersHealthCheck(ctx) }()
 	hasFailed, hasLeft := false, false
-	for steps, quietSteps := 0, 0; steps < probeStepsMax; {
+	for steps, quietSteps := 0, 0; steps < healthCheckStepsMax; {
 		start := now()
 		select {
 		case isAnswered := <-result:
@@ -195,8 +196,8 @@ func (ls *links) probe(l *link, timeout time.Duration) {
 	}
 }
 
-// answersProbe sends a probe on l, and reports whether it gets a response.
-func (l *link) answersProbe(ctx context.Context) bool {
+// answersHealthCheck sends a health check on l, and reports whether it gets a response.
+func (l *link) answersHealthCheck(ctx context.Context) bool {
 	// A member rejects an unknown service immediately, but may contact the leader for its own
 	// status.
 	in := &grpc_health_v1.HealthCheckRequest{Service: "probe"}
@@ -205,19 +206,19 @@ func (l *link) answersProbe(ctx context.Context) bool {
 	return hasResponse(err, trailer)
 }
 
-// recordAnswer records that m has answered a probe, and how long that took.
+// recordAnswer records that m has answered a health check, and how long that took.
 func (ls *links) recordAnswer(m *member, took time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	m.recordArrival()
-	m.busyProbes++
-	m.recordProbeTime(took)
+	m.busyHealthChecks++
+	m.recordHealthCheckTime(took)
 }
 
-// recordProbeTime extends the probe timeout to at least twice took.
-func (m *member) recordProbeTime(took time.Duration) {
-	if took >= m.slowestProbe {
-		m.slowestProbe, m.slowestAt = min(took, probeTimeMax), now()
+// recordHealthCheckTime extends the health check timeout to at least twice took.
+func (m *member) recordHealthCheckTime(took time.Duration) {
+	if took >= m.slowestHealthCheck {
+		m.slowestHealthCheck, m.slowestAt = min(took, healthCheckTimeMax), now()
 	}
 }
 
@@ -235,7 +236,7 @@ func (ls *links) failOverUnresponsive(l *link) {
 	if hasFailedOver := m.liveCtx == nil || m.liveCtx != l.liveCtx; hasFailedOver {
 		return
 	}
-	m.recordProbeTime(lengthened(m.probeTimeout()) / 2)
+	m.recordHealthCheckTime(lengthened(m.healthCheckTimeout()) / 2)
 	const allClasses = true
 	ls.drop(l, allClasses)
 	m.cancelLive(errUnresponsive)

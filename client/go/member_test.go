@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 )
 
-// Without the probe, an attempt would take 20 minutes.
+// Without the health check, an attempt would take 20 minutes.
 func TestAnUnresponsiveMemberIsLeftWithAllLanes(t *testing.T) {
 	t.Parallel()
 	for _, usesEtcd := range []bool{false, true} {
@@ -63,38 +63,38 @@ func brokenLink(t *testing.T, m *member, onDial func()) *link {
 	return &link{ClientConn: conn, member: m}
 }
 
-func TestAFailedProbeIsNoAnswer(t *testing.T) {
+func TestAFailedHealthCheckIsNoAnswer(t *testing.T) {
 	t.Parallel()
 	ls, m := &links{ctx: t.Context()}, &member{}
 	start := now()
-	ls.probe(brokenLink(t, m, func() {}), probeTimeoutMin)
-	if took := now() - start; took < probeTimeoutMin {
-		t.Errorf("the next probe may follow after %v", took)
+	ls.checkHealth(brokenLink(t, m, func() {}), healthCheckTimeoutMin)
+	if took := now() - start; took < healthCheckTimeoutMin {
+		t.Errorf("the next health check may follow after %v", took)
 	}
 	if !m.isUnresponsive.Load() {
 		t.Error("the member is not marked as unresponsive")
 	}
-	if m.heardAt.Load() != 0 || m.busyProbes != 0 || m.slowestProbe != 0 {
+	if m.heardAt.Load() != 0 || m.busyHealthChecks != 0 || m.slowestHealthCheck != 0 {
 		t.Error("the failure counts as an answer")
 	}
 }
 
-func TestAnArrivalDuringAFailedProbeKeepsTheMember(t *testing.T) {
+func TestAnArrivalDuringAFailedHealthCheckKeepsTheMember(t *testing.T) {
 	t.Parallel()
 	ls, m := &links{ctx: t.Context()}, &member{}
-	ls.probe(brokenLink(t, m, m.recordArrival), time.Hour)
+	ls.checkHealth(brokenLink(t, m, m.recordArrival), time.Hour)
 	if m.isUnresponsive.Load() {
 		t.Error("the member is unresponsive")
 	}
 }
 
-func TestProbesAdaptToABusyOrDistantMember(t *testing.T) {
+func TestHealthChecksAdaptToABusyOrDistantMember(t *testing.T) {
 	const ms = time.Millisecond
 	ls, m := &links{}, &member{}
 	want := func(delay, timeout time.Duration) {
 		t.Helper()
-		if got := m.probeAt() - time.Duration(m.heardAt.Load()); got != delay || m.probeTimeout() != timeout {
-			t.Fatalf("the delay is %v and the timeout is %v, want %v and %v", got, m.probeTimeout(), delay, timeout)
+		if got := m.healthCheckAt() - time.Duration(m.heardAt.Load()); got != delay || m.healthCheckTimeout() != timeout {
+			t.Fatalf("the delay is %v and the timeout is %v, want %v and %v", got, m.healthCheckTimeout(), delay, timeout)
 		}
 	}
 	m.measure(200 * ms)
@@ -106,7 +106,7 @@ func TestProbesAdaptToABusyOrDistantMember(t *testing.T) {
 	want(300*ms, 250*ms)
 	ls.recordAnswer(m, time.Second)
 	want(600*ms, 2*time.Second)
-	m.slowestAt -= 2 * probeMemory
+	m.slowestAt -= 2 * healthCheckMemory
 	want(600*ms, 250*ms)
 }
 
@@ -117,18 +117,18 @@ func TestUnresponsiveCandidatesAreTriedLast(t *testing.T) {
 	}
 }
 
-func TestTheProbeDelayHasALimitAndShrinksAgainAtADistantMember(t *testing.T) {
+func TestTheHealthCheckDelayHasALimitAndShrinksAgainAtADistantMember(t *testing.T) {
 	ls, m := &links{}, &member{roundTrip: time.Hour, isMonitored: true}
 	for range 100 {
 		ls.recordAnswer(m, time.Hour)
 	}
-	if delay := m.probeAt() - time.Duration(m.heardAt.Load()); delay != 32*time.Hour {
+	if delay := m.healthCheckAt() - time.Duration(m.heardAt.Load()); delay != 32*time.Hour {
 		t.Errorf("the delay is %v", delay)
 	}
 	done := ls.expect(&link{member: m})
-	time.Sleep(probeDelayMin) // This response would be slow for a near member.
+	time.Sleep(healthCheckDelayMin) // This response would be slow for a near member.
 	done(true)
-	if m.busyProbes != 0 {
+	if m.busyHealthChecks != 0 {
 		t.Error("a response within the round trip does not count as prompt")
 	}
 }

@@ -306,7 +306,7 @@ static bool continue_handshake(struct h2 *c, bool ok)
         h2_linger(c);
     } else if (!ok) {
         /*
-         * A health probe that only connects and closes does not count as
+         * A health check that only connects and closes does not count as
          * rejected.
          */
         c->rejected = tls_has_begun(c->tls);
@@ -376,7 +376,7 @@ static void read_input(struct h2 *c)
         return;
     }
     c->active_ms = clock_ms();
-    c->probed = false;
+    c->ping_pending = false;
     if (c->pinged) {
         c->pinged = false;
         h2_start_keepalive(c);

@@ -88,9 +88,9 @@ struct h2 {
      * control windows.
      */
     bool window_blocked;
-    bool pinged;      /* a keepalive ping is unanswered */
-    bool probed;      /* a ping of h2_probe() is unanswered */
-    bool write_armed; /* waiting for the socket to become writable */
+    bool pinged;       /* a keepalive ping is unanswered */
+    bool ping_pending; /* a ping of h2_ping_once() is unanswered */
+    bool write_armed;  /* waiting for the socket to become writable */
     evutil_socket_t fd;
     struct tls_session *tls; /* NULL: plaintext */
     /* Only one side uses TLS, or the TLS handshake was not completed. */
@@ -189,7 +189,7 @@ bool h2_is_backed_up(const struct h2 *c);
 bool h2_is_withheld(const struct h2 *c);
 void h2_start_keepalive(struct h2 *c);
 /* Send a ping, unless nothing has arrived since the previous ping. */
-void h2_probe(struct h2 *c);
+void h2_ping_once(struct h2 *c);
 /*
  * Handle the response to a ping. data has the 8 bytes that the ping was sent
  * with.

@@ -33,10 +33,10 @@ uint64_t h2_idle_ms(const struct h2 *c)
     return clock_ms() - c->active_ms;
 }
 
-void h2_probe(struct h2 *c)
+void h2_ping_once(struct h2 *c)
 {
-    if (!c->probed) { /* one ping for all calls of the connection */
-        c->probed = true;
+    if (!c->ping_pending) { /* one ping for all calls of the connection */
+        c->ping_pending = true;
         (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
         h2_mark_dirty(c);
     }
@@ -51,7 +51,7 @@ bool h2_is_active_since(struct h2 *c, uint64_t ms)
          */
         return true;
     }
-    h2_probe(c);
+    h2_ping_once(c);
     return c->active_ms >= ms;
 }
 

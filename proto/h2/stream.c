@@ -364,7 +364,7 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start)
 void h2_stream_touch(struct h2_stream *s)
 {
     if (s->h2 != NULL && s->h2->http1 == NULL) {
-        h2_probe(s->h2);
+        h2_ping_once(s->h2);
     }
 }
 

@@ -88,8 +88,9 @@ static void on_check(struct rpc_call *c, const void *m)
     struct health_check *check;
     serving_status status;
 
-    /* pawl's clients probe a member by asking for an unknown service. A probe
-     * must not cause a request to the leader, which find_status() may send. */
+    /* pawl's clients check a member's health by asking for an unknown service.
+     * A health check must not cause a request to the leader, which
+     * find_status() may send. */
     if (rq->service[0] != '\0') {
         rpc_call_finish(c, GRPC_NOT_FOUND, "unknown service");
         return;

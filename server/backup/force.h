@@ -2,7 +2,7 @@
  * force.h - --force-new-cluster: before the member runs, its data becomes that
  * of a new cluster, with a new cluster id and this member as the only voter.
  *
- *     force_new_cluster_finish()    at each start, before datadir_probe()
+ *     force_new_cluster_finish()    at each start, before datadir_scan()
  *     force_prepare()   with the loaded data, whose files it does not change
  *     force_new_cluster_finish()    after datadir_release()
  *

@@ -145,10 +145,10 @@ static char *lock_directory(struct start *s, bool create)
 
 /* Close any open databases, and find out which files the data directory has
  * now. */
-static char *reprobe_directory(struct start *s)
+static char *rescan_directory(struct start *s)
 {
     datadir_release(&s->dir);
-    if (datadir_probe(&s->dir, s->config.options->member_dir, NULL) !=
+    if (datadir_scan(&s->dir, s->config.options->member_dir, NULL) !=
         DATADIR_OK) {
         return mem_strdup(s->dir.error);
     }
@@ -235,7 +235,7 @@ static enum start_status inspect_directory(struct start *s)
      * that a crash has interrupted. */
     error = force_new_cluster_finish(o->member_dir, &s->marker);
     if (error == NULL) {
-        error = reprobe_directory(s);
+        error = rescan_directory(s);
     }
     if (error != NULL) {
         return fail(s, error);
@@ -458,7 +458,7 @@ static char *create_log(struct start *s)
     startup_report("creating raft.db and state.db");
     /* The wait for the other members may have taken hours, so the files may
      * have changed. */
-    error = reprobe_directory(s);
+    error = rescan_directory(s);
     if (error != NULL) {
         return error;
     }
@@ -475,7 +475,7 @@ static char *create_log(struct start *s)
         error = bootstrap_create_log(options, &s->restored.log,
                                      &s->joined.bootstrap);
     }
-    return error != NULL ? error : reprobe_directory(s);
+    return error != NULL ? error : rescan_directory(s);
 }
 
 /*
@@ -587,7 +587,7 @@ static char *force_new_cluster(struct start *s)
     o->force = false;
     datadir_release(&s->dir);
     error = force_new_cluster_finish(o->member_dir, &s->marker);
-    return error != NULL ? error : reprobe_directory(s);
+    return error != NULL ? error : rescan_directory(s);
 }
 
 static enum start_status fail_directory(struct start *s,

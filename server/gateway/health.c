@@ -20,7 +20,7 @@
 /* ---- a linearizable read ------------------------------------------------- */
 
 /* A linearizable read with a time limit. In the call's arena. */
-struct probe {
+struct quorum_check {
     struct node_read read;
     struct http_request *request;
     struct looptimer *timer;
@@ -28,7 +28,7 @@ struct probe {
     void (*done)(struct http_request *r, const char *why);
 };
 
-static void finish(struct probe *p, const char *why)
+static void finish(struct quorum_check *p, const char *why)
 {
     looptimer_free(p->timer);
     p->request->cancel = NULL;
@@ -37,12 +37,12 @@ static void finish(struct probe *p, const char *why)
 
 static void on_read(struct node_read *read, enum status st)
 {
-    finish((struct probe *)read, st == ST_OK ? NULL : status_text(st));
+    finish((struct quorum_check *)read, st == ST_OK ? NULL : status_text(st));
 }
 
 static void on_timeout(void *context)
 {
-    struct probe *p = context;
+    struct quorum_check *p = context;
 
     node_read_cancel(&p->read);
     finish(p, raft_leader(node_raft(p->request->service->node)) == 0
@@ -52,16 +52,17 @@ static void on_timeout(void *context)
 
 static void on_cancel(struct http_request *r)
 {
-    struct probe *p = r->context;
+    struct quorum_check *p = r->context;
 
     node_read_cancel(&p->read);
     looptimer_free(p->timer);
 }
 
-static void probe_quorum(struct http_request *r,
-                         void (*done)(struct http_request *r, const char *why))
+static void start_quorum_check(struct http_request *r,
+                               void (*done)(struct http_request *r,
+                                            const char *why))
 {
-    struct probe *p = arena_alloc(rpc_call_arena(r->call), sizeof(*p));
+    struct quorum_check *p = arena_alloc(rpc_call_arena(r->call), sizeof(*p));
     const char *fault = node_disk_fault(r->service->node);
 
     /* The read might succeed from memory, but the member refuses writes. */
@@ -157,7 +158,7 @@ void serve_health(struct http_request *r)
     } else if (raft_leader(node_raft(s->node)) == 0) {
         respond_health(r, "RAFT NO LEADER");
     } else {
-        probe_quorum(r, on_health);
+        start_quorum_check(r, on_health);
     }
 }
 
@@ -184,7 +185,9 @@ static const char *check_voter(const struct service *s)
 static const struct check {
     const char *name;
     bool of_livez; /* the check is part of /livez, and not only of /readyz */
-    /* The function of the check. If it is NULL, probe_quorum() decides. */
+    /*
+     * The function of the check. If it is NULL, start_quorum_check() decides.
+     */
     const char *(*run)(const struct service *s);
 } checks[] = {
     {"data_corruption", false, check_data},
@@ -280,7 +283,7 @@ void serve_checks(struct http_request *r)
     } else if (r->service == NULL) {
         respond_starting(r);
     } else if (needs_quorum) {
-        probe_quorum(r, respond_checks);
+        start_quorum_check(r, respond_checks);
     } else {
         respond_checks(r, NULL);
     }

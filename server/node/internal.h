@@ -39,7 +39,7 @@ struct node {
     struct node_reads *reads;         /* read.c */
     struct node_leases *leases;       /* lease.c */
     struct node_appender *appender;   /* append.c */
-    struct node_probe *probe;         /* member.c */
+    struct node_barrier *barrier;     /* member.c */
     struct node_state *state;         /* state.c */
     struct node_recovery *recovery;   /* recovery.c */
     struct node_transfers *transfers; /* transfer.c */

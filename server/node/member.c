@@ -15,27 +15,27 @@
 
 typedef Pawl__Command__V1__MemberChange member_change;
 
-/* The voters have at least this number of election timeouts to store a probe.
+/* The voters have at least this number of election timeouts to store a barrier.
  */
-#define PROBE_ELECTIONS 2
+#define BARRIER_ELECTIONS 2
 /* An index that no voter has stored. */
 #define UNSTORED_INDEX UINT64_MAX
 
 /*
- * A probe is an empty entry that the leader appends when a change is requested.
- * A voter that stores it has proved that its connection and disk worked after
- * that request.
+ * A barrier is an empty entry that the leader appends when a change is
+ * requested. A voter that stores it has proved that its connection and disk
+ * worked after that request.
  */
-struct node_probe {
-    raft_term term;                        /* 0: there is no probe */
+struct node_barrier {
+    raft_term term;                        /* 0: there is no barrier */
     raft_index index;                      /* of the empty entry */
     uint64_t deadline_ms;                  /* in node_now_ms() time */
     uint64_t member, incarnation, request; /* as in its MemberChange */
 };
 
-struct node_probe *node_probe_new(void)
+struct node_barrier *node_barrier_new(void)
 {
-    return mem_alloc(1, sizeof(struct node_probe));
+    return mem_alloc(1, sizeof(struct node_barrier));
 }
 
 raft_id node_new_member_id(const struct node *n, char *const *peer_urls,
@@ -146,7 +146,7 @@ static enum status check_change(const struct node *n,
     return st;
 }
 
-/* ---- probes -------------------------------------------------------------- */
+/* ---- barriers ------------------------------------------------------------ */
 
 /* Returns true if the member's log matches the leader's up to index. */
 static bool has_stored(const struct node *n, raft_id id, raft_index index)
@@ -188,9 +188,9 @@ static bool new_quorum_has_stored(const struct node *n,
     return is_quorum;
 }
 
-/* A promotion needs no probe: it adds a voter that has just caught up, so it
+/* A promotion needs no barrier: it adds a voter that has just caught up, so it
  * keeps any quorum. */
-static bool needs_probe(const struct node *n, const member_change *change)
+static bool needs_barrier(const struct node *n, const member_change *change)
 {
     bool may_cost_quorum =
         change->kind == PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__ADD ||
@@ -200,21 +200,23 @@ static bool needs_probe(const struct node *n, const member_change *change)
 }
 
 /*
- * A retried request gets a new probe, so a timeout that slow disks miss would
+ * A retried request gets a new barrier, so a timeout that slow disks miss would
  * prevent every change. The voters therefore get as long as a write may take,
  * less an election timeout in which a refusal can still reach the client.
  */
-static unsigned probe_timeout_ms(const struct node_config *c)
+static unsigned barrier_timeout_ms(const struct node_config *c)
 {
-    return MAX(c->request_timeout_ms, (PROBE_ELECTIONS + 1) * c->election_ms) -
+    return MAX(c->request_timeout_ms,
+               (BARRIER_ELECTIONS + 1) * c->election_ms) -
            c->election_ms;
 }
 
 /*
- * The probe entry is an empty lease checkpoint, which changes nothing. If the
- * log does not accept it now, there is no probe, and the next tick tries again.
+ * The barrier entry is an empty lease checkpoint, which changes nothing. If the
+ * log does not accept it now, there is no barrier, and the next tick tries
+ * again.
  */
-static void begin_probe(struct node *n, const member_change *change)
+static void begin_barrier(struct node *n, const member_change *change)
 {
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LeaseCheckpoint of_no_lease =
@@ -224,19 +226,19 @@ static void begin_probe(struct node *n, const member_change *change)
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_CHECKPOINT;
     cmd.lease_checkpoint = &of_no_lease;
     index = node_append_own(n, &cmd);
-    *n->probe = (struct node_probe){
+    *n->barrier = (struct node_barrier){
         .term = index != 0 ? raft_current_term(n->raft) : 0,
         .index = index,
-        .deadline_ms = node_now_ms(n) + probe_timeout_ms(&n->config),
+        .deadline_ms = node_now_ms(n) + barrier_timeout_ms(&n->config),
         .member = change->member,
         .incarnation = change->incarnation,
         .request = change->request,
     };
 }
 
-static bool has_probe(const struct node *n, const member_change *change)
+static bool has_barrier(const struct node *n, const member_change *change)
 {
-    const struct node_probe *p = n->probe;
+    const struct node_barrier *p = n->barrier;
 
     return p->term == raft_current_term(n->raft) &&
            p->member == change->member &&
@@ -246,26 +248,26 @@ static bool has_probe(const struct node *n, const member_change *change)
 
 /*
  * A voter that has just failed still counts as active for check_change(), so
- * this function probes the voters. The request is retried on each tick while
- * the result is NODE_TRY_LATER. One probe runs at a time, and serves only its
+ * this function appends a barrier. The request is retried on each tick while
+ * the result is NODE_TRY_LATER. One barrier runs at a time, and serves only its
  * own request.
  */
 static enum status await_quorum(struct node *n, const member_change *change)
 {
-    const struct node_probe *p = n->probe;
+    const struct node_barrier *p = n->barrier;
     bool exists = p->term == raft_current_term(n->raft);
     bool is_running = exists && node_now_ms(n) < p->deadline_ms;
 
-    if (!has_probe(n, change)) {
+    if (!has_barrier(n, change)) {
         if (!is_running) {
-            begin_probe(n, change);
+            begin_barrier(n, change);
         }
         return NODE_TRY_LATER;
     }
     if (is_running && !new_quorum_has_stored(n, change, p->index)) {
         return NODE_TRY_LATER;
     }
-    /* The voters have confirmed the probe, or its deadline has passed. */
+    /* The voters have confirmed the barrier, or its deadline has passed. */
     return is_running ? ST_OK : ST_UNHEALTHY;
 }
 
@@ -274,12 +276,12 @@ static enum status check_and_propose(struct node *n,
 {
     enum status st = check_change(n, change);
 
-    if (st == ST_OK && needs_probe(n, change)) {
+    if (st == ST_OK && needs_barrier(n, change)) {
         st = await_quorum(n, change);
     }
-    if (st != NODE_TRY_LATER && has_probe(n, change)) {
-        /* The next request need not wait for this probe's deadline. */
-        n->probe->term = 0;
+    if (st != NODE_TRY_LATER && has_barrier(n, change)) {
+        /* The next request need not wait for this barrier's deadline. */
+        n->barrier->term = 0;
     }
     return st == ST_OK ? propose_change(n, change) : st;
 }

@@ -17,7 +17,7 @@ bool node_leads_and_has_applied(const struct node *n);
 /* ---- for the other parts of the node ------------------------------------- */
 
 /* Release it with free(). */
-struct node_probe *node_probe_new(void);
+struct node_barrier *node_barrier_new(void);
 /*
  * Check an encoded MemberChange, and append its configuration to the leader's
  * log. Returns ST_OK, or the reason for a rejection. Returns NODE_TRY_LATER if

@@ -152,7 +152,7 @@ static void create_parts(struct node *n)
     n->reads = node_reads_new(seed);
     n->leases = node_leases_new(seed);
     n->appender = node_appender_new();
-    n->probe = node_probe_new();
+    n->barrier = node_barrier_new();
     n->state = node_state_new(n);
     n->recovery = node_recovery_new(node_now_ms(n));
     n->transfers = node_transfers_new(n);
@@ -208,7 +208,7 @@ void node_free(struct node *n)
     free(n->loop);
     free(n->reads);
     free(n->leases);
-    free(n->probe);
+    free(n->barrier);
     node_state_free(n->state);
     free(n->recovery);
     free(n->transfers);

@@ -5,7 +5,8 @@
  * revision.
  *
  * Each read index that is reached also confirms that this member is in sync. If
- * there are no reads, and a client depends on that, a probe requests an index.
+ * there are no reads, and a client depends on that, the member requests a read
+ * index anyway. This is called a refresh.
  */
 #include "server/node/read.h"
 
@@ -24,7 +25,7 @@
 #define REVISION_WAIT_MS 1000
 /* A read index may need two round trips of an election timeout each. With this
  * rate, the next one still arrives within IN_SYNC_ELECTIONS. */
-#define PROBES_PER_ELECTION 2
+#define REFRESHES_PER_ELECTION 2
 
 LIST_HEAD(read_list, node_read);
 
@@ -47,7 +48,7 @@ struct read_batch {
     raft_index index;
     /* The batch never had reads. It is not retried, and it does not count for
      * READ_BATCHES_MAX, so it delays no read. */
-    bool is_probe;
+    bool is_refresh;
     /* The time of its first request plus IN_SYNC_ELECTIONS election timeouts,
      * in node_boot_ms() time. */
     uint64_t expiry_ms;
@@ -58,7 +59,7 @@ struct read_batch {
 struct node_reads {
     struct read_list unbatched;       /* reads that wait for the next batch */
     TAILQ_HEAD(, read_batch) batches; /* the oldest is first */
-    size_t n_unconfirmed; /* batches without a read index, except probes */
+    size_t n_unconfirmed; /* batches without a read index, except refreshes */
     uint64_t context;     /* the number of the last read index request */
     size_t n_served;      /* reads of batches completed in this iteration */
     struct read_list by_revision;   /* see node_read_revision() */
@@ -67,13 +68,13 @@ struct node_reads {
     /* The following fields are in node_boot_ms() time. */
     /* The expiry of the newest batch that was reached; 0 before the first. */
     uint64_t in_sync_until_ms;
-    uint64_t probe_ms; /* no probe starts before this time */
+    uint64_t refresh_ms; /* no refresh starts before this time */
 
     bool needs_confirmation; /* see node_stay_in_sync() */
     /*
      * The number of ticks since needs_confirmation was set. With a clock, a
-     * process that was paused during a probe would be stale before it has tried
-     * again.
+     * process that was paused during a refresh would be stale before it has
+     * tried again.
      */
     uint64_t unconfirmed_ticks;
 };
@@ -150,9 +151,9 @@ static uint64_t in_sync_ms(const struct node *n)
     return IN_SYNC_ELECTIONS * (uint64_t)n->config.election_ms;
 }
 
-static uint64_t probe_interval_ms(const struct node *n)
+static uint64_t refresh_interval_ms(const struct node *n)
 {
-    return n->config.election_ms / PROBES_PER_ELECTION;
+    return n->config.election_ms / REFRESHES_PER_ELECTION;
 }
 
 bool node_is_in_sync(const struct node *n)
@@ -170,7 +171,7 @@ void node_stay_in_sync(struct node *n)
      */
     uint64_t expiry_ms = node_boot_ms(n) + in_sync_ms(n);
 
-    if (expiry_ms >= rs->in_sync_until_ms + probe_interval_ms(n)) {
+    if (expiry_ms >= rs->in_sync_until_ms + refresh_interval_ms(n)) {
         rs->needs_confirmation = true;
     }
 }
@@ -275,7 +276,7 @@ static void update_in_sync(struct node *n)
 /* Does the batch count in n_unconfirmed? */
 static bool is_unconfirmed(const struct read_batch *b)
 {
-    return !has_index(b) && !b->is_probe;
+    return !has_index(b) && !b->is_refresh;
 }
 
 /*
@@ -311,24 +312,24 @@ void node_reads_start(struct node *n)
     struct node_reads *rs = n->reads;
     bool takes_reads =
         !LIST_EMPTY(&rs->unbatched) && rs->n_unconfirmed < READ_BATCHES_MAX;
-    bool needs_probe =
-        rs->needs_confirmation && node_boot_ms(n) >= rs->probe_ms;
+    bool needs_refresh =
+        rs->needs_confirmation && node_boot_ms(n) >= rs->refresh_ms;
     struct read_batch *b;
     uint64_t boot_ms;
 
-    if (!(takes_reads || needs_probe) || !request_index(n)) {
+    if (!(takes_reads || needs_refresh) || !request_index(n)) {
         return;
     }
     /* The request is sent later in this iteration, so this time is a lower
      * bound on its send time. */
     boot_ms = node_boot_ms(n);
-    rs->probe_ms = boot_ms + probe_interval_ms(n);
+    rs->refresh_ms = boot_ms + refresh_interval_ms(n);
     b = mem_alloc(1, sizeof(*b));
     b->context = rs->context;
     b->leader = raft_leader(n->raft);
     b->requested_ms = node_now_ms(n);
     b->expiry_ms = boot_ms + in_sync_ms(n);
-    b->is_probe = !takes_reads;
+    b->is_refresh = !takes_reads;
     if (takes_reads) {
         /* The batch takes over the whole list, whose first read points back to
          * the list's head. */
@@ -400,8 +401,8 @@ void node_read_result(struct node *n, const struct raft_read_result *result)
             b->applied_elsewhere = applied_elsewhere(n);
         } else if (b->context == result->context) {
             if (b->leader != raft_leader(n->raft)) {
-                n->stats.failed_read_indexes += !b->is_probe;
-                n->reads->probe_ms = 0; /* ask the next leader immediately */
+                n->stats.failed_read_indexes += !b->is_refresh;
+                n->reads->refresh_ms = 0; /* ask the next leader immediately */
             }
             remove_batch(n->reads, b);
         }

@@ -13,7 +13,7 @@
  * The time within which a connected process must answer a ping to count as
  * alive.
  */
-#define PROBE_MS 2000
+#define PING_TIMEOUT_MS 2000
 #define ATTEMPT_ROUND_TRIPS 4
 #define ATTEMPT_MS_MIN 2000
 
@@ -145,9 +145,9 @@ bool peers_runs_twice(struct link *k, uint64_t incarnation)
     if (LIST_EMPTY(&k->inbounds) || k->incarnation == incarnation) {
         return false;
     }
-    if (now_ms - k->probed_ms >=
-        deadline_scaled_ms(PROBE_MS, k->peers->config.election_ms)) {
-        k->probed_ms = now_ms;
+    if (now_ms - k->pinged_ms >=
+        deadline_scaled_ms(PING_TIMEOUT_MS, k->peers->config.election_ms)) {
+        k->pinged_ms = now_ms;
         k->is_alive = false;
         LIST_FOREACH(in, &k->inbounds, entry)
         {

@@ -88,7 +88,7 @@ struct link {
      * When the inbound streams were last pinged. They are pinged if another
      * process connects with the id of this link.
      */
-    uint64_t probed_ms;
+    uint64_t pinged_ms;
 
     uint64_t refused_ms; /* when a refusal on any stream was logged last */
     uint64_t dropped_ms; /* when an impossible message was last logged, or 0 */

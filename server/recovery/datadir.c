@@ -248,8 +248,8 @@ static struct diagnosis finish_replacements(struct datadir *d)
                                               : replace_recover(d->state_path));
 }
 
-enum datadir_status datadir_probe(struct datadir *d, const char *path,
-                                  const char *vfs)
+enum datadir_status datadir_scan(struct datadir *d, const char *path,
+                                 const char *vfs)
 {
     static step *const steps[] = {finish_replacements, inspect_names, NULL};
 

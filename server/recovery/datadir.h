@@ -2,7 +2,7 @@
  * datadir.h - checks, repairs and loads the data directory before a member
  * takes part in Raft: raft.db, state.db and the file "metadata".
  *
- *     datadir_probe()     finishes an interrupted repair, and checks which
+ *     datadir_scan()      finishes an interrupted repair, and checks which
  *                         databases exist. Without any, the directory must be
  *                         unused; server/join/bootstrap.h creates the first log
  *     datadir_load()      reads the ids; loads and checks the state and the log
@@ -102,7 +102,7 @@ struct datadir_config {
 struct datadir {
     char *path, *raft_path, *state_path;
     char *vfs;               /* NULL: the default */
-    bool has_log, has_state; /* the files that datadir_probe() has found */
+    bool has_log, has_state; /* the files that datadir_scan() has found */
     struct datadir_config config;
     char error[DATADIR_ERROR_BYTES];
 
@@ -129,8 +129,8 @@ struct datadir {
 };
 
 /* d must be zero-initialised. path and vfs are copied. */
-enum datadir_status datadir_probe(struct datadir *d, const char *path,
-                                  const char *vfs);
+enum datadir_status datadir_scan(struct datadir *d, const char *path,
+                                 const char *vfs);
 enum datadir_status datadir_load(struct datadir *d,
                                  const struct datadir_config *config);
 

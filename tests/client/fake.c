@@ -692,19 +692,19 @@ static void on_auth_status(struct rpc_call *c, const ProtobufCMessage *m)
 }
 
 /* An error is a response too. */
-static void on_probe(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_health_check(struct rpc_call *c, const ProtobufCMessage *m)
 {
     /* A real member may need a leader for the empty name. */
     ck_assert_str_ne(((const Grpc__Health__V1__HealthCheckRequest *)m)->service,
                      "");
-    if (begin(c, FAKE_PROBE)) {
+    if (begin(c, FAKE_HEALTH_CHECK)) {
         rpc_call_finish(c, GRPC_UNAVAILABLE, "not serving");
     }
 }
 
 static const struct rpc_method etcd_methods[] = {
     UNARY("/grpc.health.v1.Health/Check",
-          grpc__health__v1__health_check_request, on_probe),
+          grpc__health__v1__health_check_request, on_health_check),
     UNARY("/etcdserverpb.Auth/AuthStatus", etcdserverpb__auth_status_request,
           on_auth_status),
     UNARY("/etcdserverpb.KV/Range", etcdserverpb__range_request, on_range),

@@ -30,7 +30,7 @@ enum fake_method {
     FAKE_OPEN,
     FAKE_WATCH,
     FAKE_SUBSCRIBE,
-    FAKE_PROBE,
+    FAKE_HEALTH_CHECK,
     FAKE_METHODS
 };
 

@@ -39,13 +39,13 @@
 #define NEW_LEASES_MAX 2000
 #define RUN_WORK 3000000 /* work units after which a run ends */
 /* Work units for the single requests before a wave. */
-#define PROBES_WORK 300000
+#define SAMPLES_WORK 300000
 #define WAVE_MS 150       /* most failures appear immediately */
 #define LONG_WAVE_MS 2500 /* longer than the quiet client's lease */
 #define STAGE_MS_MAX 1000 /* for the first flood of a staged wave */
 #define SHORT_WAVE_MS 30  /* longer than the deadline of an envelope */
 #define SMALL_WAVES 600
-#define PROBES_PER_ROUTE 300
+#define SAMPLES_PER_ROUTE 300
 /* With sanitizers, little work is counted, so this limit ends a run. */
 #define WAVES_MAX 20
 #define QUIET_LEASE 777777777
@@ -730,7 +730,7 @@ static void run_wave(uint64_t min_ms, uint64_t max_ms, bool has_quorum)
 static struct flood find_costly_request(int64_t n, bool may_remove)
 {
     struct flood costliest = draw_request(may_remove, false);
-    uint64_t most = 0, end = machine_total_work() + PROBES_WORK;
+    uint64_t most = 0, end = machine_total_work() + SAMPLES_WORK;
 
     for (int64_t i = 0; i < n && machine_total_work() < end && has_its_shape();
          i++) {
@@ -813,7 +813,7 @@ static void attack_with_envelopes(void)
 }
 
 /* A route has no message, so all its variants come from the envelope. */
-static void probe_route(const char *route)
+static void sample_route(const char *route)
 {
     run.floods[0] = draw_any_request(false);
     run.floods[0].route = route;
@@ -949,10 +949,10 @@ void search_envelopes(uint64_t seed, const char *directory)
     for (size_t i = 0; i < SMALL_WAVES; i += 2) {
         attack_with_envelopes();
     }
-    for (size_t i = 0; i < PROBES_PER_ROUTE * run.n_routes; i++) {
-        probe_route(gateway_route_path(i % run.n_routes));
+    for (size_t i = 0; i < SAMPLES_PER_ROUTE * run.n_routes; i++) {
+        sample_route(gateway_route_path(i % run.n_routes));
     }
-    print_worst(SMALL_WAVES + PROBES_PER_ROUTE * run.n_routes);
+    print_worst(SMALL_WAVES + SAMPLES_PER_ROUTE * run.n_routes);
 }
 
 static void send_alone(const struct flood *f)

@@ -34,7 +34,7 @@ def test_lock_outlasts_several_connections_to_a_dead_member(start, network, dead
     check_lock_outlasts_its_connections(start, network, lambda: next(targets, proxy.target))
 
 
-def test_lock_outlasts_a_dead_member_while_probes_reach_another(start, network, dead_address):
+def test_lock_outlasts_a_dead_member_while_checks_reach_another(start, network, dead_address):
     """New connections work, except for the first one after the client has dropped an old one."""
     (proxy,), targets = network.proxies, iter([dead_address])
 
@@ -48,7 +48,7 @@ def test_lock_outlasts_a_dead_member_while_probes_reach_another(start, network, 
 
 @pytest.mark.network(proxies_each=5)
 def test_distant_endpoints_get_their_turn_when_the_near_ones_fail(start, network):
-    """The two near ones respond to probes, and close the connection of the read."""
+    """The two near ones respond to health checks, and close the connection of the read."""
 
     def fail_the_read(data):
         if b"wanted" in data or base64.b64encode(b"wanted") in data:

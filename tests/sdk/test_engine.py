@@ -137,7 +137,7 @@ def test_short_ttl_does_not_starve_the_renewals_of_a_long_one(start, network):
 
 
 def test_short_ttl_does_not_close_the_slow_connection_of_a_long_one(start, cluster, network):
-    """Handshakes and probes are slow too, and take longer than a renewal of the short TTL may."""
+    """Handshakes and health checks also take longer than a renewal of the short TTL may."""
     network.set(reads_requests=True)
     client, holder = start(), start(endpoints=cluster.members[0].endpoint)
     assert holder("lock gate ttl=3600").isdigit()

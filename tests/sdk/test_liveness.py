@@ -8,9 +8,10 @@ import pytest
 from cluster import PATIENCE_S, until
 
 TIMEOUT_S = 5 * PATIENCE_S
-# An overloaded machine can delay a probe beyond its wait. The wait then grows, so this is rare.
+# An overloaded machine can delay a health check beyond its wait. The wait then grows, so this is
+# rare.
 FALSE_SUSPICIONS_MAX = 3
-PROBES = ("version", "check")
+HEALTH_CHECKS = ("version", "check")
 
 
 @pytest.mark.parametrize("role", ["follower", "leader"])
@@ -59,28 +60,28 @@ def test_new_client_passes_over_dead_machines(start, network):
 
 @pytest.mark.cluster(size=1)
 @pytest.mark.network(proxies_each=3)
-def test_busy_member_keeps_its_call_and_gets_few_probes(start, network):
+def test_busy_member_keeps_its_call_and_gets_few_health_checks(start, network):
     network.set(reads_requests=True)
     client = start(timeout_s=60)
     assert client("delete k") == "0"
-    n_probes = network.count(*PROBES)
+    n_health_checks = network.count(*HEALTH_CHECKS)
     network.set(reset=False, delays_s={"put": 5})
     assert client("put k v") == "ok"
     assert network.count("put") <= 1 + FALSE_SUSPICIONS_MAX
-    # The probe delays double from 150 ms on. Without that, there would be 33 probes.
-    assert 1 <= network.count(*PROBES) - n_probes <= 7 * network.count("put")
+    # The health check delays double from 150 ms on. Without that, there would be 33 health checks.
+    assert 1 <= network.count(*HEALTH_CHECKS) - n_health_checks <= 7 * network.count("put")
 
 
 @pytest.mark.cluster(size=1)
 @pytest.mark.network(proxies_each=3)
-def test_distant_member_gets_each_call_once_and_few_probes(start, network):
+def test_distant_member_gets_each_call_once_and_few_health_checks(start, network):
     n_calls = 40
     network.set(reads_requests=True, latency_s=0.15)
     client = start(timeout_s=60)
     for n in range(n_calls):
         assert client(f"put k {n}") == "ok"
     assert n_calls <= network.count("put") <= n_calls + FALSE_SUSPICIONS_MAX
-    assert network.count(*PROBES) <= n_calls / 4
+    assert network.count(*HEALTH_CHECKS) <= n_calls / 4
 
 
 @pytest.mark.cluster(size=1)

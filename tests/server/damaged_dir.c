@@ -214,7 +214,7 @@ enum datadir_status damaged_dir_start_with(struct datadir *d,
     enum datadir_status status;
 
     *d = (struct datadir){0};
-    status = datadir_probe(d, suite_directory(), NULL);
+    status = datadir_scan(d, suite_directory(), NULL);
     if (status == DATADIR_OK && !d->has_log && !d->has_state) {
         bootstrap(d, config);
     }

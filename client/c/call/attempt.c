@@ -29,7 +29,7 @@ static bool is_suspect(const struct attempt *a)
 
     return a->connection->n_attempts == 0 ||
            rpc_channel_idle_ms(a->connection->channel) > idle_max_ms ||
-           liveness_is_probe_overdue(&a->p->liveness[a->endpoint]);
+           liveness_is_health_check_overdue(&a->p->liveness[a->endpoint]);
 }
 
 /*
@@ -49,7 +49,7 @@ static void time_out(struct attempt *a)
     } else {
         a->outcome.code = GRPC_DEADLINE_EXCEEDED;
         a->outcome.text = DEADLINE_TEXT;
-        if (!a->is_probe && is_suspect(a)) {
+        if (!a->is_id_query && is_suspect(a)) {
             a->connection->is_suspect = true;
         }
     }

@@ -395,7 +395,7 @@ static bool back_off(struct call *c, enum step step, bool wait)
         c->endpoint = breaker_choose(c->p->breakers, n, c->endpoint);
     }
     if (n > FEW_ENDPOINTS && endpoint_may_be_unresponsive(&c->attempt)) {
-        identity_start_probes(c->p, c->p->connect_timeout_ms);
+        identity_start_queries(c->p, c->p->connect_timeout_ms);
     }
     return true;
 }
@@ -726,7 +726,7 @@ struct reply call_run(struct pawl *p, const struct request *r)
     if (!c.has_ended) {
         call_interrupt(&c);
     }
-    identity_stop_probes(p);
+    identity_stop_queries(p);
     return c.reply;
 }
 

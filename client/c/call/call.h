@@ -78,7 +78,7 @@ struct request {
     /*
      * For a lease renewal, a third of the TTL; otherwise 0. A healthy server
      * responds to a renewal immediately, so this limits each attempt, even at a
-     * member that responds to probes.
+     * member that responds to health checks.
      */
     uint64_t renewal_ms;
     const int *cancel_fd; /* the call ends once it is readable; NULL: none */

@@ -145,9 +145,9 @@ void pawl_prune(struct pawl *p)
     for (size_t i = 0; i < p->endpoints.n; i++) {
         struct liveness *s = &p->liveness[i];
 
-        liveness_cancel_unneeded_probe(s);
+        liveness_cancel_unneeded_health_check(s);
         prune(pawl_connection(p, i, false),
-              i == p->current || s->probe != NULL);
+              i == p->current || s->health_check != NULL);
         prune(pawl_connection(p, i, true), i == p->current);
     }
 }

@@ -64,12 +64,13 @@ struct liveness {
     size_t endpoint;
     /* The attempts that wait for a response and may fail over, oldest first. */
     TAILQ_HEAD(, attempt) waiting;
-    struct timer timer;     /* armed while an attempt waits */
-    struct rpc_call *probe; /* NULL: none is in flight */
-    uint64_t probed_ms;     /* when the last probe began or ended */
-    unsigned n_probes; /* probes since the last prompt response to an attempt */
+    struct timer timer;            /* armed while an attempt waits */
+    struct rpc_call *health_check; /* NULL: none is in flight */
+    uint64_t checked_ms; /* when the last health check began or ended */
+    /* Health checks since the last prompt response to an attempt. */
+    unsigned n_health_checks;
     uint64_t round_trip_ms; /* 0: unknown */
-    /* The longest response time of a probe, and when it is forgotten. */
+    /* The longest response time of a health check, and when it is forgotten. */
     uint64_t slowest_ms, slowest_until_ms;
     bool is_failing_over; /* liveness_fail_over() is aborting the attempts */
 };
@@ -90,9 +91,9 @@ struct pawl {
     struct endpoints endpoints;
     struct connection *connections; /* CONNECTIONS_PER_ENDPOINT for each */
     struct liveness *liveness;      /* for each endpoint */
-    struct attempt *probes;   /* for each endpoint; NULL: there are none */
-    struct breaker *breakers; /* for each endpoint */
-    size_t current;           /* endpoint of the last attempt */
+    struct attempt *id_queries; /* for each endpoint; NULL: there are none */
+    struct breaker *breakers;   /* for each endpoint */
+    size_t current;             /* endpoint of the last attempt */
     uint32_t connect_timeout_ms;
     _Atomic uint32_t call_timeout_ms;
     /* Calls that wait for another call's login, or for capacity; see call.c. */
@@ -169,13 +170,13 @@ void liveness_init(struct liveness *s, struct pawl *p, size_t endpoint);
  * next.
  */
 void liveness_fail_over(struct liveness *s);
-/* Cancels the probe if no attempt waits any more. */
-void liveness_cancel_unneeded_probe(struct liveness *s);
+/* Cancels the health check if no attempt waits any more. */
+void liveness_cancel_unneeded_health_check(struct liveness *s);
 /* The on_state() of the endpoint's channels. */
 void liveness_on_state(void *liveness, bool is_up, const char *reason);
 
 /* ---- identity.c ---------------------------------------------------------- */
 
-void identity_stop_probes(struct pawl *p);
+void identity_stop_queries(struct pawl *p);
 
 #endif

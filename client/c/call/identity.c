@@ -8,9 +8,9 @@
  * cluster rejects it. That also covers a single host name that resolves to
  * another cluster.
  *
- * These requests are called probes here. With more than FEW_ENDPOINTS they also
- * find the endpoints that respond: sending a probe opens the endpoint's circuit
- * breaker, and a response closes it.
+ * These requests are called ID queries here. With more than FEW_ENDPOINTS they
+ * also find the endpoints that respond: sending a query opens the endpoint's
+ * circuit breaker, and a response closes it.
  */
 #include "client/c/call/internal.h"
 
@@ -21,7 +21,7 @@
  * timeout, whichever is shorter. */
 #define TIMEOUT_DIVISOR 8
 
-static void on_probe_end(struct attempt *a)
+static void on_query_end(struct attempt *a)
 {
     /* An error from the server also shows that the endpoint responds. */
     bool has_responded = a->has_response || outcome_error(&a->outcome) != ST_OK;
@@ -31,18 +31,18 @@ static void on_probe_end(struct attempt *a)
     }
 }
 
-static bool is_any_probe_running(const struct pawl *p)
+static bool is_any_query_running(const struct pawl *p)
 {
-    for (size_t i = 0; p->probes != NULL && i < p->endpoints.n; i++) {
-        if (!p->probes[i].has_ended) {
+    for (size_t i = 0; p->id_queries != NULL && i < p->endpoints.n; i++) {
+        if (!p->id_queries[i].has_ended) {
             return true;
         }
     }
     return false;
 }
 
-/* The probes are AuthStatus requests, because that method needs no login. */
-void identity_start_probes(struct pawl *p, uint64_t timeout_ms)
+/* The queries are AuthStatus requests, because that method needs no login. */
+void identity_start_queries(struct pawl *p, uint64_t timeout_ms)
 {
     static const Etcdserverpb__AuthStatusRequest m =
         ETCDSERVERPB__AUTH_STATUS_REQUEST__INIT;
@@ -58,41 +58,41 @@ void identity_start_probes(struct pawl *p, uint64_t timeout_ms)
         .convert = header_convert,
     };
 
-    if (is_any_probe_running(p)) {
+    if (is_any_query_running(p)) {
         return;
     }
-    identity_stop_probes(p);
-    p->probes = mem_alloc(p->endpoints.n, sizeof(*p->probes));
+    identity_stop_queries(p);
+    p->id_queries = mem_alloc(p->endpoints.n, sizeof(*p->id_queries));
     for (size_t i = 0; i < p->endpoints.n; i++) {
         if (p->endpoints.n > FEW_ENDPOINTS) {
             breaker_trip(&p->breakers[i], clock_ms());
         }
-        p->probes[i] = (struct attempt){.p = p,
-                                        .request = &request,
-                                        .endpoint = i,
-                                        .timeout_ms = timeout_ms,
-                                        .is_probe = true,
-                                        .on_end = on_probe_end};
-        attempt_start(&p->probes[i]);
+        p->id_queries[i] = (struct attempt){.p = p,
+                                            .request = &request,
+                                            .endpoint = i,
+                                            .timeout_ms = timeout_ms,
+                                            .is_id_query = true,
+                                            .on_end = on_query_end};
+        attempt_start(&p->id_queries[i]);
     }
 }
 
-void identity_stop_probes(struct pawl *p)
+void identity_stop_queries(struct pawl *p)
 {
-    for (size_t i = 0; p->probes != NULL && i < p->endpoints.n; i++) {
-        attempt_stop(&p->probes[i]);
-        free(p->probes[i].text);
-        pawl_free(p->probes[i].result);
+    for (size_t i = 0; p->id_queries != NULL && i < p->endpoints.n; i++) {
+        attempt_stop(&p->id_queries[i]);
+        free(p->id_queries[i].text);
+        pawl_free(p->id_queries[i].result);
     }
-    free(p->probes);
-    p->probes = NULL;
+    free(p->id_queries);
+    p->id_queries = NULL;
     pawl_prune(p);
 }
 
 /* A request is sent only after the server has begun to speak HTTP/2. */
-static bool has_connected(const struct attempt *probe)
+static bool has_connected(const struct attempt *query)
 {
-    return probe->has_response || probe->outcome.maybe_processed;
+    return query->has_response || query->outcome.maybe_processed;
 }
 
 /*
@@ -105,14 +105,14 @@ static void avoid_unresponsive_endpoints(struct pawl *p)
     bool is_any_connected = false;
 
     for (size_t i = 0; i < p->endpoints.n; i++) {
-        is_any_connected = is_any_connected || has_connected(&p->probes[i]);
+        is_any_connected = is_any_connected || has_connected(&p->id_queries[i]);
     }
     if (!is_any_connected) {
         return;
     }
     for (size_t i = 0; i < p->endpoints.n; i++) {
-        if (p->probes[i].outcome.code == GRPC_DEADLINE_EXCEEDED &&
-            !has_connected(&p->probes[i])) {
+        if (p->id_queries[i].outcome.code == GRPC_DEADLINE_EXCEEDED &&
+            !has_connected(&p->id_queries[i])) {
             breaker_mark_unresponsive(&p->breakers[i], clock_ms());
         }
     }
@@ -123,16 +123,16 @@ static enum pawl_status compare(struct pawl *p)
     struct pawl_header first = {0};
     const char *first_address = "";
 
-    identity_start_probes(
+    identity_start_queries(
         p,
         MIN(p->connect_timeout_ms, p->call_timeout_ms) / TIMEOUT_DIVISOR + 1);
     for (size_t i = 0; i < p->endpoints.n; i++) {
         const struct pawl_header *h;
 
-        pawl_run_events(p, &p->probes[i].has_ended, NULL);
-        h = p->probes[i].result;
+        pawl_run_events(p, &p->id_queries[i].has_ended, NULL);
+        h = p->id_queries[i].result;
         if (h == NULL) {
-            continue; /* the probe has failed */
+            continue; /* the query has failed */
         }
         if (first.cluster_id == 0) {
             first.cluster_id = h->cluster_id;
@@ -159,7 +159,7 @@ enum pawl_status pawl_compare_endpoints(struct pawl *p)
 {
     enum pawl_status st = p->endpoints.n > 1 ? compare(p) : pawl_succeed(p);
 
-    identity_stop_probes(p);
+    identity_stop_queries(p);
     p->endpoints_agree = st == PAWL_OK;
     return st;
 }

@@ -25,7 +25,8 @@ struct attempt {
     size_t n_metadata;
     uint64_t timeout_ms; /* 0: none */
     bool may_fail_over;  /* another attempt may follow, at any endpoint */
-    bool is_probe; /* its timeout is too short to make a connection suspect */
+    /* Its timeout is too short to make a connection suspect. */
+    bool is_id_query;
     /* The event loop calls this at the end, outside the callbacks of rpc.h. */
     void (*on_end)(struct attempt *a);
     /* These fields describe the running attempt. */
@@ -67,9 +68,9 @@ void liveness_begin(struct attempt *a);
  * its first response to the attempt, the round-trip time is updated.
  */
 void liveness_end(struct attempt *a, bool is_first_response);
-/* Has a probe been in flight for so long that the member counts as
+/* Has a health check been in flight for so long that the member counts as
  * unresponsive? */
-bool liveness_is_probe_overdue(const struct liveness *s);
+bool liveness_is_health_check_overdue(const struct liveness *s);
 
 /* ---- identity.c ---------------------------------------------------------- */
 
@@ -77,11 +78,11 @@ bool liveness_is_probe_overdue(const struct liveness *s);
 #define FEW_ENDPOINTS 3
 
 /*
- * Sends a probe to all endpoints in parallel, unless the previous probes are
+ * Sends an ID query to all endpoints in parallel, unless the previous ones are
  * still running. The circuit breakers then prefer the endpoints that have
  * responded.
  */
-void identity_start_probes(struct pawl *p, uint64_t timeout_ms);
+void identity_start_queries(struct pawl *p, uint64_t timeout_ms);
 
 /* ---- login.c ------------------------------------------------------------- */
 

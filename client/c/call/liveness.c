@@ -3,24 +3,27 @@
  * over from the unresponsive one. docs/lock-protocol.md has the rule.
  *
  *     the last input, or the
- *     start of an attempt        probe                 unresponsive
+ *     start of an attempt     health check             unresponsive
  *     |--------- delay --------->|------- timeout ------->|
  *
- * The probe is a health check, not an HTTP/2 ping. A proxy would respond to a
- * ping for a dead member, and etcd closes a connection on which it gets too
+ * The health check is a gRPC call, not an HTTP/2 ping. A proxy would respond to
+ * a ping for a dead member, and etcd closes a connection on which it gets too
  * many pings.
  */
 #include "client/c/call/internal.h"
 
 #include "etcd/health.pb-c.h"
 
-/* The probe delay doubles with each probe that gets a response. */
-#define PROBE_DELAY_MIN_MS 150
-#define PROBE_DOUBLINGS_MAX 4
-#define PROBE_TIMEOUT_MIN_MS 250
-#define PROBE_MAX_MS 1500 /* a slower probe counts as taking this long */
-#define RECENT_MS 10000   /* a slow probe extends the timeout this long */
-/* TCP, TLS and HTTP/2 each need a round trip before the probe's own. */
+/*
+ * The health check delay doubles with each health check that gets a response.
+ */
+#define HEALTH_CHECK_DELAY_MIN_MS 150
+#define HEALTH_CHECK_DOUBLINGS_MAX 4
+#define HEALTH_CHECK_TIMEOUT_MIN_MS 250
+/* A slower health check counts as taking this long. */
+#define HEALTH_CHECK_MAX_MS 1500
+#define RECENT_MS 10000 /* a slow check extends the timeout this long */
+/* TCP, TLS and HTTP/2 each need a round trip before the health check's own. */
 #define CONNECT_ROUND_TRIPS 4
 /*
  * A timer that fires later than this shows that the client process itself was
@@ -59,15 +62,15 @@ static void record_round_trip(struct liveness *s, uint64_t ms)
     s->round_trip_ms = MAX(ms, 1);
 }
 
-static uint64_t slowest_probe_ms(const struct liveness *s)
+static uint64_t slowest_health_check_ms(const struct liveness *s)
 {
     return clock_ms() < s->slowest_until_ms ? s->slowest_ms : 0;
 }
 
-static void record_probe_time(struct liveness *s, uint64_t ms)
+static void record_health_check_time(struct liveness *s, uint64_t ms)
 {
-    ms = MIN(ms, pawl_scaled_ms(s->p, PROBE_MAX_MS));
-    if (ms >= slowest_probe_ms(s)) {
+    ms = MIN(ms, pawl_scaled_ms(s->p, HEALTH_CHECK_MAX_MS));
+    if (ms >= slowest_health_check_ms(s)) {
         s->slowest_ms = ms;
         s->slowest_until_ms = clock_ms() + RECENT_MS;
     }
@@ -91,38 +94,40 @@ static uint64_t input_ms(const struct liveness *s, bool is_bulk)
                : 0;
 }
 
-static uint64_t probe_delay_ms(const struct liveness *s)
+static uint64_t health_check_delay_ms(const struct liveness *s)
 {
-    return MAX(PROBE_DELAY_MIN_MS, 2 * round_trip_ms(s));
+    return MAX(HEALTH_CHECK_DELAY_MIN_MS, 2 * round_trip_ms(s));
 }
 
-/* How long a probe may take before its member counts as unresponsive. */
-static uint64_t probe_timeout_ms(const struct liveness *s)
+/* How long a health check may take before its member counts as unresponsive. */
+static uint64_t health_check_timeout_ms(const struct liveness *s)
 {
     uint64_t round_trips = is_connected(s, false) ? 2 : CONNECT_ROUND_TRIPS;
 
-    return MAX(pawl_scaled_ms(s->p, PROBE_TIMEOUT_MIN_MS),
-               MAX(2 * slowest_probe_ms(s), round_trips * round_trip_ms(s)));
+    return MAX(
+        pawl_scaled_ms(s->p, HEALTH_CHECK_TIMEOUT_MIN_MS),
+        MAX(2 * slowest_health_check_ms(s), round_trips * round_trip_ms(s)));
 }
 
 /*
  * Returns when the last liveness signal for the attempt arrived. A large
- * response on the bulk connection can delay a probe, so it extends the timeout.
- * But behind a load balancer it may come from another member, so it replaces
- * neither the probe nor the handshake of the other connection.
+ * response on the bulk connection can delay a health check, so it extends the
+ * timeout. But behind a load balancer it may come from another member, so it
+ * replaces neither the health check nor the handshake of the other connection.
  */
 static uint64_t last_signal_ms(const struct liveness *s,
                                const struct attempt *a)
 {
-    bool is_probe_sent = s->probe != NULL && is_connected(s, false);
-    bool counts_bulk = a->request->is_bulk || is_probe_sent;
+    bool is_health_check_sent =
+        s->health_check != NULL && is_connected(s, false);
+    bool counts_bulk = a->request->is_bulk || is_health_check_sent;
 
     return MAX(input_ms(s, false), counts_bulk ? input_ms(s, true) : 0);
 }
 
 /*
- * Returns when the next probe is due, or when to fail over. There is no fast
- * failover while no round-trip time is known.
+ * Returns when the next health check is due, or when to fail over. There is no
+ * fast failover while no round-trip time is known.
  */
 static uint64_t due_ms(const struct liveness *s)
 {
@@ -131,13 +136,13 @@ static uint64_t due_ms(const struct liveness *s)
     uint64_t since_ms;
 
     ASSERT(oldest != NULL);
-    ASSERT(s->n_probes <= PROBE_DOUBLINGS_MAX);
+    ASSERT(s->n_health_checks <= HEALTH_CHECK_DOUBLINGS_MAX);
     since_ms =
-        MAX(last_signal_ms(s, oldest), MAX(s->probed_ms, oldest->start_ms));
-    if (s->probe != NULL) {
-        return since_ms + MAX(probe_timeout_ms(s), least_ms);
+        MAX(last_signal_ms(s, oldest), MAX(s->checked_ms, oldest->start_ms));
+    if (s->health_check != NULL) {
+        return since_ms + MAX(health_check_timeout_ms(s), least_ms);
     }
-    return since_ms + (probe_delay_ms(s) << s->n_probes);
+    return since_ms + (health_check_delay_ms(s) << s->n_health_checks);
 }
 
 static bool is_late(const struct timer *t)
@@ -145,35 +150,36 @@ static bool is_late(const struct timer *t)
     return clock_ms() > t->due_ms + LATE_MS;
 }
 
-/* ---- probes -------------------------------------------------------------- */
+/* ---- health checks ------------------------------------------------------- */
 
 /*
- * Any completion of the probe counts as a response, even an error, unless the
- * client drops the connection. A probe that is cancelled would have taken at
- * least this long.
+ * Any completion of the health check counts as a response, even an error,
+ * unless the client drops the connection. A health check that is cancelled
+ * would have taken at least this long.
  */
-static void on_probe_end(struct rpc_call *rpc, enum grpc_code code,
-                         const char *text, bool maybe_processed)
+static void on_health_check_end(struct rpc_call *rpc, enum grpc_code code,
+                                const char *text, bool maybe_processed)
 {
     struct liveness *s = rpc_call_context(rpc);
 
     (void)code;
     (void)text;
     (void)maybe_processed;
-    s->probe = NULL;
+    s->health_check = NULL;
     if (pawl_connection(s->p, s->endpoint, false)->is_suspect) {
         return;
     }
-    s->n_probes = MIN(s->n_probes + 1, PROBE_DOUBLINGS_MAX);
+    s->n_health_checks =
+        MIN(s->n_health_checks + 1, HEALTH_CHECK_DOUBLINGS_MAX);
     if (!is_late(&s->timer)) {
-        record_probe_time(s, clock_ms() - s->probed_ms);
+        record_health_check_time(s, clock_ms() - s->checked_ms);
     }
-    s->probed_ms = clock_ms();
+    s->checked_ms = clock_ms();
 }
 
-static void send_probe(struct liveness *s)
+static void send_health_check(struct liveness *s)
 {
-    static const struct rpc_call_events events = {NULL, on_probe_end};
+    static const struct rpc_call_events events = {NULL, on_health_check_end};
     Grpc__Health__V1__HealthCheckRequest request =
         GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
 
@@ -183,25 +189,25 @@ static void send_probe(struct liveness *s)
      * election.
      */
     request.service = (char *)"probe";
-    ASSERT(s->probe == NULL);
-    s->probed_ms = clock_ms();
-    s->probe = rpc_call_start(
+    ASSERT(s->health_check == NULL);
+    s->checked_ms = clock_ms();
+    s->health_check = rpc_call_start(
         pawl_channel(s->p, s->endpoint, false), "/grpc.health.v1.Health/Check",
         &grpc__health__v1__health_check_response__descriptor, NULL, 0, 0,
         &events, s);
-    rpc_call_send(s->probe, &request.base);
-    rpc_call_half_close(s->probe);
+    rpc_call_send(s->health_check, &request.base);
+    rpc_call_half_close(s->health_check);
 }
 
-/* A missed probe lengthens the timeout by a quarter, because the member may be
- * slow. Its connection is closed, so no late response can show how slow. To
- * adapt in few attempts, the longer timeout applies to all endpoints. */
-static void record_missed_probe(const struct liveness *s)
+/* A missed health check lengthens the timeout by a quarter, because the member
+ * may be slow. Its connection is closed, so no late response can show how slow.
+ * To adapt in few attempts, the longer timeout applies to all endpoints. */
+static void record_missed_health_check(const struct liveness *s)
 {
-    uint64_t longer_ms = probe_timeout_ms(s) * 5 / 4;
+    uint64_t longer_ms = health_check_timeout_ms(s) * 5 / 4;
 
     for (size_t i = 0; i < s->p->endpoints.n; i++) {
-        record_probe_time(&s->p->liveness[i], longer_ms / 2);
+        record_health_check_time(&s->p->liveness[i], longer_ms / 2);
     }
 }
 
@@ -214,27 +220,27 @@ void liveness_fail_over(struct liveness *s)
     s->is_failing_over = true;
     pawl_prune(s->p);
     s->is_failing_over = false;
-    s->n_probes = 0;
+    s->n_health_checks = 0;
 }
 
 static void on_due(struct timer *t)
 {
     struct liveness *s = CONTAINER_OF(t, struct liveness, timer);
 
-    if (s->probe != NULL && is_late(t)) {
+    if (s->health_check != NULL && is_late(t)) {
         /*
          * The timer was late, and the response may already be in the socket, so
          * the timeout starts again.
          */
-        s->probed_ms = clock_ms();
+        s->checked_ms = clock_ms();
     }
     if (clock_ms() < due_ms(s)) {
         timer_set(s->p->base, t, due_ms(s)); /* input has postponed it */
-    } else if (s->probe == NULL) {
-        send_probe(s);
+    } else if (s->health_check == NULL) {
+        send_health_check(s);
         timer_set(s->p->base, t, due_ms(s));
     } else {
-        record_missed_probe(s);
+        record_missed_health_check(s);
         liveness_fail_over(s);
         if (s->p->on_unresponsive != NULL) {
             s->p->on_unresponsive(s->p, s->endpoint);
@@ -248,23 +254,24 @@ void liveness_init(struct liveness *s, struct pawl *p, size_t endpoint)
     TAILQ_INIT(&s->waiting);
 }
 
-void liveness_cancel_unneeded_probe(struct liveness *s)
+void liveness_cancel_unneeded_health_check(struct liveness *s)
 {
-    if (s->probe != NULL && TAILQ_EMPTY(&s->waiting)) {
-        rpc_call_cancel(s->probe);
+    if (s->health_check != NULL && TAILQ_EMPTY(&s->waiting)) {
+        rpc_call_cancel(s->health_check);
     }
 }
 
 /*
- * Input on the probe's connection restarts its timeout, as in due_ms(). A probe
- * that has waited for a slow handshake would otherwise be overdue when it is
- * sent, and a short attempt would close each new connection.
+ * Input on the health check's connection restarts its timeout, as in due_ms().
+ * A health check that has waited for a slow handshake would otherwise be
+ * overdue when it is sent, and a short attempt would close each new connection.
  */
-bool liveness_is_probe_overdue(const struct liveness *s)
+bool liveness_is_health_check_overdue(const struct liveness *s)
 {
-    uint64_t since_ms = MAX(s->probed_ms, input_ms(s, false));
+    uint64_t since_ms = MAX(s->checked_ms, input_ms(s, false));
 
-    return s->probe != NULL && clock_ms() >= since_ms + probe_timeout_ms(s);
+    return s->health_check != NULL &&
+           clock_ms() >= since_ms + health_check_timeout_ms(s);
 }
 
 /* ---- the attempts that wait ---------------------------------------------- */
@@ -298,8 +305,8 @@ void liveness_end(struct attempt *a, bool is_first_response)
 
     if (is_first_response) {
         record_round_trip(s, ms);
-        if (ms < probe_delay_ms(s)) {
-            s->n_probes = 0; /* the member is no longer busy */
+        if (ms < health_check_delay_ms(s)) {
+            s->n_health_checks = 0; /* the member is no longer busy */
         }
     }
     if (a->is_waiting) {

@@ -116,10 +116,10 @@ def test_login_and_its_errors() -> None:
 
 def test_server_takes_another_port_if_its_port_is_taken(monkeypatch: pytest.MonkeyPatch) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        probes = [socket.create_server(("127.0.0.1", 0)), taken.dup()]
-        monkeypatch.setattr(socket, "create_server", lambda address: probes.pop())
+        listeners = [socket.create_server(("127.0.0.1", 0)), taken.dup()]
+        monkeypatch.setattr(socket, "create_server", lambda address: listeners.pop())
         with Server():
-            assert not probes
+            assert not listeners
 
 
 def test_endpoint_may_be_a_unix_socket() -> None:

@@ -216,14 +216,14 @@ def test_renewal_does_not_wait_for_the_login_of_a_call() -> None:
     assert FirstLoginHangs([]).serve(renew, timeout=600) is None
 
 
-def test_only_a_prompt_response_ends_the_doubling_of_the_probe_delay() -> None:
+def test_only_a_prompt_response_ends_the_doubling_of_the_health_check_delay() -> None:
     class Busy(_http.Member):
         def waiting_since(self) -> float:
             return 0
 
     member = Busy("http://member", lambda _: None)
-    member.record_response(0.001, is_probe=True)
-    member.record_response(0.3, is_probe=False)
-    assert member.n_probes == 1
-    member.record_response(0.001, is_probe=False)
-    assert member.n_probes == 0
+    member.record_response(0.001, is_health_check=True)
+    member.record_response(0.3, is_health_check=False)
+    assert member.n_health_checks == 1
+    member.record_response(0.001, is_health_check=False)
+    assert member.n_health_checks == 0

@@ -366,7 +366,7 @@ TEST(keepalive_survives_an_unresponsively_lost_connection)
     pawl_close(single);
 }
 
-/* The server accepts the call and answers probes, but never responds. */
+/* The server accepts the call and answers health checks, but never responds. */
 TEST(renewal_without_a_response_is_retried_over_a_new_connection)
 {
     struct pawl *single = open_single();

@@ -62,7 +62,7 @@ TEST(suspended_member_is_not_in_sync_before_its_next_tick)
     ck_assert(!node_is_in_sync(node_of(follower)));
 }
 
-TEST(member_that_is_suspended_during_a_probe_is_not_stale)
+TEST(member_that_is_suspended_during_a_refresh_is_not_stale)
 {
     three_nodes_pass_ms(w, 500);
     node_stay_in_sync(node_of(follower));
@@ -133,7 +133,7 @@ TEST(redirectable_write_keeps_waiting_once_there_is_a_leader)
 }
 
 /* Each message to or from the follower takes 450 ms, so a read index takes
- * longer than the time between two probes. The test delivers messages in
+ * longer than the time between two refreshes. The test delivers messages in
  * bursts, whereas a distant link delivers heartbeats steadily, so it reports
  * those itself. */
 TEST(distant_follower_stays_in_sync)

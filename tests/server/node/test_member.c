@@ -96,7 +96,7 @@ static void start_removal(struct three_nodes *w, raft_id at,
     start_change(w, at, out, &change);
 }
 
-TEST(change_that_cannot_cost_the_quorum_waits_for_no_probe)
+TEST(change_that_cannot_cost_the_quorum_waits_for_no_barrier)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader = three_nodes_elect(w);
@@ -136,7 +136,7 @@ TEST(removal_is_refused_if_another_voter_has_just_failed, .runs = 8)
     three_nodes_free(w);
 }
 
-/* The probe waits for the sync in progress, and then for its own. The request
+/* The barrier waits for the sync in progress, and then for its own. The request
  * may time out before the change is committed. The bits of _i choose the member
  * that gets the request, and the member to remove. */
 TEST(voter_is_removed_although_all_disks_are_slow, .runs = 4)
@@ -197,7 +197,7 @@ TEST(C9_voter_is_not_added_if_another_voter_has_just_failed)
     three_nodes_free(w);
 }
 
-/* A probe of a refused request must not delay the removal that fixes the
+/* A barrier of a refused request must not delay the removal that fixes the
  * cluster forever. */
 TEST(dead_voter_is_removed_after_a_refused_removal)
 {

@@ -150,7 +150,7 @@ TEST(F6_unreadable_directory_is_not_treated_as_empty)
     char *path = damaged_dir_path("loop");
 
     ck_assert_int_eq(symlink("loop", path), 0);
-    ck_assert_int_eq(datadir_probe(&dir, path, NULL), DATADIR_FAILED);
+    ck_assert_int_eq(datadir_scan(&dir, path, NULL), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, path));
     free(path);
 }
@@ -496,7 +496,7 @@ TEST(F2_F10_failed_read_does_not_count_as_damage)
         fault = (struct fault){
             .kinds = FAULT_READ, .after = n, .code = SQLITE_IOERR_READ};
         dir = (struct datadir){0};
-        st = datadir_probe(&dir, suite_directory(), FAULTY_VFS);
+        st = datadir_scan(&dir, suite_directory(), FAULTY_VFS);
         st = st == DATADIR_OK ? datadir_load(&dir, &config) : st;
         ck_assert_int_ne(st, DATADIR_DAMAGED);
         ck_assert(!damaged_dir_exists("state.db.damaged-1"));
@@ -526,7 +526,7 @@ TEST(F2_F10_failed_read_does_not_change_the_member_id_of_a_lost_log)
         free(path);
         fault = (struct fault){
             .kinds = FAULT_READ, .after = n, .code = SQLITE_IOERR_READ};
-        st = datadir_probe(&dir, suite_directory(), FAULTY_VFS);
+        st = datadir_scan(&dir, suite_directory(), FAULTY_VFS);
         st = st == DATADIR_OK ? datadir_load(&dir, &config) : st;
         fault = (struct fault){.after = -1};
         datadir_release(&dir);

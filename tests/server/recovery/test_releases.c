@@ -74,7 +74,7 @@ static void check_release(const char *archive)
     struct datadir d = {0};
 
     run(mem_printf("tar -C '%s' -xf '%s'", suite_directory(), archive));
-    ck_assert_msg(datadir_probe(&d, path, NULL) == DATADIR_OK &&
+    ck_assert_msg(datadir_scan(&d, path, NULL) == DATADIR_OK &&
                       datadir_load(&d, &config) == DATADIR_OK,
                   "%s: %s", archive, d.error);
     ck_assert_uint_gt(applier_index(d.applier), 0); /* not quarantined */

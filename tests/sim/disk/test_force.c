@@ -35,7 +35,7 @@ static bool load(struct datadir *d)
 
     datadir_release(d);
     return succeeds(force_new_cluster_finish(root, &marker)) &&
-           datadir_probe(d, root, NULL) == DATADIR_OK &&
+           datadir_scan(d, root, NULL) == DATADIR_OK &&
            datadir_load(d, &config) == DATADIR_OK;
 }
 

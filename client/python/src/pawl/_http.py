@@ -29,10 +29,10 @@ from ._types import Json
 
 Headers = Mapping[str, str]
 
-_SLOW_PROBE_MEMORY = 10  # A slow probe lengthens the probe timeout for this many seconds.
-_DOUBLINGS_MAX = 4  # The backoff between probes doubles at most this many times.
-_PROBE_TIME_MAX = 1.5  # A probe's measured time is capped at this many seconds.
-_TIMEOUT_SLICES = 5  # The probe timeout is counted in this many sleeps, to detect a late timer.
+_SLOW_HEALTH_CHECK_MEMORY = 10  # A slow check lengthens the timeout for this many seconds.
+_DOUBLINGS_MAX = 4  # The backoff between health checks doubles at most this many times.
+_HEALTH_CHECK_TIME_MAX = 1.5  # A health check's measured time is capped at this many seconds.
+_TIMEOUT_SLICES = 5  # The timeout is counted in this many sleeps, to detect a late timer.
 
 
 class Code(IntEnum):
@@ -110,49 +110,49 @@ class Member:
         self.attempts: set[Channel] = set()
         self.heard_at = -math.inf  # When the member last sent any data.
         self.is_unresponsive = False
-        # The exponent of the backoff between probes. It grows with each probe that is answered
-        # while a call is waiting, and a prompt response to a call resets it.
-        self.n_probes = 0
+        # The exponent of the backoff between health checks. It grows with each health check that is
+        # answered while a call is waiting, and a prompt response to a call resets it.
+        self.n_health_checks = 0
         self.time_to_connect = 0.0  # How long the first connection took to open.
         self._response_time = math.inf  # This estimate falls immediately and rises slowly.
-        self._slowest_probe, self._slowest_at = 0.0, -math.inf
+        self._slowest_health_check, self._slowest_at = 0.0, -math.inf
 
     def record_arrival(self) -> None:
         self.heard_at, self.is_unresponsive = now(), False
 
-    def record_response(self, duration: float, *, is_probe: bool) -> None:
+    def record_response(self, duration: float, *, is_health_check: bool) -> None:
         self.record_arrival()
         self._response_time = min(duration, self._response_time * 9 / 8 + 0.001)
-        if not is_probe:
-            is_prompt = duration < self.probe_delay()
+        if not is_health_check:
+            is_prompt = duration < self.health_check_delay()
             if is_prompt:
-                self.n_probes = 0
+                self.n_health_checks = 0
             return
         is_busy = self.waiting_since() < math.inf
         if is_busy:
-            self.n_probes = min(self.n_probes + 1, _DOUBLINGS_MAX)
-        self._record_probe_time(duration)
+            self.n_health_checks = min(self.n_health_checks + 1, _DOUBLINGS_MAX)
+        self._record_health_check_time(duration)
 
     def waiting_since(self) -> float:
         """Return when the oldest waiting attempt began, or infinity if none waits."""
         return min((channel.waiting_since for channel in self.attempts), default=math.inf)
 
-    def probe_delay(self) -> float:
-        """Return how long the member may be idle before the first probe is sent."""
+    def health_check_delay(self) -> float:
+        """Return how long the member may be idle before the first health check is sent."""
         return max(0.15, 2 * self._round_trip())
 
-    def probe_timeout(self) -> float:
-        """Return how long a probe may take, including the time to open a new connection."""
-        return max(0.25, 2 * self._slowest_recent_probe(), 4 * self._round_trip())
+    def health_check_timeout(self) -> float:
+        """Return how long a health check may take, including the time to open a new connection."""
+        return max(0.25, 2 * self._slowest_recent_health_check(), 4 * self._round_trip())
 
     async def responds_in_time(self, has_responded: Callable[[], bool]) -> bool:
         """Return whether the member responds in time. If not, the next timeout is longer."""
-        waited, longer = 0.0, self.probe_timeout() * 5 / 4
+        waited, longer = 0.0, self.health_check_timeout() * 5 / 4
         while not has_responded():
-            if waited >= self.probe_timeout():
-                self._record_probe_time(longer / 2)
+            if waited >= self.health_check_timeout():
+                self._record_health_check_time(longer / 2)
                 return False
-            length, before = self.probe_timeout() / _TIMEOUT_SLICES, now()
+            length, before = self.health_check_timeout() / _TIMEOUT_SLICES, now()
             await asyncio.sleep(length)
             # A sleep that ends much too late does not count: this process or its event loop was
             # not running, so it could not have seen a response.
@@ -167,12 +167,19 @@ class Member:
     def _round_trip(self) -> float:
         return self._response_time if self._response_time < math.inf else self.time_to_connect
 
-    def _record_probe_time(self, duration: float) -> None:
-        if duration >= self._slowest_recent_probe():
-            self._slowest_probe, self._slowest_at = min(duration, _PROBE_TIME_MAX), now()
+    def _record_health_check_time(self, duration: float) -> None:
+        if duration >= self._slowest_recent_health_check():
+            self._slowest_health_check, self._slowest_at = (
+                min(duration, _HEALTH_CHECK_TIME_MAX),
+                now(),
+            )
 
-    def _slowest_recent_probe(self) -> float:
-        return self._slowest_probe if now() < self._slowest_at + _SLOW_PROBE_MEMORY else 0
+    def _slowest_recent_health_check(self) -> float:
+        return (
+            self._slowest_health_check
+            if now() < self._slowest_at + _SLOW_HEALTH_CHECK_MEMORY
+            else 0
+        )
 
 
 class Route(AbstractResolver):
@@ -243,13 +250,13 @@ class Channel:
         self.has_session = "grpc-metadata-pawl-session" in reply.headers
         return _parse(route, bytes(data), reply)
 
-    async def probe(self, route: Route, limit: float, keeps_connection: bool) -> None:
+    async def check_health(self, route: Route, limit: float, keeps_connection: bool) -> None:
         """Send the cheapest request that a member answers locally. Any response shows liveness."""
         began = now()
         headers = {} if keeps_connection else {"Connection": "close"}
         with self._failures(route):
             async with time_limit(limit), await self._request(route, "version", headers) as reply:
-                route.member.record_response(now() - began, is_probe=True)
+                route.member.record_response(now() - began, is_health_check=True)
                 await reply.read()
 
     async def stream(
@@ -302,19 +309,19 @@ class Channel:
         # aiohttp warns if a large body is passed as bytes.
         data = text if len(text) < 2**20 else io.BytesIO(text)
         if self._has_timed_out:
-            await self._probe_own_connection(route)
+            await self._check_own_connection(route)
         response = await self._request(route, f"v3/{path}", headers, data)
-        route.member.record_response(now() - self.waiting_since, is_probe=False)
+        route.member.record_response(now() - self.waiting_since, is_health_check=False)
         return response
 
-    async def _probe_own_connection(self, route: Route) -> None:
-        """Probe the member on this channel's connection, before a retry is sent on it.
+    async def _check_own_connection(self, route: Route) -> None:
+        """Check the member's health on this channel's connection, before a retry is sent on it.
 
-        Behind a load balancer, a probe on another connection may reach another member.
+        Behind a load balancer, a health check on another connection may reach another member.
         """
 
         async def give_up() -> None:
-            await asyncio.sleep(route.member.probe_delay())
+            await asyncio.sleep(route.member.health_check_delay())
             await route.member.responds_in_time(lambda: False)  # A response cancels this task.
             self.interrupt()
 

@@ -68,7 +68,7 @@ class Watch:
         is_idle = time.time() - current_at > self._connection.idle_timeout
         return current_at if is_idle else None
 
-    async def probe(self) -> None:
+    async def check_access(self) -> None:
         """Read one key. That renews the login, or fails with a named error."""
         response = await self._connection.call("kv/range", {**self.keys, "limit": 1})
         # A watch that starts at a future revision would stop the heartbeats of the whole stream.
@@ -85,7 +85,7 @@ class Watch:
                 self._refusals += 1
                 self._connection.warn("the server rejected a watch", end.get("cancel_reason"))
                 await self._connection.back_off(self._refusals)
-                await self._connection.persist("failed to restart a watch", self.probe)
+                await self._connection.persist("failed to restart a watch", self.check_access)
             elif end:
                 await self._skip_gap(end)
             else:

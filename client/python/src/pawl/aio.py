@@ -214,11 +214,11 @@ class Client(_keys.Writer):
                 `ClusterIdMismatch`). An outage does not raise.
         """
         with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
-            await self._connection.persist("failed to start a watch", watch.probe)
+            await self._connection.persist("failed to start a watch", watch.check_access)
             while True:
                 for event in await watch.next():
                     pair = types.parse_pair(event["kv"])
-                    if pair.mod_revision > after:  # The probe may have lowered the position.
+                    if pair.mod_revision > after:  # The check may have lowered the position.
                         value = None if event.get("type") == "DELETE" else pair.value
                         yield Event(pair.key, pair.mod_revision, value)
 

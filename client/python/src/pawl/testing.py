@@ -74,8 +74,8 @@ class Server:
 
     def _start(self, program: str, flags: tuple[str, ...]) -> bool:
         """Start pawld. Return False if another process has taken the port meanwhile."""
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            address = f"127.0.0.1:{probe.getsockname()[1]}"
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            address = f"127.0.0.1:{listener.getsockname()[1]}"
         self.endpoint = f"http://{address}"
         command = [
             program,

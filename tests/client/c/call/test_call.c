@@ -575,7 +575,10 @@ TEST(write_after_an_unanswered_write_uses_a_new_connection)
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 2);
 }
 
-/* The server answers probes all the time, so the read is slow and not lost. */
+/*
+ * The server answers health checks all the time, so the read is slow and not
+ * lost.
+ */
 TEST(slow_read_is_not_retried)
 {
     pawl_set_call_timeout(p, 1500);

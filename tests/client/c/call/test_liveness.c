@@ -9,7 +9,7 @@
 #include "tests/client/fake.h"
 #include "tests/suite.h"
 
-#define LEAVE_MS 400 /* the probe delay and timeout */
+#define LEAVE_MS 400 /* the health check delay and timeout */
 
 static struct fake one, two;
 static struct pawl *p;
@@ -56,7 +56,7 @@ TEST(write_with_a_sequence_leaves_an_unresponsive_member)
     ck_assert_uint_eq(time_put(), LEAVE_MS);
     ck_assert_str_eq(two.sequences, "s1/64 ");
     ck_assert_uint_eq(time_put(), 0);
-    ck_assert_uint_eq(fake_calls(&two, FAKE_PROBE), 0);
+    ck_assert_uint_eq(fake_calls(&two, FAKE_HEALTH_CHECK), 0);
 }
 
 /* In the first run the write has to open its connection. */
@@ -74,19 +74,19 @@ TEST(write_without_a_sequence_stays_at_an_unresponsive_member, .runs = 2)
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 0);
 }
 
-/* The probes are sent after 150, 450 and 1,050 ms. */
-TEST(busy_member_keeps_its_call_and_gets_ever_fewer_probes)
+/* The health checks are sent after 150, 450 and 1,050 ms. */
+TEST(busy_member_keeps_its_call_and_gets_ever_fewer_health_checks)
 {
     pawl_set_call_timeout(p, 3000);
     fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_uint_eq(time_put(), 1500);
-    ck_assert_uint_eq(fake_calls(&one, FAKE_PROBE), 3);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_HEALTH_CHECK), 3);
 }
 
 TEST(member_that_was_left_gets_a_longer_wait)
 {
     fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
-    fake_respond_with(&one, FAKE_PROBE, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    fake_respond_with(&one, FAKE_HEALTH_CHECK, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_uint_eq(time_put(), LEAVE_MS);
     p->breakers[0] = (struct breaker){0};
     p->current = 0;

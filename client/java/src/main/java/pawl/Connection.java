@@ -45,10 +45,11 @@ final class Connection {
   }
 
   /**
-   * Connects, and waits for the response to a probe. Behind a load balancer, a {@link Probe} on
-   * another connection may reach another member. The client's own CPU time does not count.
+   * Connects, and waits for the response to a health check. Behind a load balancer, a {@link
+   * HealthCheck} on another connection may reach another member. The client's own CPU time does not
+   * count.
    */
-  void connectAndProbe(Tls tls) throws IOException {
+  void connectAndCheckHealth(Tls tls) throws IOException {
     try {
       channel.socket().setSoTimeout((int) member.connectLimit().toMillis());
       connect(tls);
@@ -58,7 +59,7 @@ final class Connection {
       response.readBody();
       channel.socket().setSoTimeout(0);
     } catch (SocketTimeoutException e) {
-      member.recordMissedProbe();
+      member.recordMissedHealthCheck();
       close();
       throw e;
     }

@@ -27,14 +27,16 @@ final class Endpoints {
   /** One address of an endpoint. */
   record Route(Endpoint endpoint, InetSocketAddress address) {}
 
-  /** With at most this many addresses, the first call skips probing and tries the first one. */
-  private static final int MAX_UNPROBED = 3;
+  /**
+   * With at most this many addresses, the first call skips health checks and tries the first one.
+   */
+  private static final int MAX_UNCHECKED = 3;
 
-  /** The maximum delay between the start of one probe and the next. */
+  /** The maximum delay between the start of one health check and the next. */
   private static final long MAX_STAGGER_NANOS = 250_000_000;
 
   /**
-   * The maximum hedging delay: how much later members that have failed are probed than untried
+   * The maximum hedging delay: how much later members that have failed are checked than untried
    * ones.
    */
   private static final long MAX_HEDGING_DELAY_NANOS = 1_000_000_000;
@@ -137,7 +139,7 @@ final class Endpoints {
       if (current.get() == null) {
         List<Member> order = resolve(deadline.nanosLeft() / 4);
         int untried = sortRoundRobin(order, tried);
-        boolean needsRace = order.size() > (previous == null ? MAX_UNPROBED : 1);
+        boolean needsRace = order.size() > (previous == null ? MAX_UNCHECKED : 1);
         previous = needsRace ? race(order, untried, deadline) : order.get(0);
         current.set(previous);
       }
@@ -183,26 +185,26 @@ final class Endpoints {
   }
 
   /**
-   * Returns the first member that responds. The probes are staggered over half of the remaining
-   * time. As long as a probe is unanswered, members whose probes failed are retried. Untried
-   * members start earlier, by the hedging delay; otherwise a nearby member that rejects every call
-   * would always win.
+   * Returns the first member that responds. The health checks are staggered over half of the
+   * remaining time. As long as a health check is unanswered, members whose health checks failed are
+   * retried. Untried members start earlier, by the hedging delay; otherwise a nearby member that
+   * rejects every call would always win.
    */
   private Member race(List<Member> order, int untried, Deadline deadline) throws IOException {
     long hedgingDelay = Math.min(MAX_HEDGING_DELAY_NANOS, deadline.nanosLeft() / 3);
     long stagger = Math.min(MAX_STAGGER_NANOS, deadline.nanosLeft() / 2 / order.size());
-    Map<Member, Probe> probes = new HashMap<>();
+    Map<Member, HealthCheck> healthChecks = new HashMap<>();
     Deadline nextStart = Deadline.now();
     int started = 0;
     try (Selector selector = Selector.open()) {
       while (!deadline.hasPassed() && !Thread.currentThread().isInterrupted()) {
-        probes.values().removeIf(probe -> !probe.isOpen());
-        boolean haveAllFailed = probes.isEmpty() && started >= order.size();
+        healthChecks.values().removeIf(healthCheck -> !healthCheck.isOpen());
+        boolean haveAllFailed = healthChecks.isEmpty() && started >= order.size();
         if (haveAllFailed) {
           break;
         }
-        if (probes.isEmpty() || nextStart.hasPassed()) {
-          startProbe(order.get(started % order.size()), probes, selector);
+        if (healthChecks.isEmpty() || nextStart.hasPassed()) {
+          startHealthCheck(order.get(started % order.size()), healthChecks, selector);
           started++;
           Duration lead = Duration.ofNanos(started == untried ? hedgingDelay : stagger);
           nextStart = nextStart.min(Deadline.now()).plus(lead);
@@ -215,32 +217,35 @@ final class Endpoints {
       }
       throw new IOException("no endpoint responded");
     } finally {
-      probes.values().forEach(Probe::close);
+      healthChecks.values().forEach(HealthCheck::close);
     }
   }
 
-  /** Starts a probe for a member, unless one is in flight. */
-  private void startProbe(Member member, Map<Member, Probe> probes, Selector selector)
-      throws IOException {
-    if (!probes.containsKey(member)) {
-      Probe probe = new Probe(member, tls);
-      probes.put(member, probe);
-      probe.advance();
-      probe.register(selector);
+  /** Starts a health check for a member, unless one is in flight. */
+  private void startHealthCheck(
+      Member member, Map<Member, HealthCheck> healthChecks, Selector selector) throws IOException {
+    if (!healthChecks.containsKey(member)) {
+      HealthCheck healthCheck = new HealthCheck(member, tls);
+      healthChecks.put(member, healthCheck);
+      healthCheck.advance();
+      healthCheck.register(selector);
     }
   }
 
-  /** Waits once for the probes, and advances them. Returns a member that has responded, or null. */
+  /**
+   * Waits once for the health checks, and advances them. Returns a member that has responded, or
+   * null.
+   */
   private static Member awaitResponse(Selector selector, Deadline until) throws IOException {
     selector.selectedKeys().clear();
     // 0 would mean no timeout.
     selector.select(Math.max(1, NANOSECONDS.toMillis(until.nanosLeft())));
     for (SelectionKey key : selector.selectedKeys()) {
-      Probe probe = (Probe) key.attachment();
-      if (probe.advance()) {
-        return probe.member;
+      HealthCheck healthCheck = (HealthCheck) key.attachment();
+      if (healthCheck.advance()) {
+        return healthCheck.member;
       }
-      probe.register(selector);
+      healthCheck.register(selector);
     }
     return null;
   }

@@ -11,25 +11,30 @@ import java.util.Set;
 /**
  * One address of an endpoint. This class distinguishes an unresponsive member from a busy one, and
  * closes the connections to an unresponsive one: see "Failover" in docs/lock-protocol.md. Its
- * probes run on the timer's thread.
+ * health checks run on the timer's thread.
  *
- * <p>If an attempt is pending and nothing arrives for the <i>probe delay</i>, a {@link Probe} is
- * sent. A member that answers it is busy. One that sends nothing within the <i>probe timeout</i> is
- * unresponsive.
+ * <p>If an attempt is pending and nothing arrives for the <i>health check delay</i>, a {@link
+ * HealthCheck} is sent. A member that answers it is busy. One that sends nothing within the
+ * <i>health check timeout</i> is unresponsive.
  */
 final class Member {
-  private static final long MIN_PROBE_DELAY_NANOS = MILLISECONDS.toNanos(150);
-  private static final long MIN_PROBE_TIMEOUT_NANOS = MILLISECONDS.toNanos(250);
+  private static final long MIN_HEALTH_CHECK_DELAY_NANOS = MILLISECONDS.toNanos(150);
+  private static final long MIN_HEALTH_CHECK_TIMEOUT_NANOS = MILLISECONDS.toNanos(250);
   private static final int MAX_DOUBLINGS = 4;
 
-  /** A probe needs two round trips, because it connects first. The rest is a safety margin. */
+  /**
+   * A health check needs two round trips, because it connects first. The rest is a safety margin.
+   */
   private static final int ROUND_TRIPS_PER_TIMEOUT = 4;
 
-  /** A probe stays open for this many timeouts, because a late response lengthens the timeout. */
-  private static final int TIMEOUTS_PER_PROBE = 8;
+  /**
+   * A health check stays open for this many timeouts, because a late response lengthens the
+   * timeout.
+   */
+  private static final int TIMEOUTS_PER_HEALTH_CHECK = 8;
 
-  /** A probe's measured time is capped at this value. */
-  private static final long MAX_PROBE_NANOS = MILLISECONDS.toNanos(1500);
+  /** A health check's measured time is capped at this value. */
+  private static final long MAX_HEALTH_CHECK_NANOS = MILLISECONDS.toNanos(1500);
 
   private static final Duration POLL = Duration.ofMillis(10);
 
@@ -38,7 +43,7 @@ final class Member {
    */
   private static final long MAX_POLL_NANOS = 3 * POLL.toNanos();
 
-  /** A slow probe lengthens the timeout for this long. */
+  /** A slow health check lengthens the timeout for this long. */
   private static final Duration RECENT = Duration.ofSeconds(10);
 
   final Endpoints.Route route;
@@ -53,17 +58,17 @@ final class Member {
 
   private volatile boolean isUnresponsive;
   private boolean isWatched; // whether the timer will run watch()
-  private int doublings; // how many times the probe delay has doubled
+  private int doublings; // how many times the health check delay has doubled
 
   private long roundTripNanos; // This estimate falls immediately and rises slowly.
   private boolean hasResponded;
-  private long slowestProbeNanos;
-  private Deadline slowestProbeUntil = Deadline.now();
+  private long slowestHealthCheckNanos;
+  private Deadline slowestHealthCheckUntil = Deadline.now();
 
-  private Probe probe; // the one in flight, or null
-  private Deadline probedAt;
+  private HealthCheck healthCheck; // the one in flight, or null
+  private Deadline checkedAt;
   private Deadline polledAt;
-  private long probeNanos; // how long the client has been running since probedAt
+  private long healthCheckNanos; // how long the client has been running since checkedAt
 
   Member(Endpoints.Route route, Endpoints endpoints, Background background) {
     this.route = route;
@@ -71,7 +76,10 @@ final class Member {
     this.background = background;
   }
 
-  /** Returns whether a probe is overdue. This is reset when the probe ends or any data arrives. */
+  /**
+   * Returns whether a health check is overdue. This is reset when the health check ends or any data
+   * arrives.
+   */
   boolean isUnresponsive() {
     return isUnresponsive;
   }
@@ -81,13 +89,13 @@ final class Member {
    * unresponsive.
    */
   synchronized void begin(Connection connection) {
-    if (waiting.isEmpty() && probe == null) {
+    if (waiting.isEmpty() && healthCheck == null) {
       quietSince = Deadline.now();
     }
     waiting.add(connection);
     movable.add(connection);
     if (!isWatched) {
-      background.at(Deadline.in(Duration.ofNanos(MIN_PROBE_DELAY_NANOS)), this::watch);
+      background.at(Deadline.in(Duration.ofNanos(MIN_HEALTH_CHECK_DELAY_NANOS)), this::watch);
       isWatched = true;
     }
   }
@@ -125,7 +133,7 @@ final class Member {
     }
   }
 
-  /** Records the response time of a call or a probe. */
+  /** Records the response time of a call or a health check. */
   synchronized void recordResponse(Deadline sentAt) {
     recordArrival();
     long nanos = sentAt.nanosAgo();
@@ -136,7 +144,7 @@ final class Member {
 
   /** Records the response time of a call. A prompt response shows that the member is not busy. */
   synchronized void recordServed(Deadline sentAt) {
-    if (sentAt.nanosAgo() < probeDelayNanos()) {
+    if (sentAt.nanosAgo() < healthCheckDelayNanos()) {
       doublings = 0;
     }
     recordResponse(sentAt);
@@ -144,98 +152,103 @@ final class Member {
 
   /** Returns the time within which a new connection must respond. */
   synchronized Duration connectLimit() {
-    return Duration.ofNanos(probeDelayNanos() + probeTimeoutNanos());
+    return Duration.ofNanos(healthCheckDelayNanos() + healthCheckTimeoutNanos());
   }
 
   /** Lengthens the timeout by a quarter, because the member may be slow. */
-  synchronized void recordMissedProbe() {
-    long longer = probeTimeoutNanos() * 5 / 4;
-    recordProbeTime(longer / 2);
+  synchronized void recordMissedHealthCheck() {
+    long longer = healthCheckTimeoutNanos() * 5 / 4;
+    recordHealthCheckTime(longer / 2);
   }
 
-  private void recordProbeTime(long nanos) {
-    if (nanos >= recentProbeNanos()) {
-      slowestProbeNanos = Math.min(nanos, MAX_PROBE_NANOS);
-      slowestProbeUntil = Deadline.in(RECENT);
+  private void recordHealthCheckTime(long nanos) {
+    if (nanos >= recentHealthCheckNanos()) {
+      slowestHealthCheckNanos = Math.min(nanos, MAX_HEALTH_CHECK_NANOS);
+      slowestHealthCheckUntil = Deadline.in(RECENT);
     }
   }
 
-  private long probeDelayNanos() {
-    return Math.max(MIN_PROBE_DELAY_NANOS, 2 * roundTripNanos);
+  private long healthCheckDelayNanos() {
+    return Math.max(MIN_HEALTH_CHECK_DELAY_NANOS, 2 * roundTripNanos);
   }
 
-  private long recentProbeNanos() {
-    return slowestProbeUntil.hasPassed() ? 0 : slowestProbeNanos;
+  private long recentHealthCheckNanos() {
+    return slowestHealthCheckUntil.hasPassed() ? 0 : slowestHealthCheckNanos;
   }
 
-  private long probeTimeoutNanos() {
-    long measured = Math.max(2 * recentProbeNanos(), ROUND_TRIPS_PER_TIMEOUT * roundTripNanos);
-    return Math.max(MIN_PROBE_TIMEOUT_NANOS, measured);
+  private long healthCheckTimeoutNanos() {
+    long measured =
+        Math.max(2 * recentHealthCheckNanos(), ROUND_TRIPS_PER_TIMEOUT * roundTripNanos);
+    return Math.max(MIN_HEALTH_CHECK_TIMEOUT_NANOS, measured);
   }
 
-  private long nanosUntilProbe() {
-    return (probeDelayNanos() << doublings) - quietSince.nanosAgo();
+  private long nanosUntilHealthCheck() {
+    return (healthCheckDelayNanos() << doublings) - quietSince.nanosAgo();
   }
 
-  /** Runs repeatedly in the timer's thread while a request or a probe is pending. */
+  /** Runs repeatedly in the timer's thread while a request or a health check is pending. */
   private synchronized void watch() {
-    boolean isProbeDue = !waiting.isEmpty() && nanosUntilProbe() <= 0;
-    if (probe == null && isProbeDue) {
-      startProbe();
+    boolean isHealthCheckDue = !waiting.isEmpty() && nanosUntilHealthCheck() <= 0;
+    if (healthCheck == null && isHealthCheckDue) {
+      startHealthCheck();
     }
-    if (probe != null) {
+    if (healthCheck != null) {
       poll();
     }
-    if (probe != null) {
+    if (healthCheck != null) {
       background.at(Deadline.in(POLL), this::watch);
     } else if (!waiting.isEmpty()) {
       // A prompt response may shorten the delay meanwhile.
-      long nanos = Math.max(POLL.toNanos(), Math.min(nanosUntilProbe(), MIN_PROBE_DELAY_NANOS));
+      long nanos =
+          Math.max(POLL.toNanos(), Math.min(nanosUntilHealthCheck(), MIN_HEALTH_CHECK_DELAY_NANOS));
       background.at(Deadline.in(Duration.ofNanos(nanos)), this::watch);
     } else {
       isWatched = false;
     }
   }
 
-  private void startProbe() {
-    probedAt = Deadline.now();
-    polledAt = probedAt;
-    probeNanos = 0;
+  private void startHealthCheck() {
+    checkedAt = Deadline.now();
+    polledAt = checkedAt;
+    healthCheckNanos = 0;
     try {
-      probe = new Probe(this, endpoints.tls);
+      healthCheck = new HealthCheck(this, endpoints.tls);
     } catch (IOException e) {
       // The process is out of file descriptors, which says nothing about the member.
     }
   }
 
-  /** Advances the probe, and fails over if the timeout has passed without any data arriving. */
+  /**
+   * Advances the health check, and fails over if the timeout has passed without any data arriving.
+   */
   private void poll() {
-    probeNanos += Math.min(polledAt.nanosAgo(), MAX_POLL_NANOS);
+    healthCheckNanos += Math.min(polledAt.nanosAgo(), MAX_POLL_NANOS);
     polledAt = Deadline.now();
-    if (probe.advance()) {
-      recordProbeTime(probeNanos);
+    if (healthCheck.advance()) {
+      recordHealthCheckTime(healthCheckNanos);
       doublings = Math.min(doublings + 1, MAX_DOUBLINGS);
-      endProbe();
-    } else if (probeNanos >= probeTimeoutNanos()) {
+      endHealthCheck();
+    } else if (healthCheckNanos >= healthCheckTimeoutNanos()) {
       boolean hasFailedOver = isUnresponsive; // Newer connections may lead to another member.
-      isUnresponsive = quietSince.isBefore(probedAt);
+      isUnresponsive = quietSince.isBefore(checkedAt);
       if (isUnresponsive && !hasFailedOver) {
-        recordMissedProbe();
+        recordMissedHealthCheck();
         endpoints.failOver(this);
         List.copyOf(movable).forEach(Connection::close);
       }
       boolean mayStillRespond =
-          probe.isOpen() && probeNanos < TIMEOUTS_PER_PROBE * probeTimeoutNanos();
+          healthCheck.isOpen()
+              && healthCheckNanos < TIMEOUTS_PER_HEALTH_CHECK * healthCheckTimeoutNanos();
       boolean awaitsLateResponse = isUnresponsive && mayStillRespond && !endpoints.isClosed();
       if (!awaitsLateResponse) {
-        endProbe();
+        endHealthCheck();
       }
     }
   }
 
-  private void endProbe() {
-    probe.close();
-    probe = null;
+  private void endHealthCheck() {
+    healthCheck.close();
+    healthCheck = null;
     isUnresponsive = false;
   }
 }

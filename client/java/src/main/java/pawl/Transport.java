@@ -268,7 +268,7 @@ final class Transport {
       alarm = background.at(call.attemptDeadline(), connection::close);
       call.member.begin(connection);
       if (call.hasTimedOut) {
-        connection.connectAndProbe(endpoints.tls);
+        connection.connectAndCheckHealth(endpoints.tls);
       } else {
         connection.connect(endpoints.tls);
       }

@@ -73,7 +73,7 @@ class ConnectTest {
   }
 
   @Test
-  void verifiesNamesAndProbesWithTls(@TempDir Path directory) throws Exception {
+  void verifiesNamesAndChecksHealthWithTls(@TempDir Path directory) throws Exception {
     openssl(
         directory,
         "req -x509 -subj /CN=u -nodes -out crt -keyout key -newkey ed25519"

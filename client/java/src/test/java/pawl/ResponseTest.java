@@ -80,7 +80,7 @@ class ResponseTest {
       socket.setTcpNoDelay(true);
       var in = new BufferedReader(new InputStreamReader(socket.getInputStream(), ISO_8859_1));
       String first = in.readLine();
-      if (first == null || first.startsWith("GET /version")) { // A slow test causes probes.
+      if (first == null || first.startsWith("GET /version")) { // A slow test causes health checks.
         sends(OK + LENGTH_AND_BODY).send(socket.getOutputStream());
         return null;
       }

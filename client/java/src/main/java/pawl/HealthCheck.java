@@ -12,15 +12,15 @@ import java.nio.channels.UnsupportedAddressTypeException;
 /**
  * Checks whether a member is alive, by sending {@code GET /version} or a TLS ClientHello on a new
  * connection. Connecting is not enough, because even a member that hangs accepts connections. No
- * method blocks, so a probe needs no thread.
+ * method blocks, so a health check needs no thread.
  */
-final class Probe {
+final class HealthCheck {
   final Member member;
   private final Tls tls;
   private final SocketChannel channel;
   private Deadline sentAt; // null until it is connected
 
-  Probe(Member member, Tls tls) throws IOException {
+  HealthCheck(Member member, Tls tls) throws IOException {
     this.member = member;
     this.tls = tls;
     channel = SocketChannel.open();
@@ -29,7 +29,7 @@ final class Probe {
 
   /**
    * Makes as much progress as is possible without blocking. Returns true if a response has arrived.
-   * A failure closes the probe.
+   * A failure closes the health check.
    */
   boolean advance() {
     try {

@@ -1,6 +1,7 @@
-// Probe puts a light load on two members while a fault lasts, and prints what the clients saw as JSON.
+// Canary puts a light load on two members while a fault lasts, and prints what the clients saw as
+// JSON.
 //
-//	probe SECONDS HEALTHY_ENDPOINT FAULTY_ENDPOINT
+//	canary SECONDS HEALTHY_ENDPOINT FAULTY_ENDPOINT
 //
 // It first prints the line "ready"; the caller then injects the fault for SECONDS.
 // tests/bench/README.md explains the results.
@@ -244,7 +245,7 @@ func exitIfMachineStalls() {
 
 func main() {
 	if len(os.Args) != 4 {
-		log.Fatal("usage: probe SECONDS HEALTHY_ENDPOINT FAULTY_ENDPOINT")
+		log.Fatal("usage: canary SECONDS HEALTHY_ENDPOINT FAULTY_ENDPOINT")
 	}
 	log.SetFlags(log.Lmicroseconds)
 	go exitIfMachineStalls()
