@@ -1,6 +1,6 @@
 /*
  * cache.c - allocates the newest values, and decides which large values (above
- * KV_SHORT_BYTES_MAX) are evicted. A large value has one of these states:
+ * KV_SMALL_BYTES_MAX) are evicted. A large value has one of these states:
  *
  *        put              state.db has it              the cache is full
  *     --------> UNSAVED -------------------> SAVED ----------------------> cold
@@ -120,12 +120,12 @@ bool kv_cache_needs_write(const struct kv *kv)
 /* ---- values -------------------------------------------------------------- */
 
 /*
- * Returns the size of the cache's header for a value of this size. Short values
+ * Returns the size of the cache's header for a value of this size. Small values
  * have none.
  */
 static size_t head_bytes(size_t size)
 {
-    return size > KV_SHORT_BYTES_MAX ? offsetof(struct cached, data) : 0;
+    return size > KV_SMALL_BYTES_MAX ? offsetof(struct cached, data) : 0;
 }
 
 uint8_t *value_copy(struct slice bytes)
@@ -157,7 +157,7 @@ static size_t value_bytes(const struct record *r)
 /* Returns NULL if the value is short or cold. */
 static struct cached *cached_of(const struct record *r)
 {
-    return r->value_size > KV_SHORT_BYTES_MAX
+    return r->value_size > KV_SMALL_BYTES_MAX
                ? value_block(r->value, r->value_size)
                : NULL;
 }
@@ -373,7 +373,7 @@ size_t value_fetch_bytes(const struct record *r)
 {
     size_t bytes;
 
-    if (r == NULL || r->value_size <= KV_SHORT_BYTES_MAX) {
+    if (r == NULL || r->value_size <= KV_SMALL_BYTES_MAX) {
         return 0;
     }
     bytes = (size_t)r->item.key_size + r->value_size;

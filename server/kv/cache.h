@@ -1,6 +1,6 @@
 /*
- * cache.h - the value cache: large ("long") values are kept in memory only as a
- * cache of state.db.
+ * cache.h - the value cache: large values are kept in memory only as a cache of
+ * state.db.
  *
  * The newest value of a key is cold if only state.db has it. A range request
  * fetches a cold value from state.db, as it does with an old value (scan.h). A
@@ -18,8 +18,8 @@
 
 #include "server/kv/batch.h"
 
-/* A value of up to this size is never cold. */
-#define KV_SHORT_BYTES_MAX 512
+/* A value of up to this size is small, and never cold. Any other is large. */
+#define KV_SMALL_BYTES_MAX 512
 
 /* Set the size limit of the cache. Without this call it has no limit. */
 void kv_set_cache_max(struct kv *kv, size_t bytes);

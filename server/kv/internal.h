@@ -324,7 +324,7 @@ void value_use(const struct kv *kv, const struct record *r);
 bool cache_shrink(struct kv *kv, size_t n_max);
 /*
  * Returns the bytes that a member reads if the value of r is cold there. The
- * result does not depend on the cache. It is 0 for a short value, or if r is
+ * result does not depend on the cache. It is 0 for a small value, or if r is
  * NULL.
  */
 size_t value_fetch_bytes(const struct record *r);

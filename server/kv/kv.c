@@ -254,9 +254,9 @@ static bool is_possible(const struct kv_change *c)
     /* The first write has the revision 2. */
     bool has_position =
         c->mod_revision >= 2 && c->sub >= 0 && c->sub < KV_WHOLE_REVISION;
-    bool is_short_and_cold = c->is_cold && c->cold_size <= KV_SHORT_BYTES_MAX;
+    bool is_small_and_cold = c->is_cold && c->cold_size <= KV_SMALL_BYTES_MAX;
 
-    if (c->key.size == 0 || !has_position || is_short_and_cold) {
+    if (c->key.size == 0 || !has_position || is_small_and_cold) {
         return false;
     }
     if (c->deleted) {

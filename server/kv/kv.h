@@ -250,7 +250,7 @@ bool kv_is_trimmed(const struct kv *kv); /* nothing is left to remove */
 uint64_t kv_quota_usage(const struct kv *kv, uint64_t bytes);
 /*
  * The maximum space that one revision of a key uses in state.db, if its key and
- * its short value have this size together. Pages are at least three quarters
+ * its small value have this size together. Pages are at least three quarters
  * full, and a row of more than a quarter of a page may take another page.
  */
 static inline size_t kv_row_bytes(size_t size)

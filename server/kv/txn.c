@@ -688,9 +688,9 @@ size_t txn_cost_of_put(const struct kv *kv, const Etcdserverpb__PutRequest *rq)
 {
     const struct record *r = record_find(kv, slice_of(rq->key));
     size_t bytes = value_fetch_bytes(r);
-    bool copies_short_value = rq->ignore_value && r != NULL && bytes == 0;
+    bool copies_small_value = rq->ignore_value && r != NULL && bytes == 0;
 
-    if (copies_short_value) {
+    if (copies_small_value) {
         return r->value_size;
     }
     return bytes > rq->value.len ? bytes - rq->value.len : 0;

@@ -59,7 +59,7 @@ static void write_rows(struct replay *r)
  */
 static void copy_row(struct replay *r, const struct row *chosen)
 {
-    static const uint8_t placeholder[KV_SHORT_BYTES_MAX + 1];
+    static const uint8_t placeholder[KV_SMALL_BYTES_MAX + 1];
     struct changeset_row row = statefile_read(chosen);
 
     if (chosen->lacks_value) {

@@ -3,7 +3,7 @@
  *
  * statefile_open() walks the tree of each table, and then scans the pages that
  * no tree leads to. Last it checks the large values, which are not in the rows
- * of their revisions, but in consecutive "parts" (statedb/parts.c).
+ * of their revisions, but in consecutive "parts" (statedb/largevalue.c).
  */
 #include "server/salvage/statefile.h"
 
@@ -35,7 +35,7 @@ static const struct {
 static const int member_columns[] = {0, 1, 5, 6, 2, 3, 4, 7};
 
 /* These columns follow the fields of a row. Only a revision has more than the
- * first one. They are NULL unless its value is long. */
+ * first one. They are NULL unless its value is large. */
 enum {
     AFTER_CHECKSUM,
     AFTER_FIRST_PART,

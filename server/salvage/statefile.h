@@ -42,7 +42,7 @@ struct statefile {
     struct part *parts; /* ascending by id */
     size_t n_parts, parts_capacity, rows_capacity;
     struct pages_record record, part_record;
-    struct buffer value; /* the last long value that was read */
+    struct buffer value; /* the last large value that was read */
 };
 
 /* The arguments are those of pages_open(). */

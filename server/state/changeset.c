@@ -229,7 +229,7 @@ static uint8_t *allocate_row(struct changeset *c, size_t size)
  * not in its row. */
 static size_t disk_bytes(const struct kv_change *c)
 {
-    return c->value.size <= KV_SHORT_BYTES_MAX
+    return c->value.size <= KV_SMALL_BYTES_MAX
                ? kv_row_bytes(c->key.size + c->value.size)
                : kv_row_bytes(c->key.size) + c->value.size;
 }

@@ -174,14 +174,14 @@ static enum statedb_status read_row(struct statedb_dump *d, sqlite3_stmt *q,
         return statedb_fail_with(d->db, STATEDB_CORRUPT,
                                  "table %s contains an invalid row", t->name);
     }
-    if (d->table != T_REVISIONS || !statedb_has_parts(q)) {
+    if (d->table != T_REVISIONS || !statedb_has_large_value(q)) {
         return STATEDB_OK;
     }
     if (d->skips_values) {
         row->kv.value = zeros(&d->db->value, (size_t)statedb_parts_of(q).size);
         return STATEDB_OK;
     }
-    return statedb_read_next_value(d->db, statedb_long_value_of(q), row);
+    return statedb_read_next_value(d->db, statedb_large_value_of(q), row);
 }
 
 enum statedb_status statedb_dump_next(struct statedb_dump *d,

@@ -1,19 +1,19 @@
 /*
  * internal.h - what the files that implement state.db share:
  *
- *     statedb.c   errors and sizes
- *     rows.c      conversion between rows and columns; checksums
- *     parts.c     large values, in a separate table
- *     write.c     writes changesets; checkpoints
- *     pack.c      turns the free space within pages into free pages
- *     shrink.c    returns free pages to the file system
- *     fetch.c     reads single rows for the history threads
- *     scrub.c     reads the revisions again, to find damage
- *     open.c      schema and settings; opens and closes the file
- *     load.c      loads the whole file into an applier
- *     dump.c      reads all rows, for a backup or a restore
- *     copy.c      copies the file for a snapshot; installs a snapshot
- *     owner.c     reads and changes the ids in a closed file
+ *     statedb.c     errors and sizes
+ *     rows.c        conversion between rows and columns; checksums
+ *     largevalue.c  large values, in a separate table
+ *     write.c       writes changesets; checkpoints
+ *     pack.c        turns the free space within pages into free pages
+ *     shrink.c      returns free pages to the file system
+ *     fetch.c       reads single rows for the history threads
+ *     scrub.c       reads the revisions again, to find damage
+ *     open.c        schema and settings; opens and closes the file
+ *     load.c        loads the whole file into an applier
+ *     dump.c        reads all rows, for a backup or a restore
+ *     copy.c        copies the file for a snapshot; installs a snapshot
+ *     owner.c       reads and changes the ids in a closed file
  *
  * server/salvage/ uses the tables and the checksums of this header too.
  */
@@ -47,7 +47,7 @@
 #define REVISION_CHECKSUM_COLUMN (REVISION_COLUMNS - 1)
 #define REVISION_NAMES                                                         \
     "mod_revision, sub, deleted, create_revision, version, lease, key, value"
-/* These columns follow the checksum of a revision; see parts.c. */
+/* These columns follow the checksum of a revision; see largevalue.c. */
 #define PART_COLUMNS 4
 #define PART_NAMES "first_part, last_part, value_size, head_checksum"
 #define STORED_NAMES REVISION_NAMES ", checksum, " PART_NAMES
@@ -290,8 +290,7 @@ int64_t statedb_origin_checksum(const struct statedb_origin *o,
 int64_t statedb_state_checksum(const struct changeset *c, uint64_t rows_sum,
                                int64_t origin);
 
-/* ---- large values: parts.c ------------------------------------------------
- */
+/* ---- large values: largevalue.c ------------------------------------------ */
 
 /*
  * Bind the value columns of q, which inserts row; the fields of row are bound
@@ -303,18 +302,18 @@ bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int param,
  * In the functions below, the statement revision is positioned at a row with
  * the columns STORED_NAMES.
  */
-bool statedb_has_parts(sqlite3_stmt *revision);
+bool statedb_has_large_value(sqlite3_stmt *revision);
 struct parts statedb_parts_of(sqlite3_stmt *revision);
 /* What is needed to read a large value later, and to check it. */
-struct long_value {
+struct large_value {
     struct parts parts;
     int64_t checksum; /* checksum of the revision, including its value */
 };
-struct long_value statedb_long_value_of(sqlite3_stmt *revision);
+struct large_value statedb_large_value_of(sqlite3_stmt *revision);
 bool statedb_head_is_intact(sqlite3_stmt *revision,
                             const struct changeset_row *head);
 /*
- * After statedb_read_row(): if the value of row is long, read it into the
+ * After statedb_read_row(): if the value of row is large, read it into the
  * buffer and set it. Returns an SQLite result code; SQLITE_CORRUPT also if the
  * checksum is wrong.
  */
@@ -331,7 +330,7 @@ enum statedb_status statedb_read_value(struct statedb *db,
  * statedb_end_values(), also after a failure.
  */
 enum statedb_status statedb_read_next_value(struct statedb *db,
-                                            struct long_value v,
+                                            struct large_value v,
                                             struct changeset_row *row);
 void statedb_end_values(struct statedb *db);
 

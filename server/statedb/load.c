@@ -1,8 +1,17 @@
 /*
  * load.c - loads state.db into an applier at startup.
  *
- * All rows are read once, without their large values, which stay cold
- * (kv/cache.h). Only the large values of live lock keys are read afterwards.
+ * A small value is stored in the row of its revision, and is loaded with it. A
+ * large value is stored separately (largevalue.c), and is not loaded: it starts
+ * out cold, which means that it is read on demand (kv/cache.h).
+ *
+ * Lock keys are the exception, because their values must never be cold. Which
+ * revision of a key is the newest is known only after the last row, so loading
+ * has two passes:
+ *
+ * 1. load_tables() reads all rows, and defers the large values of lock keys.
+ * 2. load_deferred_values() reads those that no later revision has replaced.
+ *
  * When the file is only checked, without an applier, each value is read with
  * its row.
  */
@@ -18,13 +27,13 @@
 #include "server/statedb/internal.h"
 
 #define REPORT_ROWS 256
-#define LONG_ROWS_MIN 64
+#define DEFERRED_MIN 64
 
-/* A revision of a lock key that was loaded without its large value. */
-struct long_row {
+/* The large value of a lock key, which the second pass may have to read. */
+struct deferred_value {
     struct record *key;
     struct kv_position position;
-    struct long_value value;
+    struct large_value value;
 };
 
 struct load {
@@ -32,8 +41,8 @@ struct load {
     struct applier *applier; /* NULL: the rows are only checked */
     int64_t revision; /* the store's revision, shown in progress messages */
     uint64_t sum;     /* sum of the checksums of all rows so far */
-    struct long_row *longs; /* in the order of the file */
-    size_t n_longs, longs_capacity;
+    struct deferred_value *deferred; /* in the order of the file */
+    size_t n_deferred, deferred_capacity;
 };
 
 static void load_member(struct applier *a,
@@ -139,7 +148,7 @@ static enum statedb_status impossible_row(struct statedb *db, enum table_id t,
  * Returns true if r is the newest loaded revision of its key. *row gets that
  * newest revision.
  */
-static bool is_newest(const struct long_row *r, struct changeset_row *row)
+static bool is_newest(const struct deferred_value *r, struct changeset_row *row)
 {
     *row = (struct changeset_row){.kind = CHANGESET_KV};
     kv_get_loaded(r->key, &row->kv);
@@ -148,34 +157,35 @@ static bool is_newest(const struct long_row *r, struct changeset_row *row)
 }
 
 /*
- * Drop the long rows that later revisions have replaced, so that the list grows
- * with the number of keys and not with their history. At least half of the list
- * is free afterwards.
+ * Drop the deferred values that later revisions have replaced, so that the list
+ * grows with the number of keys and not with their history. At least half of
+ * the list is free afterwards.
  */
 static void drop_replaced(struct load *l)
 {
     struct changeset_row row;
     size_t n = 0;
 
-    for (size_t i = 0; i < l->n_longs; i++) {
-        if (is_newest(&l->longs[i], &row)) {
-            l->longs[n++] = l->longs[i];
+    for (size_t i = 0; i < l->n_deferred; i++) {
+        if (is_newest(&l->deferred[i], &row)) {
+            l->deferred[n++] = l->deferred[i];
         }
     }
-    l->n_longs = n;
-    l->longs_capacity = 2 * n + LONG_ROWS_MIN;
-    l->longs = mem_realloc(l->longs, l->longs_capacity, sizeof(l->longs[0]));
+    l->n_deferred = n;
+    l->deferred_capacity = 2 * n + DEFERRED_MIN;
+    l->deferred =
+        mem_realloc(l->deferred, l->deferred_capacity, sizeof(l->deferred[0]));
 }
 
-/* Remember the current row of q, a revision with a large value. */
-static void add_long_row(struct load *l, sqlite3_stmt *q, struct record *key,
-                         const struct kv_change *change)
+/* Leave the large value of the current row of q for the second pass. */
+static void defer_value(struct load *l, sqlite3_stmt *q, struct record *key,
+                        const struct kv_change *change)
 {
-    if (l->n_longs == l->longs_capacity) {
+    if (l->n_deferred == l->deferred_capacity) {
         drop_replaced(l);
     }
-    l->longs[l->n_longs++] = (struct long_row){
-        key, {change->mod_revision, change->sub}, statedb_long_value_of(q)};
+    l->deferred[l->n_deferred++] = (struct deferred_value){
+        key, {change->mod_revision, change->sub}, statedb_large_value_of(q)};
 }
 
 /* Check the current row of q, and load it if there is an applier. */
@@ -190,7 +200,7 @@ static enum statedb_status take_row(struct load *l, enum table_id t,
                                  "table %s contains an invalid row",
                                  statedb_tables[t].name);
     }
-    if (t == T_REVISIONS && statedb_has_parts(q)) {
+    if (t == T_REVISIONS && statedb_has_large_value(q)) {
         row->kv.is_cold = true;
         row->kv.cold_size = (uint32_t)statedb_parts_of(q).size;
     }
@@ -204,7 +214,7 @@ static enum statedb_status take_row(struct load *l, enum table_id t,
         return statedb_read_value(l->db, q, row);
     }
     if (lock_is_key(row->kv.key, row->kv.lease, NULL)) {
-        add_long_row(l, q, key, &row->kv);
+        defer_value(l, q, key, &row->kv);
     }
     return STATEDB_OK;
 }
@@ -244,18 +254,18 @@ static enum statedb_status load_tables(struct load *l)
 }
 
 /* Read the large values of the live lock keys. */
-static enum statedb_status load_long_values(struct load *l)
+static enum statedb_status load_deferred_values(struct load *l)
 {
     struct kv *kv = applier_kv(l->applier);
     enum statedb_status st = STATEDB_OK;
     struct changeset_row row;
 
-    for (size_t i = 0; st == STATEDB_OK && i < l->n_longs; i++) {
-        const struct long_row *r = &l->longs[i];
+    for (size_t i = 0; st == STATEDB_OK && i < l->n_deferred; i++) {
+        const struct deferred_value *r = &l->deferred[i];
 
         if (i % REPORT_ROWS == 0) {
             startup_report("loading state.db: large value %zu of %zu", i,
-                           l->n_longs);
+                           l->n_deferred);
         }
         if (!is_newest(r, &row)) {
             continue;
@@ -288,9 +298,9 @@ enum statedb_status statedb_load(struct statedb *db, struct applier *a)
     l.revision = c.revision;
     st = load_tables(&l);
     if (st == STATEDB_OK) {
-        st = load_long_values(&l);
+        st = load_deferred_values(&l);
     }
-    free(l.longs);
+    free(l.deferred);
     startup_report("loaded state.db; reading the Raft log");
     stall_timer_stop(); /* applier_loaded() visits all keys */
     if (st == STATEDB_OK &&

@@ -188,7 +188,7 @@ bool statedb_read_row(sqlite3_stmt *q, enum table_id id,
         }
     }
     changeset_set_values(row, t->kind, values);
-    if (id == T_REVISIONS && statedb_has_parts(q)) {
+    if (id == T_REVISIONS && statedb_has_large_value(q)) {
         return statedb_head_is_intact(q, row);
     }
     return sqlite3_column_int64(q, t->n_columns) ==

@@ -18,7 +18,7 @@
 
 /* Larger pages need fewer system calls for large data sets. With smaller ones,
  * a transaction with few changes writes less, and more of a large value is in
- * overflow pages (parts.c). kv_row_bytes() depends on this size. */
+ * overflow pages (largevalue.c). kv_row_bytes() depends on this size. */
 #define STATEDB_PAGE_BYTES 4096
 #define STATEDB_PAGES_PER_MIB ((1 << 20) / STATEDB_PAGE_BYTES)
 

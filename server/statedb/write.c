@@ -148,7 +148,8 @@ static bool remove_revision(struct statedb *db, struct kv_position position)
     while (sqlite3_step(q) == SQLITE_ROW) {
         db->rows_sum -=
             (uint64_t)sqlite3_column_int64(q, REVISION_CHECKSUM_COLUMN);
-        if (statedb_has_parts(q) && statedb_read_row(q, T_REVISIONS, &row)) {
+        if (statedb_has_large_value(q) &&
+            statedb_read_row(q, T_REVISIONS, &row)) {
             parts = statedb_parts_of(q);
         }
     }

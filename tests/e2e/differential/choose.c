@@ -115,7 +115,7 @@ static Etcdserverpb__RangeRequest *some_range(struct choice *c)
  * cold. */
 static const char *value_of(struct choice *c, size_t number)
 {
-    int width = c->has_long_values && number % 4 != 0 ? 600 : 1;
+    int width = c->has_large_values && number % 4 != 0 ? 600 : 1;
 
     return arena_printf(&c->arena, "%-*zu", width, number);
 }

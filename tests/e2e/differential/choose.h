@@ -14,7 +14,7 @@ struct choice {
     int64_t first,
         now; /* revisions: of the start of the sequence; the newest */
     int64_t compacted;
-    bool has_long_values;
+    bool has_large_values;
     int etcd_version;    /* as in pair.h */
     bool deletes_to_end; /* this request can: see KNOWN_PUT_AFTER_DELETE */
     /* Bit r % 64: revision r may have such a delete. No compaction is there. */

@@ -354,7 +354,7 @@ static bool run_sequence(struct pair *p, const struct sequence *s)
     empty_stores(&r);
     r.choice.random = random_of(s, STEPS);
     r.is_watching = choose_one_in(&r.choice, 2);
-    r.choice.has_long_values = !choose_one_in(&r.choice, 4);
+    r.choice.has_large_values = !choose_one_in(&r.choice, 4);
     if (s->print == REQUESTS) {
         printf("---- sequence 0x%" PRIx64 ", from revision %" PRId64 "\n",
                s->seed, r.choice.first);

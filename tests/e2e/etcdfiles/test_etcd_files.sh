@@ -42,7 +42,7 @@ is_unchanged() { # NAME
     check "$1: revision" exits_with 0 '"revision":49,' ctl get a -w json
     check "$1: history" exits_with 0 x ctl get gone --rev 4
     check "$1: compaction" exits_with 1 compacted ctl get a --rev 2
-    check "$1: long value" test "$(ctl get big --print-value-only | wc -c)" = 10001
+    check "$1: large value" test "$(ctl get big --print-value-only | wc -c)" = 10001
     check "$1: negative lease" exits_with 0 '3600s*/app/leased' ctl lease timetolive --keys fffffffffffffffb
     check "$1: lease without keys" exits_with 0 3600s ctl lease timetolive 9
     check "$1: role" exits_with 0 x ctl --user app:app get /app/leased

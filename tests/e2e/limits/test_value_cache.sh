@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_value_cache.sh - a member whose cache is too small for any long value.
+# test_value_cache.sh - a member whose cache is too small for any large value.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
@@ -18,7 +18,7 @@ check "the cluster starts" until_true quietly ctl put small 1
 
 value=$(printf 'long-value-%050000d' 7)
 for i in {1..5}; do
-    check "long value $i does not count for the quota" quietly ctl put "e/$i" "$value"
+    check "large value $i does not count for the quota" quietly ctl put "e/$i" "$value"
 done
 check "a get returns a cold value" cold prints "$value" ctl get e/2
 check "that is a miss" test "$(metric pawl_value_cache_misses_total)" = 1

@@ -35,17 +35,17 @@ static void write_state(struct state_machine *m)
 /* Revision 7, compacted at 3. */
 static void setup(void)
 {
-    static char long_value[70000];
+    static char large_value[70000];
     struct state_machine m;
 
     path = mem_printf("%s/a copy?#%%.db", suite_directory());
-    memset(long_value, 'x', sizeof(long_value) - 1);
+    memset(large_value, 'x', sizeof(large_value) - 1);
     state_machine_init(&m, NULL, NULL);
     state_machine_grant(&m, -5, 60);
     state_machine_grant(&m, 7, 30);
     state_machine_put(&m, "a", "old", 0);
     state_machine_put(&m, "a", "new", -5);
-    state_machine_put(&m, "long", long_value, 0);
+    state_machine_put(&m, "long", large_value, 0);
     state_machine_put(&m, "empty", NULL, 7);
     state_machine_delete(&m, "long", NULL);
     state_machine_put(&m, "last", "x", 0);
@@ -187,7 +187,7 @@ TEST(F2_damaged_copy_gives_no_backup)
 }
 
 /* The first pass would find this damage if it read the value. */
-TEST(measuring_reads_no_long_value)
+TEST(measuring_reads_no_large_value)
 {
     struct exporter *e = export_new(path, false);
 

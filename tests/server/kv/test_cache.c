@@ -307,7 +307,7 @@ TEST(random_writes_have_the_same_results_with_cold_values, .runs = 2)
     ck_assert_uint_gt(kv_cache_stats(state_machine_kv(&m)).misses, 500);
 }
 
-TEST(start_reads_only_the_long_values_of_lock_keys)
+TEST(start_reads_only_the_large_values_of_lock_keys)
 {
     const char *value = value_of(1, 5000);
 

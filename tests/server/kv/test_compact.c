@@ -363,7 +363,7 @@ static const struct {
     int64_t lease;
 } shapes[] = {
     {20000, 20000, 1, 0},   /* small values */
-    {2000, 2000, 2048, 0},  /* long ones, which do not count */
+    {2000, 2000, 2048, 0},  /* large ones, which do not count */
     {20, 40, 300000, 0xa},  /* of locks, with pages of their own */
     {100, 50000, 16, 0},    /* a long history */
     {20000, 20000, 1, 0xa}, /* lock keys, attached to a lease */

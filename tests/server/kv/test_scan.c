@@ -279,7 +279,7 @@ static Etcdserverpb__RangeRequest random_request(void)
 
 TEST(read_in_steps_returns_the_same_bytes)
 {
-    size_t long_ones = 0, fetched = 0;
+    size_t large_ones = 0, fetched = 0;
 
     fill(KEYS, 20);
     for (int i = 0; i < ROUNDS; i++) {
@@ -289,14 +289,14 @@ TEST(read_in_steps_returns_the_same_bytes)
 
         got = scan(&rq, go_on);
         check_equal(&got, &expected);
-        long_ones += seen.steps > 2;
+        large_ones += seen.steps > 2;
         rq.revision = revision; /* by now of the past */
         got = scan(&rq, go_on);
         check_equal(&got, &expected);
         fetched += seen.fetched;
         buffer_release(&expected);
     }
-    ck_assert_uint_gt(long_ones, ROUNDS / 20);
+    ck_assert_uint_gt(large_ones, ROUNDS / 20);
     ck_assert_uint_gt(fetched, ROUNDS);
 }
 
@@ -347,7 +347,7 @@ TEST(count_at_an_old_revision_is_that_of_the_model)
         Etcdserverpb__RangeRequest rq;
         int64_t count;
     } past[ROUNDS];
-    size_t long_ones = 0;
+    size_t large_ones = 0;
 
     for (uint64_t i = 0; i < MODEL_KEYS; i++) {
         put(i, 1);
@@ -390,11 +390,11 @@ TEST(count_at_an_old_revision_is_that_of_the_model)
                                                      got.data);
 
             ck_assert_int_eq(rs->count, past[which].count);
-            long_ones += seen.steps > 1;
+            large_ones += seen.steps > 1;
             buffer_release(&got);
         }
     }
-    ck_assert_uint_gt(long_ones, ROUNDS / 10);
+    ck_assert_uint_gt(large_ones, ROUNDS / 10);
 }
 
 /* One member has written all to state.db, another nothing, a third half. */

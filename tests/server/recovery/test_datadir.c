@@ -707,7 +707,7 @@ TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
 }
 
 /* The last pages of the file then have this value, which a start skips. */
-static void put_long_value(void)
+static void put_large_value(void)
 {
     static char value[50000];
     struct changeset *c;
@@ -755,7 +755,7 @@ TEST(F2_state_whose_header_counts_too_few_pages_is_never_written)
     int fd;
 
     make_state();
-    put_long_value();
+    put_large_value();
     state_machine_release(&machine);
     fd = open(path, O_RDWR | O_CLOEXEC);
     ck_assert_int_eq(pread(fd, &count, 1, 31), 1);

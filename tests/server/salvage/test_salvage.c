@@ -708,8 +708,8 @@ static size_t assert_unproven(const char *members)
 
 #define ROW(key, version)                                                      \
     " WHERE key = CAST('" key "' AS BLOB) AND version = " #version
-#define SPOIL_SHORT "UPDATE revisions SET value = x'00'"
-#define SPOIL_LONG(row)                                                        \
+#define SPOIL_SMALL "UPDATE revisions SET value = x'00'"
+#define SPOIL_LARGE(row)                                                       \
     "UPDATE value_parts SET bytes = x'00' WHERE id = (SELECT first_part FROM " \
     "revisions" row ")"
 
@@ -720,13 +720,13 @@ static const struct {
     size_t n_keys_lost;
     const char *line;
 } damages[] = {
-    {SPOIL_LONG(ROW(LONG_KEY, 1)), COMPLETE, 0, ""},
-    {SPOIL_LONG(ROW("replaced", 1)), COMPLETE, 0, ""},
+    {SPOIL_LARGE(ROW(LONG_KEY, 1)), COMPLETE, 0, ""},
+    {SPOIL_LARGE(ROW("replaced", 1)), COMPLETE, 0, ""},
     {"UPDATE state SET member_id = 'none'", COMPLETE, 0, ""},
-    {SPOIL_LONG(ROW(LONG_KEY, 2)), LOSS, 1, "the key \"" LONG_KEY "\"\n"},
-    {SPOIL_LONG(ROW("stays", 1)), LOSS, 1, "lost: any later writes"},
-    {SPOIL_SHORT ROW("short", 1), UNPROVEN, 0, ""},
-    {SPOIL_SHORT ROW("short", 2), UNPROVEN, 1, ""},
+    {SPOIL_LARGE(ROW(LONG_KEY, 2)), LOSS, 1, "the key \"" LONG_KEY "\"\n"},
+    {SPOIL_LARGE(ROW("stays", 1)), LOSS, 1, "lost: any later writes"},
+    {SPOIL_SMALL ROW("short", 1), UNPROVEN, 0, ""},
+    {SPOIL_SMALL ROW("short", 2), UNPROVEN, 1, ""},
     {"UPDATE revisions SET checksum = 0" ROW(LONG_KEY, 2), UNPROVEN, 1,
      "the key \"" LONG_KEY "\"\n"},
     {"DELETE FROM revisions" ROW("short", 2), UNPROVEN, 1, ""},
@@ -779,7 +779,7 @@ TEST(F2_lost_value_comes_from_the_log)
     make_cluster(three);
     write_state(1, n_entries, false);
     write_log(1, entries, n_entries - 35, n_entries, true);
-    (void)sql("1/state.db", SPOIL_LONG(ROW("replaced", 2)));
+    (void)sql("1/state.db", SPOIL_LARGE(ROW("replaced", 2)));
     assert_complete("123");
 }
 
@@ -791,7 +791,7 @@ TEST(F2_lost_value_of_a_lock_stops_the_replay)
     write_state(1, n_entries, false);
     put("later", 1, 0);
     write_log(1, entries, n_entries - 35, n_entries, true);
-    (void)sql("1/state.db", SPOIL_LONG(ROW("job/7", 1)));
+    (void)sql("1/state.db", SPOIL_LARGE(ROW("job/7", 1)));
     ck_assert_uint_eq(assert_loss("1", "lost: any later writes"), 1);
 }
 
@@ -1558,7 +1558,7 @@ static bool is_readable(int64_t revision, size_t n_members)
     return false;
 }
 
-/* SQLite cannot reach the rows below a damaged page. But a short value is
+/* SQLite cannot reach the rows below a damaged page. But a small value is
  * easily found in the bytes of the files, and its row is around it. */
 static bool is_untouched(const struct kv_change *put, const struct buffer *was,
                          const struct buffer *is)

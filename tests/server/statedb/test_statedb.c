@@ -1349,7 +1349,7 @@ TEST(scrub_of_many_rows_ends_within_43200_steps, .tags = "slow")
  */
 
 /* No two parts of the value are equal. */
-static void put_long(const char *key, size_t size)
+static void put_large(const char *key, size_t size)
 {
     char *value = mem_alloc(size + 1, 1);
 
@@ -1371,7 +1371,7 @@ TEST(values_of_any_size_are_loaded_fetched_and_shown)
     for (size_t i = 0; i < 3 * ARRAY_LENGTH(sizes); i++) {
         char key[] = {(char)('a' + i % 8), '\0'};
 
-        put_long(key, sizes[i % ARRAY_LENGTH(sizes)]);
+        put_large(key, sizes[i % ARRAY_LENGTH(sizes)]);
         bytes += (int64_t)sizes[i % ARRAY_LENGTH(sizes)];
     }
     state_machine_delete(&m, "d", NULL);
@@ -1391,7 +1391,7 @@ TEST(values_of_any_size_are_loaded_fetched_and_shown)
 
 /* Most revisions of the first keys are
  * replaced, so the parts of the live values have gaps. */
-TEST(many_long_values_are_loaded_between_replaced_ones)
+TEST(many_large_values_are_loaded_between_replaced_ones)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;
@@ -1400,10 +1400,10 @@ TEST(many_long_values_are_loaded_between_replaced_ones)
         char key[16];
 
         snprintf(key, sizeof(key), "k%zu", i % 3 == 0 ? i % 7 : i);
-        put_long(key, i % 3 == 0 ? 600 + i : 60000 + i);
+        put_large(key, i % 3 == 0 ? 600 + i : 60000 + i);
     }
     ck_assert_int_eq(write_all(db), STATEDB_OK);
-    put_long("stays in the WAL", 600);
+    put_large("stays in the WAL", 600);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     state_machine_init(&loaded, state_machine_fetch_statedb, db);
     ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
@@ -1426,7 +1426,7 @@ TEST(file_is_not_much_larger_than_its_data)
         uint64_t before = statedb_data_bytes(db), data = 0;
 
         for (; data < 1000000; data += 16 + sizes[i]) {
-            put_long("key of 16 bytes.", sizes[i]);
+            put_large("key of 16 bytes.", sizes[i]);
         }
         ck_assert_int_eq(write_all(db), STATEDB_OK);
         ck_assert_msg(statedb_data_bytes(db) - before <= data * 131 / 100,
@@ -1439,9 +1439,9 @@ TEST(compaction_removes_the_parts_of_old_values_only)
 {
     struct statedb *db = open_db();
 
-    put_long("a", 6000);
-    put_long("b", 7000);
-    put_long("a", 8000);
+    put_large("a", 6000);
+    put_large("b", 7000);
+    put_large("a", 8000);
     ck_assert_int_eq(write_all(db), STATEDB_OK);
     ck_assert_int_eq(state_machine_compact(&m, 4), ST_OK);
     while (applier_work(m.applier, 100)) {
@@ -1456,7 +1456,7 @@ TEST(compaction_removes_the_parts_of_old_values_only)
 static const struct {
     const char *sql;
     bool is_of_old_value, is_found_at_start;
-} long_damages[] = {
+} large_value_damages[] = {
     {"UPDATE value_parts SET bytes = zeroblob(652) WHERE id = 2", true, false},
     {"DELETE FROM value_parts WHERE id = 3", true, false},
     {"UPDATE revisions SET version = 9 WHERE mod_revision = 2", true, true},
@@ -1470,29 +1470,30 @@ static const struct {
     {"UPDATE value_parts SET id = 7 WHERE id = 6", false, false},
 };
 
-TEST(F2_damaged_long_value_is_found_before_it_is_used)
+TEST(F2_damaged_large_value_is_found_before_it_is_used)
 {
     char *copy = mem_printf("%s.new", path);
 
-    for (size_t i = 0; i < ARRAY_LENGTH(long_damages); i++) {
+    for (size_t i = 0; i < ARRAY_LENGTH(large_value_damages); i++) {
         Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
         struct statedb *db = open_db();
 
-        put_long("a", 1500);
-        put_long("a", 1501);
+        put_large("a", 1500);
+        put_large("a", 1501);
         ck_assert_int_eq(write_all(db), STATEDB_OK);
-        sql(long_damages[i].sql);
+        sql(large_value_damages[i].sql);
         state_machine_release(&m);
         state_machine_init(&m, NULL, NULL);
         ck_assert_int_eq(statedb_load(db, m.applier),
-                         long_damages[i].is_found_at_start ? STATEDB_CORRUPT
-                                                           : STATEDB_OK);
+                         large_value_damages[i].is_found_at_start
+                             ? STATEDB_CORRUPT
+                             : STATEDB_OK);
         ck_assert_int_eq(
             statedb_fetch(db, STATEDB_FOR_READS, 2, 0, &m.arena, &pair),
-            !long_damages[i].is_of_old_value);
+            !large_value_damages[i].is_of_old_value);
         ck_assert_int_eq(
             statedb_fetch(db, STATEDB_FOR_ENTRIES, 3, 0, &m.arena, &pair),
-            long_damages[i].is_of_old_value);
+            large_value_damages[i].is_of_old_value);
         ck_assert_int_eq(statedb_scrub(db, 7), STATEDB_CORRUPT);
         ck_assert_int_eq(statedb_rewrite(db, copy), STATEDB_CORRUPT);
         statedb_close(db);
@@ -1506,7 +1507,7 @@ TEST(F2_damaged_long_value_is_found_before_it_is_used)
 static enum statedb_status write_rows(struct statedb *db)
 {
     for (int i = 0; i < 500; i++) {
-        put_long("a", 50);
+        put_large("a", 50);
     }
     return write_all(db);
 }

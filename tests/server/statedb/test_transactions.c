@@ -170,7 +170,7 @@ TEST(F7_delete_of_all_keys_fits_into_the_reserved_space)
 }
 
 /* The WAL is large enough for all of it, so its size shows what was written. */
-TEST(compaction_does_not_write_the_pages_of_long_values_again)
+TEST(compaction_does_not_write_the_pages_of_large_values_again)
 {
     static const size_t sizes[] = {10000, 16384, 18000, 65536};
 

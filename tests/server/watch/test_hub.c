@@ -448,10 +448,10 @@ TEST(H5_watcher_of_compacted_revisions_is_removed)
     ck_assert_uint_eq(s->n, 0);
 }
 
-#define LONG_BYTES 600
+#define LARGE_BYTES 600
 
-static void count_long_previous(void *n, struct watcher *w,
-                                const struct event_batch *batch)
+static void count_large_previous(void *n, struct watcher *w,
+                                 const struct event_batch *batch)
 {
     Etcdserverpb__WatchResponse *rs = etcdserverpb__watch_response__unpack(
         NULL, batch->packed.size, batch->packed.data);
@@ -460,14 +460,14 @@ static void count_long_previous(void *n, struct watcher *w,
     for (size_t i = 0; i < rs->n_events; i++) {
         const Mvccpb__KeyValue *previous = rs->events[i]->prev_kv;
 
-        *(size_t *)n += previous != NULL && previous->value.len == LONG_BYTES;
+        *(size_t *)n += previous != NULL && previous->value.len == LARGE_BYTES;
     }
     etcdserverpb__watch_response__free_unpacked(rs, NULL);
 }
 
 static void propose_put(struct fake_write *x, const char *key, size_t size)
 {
-    static uint8_t value[LONG_BYTES];
+    static uint8_t value[LARGE_BYTES];
 
     one_node_propose(
         x, PUT_COMMAND(.key = text_bytes(key), .value = {size, value}));
@@ -497,9 +497,9 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
     size_t n = 0;
 
     node_unlisten(one_node.node, record_changes, NULL);
-    new_hub(one_node.node, count_long_previous, &n);
+    new_hub(one_node.node, count_large_previous, &n);
     kv_set_cache_max(kv, 1);
-    propose_put(&writes[0], "a", LONG_BYTES);
+    propose_put(&writes[0], "a", LARGE_BYTES);
     one_node_until(kv_is_cold(kv, slice_of_text("a")));
     watch_previous_values();
     compact.revision = revision_now() + 2;
@@ -534,7 +534,7 @@ static size_t put_cold_keys(struct kvhistory *history)
 
     for (unsigned i = 0; i < COLD_KEYS; i++) {
         snprintf(key, sizeof(key), "k%u", i);
-        propose_put(&writes[i], key, LONG_BYTES);
+        propose_put(&writes[i], key, LARGE_BYTES);
     }
     while (!writes[COLD_KEYS - 1].done) {
         one_node_until(writes[COLD_KEYS - 1].done || kv_is_waiting(kv) ||
@@ -557,7 +557,7 @@ TEST(watcher_stays_current_and_one_fetch_gets_many_cold_previous_values)
     size_t n = 0;
 
     node_unlisten(one_node.node, record_changes, NULL);
-    new_hub(one_node.node, count_long_previous, &n);
+    new_hub(one_node.node, count_large_previous, &n);
     kv_set_cache_max(applier_kv(one_node.applier), 1);
     ck_assert_uint_eq(put_cold_keys(history), 0);
     watch_previous_values();

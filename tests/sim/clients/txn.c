@@ -25,7 +25,7 @@ struct draft {
     unsigned n_keys;
     unsigned first; /* key of the first operation; the next follow */
     unsigned n_values;
-    bool has_long_values;
+    bool has_large_values;
 };
 
 static unsigned draw(struct draft *d, unsigned n)
@@ -112,7 +112,7 @@ static void draw_put(struct draft *d, request_op *op, unsigned key)
     put->key = key_at(d, key);
     put->value = bytes(arena_printf(
         d->arena, "%s.%-*u", d->op->value,
-        d->has_long_values && draw(d, 4) > 0 ? 600 : 1, d->n_values++));
+        d->has_large_values && draw(d, 4) > 0 ? 600 : 1, d->n_values++));
     put->prev_kv = draw(d, 2) == 0;
     if (d->op->attacks_queue) { /* with its own lease, another one, or none */
         unsigned kind = draw(d, 8);
@@ -218,7 +218,7 @@ txn_request *txn_build(const struct cluster *c, const struct op *op,
     if (op->attacks_queue) {
         d.n_keys = QUEUE_LEASES;
     }
-    d.has_long_values = c->options.cache_bytes > 0;
+    d.has_large_values = c->options.cache_bytes > 0;
     rng_init(&d.rng, op->txn_seed);
     d.first = draw(&d, d.n_keys);
     return draw_txn(&d, 0, false);

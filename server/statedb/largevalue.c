@@ -1,5 +1,5 @@
 /*
- * parts.c - large values, which are not in the row of their revision.
+ * largevalue.c - large values, which are not in the row of their revision.
  *
  *     revisions     ... key, value NULL, first_part 7, last_part 9
  *     value_parts   7: whole pages | 8: 652 bytes | 9: the rest
@@ -20,7 +20,7 @@
 #include "server/base/diskread.h"
 #include "server/statedb/internal.h"
 
-#define SHORT_VALUE_BYTES_MAX 512
+#define SMALL_VALUE_BYTES_MAX 512
 /* Six parts fill a page, including SQLite's overhead for each row. */
 #define PART_BYTES_MAX (STATEDB_PAGE_BYTES / 6 - 30)
 
@@ -90,7 +90,7 @@ bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int param,
     struct changeset_row head = *row;
     struct parts parts = {.size = (int64_t)row->kv.value.size};
 
-    if (row->kv.value.size <= SHORT_VALUE_BYTES_MAX) {
+    if (row->kv.value.size <= SMALL_VALUE_BYTES_MAX) {
         return (!row->kv.deleted || bind_null(q, param + COLUMN_VALUE)) &&
                bind_null(q, param + COLUMN_FIRST_PART) &&
                bind_null(q, param + COLUMN_LAST_PART) &&
@@ -109,7 +109,7 @@ bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int param,
 
 /* ---- reading ------------------------------------------------------------- */
 
-bool statedb_has_parts(sqlite3_stmt *revision)
+bool statedb_has_large_value(sqlite3_stmt *revision)
 {
     return sqlite3_column_type(revision, COLUMN_FIRST_PART) != SQLITE_NULL;
 }
@@ -128,10 +128,11 @@ bool statedb_head_is_intact(sqlite3_stmt *revision,
            statedb_head_checksum(head, statedb_parts_of(revision));
 }
 
-struct long_value statedb_long_value_of(sqlite3_stmt *revision)
+struct large_value statedb_large_value_of(sqlite3_stmt *revision)
 {
-    return (struct long_value){statedb_parts_of(revision),
-                               sqlite3_column_int64(revision, COLUMN_CHECKSUM)};
+    return (struct large_value){
+        statedb_parts_of(revision),
+        sqlite3_column_int64(revision, COLUMN_CHECKSUM)};
 }
 
 /* Move q to the part with that id. q is reset, or is at any other part. */
@@ -159,8 +160,8 @@ static int step_to_part(sqlite3_stmt *q, int64_t id)
 }
 
 /* As statedb_read_parts(), but get_parts stays at the last part. */
-static int read_long_value(sqlite3_stmt *get_parts, struct long_value v,
-                           struct buffer *value, struct changeset_row *row)
+static int read_large_value(sqlite3_stmt *get_parts, struct large_value v,
+                            struct buffer *value, struct changeset_row *row)
 {
     value->size = 0;
     for (int64_t id = v.parts.first; id <= v.parts.last; id++) {
@@ -185,12 +186,12 @@ int statedb_read_parts(sqlite3_stmt *revision, sqlite3_stmt *get_parts,
 {
     int code;
 
-    if (!statedb_has_parts(revision)) {
+    if (!statedb_has_large_value(revision)) {
         return SQLITE_OK;
     }
-    code =
-        read_long_value(get_parts, statedb_long_value_of(revision), value, row);
-    /* read_long_value() has returned any error. */
+    code = read_large_value(get_parts, statedb_large_value_of(revision), value,
+                            row);
+    /* read_large_value() has returned any error. */
     (void)sqlite3_reset(get_parts);
     return code;
 }
@@ -219,10 +220,10 @@ enum statedb_status statedb_read_value(struct statedb *db,
 }
 
 enum statedb_status statedb_read_next_value(struct statedb *db,
-                                            struct long_value v,
+                                            struct large_value v,
                                             struct changeset_row *row)
 {
-    int code = read_long_value(db->q[Q_GET_PARTS], v, &db->value, row);
+    int code = read_large_value(db->q[Q_GET_PARTS], v, &db->value, row);
 
     return status_of_read(db, code, row);
 }
