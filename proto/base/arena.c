@@ -52,7 +52,7 @@ void arena_init(struct arena *a)
     a->allocator_left = SIZE_MAX;
 }
 
-void arena_count_in(struct arena *a, struct budget *memory)
+void arena_charge_to(struct arena *a, struct budget *memory)
 {
     budget_transfer(a->memory, memory, a->bytes);
     a->memory = memory;
@@ -94,7 +94,7 @@ static struct arena_block *new_block(struct arena *a, size_t bytes)
         abort();
     }
     b->size = bytes;
-    budget_count(a->memory, &a->bytes, a->bytes + sizeof(*b) + bytes);
+    budget_set_charge(a->memory, &a->bytes, a->bytes + sizeof(*b) + bytes);
     return b;
 }
 
@@ -194,7 +194,8 @@ void arena_reset(struct arena *a)
         if (!HAS_ADDRESS_SANITIZER && kept == NULL && b->size == BLOCK_BYTES) {
             kept = b;
         } else {
-            budget_count(a->memory, &a->bytes, a->bytes - sizeof(*b) - b->size);
+            budget_set_charge(a->memory, &a->bytes,
+                              a->bytes - sizeof(*b) - b->size);
             free(b);
         }
     }
@@ -213,7 +214,7 @@ void arena_release(struct arena *a)
 {
     arena_reset(a);
     free(a->blocks);
-    budget_count(a->memory, &a->bytes, 0);
+    budget_set_charge(a->memory, &a->bytes, 0);
     a->blocks = NULL;
     a->next = a->end = NULL;
 }

@@ -23,7 +23,7 @@ struct arena {
     /* For protobuf_c_message_unpack(); its free function does nothing. */
     ProtobufCAllocator allocator;
     size_t bytes;          /* total size of all blocks */
-    struct budget *memory; /* see arena_count_in() */
+    struct budget *memory; /* see arena_charge_to() */
     /* Bytes that allocator may still return; beyond them it returns NULL. */
     size_t allocator_left;
     bool was_refused; /* allocator has returned NULL since the last reset */
@@ -34,7 +34,7 @@ void arena_init(struct arena *a);
  * Charge all blocks of the arena to this budget (budget.h) from now on. With
  * NULL they are no longer charged.
  */
-void arena_count_in(struct arena *a, struct budget *memory);
+void arena_charge_to(struct arena *a, struct budget *memory);
 /*
  * Returns zeroed memory, aligned for any type, never NULL. It is valid until
  * the arena is reset or released.

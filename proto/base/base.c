@@ -87,7 +87,7 @@ bool slice_equal(struct slice a, struct slice b)
            (a.size == 0 || memcmp(a.data, b.data, a.size) == 0);
 }
 
-void buffer_count_in(struct buffer *b, struct budget *memory)
+void buffer_charge_to(struct buffer *b, struct budget *memory)
 {
     if (memory != b->memory) {
         budget_transfer(b->memory, memory, b->capacity);
@@ -98,7 +98,7 @@ void buffer_count_in(struct buffer *b, struct budget *memory)
 static void set_capacity(struct buffer *b, size_t capacity)
 {
     b->data = mem_realloc(b->data, capacity, 1);
-    budget_count(b->memory, &b->capacity, capacity);
+    budget_set_charge(b->memory, &b->capacity, capacity);
 }
 
 /*
@@ -150,7 +150,7 @@ void buffer_shrink(struct buffer *b)
 void buffer_release(struct buffer *b)
 {
     free(b->data);
-    budget_count(b->memory, &b->capacity, 0);
+    budget_set_charge(b->memory, &b->capacity, 0);
     *b = (struct buffer){.memory = b->memory};
 }
 

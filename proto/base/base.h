@@ -56,19 +56,19 @@ bool slice_equal(struct slice a, struct slice b);
 
 struct budget;
 
-/* A growable array of bytes. Zero-initialised: empty, and not counted. */
+/* A growable array of bytes. Zero-initialised: empty, and not charged. */
 struct buffer {
     uint8_t *data;
     size_t size, capacity;
-    struct budget *memory; /* see buffer_count_in() */
+    struct budget *memory; /* see buffer_charge_to() */
 };
 
 /*
- * From now on the capacity of b is counted in this budget (budget.h), whenever
- * it changes, also after buffer_release(). With NULL it is no longer counted. A
- * counted buffer belongs to the thread of its budget.
+ * From now on the capacity of b is charged to this budget (budget.h), whenever
+ * it changes, also after buffer_release(). With NULL it is no longer charged. A
+ * charged buffer belongs to the thread of its budget.
  */
-void buffer_count_in(struct buffer *b, struct budget *memory);
+void buffer_charge_to(struct buffer *b, struct budget *memory);
 /* Reserve capacity for `more` bytes after the content. */
 void buffer_reserve(struct buffer *b, size_t more);
 void buffer_append(struct buffer *b, const void *data, size_t size);

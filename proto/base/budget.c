@@ -106,14 +106,14 @@ void budget_subtract(struct budget *b, size_t bytes)
     free_unused(b);
 }
 
-void budget_count(struct budget *b, size_t *counted, size_t bytes)
+void budget_set_charge(struct budget *b, size_t *charged, size_t bytes)
 {
-    if (bytes > *counted) {
-        budget_add(b, bytes - *counted);
-    } else if (bytes < *counted) {
-        budget_subtract(b, *counted - bytes);
+    if (bytes > *charged) {
+        budget_add(b, bytes - *charged);
+    } else if (bytes < *charged) {
+        budget_subtract(b, *charged - bytes);
     }
-    *counted = bytes;
+    *charged = bytes;
 }
 
 void budget_transfer(struct budget *from, struct budget *to, size_t bytes)

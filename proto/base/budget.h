@@ -4,12 +4,12 @@
  *
  *     server --- [user] --- address of a client --- connection
  *
- * Each node of this tree is a struct budget, and is called a level. It counts
- * its own memory and that of all levels below it. There is one rule: a client
- * may hold at most as much as remains free for others. So one address gets at
- * most half of the memory, and the next one at most half of the rest. No
- * separate limit is needed for each kind of resource: connections, streams,
- * watches, requests and responses are all memory.
+ * Each node of this tree is a struct budget, and is called a level. It is
+ * charged for its own memory and that of all levels below it. There is one
+ * rule: a client may hold at most as much as remains free for others. So one
+ * address gets at most half of the memory, and the next one at most half of the
+ * rest. No separate limit is needed for each kind of resource: connections,
+ * streams, watches, requests and responses are all memory.
  *
  * The same rule divides the share of an address among its connections, which
  * may belong to many clients behind a proxy. BUDGET_OWN_BYTES are always
@@ -19,11 +19,11 @@
  *
  * Some allocations outlive the connection that made them: a write that is in
  * the log when its client disconnects, for example. So a level exists while it
- * is open or counts anything, and a client that reconnects finds its level by
- * name.
+ * is open or is charged for anything, and a client that reconnects finds its
+ * level by name.
  *
- * Memory is counted where it is allocated: a buffer (base.h) or an arena
- * (arena.h) that has a level counts each block in it. See also shared.h.
+ * Memory is charged where it is allocated: a buffer (base.h) or an arena
+ * (arena.h) that has a level charges each block to it. See also shared.h.
  *
  * The unit need not be bytes: leases are divided by the same rule. Not
  * thread-safe.
@@ -72,7 +72,7 @@ struct budget *budget_open(struct budget *parent, const char *name);
 struct budget *budget_open_client(struct budget *whole, const char *user,
                                   const char *peer);
 /*
- * Close the level. b stays valid for each caller that has counted bytes in it,
+ * Close the level. b stays valid for each caller that has charged bytes to it,
  * until those bytes are subtracted.
  */
 void budget_close(struct budget *b);
@@ -80,12 +80,12 @@ void budget_close(struct budget *b);
 /*
  * Add or subtract bytes at this level and all above it. Adding never fails, so
  * ask budget_allows() first. These four functions accept the level NULL, which
- * counts nothing.
+ * ignores all charges.
  */
 void budget_add(struct budget *b, size_t bytes);
 void budget_subtract(struct budget *b, size_t bytes);
-/* Change the amount that is counted for an object from *counted to bytes. */
-void budget_count(struct budget *b, size_t *counted, size_t bytes);
+/* Change the amount that is charged for an object from *charged to bytes. */
+void budget_set_charge(struct budget *b, size_t *charged, size_t bytes);
 void budget_transfer(struct budget *from, struct budget *to, size_t bytes);
 /* Move the unnamed level b, with all that it holds, below another parent. */
 void budget_move(struct budget *b, struct budget *parent);

@@ -8,7 +8,7 @@
 #include "proto/base/budget.h"
 
 struct shared {
-    struct buffer bytes; /* counted in the budget of the oldest reference */
+    struct buffer bytes; /* charged to the budget of the oldest reference */
     TAILQ_HEAD(, shared_reference) references;
     /* The caller of shared_new() has not released the bytes yet. */
     bool has_creator;
@@ -32,7 +32,7 @@ static void update(struct shared *s)
 {
     const struct shared_reference *first = TAILQ_FIRST(&s->references);
 
-    buffer_count_in(&s->bytes, first != NULL ? first->memory : NULL);
+    buffer_charge_to(&s->bytes, first != NULL ? first->memory : NULL);
     if (first == NULL && !s->has_creator) {
         buffer_release(&s->bytes);
         free(s);

@@ -27,7 +27,7 @@ struct shared_reference {
     TAILQ_ENTRY(shared_reference) link;
 };
 
-/* Takes the memory of b, which is empty afterwards. b must not be counted. */
+/* Takes the memory of b, which is empty afterwards. b must not be charged. */
 struct shared *shared_new(struct buffer *b);
 /* Drop the creator's reference. NULL is fine. */
 void shared_release(struct shared *s);

@@ -78,7 +78,7 @@ static void release(struct h2 *c)
     }
     h2_release_rest(c);
     buffer_release(&c->held);
-    budget_count(c->config.memory, &c->counted, 0);
+    budget_set_charge(c->config.memory, &c->charged, 0);
     evutil_closesocket(c->fd);
 }
 
@@ -95,7 +95,7 @@ void h2_fail(struct h2 *c, const char *reason)
      * Discard unsent output, because no budget would account for what a closed
      * socket keeps.
      */
-    if (c->config.counts_socket && !c->draining && net_has_unsent(c->fd)) {
+    if (c->config.charges_socket && !c->draining && net_has_unsent(c->fd)) {
         net_discard_at_close(c->fd);
     }
     release(c);
@@ -156,7 +156,7 @@ static bool looks_like_http1(const uint8_t *data, size_t size)
 static void keep_input(struct h2 *c, const uint8_t *data, size_t size)
 {
     buffer_append(&c->held, data, size);
-    h2_count_memory(c);
+    h2_update_charge(c);
     /*
      * A congested connection is not closed for its input: only few connections
      * can be congested, and each keeps little input.
@@ -207,7 +207,7 @@ static bool feed(struct h2 *c, const uint8_t *data, size_t size)
         !nghttp2_session_want_read(c->session)) {
         h2_mark_dirty(c);
     }
-    h2_count_memory(c);
+    h2_update_charge(c);
     return true;
 }
 
@@ -354,7 +354,7 @@ static void read_input(struct h2 *c)
     n = h2_read(c);
     is_end_of_input = n < 0 && errno == 0;
     if (n >= 0) {
-        h2_count_memory(c);
+        h2_update_charge(c);
     } else if (is_end_of_input && c->state == H2_LINGER &&
                net_has_unsent(c->fd)) {
         event_del(c->readable); /* the peer may read until the timer fires */
@@ -505,8 +505,8 @@ static struct h2 *new_connection(struct h2_loop *l,
     c->loop = l;
     c->config = *config;
     c->fd = fd;
-    buffer_count_in(&c->rest, config->memory);
-    buffer_count_in(&c->held, config->memory);
+    buffer_charge_to(&c->rest, config->memory);
+    buffer_charge_to(&c->held, config->memory);
     c->active_ms = clock_ms();
     c->timer.fire = on_timer;
     TAILQ_INIT(&c->streams);
@@ -519,7 +519,7 @@ static struct h2 *new_connection(struct h2_loop *l,
     if (config->handshake_ms > 0) {
         timer_set(l->base, &c->timer, c->active_ms + config->handshake_ms);
     }
-    h2_count_memory(c);
+    h2_update_charge(c);
     return c;
 }
 
@@ -533,7 +533,7 @@ struct h2 *h2_new_server(struct h2_loop *l, const struct h2_config *config,
     if (config->tls != NULL) {
         c->state = H2_HANDSHAKE;
         c->tls = tls_accept(config->tls);
-        h2_count_memory(c);
+        h2_update_charge(c);
     }
     event_add(c->readable, NULL);
     return c;

@@ -61,7 +61,7 @@ void h2_loop_init(struct h2_loop *l, struct event_base *base);
 void h2_loop_release(struct h2_loop *l);
 void h2_loop_flush(struct h2_loop *l);
 /*
- * Measure the kernel socket buffers of connections with counts_socket, and
+ * Measure the kernel socket buffers of connections with charges_socket, and
  * update their budgets. Call it regularly, because these buffers also change
  * without a read or write.
  */
@@ -135,7 +135,7 @@ struct h2_stream {
     size_t n_trailers;
     struct h2_header trailers[H2_TRAILERS_MAX]; /* borrowed until closed */
     /*
-     * The output; it is counted in the budget while the stream is on a server's
+     * The output; it is charged to the budget while the stream is on a server's
      * connection.
      */
     struct buffer out;
@@ -265,7 +265,7 @@ struct h2_config {
     struct net_traffic *traffic; /* borrowed; may be NULL */
     struct budget *memory;       /* the budget of this connection; borrowed */
     /* the kernel's socket buffers are charged to that budget */
-    bool counts_socket;
+    bool charges_socket;
     /*
      * Called after each read and each flush of the connection, also if it was
      * lost. It may evict any connection.

@@ -542,10 +542,10 @@ static void open_connection(struct h2 *c)
 
     parser_init(&h->parser, &settings);
     h->parser.data = c;
-    buffer_count_in(&h->target, c->config.memory);
-    buffer_count_in(&h->name, c->config.memory);
-    buffer_count_in(&h->value, c->config.memory);
-    buffer_count_in(&h->head, c->config.memory);
+    buffer_charge_to(&h->target, c->config.memory);
+    buffer_charge_to(&h->name, c->config.memory);
+    buffer_charge_to(&h->value, c->config.memory);
+    buffer_charge_to(&h->head, c->config.memory);
     c->http1 = h;
 }
 

@@ -102,7 +102,7 @@ struct h2 {
     /* How many bytes of the HTTP/2 connection preface have arrived. */
     size_t preface_seen;
     size_t session_bytes;    /* allocated by nghttp2 */
-    size_t counted;          /* bytes that h2_count_memory() has counted */
+    size_t charged;          /* bytes that h2_update_charge() has charged */
     size_t socket_bytes;     /* the kernel's buffers, when last measured */
     size_t unmeasured_bytes; /* read and written since then */
     /*
@@ -208,11 +208,12 @@ void h2_finish_drain(struct h2 *c);
 void h2_enqueue(struct h2 *c, struct h2_list *queue);
 void h2_mark_dirty(struct h2 *c);
 /*
- * Count the memory of the connection itself, of its sessions and of its socket.
- * The memory of its buffers and streams is counted when it is allocated.
+ * Charge the memory of the connection itself, of its sessions and of its
+ * socket. The memory of its buffers and streams is charged when it is
+ * allocated.
  */
-void h2_count_memory(struct h2 *c);
-/* Ask the kernel for the size of the buffers, and count the memory. */
+void h2_update_charge(struct h2 *c);
+/* Ask the kernel for the size of the buffers, and charge the memory. */
 void h2_measure_socket(struct h2 *c);
 /*
  * Read into the loop's read_buffer. Returns the number of bytes, which may be

@@ -99,7 +99,7 @@ static size_t flush(struct h2 *c)
         h2_linger(c);
     }
     update_pause(c);
-    h2_count_memory(c);
+    h2_update_charge(c);
     if (is_over(c)) {
         h2_fail(c, c->draining ? "drained" : "protocol error");
     }

@@ -31,7 +31,7 @@ void h2_mark_dirty(struct h2 *c)
 
 static void ask_kernel_for_socket_bytes(struct h2 *c)
 {
-    if (c->config.counts_socket) {
+    if (c->config.charges_socket) {
         c->socket_bytes = net_buffered_bytes(c->fd);
         c->unmeasured_bytes = 0;
     }
@@ -51,12 +51,12 @@ static void count_memory(struct h2 *c)
         TAILQ_INSERT_HEAD(&c->loop->all, c, loop_link);
     }
     c->config.memory->overhead = overhead;
-    budget_count(c->config.memory, &c->counted,
-                 sizeof(*c) + 2 * sizeof(struct event) + c->session_bytes +
-                     overhead);
+    budget_set_charge(c->config.memory, &c->charged,
+                      sizeof(*c) + 2 * sizeof(struct event) + c->session_bytes +
+                          overhead);
 }
 
-void h2_count_memory(struct h2 *c)
+void h2_update_charge(struct h2 *c)
 {
     /* Most small requests and responses need no system call. */
     if (c->socket_bytes + c->unmeasured_bytes >= OWN_READ_BYTES) {

@@ -37,7 +37,7 @@ void h2_add_stream(struct h2 *c, struct h2_stream *s, int32_t id)
     TAILQ_INSERT_TAIL(&c->streams, s, link);
     c->n_streams++;
     if (c->server) {
-        buffer_count_in(&s->out, c->config.memory);
+        buffer_charge_to(&s->out, c->config.memory);
     }
 }
 
@@ -126,7 +126,7 @@ void h2_close_stream(struct h2_stream *s, uint32_t error)
     struct h2 *c = s->h2;
 
     drop_output(s);
-    buffer_count_in(&s->out, NULL);
+    buffer_charge_to(&s->out, NULL);
     TAILQ_REMOVE(&c->streams, s, link);
     c->n_streams--;
     s->h2 = NULL;
@@ -357,7 +357,7 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start)
     if (s->out.capacity > H2_STREAM_OWN_BYTES) {
         buffer_shrink(&s->out);
     }
-    buffer_count_in(&s->out, memory);
+    buffer_charge_to(&s->out, memory);
     added(s, s->out.size - start);
 }
 

@@ -173,8 +173,8 @@ struct rpc_call {
     bool was_blocked;
 
     /* Memory (share.c). */
-    size_t counted;    /* bytes that are counted in the connection's budget */
-    size_t held_bytes; /* bytes counted by rpc_call_hold() */
+    size_t charged; /* bytes that are charged to the connection's budget */
+    size_t handler_bytes; /* bytes charged by rpc_call_charge() */
 
     /* HTTP/1.1 (http.c). */
     const struct rpc_http *http; /* NULL: gRPC */

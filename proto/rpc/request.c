@@ -302,7 +302,7 @@ static bool refuse_headers(struct rpc_call *c)
     } else if (c->deadline_ms != 0 && c->deadline_ms <= clock_ms()) {
         rpc_call_abort(c, GRPC_DEADLINE_EXCEEDED, "context deadline exceeded");
     } else if (server_call_exceeds_share(c)) {
-        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_over_share(c));
+        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_report_over_share(c));
     }
     return call_has_ended(c);
 }
@@ -358,7 +358,7 @@ static void on_headers(struct h2_stream *stream, bool trailers)
         } else if (c->bad_status != 0) {
             respond_with_text(c, 400, c->bad_text);
         } else if (server_call_exceeds_share(c)) {
-            respond_with_text(c, 429, rpc_call_over_share(c));
+            respond_with_text(c, 429, rpc_call_report_over_share(c));
         } else {
             c->http->on_request(c);
         }
@@ -372,7 +372,7 @@ static void on_headers(struct h2_stream *stream, bool trailers)
 /* The memory of the call without its queued response. */
 static size_t held_for_requests(const struct rpc_call *c)
 {
-    return c->arena.bytes + c->in.size + c->held_bytes;
+    return c->arena.bytes + c->in.size + c->handler_bytes;
 }
 
 static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
@@ -390,7 +390,7 @@ static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
     }
     if (!call_has_ended(c) && held_for_requests(c) > before &&
         server_call_exceeds_share(c)) {
-        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_over_share(c));
+        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_report_over_share(c));
     }
 }
 
@@ -415,7 +415,7 @@ static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
     arena_limit_allocator(arena, available + DECODE_FACTOR * size);
     message = call_decode(c, arena, data, size);
     if (message == NULL && arena->was_refused && available < DECODE_BYTES) {
-        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_over_share(c));
+        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_report_over_share(c));
     } else if (message == NULL) {
         fail_unmarshal(c);
     }
@@ -446,7 +446,7 @@ static void deliver(struct rpc_call *c, const uint8_t *data, size_t size)
      */
     if (rpc_call_queued(c) > H2_STREAM_OWN_BYTES &&
         h2_is_unread(c->stream.h2) && server_call_exceeds_share(c)) {
-        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_over_share(c));
+        abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_report_over_share(c));
         return;
     }
     c->n_sweeps = 0;
@@ -549,9 +549,9 @@ static struct h2_stream *on_request(struct h2 *h2)
     }
     s->stats.calls++;
     s->stats.calls_now++;
-    server_call_count(c);
-    arena_count_in(&c->arena, connection->client.memory);
-    buffer_count_in(&c->in, connection->client.memory);
+    server_call_update_charge(c);
+    arena_charge_to(&c->arena, connection->client.memory);
+    buffer_charge_to(&c->in, connection->client.memory);
     return &c->stream;
 }
 
@@ -564,9 +564,9 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
     if (c->http_state != NULL) {
         c->http->on_close(c);
     }
-    budget_count(c->connection->client.memory, &c->counted, 0);
-    arena_count_in(&c->arena, NULL);
-    buffer_count_in(&c->in, NULL);
+    budget_set_charge(c->connection->client.memory, &c->charged, 0);
+    arena_charge_to(&c->arena, NULL);
+    buffer_charge_to(&c->in, NULL);
     if (--c->connection->n_calls == 0) {
         clients_set_idle(&c->connection->client, true);
     }

@@ -248,7 +248,7 @@ static bool check_space(struct rpc_call *c, size_t size)
     rpc_call_fail_with(c, ST_RESPONSE_DROPPED,
                        arena_printf(&c->arena, "%s (%zu bytes). %s",
                                     status_text(ST_RESPONSE_DROPPED), size,
-                                    rpc_call_over_share(c)));
+                                    rpc_call_report_over_share(c)));
     return false;
 }
 

@@ -117,8 +117,8 @@ struct rpc_limits {
      * gets a share. Borrowed. With NULL the server has its own budget of 1 GiB.
      */
     struct budget *memory;
-    /* Server: the kernel's socket buffers count in that budget. */
-    bool counts_sockets;
+    /* Server: the kernel's socket buffers are charged to that budget. */
+    bool charges_sockets;
     /*
      * Server: its connections share a limit on the input that is read in one
      * event loop iteration.
@@ -372,11 +372,11 @@ size_t rpc_server_largest_memory(const struct rpc_server *s, char *name);
  * Set a callback for each request that was refused because that client has used
  * up its memory share. text is the error that the client gets.
  */
-void rpc_server_set_refused(struct rpc_server *s,
-                            void (*on_refused)(void *context,
-                                               const char *client,
-                                               const char *text),
-                            void *context);
+void rpc_server_on_over_share(struct rpc_server *s,
+                              void (*on_over_share)(void *context,
+                                                    const char *client,
+                                                    const char *text),
+                              void *context);
 /* on_slow is called at the end of each unary call that took more than limit_ms,
  * without the time of rpc_call_set_blocked(). It must not end a call. */
 void rpc_server_on_slow(struct rpc_server *s, uint64_t limit_ms,
@@ -384,7 +384,7 @@ void rpc_server_on_slow(struct rpc_server *s, uint64_t limit_ms,
                                         enum grpc_code code, uint64_t took_ms),
                         void *context);
 /*
- * The budget of all clients of the server, for callers that count further
+ * The budget of all clients of the server, for callers that charge further
  * memory in it.
  */
 struct budget *rpc_server_memory(struct rpc_server *s);
@@ -634,7 +634,7 @@ const char *rpc_call_tls_name(const struct rpc_call *c);
  */
 bool rpc_call_ignores_certificate(const struct rpc_call *c);
 
-/* Memory that lives as long as the call. A server counts it for the client. */
+/* Memory that lives as long as the call. A server charges it to the client. */
 struct arena *rpc_call_arena(struct rpc_call *c);
 
 /*
@@ -646,22 +646,22 @@ const struct tls_session *rpc_call_tls(const struct rpc_call *c);
 bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32]);
 
 /*
- * Server: count memory that is held for this call outside of its arena, such as
- * a watch, until rpc_call_drop() or the end of the call. Returns false if the
- * client now exceeds its share. The bytes are counted anyway: refuse the
- * request that needs them, and call rpc_call_drop().
+ * Server: charge the client for memory that this call uses outside of its
+ * arena, such as a watch, until rpc_call_uncharge() or the end of the call.
+ * Returns false if the client now exceeds its share. The bytes are charged
+ * anyway: refuse the request that needs them, and call rpc_call_uncharge().
  */
-bool rpc_call_hold(struct rpc_call *c, size_t bytes);
-void rpc_call_drop(struct rpc_call *c, size_t bytes);
+bool rpc_call_charge(struct rpc_call *c, size_t bytes);
+void rpc_call_uncharge(struct rpc_call *c, size_t bytes);
 /* The budget of the call's connection, for memory that may outlive the call. */
 struct budget *rpc_call_memory(struct rpc_call *c);
 /*
  * Record, for the metrics and the log, that a request is refused because its
  * client exceeds its share. Returns the error message, in the call's arena.
  */
-const char *rpc_call_over_share(struct rpc_call *c);
+const char *rpc_call_report_over_share(struct rpc_call *c);
 /*
- * Like rpc_call_over_share(), for a share of another resource, with the
+ * Like rpc_call_report_over_share(), for a share of another resource, with the
  * caller's message.
  */
 void rpc_call_report_refused(struct rpc_call *c, const char *text);

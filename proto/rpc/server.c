@@ -182,7 +182,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
         .tls = tls,
         .is_starting = s->starting != NULL,
         .after_io = {server_enforce_limit, s},
-        .counts_socket = s->main->limits.counts_sockets,
+        .charges_socket = s->main->limits.charges_sockets,
         .traffic = &s->stats.traffic,
         .http1 = s->http != NULL ? s->http->protocol : NULL,
         .streams_max = s->limits.streams_max,
@@ -201,7 +201,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
         return;
     }
     net_set_nodelay(fd);
-    if (config.counts_socket) {
+    if (config.charges_socket) {
         net_limit_unsent(fd);
     }
     net_set_timeout(fd, s->limits.client_timeout_ms);
@@ -325,7 +325,7 @@ struct rpc_server *rpc_server_new(struct rpc_loop *l,
     TAILQ_INIT(&s->connections);
     TAILQ_INIT(&s->all_unauthenticated);
     s->measure.fire = server_on_measure;
-    if (limits->counts_sockets) {
+    if (limits->charges_sockets) {
         timer_set(l->h2.base, &s->measure, clock_ms());
     }
     return s;
@@ -514,14 +514,14 @@ size_t rpc_server_largest_memory(const struct rpc_server *s, char *name)
         unauthenticated_use_more ? &s->unauthenticated : &s->clients, name);
 }
 
-void rpc_server_set_refused(struct rpc_server *s,
-                            void (*on_refused)(void *context,
-                                               const char *client,
-                                               const char *text),
-                            void *context)
+void rpc_server_on_over_share(struct rpc_server *s,
+                              void (*on_over_share)(void *context,
+                                                    const char *client,
+                                                    const char *text),
+                              void *context)
 {
-    s->on_refused = on_refused;
-    s->refused_context = context;
+    s->on_over_share = on_over_share;
+    s->over_share_context = context;
 }
 
 struct budget *rpc_server_memory(struct rpc_server *s)

@@ -92,8 +92,8 @@ struct rpc_server {
     void *interceptor_context;
     const struct rpc_http *http; /* NULL: only gRPC */
     void *http_context;
-    void (*on_refused)(void *context, const char *client, const char *text);
-    void *refused_context;
+    void (*on_over_share)(void *context, const char *client, const char *text);
+    void *over_share_context;
     void (*on_slow)(void *context, const struct rpc_call *c,
                     enum grpc_code code, uint64_t took_ms); /* may be NULL */
     void *slow_context;
@@ -159,10 +159,10 @@ bool server_admit(struct rpc_call *c);
 /* ---- share.c ------------------------------------------------------------- */
 
 /*
- * Charge the call itself, and what its handler holds, to the budget. Its arena
+ * Charge the call itself, and its handler_bytes, to the budget. Its arena
  * and its buffers do their own accounting.
  */
-void server_call_count(struct rpc_call *c);
+void server_call_update_charge(struct rpc_call *c);
 bool server_call_exceeds_share(const struct rpc_call *c);
 /* Have the clients used up all memory except the part that is reserved for
  * unauthenticated connections? */

@@ -1,14 +1,21 @@
-/* share.c - charges the memory of a server's calls to their client's share. */
+/*
+ * share.c - charges the memory of a server's calls to their clients.
+ *
+ * To charge bytes is to add them to the budget of the call's connection. A
+ * client's share is the most that it may be charged (proto/base/budget.h).
+ * Charging never fails, but the requests of a client that exceeds its share are
+ * rejected.
+ */
 #include <stdio.h>
 
 #include "proto/rpc/server.h"
 
-#define FEW_CALLS 20 /* see server_refuses_at_once() */
+#define ERROR_RESPONSES_MAX 20 /* see server_refuses_at_once() */
 
-void server_call_count(struct rpc_call *c)
+void server_call_update_charge(struct rpc_call *c)
 {
-    budget_count(c->connection->client.memory, &c->counted,
-                 sizeof(*c) + c->held_bytes);
+    budget_set_charge(c->connection->client.memory, &c->charged,
+                      sizeof(*c) + c->handler_bytes);
 }
 
 /* Record a refused request for monitoring and the log. */
@@ -21,8 +28,8 @@ static void report_refused(const struct server_connection *connection,
     s->stats.over_share++;
     snprintf(s->stats.over_share_reason, SHARE_TEXT_BYTES, "%s", text);
     (void)clients_memory(&connection->client, client);
-    if (s->on_refused != NULL) {
-        s->on_refused(s->refused_context, client, text);
+    if (s->on_over_share != NULL) {
+        s->on_over_share(s->over_share_context, client, text);
     }
 }
 
@@ -50,7 +57,7 @@ static void report_over_share(const struct server_connection *connection,
     report_refused(connection, text);
 }
 
-const char *rpc_call_over_share(struct rpc_call *c)
+const char *rpc_call_report_over_share(struct rpc_call *c)
 {
     char text[SHARE_TEXT_BYTES];
 
@@ -77,7 +84,7 @@ bool server_refuses_at_once(const struct server_connection *connection)
     if (budget_allows(connection->client.memory, 1)) {
         return false;
     }
-    if (connection->n_calls < FEW_CALLS &&
+    if (connection->n_calls < ERROR_RESPONSES_MAX &&
         !server_lacks_memory(connection->server)) {
         return false; /* the call gets a gRPC error with a message */
     }
@@ -111,16 +118,16 @@ struct budget *rpc_call_memory(struct rpc_call *c)
     return c->connection->client.memory;
 }
 
-bool rpc_call_hold(struct rpc_call *c, size_t bytes)
+bool rpc_call_charge(struct rpc_call *c, size_t bytes)
 {
-    c->held_bytes += bytes;
-    server_call_count(c);
+    c->handler_bytes += bytes;
+    server_call_update_charge(c);
     return !server_call_exceeds_share(c);
 }
 
-void rpc_call_drop(struct rpc_call *c, size_t bytes)
+void rpc_call_uncharge(struct rpc_call *c, size_t bytes)
 {
-    ASSERT(c->held_bytes >= bytes);
-    c->held_bytes -= bytes;
-    server_call_count(c);
+    ASSERT(c->handler_bytes >= bytes);
+    c->handler_bytes -= bytes;
+    server_call_update_charge(c);
 }

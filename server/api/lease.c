@@ -172,7 +172,7 @@ static void keep_alive_free(struct keep_alive_stream *ks, struct keep_alive *k)
 {
     TAILQ_REMOVE(&ks->list, k, link);
     if (ks->n-- > OWN_KEEP_ALIVES) {
-        rpc_call_drop(ks->call, sizeof(*k));
+        rpc_call_uncharge(ks->call, sizeof(*k));
     }
     if (k->state == KEEP_ALIVE_STARTED) {
         node_lease_cancel(&k->query);
@@ -275,9 +275,9 @@ static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
     struct keep_alive_stream *ks = rpc_call_context(c);
     struct keep_alive *k;
 
-    if (ks->n >= OWN_KEEP_ALIVES && !rpc_call_hold(c, sizeof(*k))) {
-        rpc_call_set_detail(c, rpc_call_over_share(c));
-        rpc_call_drop(c, sizeof(*k));
+    if (ks->n >= OWN_KEEP_ALIVES && !rpc_call_charge(c, sizeof(*k))) {
+        rpc_call_set_detail(c, rpc_call_report_over_share(c));
+        rpc_call_uncharge(c, sizeof(*k));
         /*
          * Use an error that makes the client retry: another member may have a
          * leader.

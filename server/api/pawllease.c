@@ -73,7 +73,7 @@ static void renewal_free(struct renewal *r)
     LIST_REMOVE(r, link);
     r->owner->n_started--;
     r->owner->all->n_started--;
-    rpc_call_drop(r->owner->call, sizeof(*r));
+    rpc_call_uncharge(r->owner->call, sizeof(*r));
     free(r);
 }
 
@@ -211,7 +211,7 @@ static void start_next(struct renew_call *rc)
     struct renewal *r = mem_alloc(1, sizeof(*r));
 
     ASSERT(has_unstarted(rc));
-    (void)rpc_call_hold(rc->call, sizeof(*r)); /* can_start() has decided */
+    (void)rpc_call_charge(rc->call, sizeof(*r)); /* can_start() has decided */
     r->owner = rc;
     r->result = &rc->ttls[rc->next];
     r->query.id = rc->request->leases[rc->next++];

@@ -301,7 +301,7 @@ static void watch_free(struct watch *w)
         hub_remove(&w->watcher);
     }
     HASH_DELETE(hh, w->stream->watches, w);
-    rpc_call_drop(w->stream->call, w->bytes);
+    rpc_call_uncharge(w->stream->call, w->bytes);
     free(w);
 }
 
@@ -398,9 +398,9 @@ static void create(struct watch_stream *st,
         reject(st, RANGE_EMPTY);
     } else if (rq->watch_id != 0 && find_watch(st, rq->watch_id) != NULL) {
         reject(st, DUPLICATE_ID);
-    } else if (!rpc_call_hold(st->call, bytes)) {
-        rpc_call_drop(st->call, bytes);
-        reject(st, rpc_call_over_share(st->call));
+    } else if (!rpc_call_charge(st->call, bytes)) {
+        rpc_call_uncharge(st->call, bytes);
+        reject(st, rpc_call_report_over_share(st->call));
     } else {
         add_watch(st, rq, &range, bytes);
     }

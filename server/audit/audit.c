@@ -495,7 +495,7 @@ void audit_record(struct audit *a, const struct audit_entry *e)
     }
     begin_line(a);
     add_line(&a->text, e);
-    budget_count(line.client, &line.size, a->text.size - start);
+    budget_set_charge(line.client, &line.size, a->text.size - start);
     budget_close(line.client);
     ARRAY_PUSH(a->lines, a->n_lines, a->lines_capacity, line);
     submit(a);

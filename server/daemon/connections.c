@@ -81,7 +81,7 @@ connections_new_metrics_server(struct rpc_loop *loop,
 
     own.connections_max = METRICS_CONNECTIONS_MAX;
     (void)bound(&own, METRICS_PERCENT);
-    own.counts_sockets = false; /* the client port's server counts them */
+    own.charges_sockets = false; /* the client port's server counts them */
     s = rpc_server_new(loop, &own);
     rpc_server_share_limit(s, clients);
     return s;

@@ -292,7 +292,7 @@ static void warn_if_container_is_unreachable(const struct options *o)
     }
 }
 
-static void on_refused(void *context, const char *client, const char *text)
+static void on_over_share(void *context, const char *client, const char *text)
 {
     struct pawld *p = context;
 
@@ -433,12 +433,12 @@ static void listen_to_clients(struct pawld *p)
      * that serves clients during startup (waiting.h).
      */
     p->memory.max = p->options.memory_bytes_max / 2;
-    limits.counts_sockets = true;
+    limits.charges_sockets = true;
     limits.memory = &p->memory;
     limits.shares_input = true;
     p->clients = rpc_server_new(p->loop, &limits);
     rpc_server_share_limit(p->members, p->clients);
-    rpc_server_set_refused(p->clients, on_refused, p);
+    rpc_server_on_over_share(p->clients, on_over_share, p);
     rpc_server_on_slow(p->clients, p->options.slow_request_ms, on_slow, p);
     p->tls = tlsoptions_load(&p->options);
     rpc_server_on_rejected(p->clients, connections_log_rejected, &p->rejected);
@@ -478,7 +478,7 @@ static void listen_to_members(struct pawld *p)
     limits.handshake_ms =
         deadline_scaled_ms(limits.handshake_ms, p->options.election_ms);
     p->members = rpc_server_new(p->loop, &limits);
-    rpc_server_set_refused(p->members, on_refused, p);
+    rpc_server_on_over_share(p->members, on_over_share, p);
     rpc_server_on_rejected(p->members, connections_log_rejected, &p->rejected);
     listen_on(p, p->members, p->options.listen_peer_urls, "listen-peer-urls");
 }

@@ -248,9 +248,9 @@ static void count_memory(struct json_call *j)
     size_t bytes = j->value.capacity;
 
     if (bytes > j->held_bytes) {
-        (void)rpc_call_hold(j->call, bytes - j->held_bytes);
+        (void)rpc_call_charge(j->call, bytes - j->held_bytes);
     } else {
-        rpc_call_drop(j->call, j->held_bytes - bytes);
+        rpc_call_uncharge(j->call, j->held_bytes - bytes);
     }
     j->held_bytes = bytes;
 }
@@ -318,7 +318,7 @@ void json_call_open(struct http_request *r)
     j = arena_alloc(arena, sizeof(*j));
     j->request = r;
     j->call = r->call;
-    buffer_count_in(&j->text, rpc_call_memory(j->call));
+    buffer_charge_to(&j->text, rpc_call_memory(j->call));
     j->method = protobuf_c_service_descriptor_get_method_by_name(path->service,
                                                                  path->method);
     ASSERT(j->method != NULL);

@@ -172,7 +172,7 @@ static void drop_first_notification(struct subscription *sub)
 
     ASSERT(n != NULL);
     STAILQ_REMOVE_HEAD(&sub->notifications, link);
-    rpc_call_drop(sub->call, sizeof(*n) + n->reason_size);
+    rpc_call_uncharge(sub->call, sizeof(*n) + n->reason_size);
     free(n);
 }
 
@@ -197,9 +197,10 @@ static void release(struct subscription *sub)
 static void fail(struct subscription *sub, enum status st)
 {
     release(sub);
-    rpc_call_fail_with(
-        sub->call, st,
-        st == ST_CLIENT_LIMIT_EXCEEDED ? rpc_call_over_share(sub->call) : NULL);
+    rpc_call_fail_with(sub->call, st,
+                       st == ST_CLIENT_LIMIT_EXCEEDED
+                           ? rpc_call_report_over_share(sub->call)
+                           : NULL);
 }
 
 /*
@@ -251,7 +252,7 @@ static void queue_notification(struct subscription *sub,
         memcpy(n->reason, e->reason.data, e->reason.size);
     }
     STAILQ_INSERT_TAIL(&sub->notifications, n, link);
-    if (!rpc_call_hold(sub->call, sizeof(*n) + n->reason_size)) {
+    if (!rpc_call_charge(sub->call, sizeof(*n) + n->reason_size)) {
         fail_soon(sub, ST_CLIENT_LIMIT_EXCEEDED);
     }
     if (!can_wait) {
@@ -529,7 +530,7 @@ static void on_subscribe(struct rpc_call *c, const void *m)
     sub->id.block = rq->block;
     sub->id.number = ++sub->owner->last_number;
     STAILQ_INIT(&sub->notifications);
-    buffer_count_in(&sub->next_key, rpc_call_memory(c));
+    buffer_charge_to(&sub->next_key, rpc_call_memory(c));
     LIST_INSERT_HEAD(&sub->owner->all, sub, link);
     rpc_call_set_context(c, sub);
     sub->state = READING;

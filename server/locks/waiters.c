@@ -918,10 +918,10 @@ void waiter_start(struct waiters *ws, struct rpc_call *c,
     w->admission = admission;
     w->lease = acquire.lease;
     w->memory = rpc_call_memory(c);
-    arena_count_in(&w->arena, w->memory);
-    budget_count(w->memory, &w->bytes,
-                 sizeof(*w) + sizeof(struct lock_queue) +
-                     2 * options->name.size + BLOCKER_BYTES_MAX);
+    arena_charge_to(&w->arena, w->memory);
+    budget_set_charge(w->memory, &w->bytes,
+                      sizeof(*w) + sizeof(struct lock_queue) +
+                          2 * options->name.size + BLOCKER_BYTES_MAX);
     acquire.name = bytes_of(w->options.name);
     acquire.value = bytes_of(w->options.value);
     /* A LockAcquire normally overtakes bulk writes. With a large value, it is a

@@ -200,7 +200,7 @@ void node_cancel_proposal(struct node *n, struct node_proposal *p)
     ASSERT(find_proposal(ps, p->request) == p);
     ps->slots[SLOT_OF(p->request)] = NULL;
     ps->free_slots[ps->n_free_slots++] = (uint32_t)SLOT_OF(p->request);
-    budget_count(&ps->bulk, &p->bulk_bytes, 0);
+    budget_set_charge(&ps->bulk, &p->bulk_bytes, 0);
     unlink_proposal(ps, p);
 }
 
@@ -387,8 +387,8 @@ static void admit_bulk(struct node_proposals *ps)
 
     TAILQ_REMOVE(&ps->round_robin, w, link);
     TAILQ_INSERT_TAIL(&ps->round_robin, w, link);
-    budget_count(&ps->bulk, &p->bulk_bytes,
-                 p->size + p->cost + ENTRY_COST_BYTES);
+    budget_set_charge(&ps->bulk, &p->bulk_bytes,
+                      p->size + p->cost + ENTRY_COST_BYTES);
     move_proposal(ps, p, PROPOSAL_WAITING);
     ps->propose_soon = true;
 }

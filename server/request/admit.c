@@ -201,7 +201,7 @@ static bool reserve_bytes(struct rpc_call *c,
 
     if (writer->used == 0 || budget_allows(writer, bytes)) {
         a->writer = writer;
-        budget_count(writer, &a->bytes, bytes);
+        budget_set_charge(writer, &a->bytes, bytes);
         budget_close(writer);
         return true;
     }
@@ -217,7 +217,8 @@ static bool reserve_bytes(struct rpc_call *c,
 static bool check_connection_memory(struct rpc_call *c, size_t bytes)
 {
     if (!budget_allows(rpc_call_memory(c), bytes)) {
-        rpc_call_fail_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_over_share(c));
+        rpc_call_fail_with(c, ST_CLIENT_LIMIT_EXCEEDED,
+                           rpc_call_report_over_share(c));
         return false;
     }
     return true;

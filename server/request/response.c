@@ -33,7 +33,7 @@ struct response {
      * that are reserved for head. */
     struct buffer packed;
     uint64_t started_ms; /* when it was started, in node_now_ms() time */
-    size_t held;         /* bytes charged with rpc_call_hold() */
+    size_t charged;      /* bytes charged with rpc_call_charge() */
     /* Keeps the revision readable, if it was fixed at the start. */
     struct kv_pin pin;
     /*
@@ -124,14 +124,14 @@ static bool hold_memory(struct response *r)
     const char *text;
     bool fits;
 
-    r->held = cursor_bytes(r->cursor);
-    fits = rpc_call_hold(c, r->held);
-    if (fits && r->held <= RESPONSE_BYTES_MAX) {
+    r->charged = cursor_bytes(r->cursor);
+    fits = rpc_call_charge(c, r->charged);
+    if (fits && r->charged <= RESPONSE_BYTES_MAX) {
         return true;
     }
-    text = fits ? NULL : rpc_call_over_share(c);
+    text = fits ? NULL : rpc_call_report_over_share(c);
     limit = limit < RESPONSE_BYTES_MAX ? limit : RESPONSE_BYTES_MAX;
-    if (r->held > limit / 2) {
+    if (r->charged > limit / 2) {
         /*
          * Blame this response only if it needs more than half of the limit.
          * Otherwise the client's other calls use most of the memory.
@@ -141,7 +141,7 @@ static bool hold_memory(struct response *r)
             "pawl: the response needs more than %zu bytes of memory after %zu "
             "keys, and the per-connection limit is %zu; set a limit to read "
             "fewer keys per request, or use RangeStream (pawlctl get --stream)",
-            r->held, cursor_count_collected(r->cursor), limit);
+            r->charged, cursor_count_collected(r->cursor), limit);
     }
     fail(r, ST_RESPONSE_TOO_LARGE, text);
     return false;
@@ -191,14 +191,14 @@ static void on_step(void *context, enum status st, bool is_done)
     struct service *s = service_of(c);
 
     ASSERT(!r->is_waiting);
-    rpc_call_drop(c, r->held);
+    rpc_call_uncharge(c, r->charged);
     if (st != ST_OK) {
         fail(r, st, status_text(st));
         return;
     }
     if (is_stream(c) && !budget_allows(rpc_call_memory(c),
                                        r->packed.size + RPC_HEAD_BYTES_MAX)) {
-        fail(r, ST_RESPONSE_TOO_LARGE, rpc_call_over_share(c));
+        fail(r, ST_RESPONSE_TOO_LARGE, rpc_call_report_over_share(c));
         return;
     }
     if (is_done) {
@@ -214,7 +214,7 @@ static void on_step(void *context, enum status st, bool is_done)
     }
     if (is_stream(c)) {
         r->is_waiting = rpc_call_queued(c) > WINDOW_BYTES;
-    } else if (r->held > LARGE_BYTES && !r->is_large) {
+    } else if (r->charged > LARGE_BYTES && !r->is_large) {
         r->is_waiting = first_large(s, r->connection) != NULL;
         r->is_large = true;
         TAILQ_INSERT_TAIL(&s->responses->large, r, link);

@@ -23,7 +23,7 @@
  * a watcher, and no range has changed after the newest revision. Only an
  * unsynced watcher is pinned. The task of a stream is ready only while one of
  * its watchers is unsynced, and its reader is for the first of these. The
- * memory of a reader is charged to only one of its streams, the payer.
+ * memory of a reader is charged to only one of its streams.
  */
 #include "server/watch/hub.h"
 
@@ -74,7 +74,7 @@ struct watch_range {
  * of watchers of one key may become unsynced together, so watchers that miss
  * the same events share a reader, within a stream and among streams. Whichever
  * of these streams runs next takes the next step. The memory of the reader is
- * charged to only one stream, the payer: the stream that took the last step, or
+ * charged to only one stream: the one that took the last step, or
  * another stream if that one has left. The last stream to leave frees the
  * reader.
  *
@@ -88,7 +88,8 @@ struct reader {
     int64_t first;  /* the first revision of the batch */
     bool is_pinned; /* equal to is_pinned of its watchers */
     LIST_HEAD(, hub_stream) streams;
-    struct hub_stream *payer; /* one of streams; NULL until memory is counted */
+    /* One of streams; NULL until memory is charged. */
+    struct hub_stream *charged_stream;
     bool is_shared;           /* more than one watcher has used this reader */
     struct catchup *catchup;  /* NULL: the next step creates it */
     struct event_batch batch; /* valid in the state COMPLETE */
@@ -143,14 +144,15 @@ static bool is_reader_for(const struct reader *r, const struct watcher *w)
 }
 
 /* Charge the memory of r to s, and no longer to another stream. */
-static void set_payer(struct reader *r, struct hub_stream *s, size_t bytes)
+static void charge_stream(struct reader *r, struct hub_stream *s, size_t bytes)
 {
-    if (r->payer != NULL && r->payer != s) {
-        budget_count(r->payer->memory, &r->payer->counted, 0);
+    if (r->charged_stream != NULL && r->charged_stream != s) {
+        budget_set_charge(r->charged_stream->memory,
+                          &r->charged_stream->charged, 0);
     }
-    r->payer = s;
+    r->charged_stream = s;
     if (s != NULL) {
-        budget_count(s->memory, &s->counted, bytes);
+        budget_set_charge(s->memory, &s->charged, bytes);
     }
 }
 
@@ -163,8 +165,8 @@ static void leave_reader(struct hub_stream *s)
     }
     s->reader = NULL;
     LIST_REMOVE(s, reader_link);
-    if (r->payer == s) {
-        set_payer(r, LIST_FIRST(&r->streams), s->counted);
+    if (r->charged_stream == s) {
+        charge_stream(r, LIST_FIRST(&r->streams), s->charged);
     }
     if (LIST_EMPTY(&r->streams)) {
         if (r->range->reader == r) {
@@ -551,7 +553,7 @@ static bool charge_reader(struct hub_stream *s)
         return true;
     }
     bytes = catchup_bytes(r->catchup);
-    set_payer(r, s, bytes);
+    charge_stream(r, s, bytes);
     /* A protobuf message cannot exceed INT32_MAX bytes. */
     if (budget_allows(s->memory, 1) && bytes <= INT32_MAX) {
         return true;
@@ -832,7 +834,8 @@ static void check_range(void *context, struct interval_node *node)
         ASSERT(first != NULL ? first->state == WATCHER_UNSYNCED
                              : s->task.run_queue == NULL);
         ASSERT(s->reader == NULL || is_reader_for(s->reader, first));
-        ASSERT(s->counted == 0 || (s->reader != NULL && s->reader->payer == s));
+        ASSERT(s->charged == 0 ||
+               (s->reader != NULL && s->reader->charged_stream == s));
     }
 }
 

@@ -57,9 +57,9 @@ struct hub_stream {
     struct budget *memory; /* the memory budget of the client's connection */
     /*
      * The bytes of `reader` that are charged to `memory`. Several streams may
-     * share a reader; this is 0 in all except one, the payer.
+     * share a reader; this is 0 in all except the one that is charged for it.
      */
-    size_t counted;
+    size_t charged;
     size_t n_pinned; /* watchers with is_pinned */
 };
 

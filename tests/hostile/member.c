@@ -30,7 +30,7 @@ static struct rpc_limits client_limits(struct pawld *m)
     limits.shares_input = true;
     if (m->limits_connections) {
         connections_limit_clients(&limits, MEMORY_LIMIT);
-        limits.counts_sockets = true;
+        limits.charges_sockets = true;
     }
     return limits;
 }

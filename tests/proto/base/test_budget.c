@@ -77,13 +77,13 @@ TEST(budget_includes_the_usage_of_its_children)
 {
     struct budget connections[2] = {{.parent = &addresses[0]},
                                     {.parent = &addresses[0]}};
-    size_t counted = 0;
+    size_t charged = 0;
 
     addresses[0].parent = &whole;
     budget_add(&connections[0], 5);
-    budget_count(&connections[1], &counted, 100);
-    budget_count(&connections[1], &counted, 10);
-    ck_assert_uint_eq(counted, 10);
+    budget_set_charge(&connections[1], &charged, 100);
+    budget_set_charge(&connections[1], &charged, 10);
+    ck_assert_uint_eq(charged, 10);
     ck_assert_uint_eq(connections[1].used, 10);
     ck_assert_uint_eq(addresses[0].used, 15);
     ck_assert_uint_eq(whole.used, 15);

@@ -320,7 +320,7 @@ TEST(slow_client_that_half_closes_gets_the_whole_response, .runs = 2)
 
     teardown();
     world_init(&w);
-    w.limits.counts_sockets = true;
+    w.limits.charges_sockets = true;
     world_start(&w);
     rpc_server_set_http(w.server, &http, NULL);
     raw_connect(&raw, &w);

@@ -831,8 +831,8 @@ TEST(error_text_is_sent_only_while_the_server_has_memory, .runs = 2)
     raw_message(&body, "k", 1, 0);
     (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
     raw_until(&raw, w.held != NULL);
-    (void)rpc_call_hold(w.held, is_used_up ? budget_available(&memory) - 20000
-                                           : memory.max / 2);
+    (void)rpc_call_charge(w.held, is_used_up ? budget_available(&memory) - 20000
+                                             : memory.max / 2);
     s = raw_stream(&raw,
                    raw_post(&raw, "/test.T/Echo", body.data, body.size, true));
     raw_until(&raw, s->closed);
@@ -1015,7 +1015,7 @@ TEST(one_search_for_large_clients_frees_memory_for_many_reads)
         raw_open(&large[i], &w);
         (void)raw_post(&large[i], "/test.T/Hold", body.data, body.size, true);
         raw_until(&large[i], w.n_held == i + 1);
-        ck_assert(rpc_call_hold(w.held, 60000));
+        ck_assert(rpc_call_charge(w.held, 60000));
     }
     all->max = all->used;
     ck_assert(is_served(&raw));

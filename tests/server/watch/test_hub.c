@@ -108,14 +108,14 @@ static void on_refused(void *context, struct watcher *w, size_t bytes)
 
     (void)context;
     (void)bytes;
-    ck_assert_uint_eq(w->stream->counted, 0);
+    ck_assert_uint_eq(w->stream->charged, 0);
     c->n_refused++;
 }
 
 /* Let other calls of the client hold all of its memory except for `bytes`. */
 static void set_space(struct client *c, size_t bytes)
 {
-    budget_count(&c->memory, &c->others, BUDGET_OWN_BYTES);
+    budget_set_charge(&c->memory, &c->others, BUDGET_OWN_BYTES);
     c->memory.max = BUDGET_OWN_BYTES + bytes;
 }
 

@@ -890,20 +890,20 @@ void rpc_call_admit(struct rpc_call *c)
     (void)c;
 }
 
-bool rpc_call_hold(struct rpc_call *c, size_t bytes)
+bool rpc_call_charge(struct rpc_call *c, size_t bytes)
 {
     (void)c;
     (void)bytes;
     return true;
 }
 
-void rpc_call_drop(struct rpc_call *c, size_t bytes)
+void rpc_call_uncharge(struct rpc_call *c, size_t bytes)
 {
     (void)c;
     (void)bytes;
 }
 
-const char *rpc_call_over_share(struct rpc_call *c)
+const char *rpc_call_report_over_share(struct rpc_call *c)
 {
     (void)c;
     return "";
