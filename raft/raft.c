@@ -574,7 +574,8 @@ static bool is_well_formed(const struct raft *r, const struct raft_message *m)
 
 /*
  * A new member (term 0) has no term to compare with, and accepts any. Values
- * from INT64_MAX on are always refused, because the store keeps signed numbers.
+ * from INT64_MAX on are always rejected, because the store keeps signed
+ * numbers.
  */
 bool raft_is_too_far(const struct raft *r, raft_term term, raft_index index)
 {

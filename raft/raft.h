@@ -109,7 +109,7 @@ void raft_mem_free(void *p);
  * These limits bound how far a member's term and index can be ahead of those of
  * a member that was offline for a long time. The limits allow for an election
  * every 50 ms for six years, and a million entries per second for eight years.
- * The core refuses messages and snapshots that are further ahead. Otherwise one
+ * The core rejects messages and snapshots that are further ahead. Otherwise one
  * corrupt message could exhaust the range of terms, and no further election
  * would be possible.
  */

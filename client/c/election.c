@@ -116,7 +116,7 @@ enum pawl_status pawl_election_observe(
                REQUEST("/pawl.v1.Election/Observe", &m, pawl__v1, leader),
                .retry = RETRY_IDEMPOTENT,
                .may_block = true,
-               .retries_refusals = true,
+               .retries_rejections = true,
                .timeout_ms = NO_DEADLINE,
                .cancel_fd = o.cancel_fd,
                .metadata = metadata,

@@ -13,7 +13,7 @@
  * Bounds of the backoff before the next call of a job whose last call failed.
  */
 #define FAILURE_BACKOFF_MAX_MS 100
-#define REFUSAL_BACKOFF_MS 250
+#define REJECTION_BACKOFF_MS 250
 
 static void wake_thread(struct engine *g)
 {
@@ -383,13 +383,13 @@ void job_wake_at(struct job *j, uint64_t at_ms)
 
 static uint64_t backoff_after(const struct reply *reply)
 {
-    bool is_refused = !reply->is_transient || reply->status == PAWL_DENIED;
+    bool is_rejected = !reply->is_transient || reply->status == PAWL_DENIED;
 
     if (reply->status == PAWL_OK || reply->has_failed_over) {
         return 0;
     }
-    return is_refused ? REFUSAL_BACKOFF_MS
-                      : random_u64() % FAILURE_BACKOFF_MAX_MS;
+    return is_rejected ? REJECTION_BACKOFF_MS
+                       : random_u64() % FAILURE_BACKOFF_MAX_MS;
 }
 
 static void on_call_end(void *context, struct reply *reply)

@@ -4,7 +4,7 @@
  *
  *     WAITING ---> HOLDING ---> RELEASING ---> LEAVING ---> OVER
  *        |            '---- it was lost --------^ ^
- *        '---- a refusal, the deadline, a cancel -'
+ *        '-- a rejection, the deadline, a cancel -'
  *
  * A waiter is the job of one lock, from the request until the release.
  *
@@ -196,7 +196,7 @@ static bool waits_for_report(const struct pawl_waiter *w)
 }
 
 /*
- * No lock is lost when the stream ends. But if the stream is refused, a waiter
+ * No lock is lost when the stream ends. But if the stream is rejected, a waiter
  * would never learn of its grant.
  */
 static void on_subscription_end(struct job *j, struct reply *reply)
@@ -228,8 +228,8 @@ static void step_subscription(struct job *j)
         job_call(j,
                  &(struct request){REQUEST("/pawl.v1.Lock/Subscribe",
                                            &s->message, pawl__v1, subscribe),
-                                   .retries_refusals = true, .is_stream = true,
-                                   .take = take_reports},
+                                   .retries_rejections = true,
+                                   .is_stream = true, .take = take_reports},
                  on_subscription_end);
     }
 }
@@ -443,7 +443,7 @@ static void send_acquire(struct pawl_waiter *w, const struct pawl_keepalive *k)
     job_call(&w->job,
              &(struct request){REQUEST("/pawl.v1.Lock/Acquire", &w->acquire,
                                        pawl__v1, acquire),
-                               .retries_refusals = !w->acquire.try_only,
+                               .retries_rejections = !w->acquire.try_only,
                                .timeout_ms = request_timeout_ms(w),
                                .convert = message_convert},
              on_acquired);
@@ -522,14 +522,14 @@ static void wait_for_grant(struct pawl_waiter *w, struct pawl_keepalive *k)
 static void continue_waiting(struct pawl_waiter *w)
 {
     struct pawl_keepalive *k = w->hold.keepalive;
-    bool retries_refusals = !w->acquire.try_only;
+    bool retries_rejections = !w->acquire.try_only;
 
     if (w->is_ending) {
         give_up(w, PAWL_TIMEOUT, "interrupted");
     } else if (k == NULL) {
         w->hold.keepalive =
             keepalive_grant(&w->job, w->ttl_s, w->delay_s,
-                            request_timeout_ms(w), retries_refusals);
+                            request_timeout_ms(w), retries_rejections);
     } else if (w->job.call != NULL || k->state == LEASE_GRANTING) {
         return; /* the reply wakes the waiter */
     } else if (k->state != LEASE_RENEWING) {

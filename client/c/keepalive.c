@@ -373,7 +373,7 @@ static void on_granted(struct job *j, struct reply *reply)
 
 struct pawl_keepalive *keepalive_grant(struct job *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
-                                       bool retries_refusals)
+                                       bool retries_rejections)
 {
     static const struct rpc_metadata exact_ttl = {"pawl-exact-ttl",
                                                   {(const uint8_t *)"true", 4}};
@@ -391,9 +391,10 @@ struct pawl_keepalive *keepalive_grant(struct job *owner, int64_t ttl_s,
     job_call(&k->job,
              &(struct request){
                  ETCD_REQUEST("Lease/LeaseGrant", &k->grant, lease_grant),
-                 .retries_refusals = retries_refusals, .timeout_ms = timeout_ms,
-                 .metadata = &exact_ttl, .n_metadata = 1,
-                 .session = &k->session, .convert = message_convert},
+                 .retries_rejections = retries_rejections,
+                 .timeout_ms = timeout_ms, .metadata = &exact_ttl,
+                 .n_metadata = 1, .session = &k->session,
+                 .convert = message_convert},
              on_granted);
     return k;
 }

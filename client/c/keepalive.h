@@ -63,12 +63,12 @@ struct pawl_keepalive {
 
 /*
  * Grants a lease in the engine's block, and renews it. timeout_ms and
- * retries_refusals apply to the grant, as in struct request. The grant takes
+ * retries_rejections apply to the grant, as in struct request. The grant takes
  * over the owner's backoff. The owner frees the lease with job_stop().
  */
 struct pawl_keepalive *keepalive_grant(struct job *owner, int64_t ttl_s,
                                        int64_t delay_s, uint64_t timeout_ms,
-                                       bool retries_refusals);
+                                       bool retries_rejections);
 /*
  * Returns the time until which a lease with a lock key may count as valid: its
  * TTL + IDLE_TIMEOUT_MS after the newest confirmation of that key, which is

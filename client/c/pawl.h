@@ -96,7 +96,7 @@ enum pawl_status {
     PAWL_NOT_ACQUIRED = 4, /* another holder had the lock until the timeout */
     /* The lease expired or was revoked; its keys and locks are gone. */
     PAWL_LOST = 5,
-    PAWL_FENCED = 6,         /* fenced write refused: the lock is not held */
+    PAWL_FENCED = 6,         /* fenced write rejected: the lock is not held */
     PAWL_REJECTED = 7,       /* the server's state does not allow it */
     PAWL_OUT_OF_RANGE = 8,   /* a compacted or future revision; TTL too large */
     PAWL_LIMIT_EXCEEDED = 9, /* too large, too many, no space */
@@ -379,7 +379,7 @@ PAWL_API enum pawl_status pawl_get_stream(
     void *context);
 
 /*
- * A fence makes a write a fenced write: the server refuses it with PAWL_FENCED
+ * A fence makes a write a fenced write: the server rejects it with PAWL_FENCED
  * unless the lock key and fencing token, from pawl_lock_hold(), still hold the
  * lock when the write is applied. With an etcd server nothing is written, and
  * the status is PAWL_UNSUPPORTED. Under a guarded prefix ('pawlctl guard add'),
@@ -923,7 +923,7 @@ struct pawl_lock_result {
     /*
      * The token of the oldest holder. For an exclusive lock it equals token. A
      * resource outside of pawl keeps the highest holder_token that it has seen,
-     * and refuses tokens below that.
+     * and rejects tokens below that.
      */
     int64_t holder_token;
 };
@@ -943,7 +943,7 @@ pawl_lock_release(struct pawl *p, struct pawl_bytes key, int64_t token,
 /*
  * Break a lock, that is, forcibly release it for another client.
  * pawl_keepalive_error() gives that client the reason and the caller's user.
- * The client's token is refused from now on, but the client may notice that
+ * The client's token is rejected from now on, but the client may notice that
  * only later. Its lease is not revoked.
  */
 PAWL_API enum pawl_status pawl_lock_break(struct pawl *p, struct pawl_bytes key,
@@ -976,7 +976,7 @@ struct pawl_hold {
 
 /*
  * Wait for a lock. The waiter keeps its position in the queue through
- * failovers, new logins, and a cluster that refuses writes because it is full
+ * failovers, new logins, and a cluster that rejects writes because it is full
  * or frozen. If servers do not respond, the call may take a few seconds longer
  * than wait_ms. *hold gets NULL on failure.
  *
@@ -1065,7 +1065,7 @@ struct pawl_lock_key {
     /*
      * The key's lease was granted before a disaster recovery of the cluster.
      * The key keeps its position until the lease expires, but its token is
-     * refused.
+     * rejected.
      */
     bool orphaned;
 };
@@ -1123,7 +1123,7 @@ PAWL_API enum pawl_status pawl_lock_list(struct pawl *p,
  *     pawl_hold_release(p, h);
  *
  * As with locks, only a write with the fence (key, token) is certain to be
- * refused once another candidate leads.
+ * rejected once another candidate leads.
  */
 
 /* Wait until this candidate leads, as pawl_lock_hold() does. */

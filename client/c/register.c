@@ -52,7 +52,7 @@ struct pawl_registration {
     int64_t revision;
     int64_t mod_revision; /* 0: the key does not exist */
     int64_t key_lease;    /* the lease that the key is attached to; 0: none */
-    /* The key has the application's value, or that value was refused. */
+    /* The key has the application's value, or that value was rejected. */
     bool has_value;
 };
 
@@ -155,7 +155,7 @@ static void on_put_failed(struct pawl_registration *r,
     } else if (r->state == TAKING) {
         fail(r, is_malformed ? PAWL_INTERNAL : reply->status, NULL);
     } else if (r->state == KEEPING && !r->is_outdated) {
-        r->has_value = true; /* the refused update is not retried */
+        r->has_value = true; /* the rejected update is not retried */
         respond(r, reply->status, NULL);
         if (r->mod_revision == 0) {
             fail(r, reply->status, NULL); /* the key cannot be put back */
@@ -220,7 +220,7 @@ static void put_key(struct pawl_registration *r)
              &(struct request){ETCD_REQUEST("KV/Txn", &r->message, txn),
                                .has_effect = true, .metadata = r->metadata,
                                .n_metadata = session.size > 0 ? 2 : 0,
-                               .retries_refusals = r->state == KEEPING,
+                               .retries_rejections = r->state == KEEPING,
                                .convert = txn_convert},
              on_put);
 }
@@ -238,7 +238,7 @@ static bool may_replace(const struct pawl_registration *r,
 static void grant_lease(struct pawl_registration *r)
 {
     struct pawl_keepalive *old = r->lease;
-    bool retries_refusals = r->state == KEEPING;
+    bool retries_rejections = r->state == KEEPING;
 
     if (old != NULL && !may_replace(r, old)) {
         fail(r, old->job.status, old->job.error);
@@ -246,7 +246,7 @@ static void grant_lease(struct pawl_registration *r)
     }
     r->job.backoff_ms = old != NULL ? old->job.backoff_ms : 0;
     job_stop(old);
-    r->lease = keepalive_grant(&r->job, r->ttl_s, 0, 0, retries_refusals);
+    r->lease = keepalive_grant(&r->job, r->ttl_s, 0, 0, retries_rejections);
 }
 
 static void keep_key(struct pawl_registration *r)

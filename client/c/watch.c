@@ -51,7 +51,7 @@ struct pawl_watch {
      * requested.
      */
     int64_t wanted_revision;
-    unsigned n_tokens, token_refusals; /* for login_again() */
+    unsigned n_tokens, token_rejections; /* for login_again() */
     /* Why take_events() closed the stream; valid until on_watch_reply(). */
     enum { STOP_NONE, STOP_CANCELLED, STOP_QUEUE_FULL } stop;
     STAILQ_HEAD(, batch) batches;
@@ -168,7 +168,7 @@ static void end_as_denied(struct pawl_watch *w, const char *reason)
 }
 
 /*
- * The server has cancelled the watch, or has refused it if m->created is set.
+ * The server has cancelled the watch, or has rejected it if m->created is set.
  * Unless this function ends the watch too, a new stream follows.
  */
 static void take_cancel(struct pawl_watch *w,
@@ -181,7 +181,8 @@ static void take_cancel(struct pawl_watch *w,
     if (cause == CAUSE_TOKEN) {
         bool is_transient = w->has_begun && p->shared->has_logged_in;
 
-        if (!login_again(p, w->n_tokens, &w->token_refusals) && !is_transient) {
+        if (!login_again(p, w->n_tokens, &w->token_rejections) &&
+            !is_transient) {
             end(w, PAWL_DENIED, m->cancel_reason);
         }
     } else if (cause == CAUSE_PERMISSION) {
@@ -195,7 +196,9 @@ static void take_cancel(struct pawl_watch *w,
                  (long long)w->next_revision, (long long)m->compact_revision);
         end(w, PAWL_OUT_OF_RANGE, text);
     } else if (m->created && w->has_begun) {
-        /* The same keys were accepted before, so this refusal is transient. */
+        /*
+         * The same keys were accepted before, so this rejection is transient.
+         */
         job_set_status(&w->job, PAWL_OK, m->cancel_reason);
     } else {
         end(w, PAWL_INVALID, m->cancel_reason);
@@ -236,7 +239,7 @@ static void take_created(struct pawl_watch *w, int64_t revision)
 {
     w->has_begun = true;
     w->created_revision = revision;
-    w->token_refusals = 0;
+    w->token_rejections = 0;
     if (w->next_revision <= 0) {
         w->next_revision = revision + 1;
     }
@@ -399,7 +402,7 @@ static void read_keys(struct pawl_watch *w)
     w->read = build_get_request(&w->range, &(struct pawl_get_options){0});
     job_call(&w->job,
              &(struct request){ETCD_REQUEST("KV/Range", &w->read, range),
-                               .retries_refusals = true, .is_bulk = true,
+                               .retries_rejections = true, .is_bulk = true,
                                .convert = keys_convert},
              on_watch_reply);
 }
@@ -408,7 +411,7 @@ static void open_stream(struct pawl_watch *w)
 {
     struct request r = {
         ETCD_REQUEST("Watch/Watch", &w->message, watch),
-        .retries_refusals = true,
+        .retries_rejections = true,
         .is_bulk = true,
         .is_stream = true,
         .stays_open = true,

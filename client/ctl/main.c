@@ -285,7 +285,7 @@ static int parse_words(struct ctl *ctl, int argc, char **argv)
     while (dashes < argc && strcmp(argv[dashes], "--") != 0) {
         dashes++;
     }
-    /* A final "--" is refused, because `pawlctl lock NAME -- $COMMAND` with an
+    /* A final "--" is rejected, because `pawlctl lock NAME -- $COMMAND` with an
      * empty COMMAND would hold the lock forever. */
     if (dashes == argc - 1) {
         return ctl_usage(ctl, sub, "expected a command after --");

@@ -148,8 +148,8 @@ func (c *Client) backoffAfter(err error, failures int, limit time.Duration) time
 func (c *Client) isTransient(err error) bool {
 	hasLostLogin := c.clusterID.Load() != 0 && isNamed(err, "INVALID_AUTH_TOKEN", "AUTH_OLD_REVISION", "AUTH_FAILED")
 	isUnserved := errors.Is(err, ErrUnavailable) || errors.Is(err, ErrMaybeApplied)
-	isRefusedForNow := isNamed(err, "NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "CLIENT_LIMIT_EXCEEDED", "RESPONSE_DROPPED", "SESSION_ENDED")
-	return hasLostLogin || isUnserved || isRefusedForNow
+	isRejectedForNow := isNamed(err, "NO_SPACE", "CORRUPT", "TOO_MANY_LEASES", "CLIENT_LIMIT_EXCEEDED", "RESPONSE_DROPPED", "SESSION_ENDED")
+	return hasLostLogin || isUnserved || isRejectedForNow
 }
 
 // persist retries f after each transient error, until ctx is done or the client terminates.

@@ -107,10 +107,10 @@ func TestAShortTTLDoesNotLimitTheNextAttemptOfALongOne(t *testing.T) {
 	}
 }
 
-func TestARefusedWatchDoesNotInterruptTheOthers(t *testing.T) {
+func TestARejectedWatchDoesNotInterruptTheOthers(t *testing.T) {
 	c := idleClient(t)
 	c.usesEtcd, c.timeout = true, time.Hour
-	old := &watchStream{watches: &c.watches, byID: map[int64]*watch{1: {batches: make(chan batch)}}, hasRefused: true, cancel: func() {}}
+	old := &watchStream{watches: &c.watches, byID: map[int64]*watch{1: {batches: make(chan batch)}}, hasRejected: true, cancel: func() {}}
 	c.watches.stream = old
 	c.links.searches[classWatches] = &search{} // It never ends.
 	if w := c.addWatch(span{}, 0); w.stream == old || len(old.byID) != 1 {
@@ -167,17 +167,17 @@ func TestATimeoutClosesIdleLinksButNoAttempt(t *testing.T) {
 	busy.WaitForStateChange(t.Context(), connectivity.Ready)
 }
 
-// The leader hangs, and another member refuses until the election is over.
-func TestARefusalIsRetriedBesideAnUnresponsiveEndpoint(t *testing.T) {
-	hasRefused := false
+// The leader hangs, and another member rejects until the election is over.
+func TestARejectionIsRetriedBesideAnUnresponsiveEndpoint(t *testing.T) {
+	hasRejected := false
 	_, err := race([]int{0, 1}, 0, func(i int) (*link, error) {
 		switch {
 		case i == 0:
 			sleep(t.Context(), time.Minute)
-		case hasRefused:
+		case hasRejected:
 			return &link{}, nil
 		default:
-			hasRefused = true
+			hasRejected = true
 		}
 		return nil, ErrUnavailable
 	})

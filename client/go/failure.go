@@ -100,8 +100,8 @@ func statusOf(err error) *status.Status {
 	return status.FromContextError(err)
 }
 
-// isRefusal reports whether a server returns code only before it has changed anything.
-func isRefusal(code codes.Code) bool {
+// isRejection reports whether a server returns code only before it has changed anything.
+func isRejection(code codes.Code) bool {
 	return code == codes.InvalidArgument || code == codes.FailedPrecondition || code == codes.NotFound || code == codes.OutOfRange
 }
 
@@ -137,7 +137,7 @@ func classify(err error, trailer metadata.MD) *failure {
 		f.mayRetry = true
 	case code == codes.Unavailable, code == codes.DeadlineExceeded, code == codes.Canceled, code == codes.Internal:
 		f.mayRetry, f.outcome = true, outcomeUnknown
-	case !isRefusal(code):
+	case !isRejection(code):
 		f.outcome = outcomeUnknown
 	}
 	// pawl's trailers override the classification that was inferred from the error.

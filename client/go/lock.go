@@ -65,7 +65,7 @@ type Lock struct {
 }
 
 // Token returns the fencing token, which is higher for each new holder. Pass it
-// to other stores, so that they can refuse the requests of an old holder.
+// to other stores, so that they can reject the requests of an old holder.
 func (l *Lock) Token() int64 { return l.token }
 
 // HolderToken returns the token of the oldest holder at the time of the grant.
@@ -260,9 +260,9 @@ func (w *waiter) awaitGrant(ctx context.Context) (*Lock, error) {
 	}
 }
 
-// refused marks the lock as lost after the cluster has rejected its token. It first waits
+// rejected marks the lock as lost after the cluster has rejected its token. It first waits
 // briefly for a Subscribe report, because only the report says why a lock was broken.
-func (l *Lock) refused() {
+func (l *Lock) rejected() {
 	sleep(l.lease.ctx, min(l.client.timeout/10, 250*time.Millisecond))
 	l.lease.end(fmt.Errorf("%w: the cluster rejected the fencing token", ErrLockLost))
 }

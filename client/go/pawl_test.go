@@ -70,9 +70,9 @@ func TestKeys(t *testing.T) {
 	equal(t, changes[0].Deleted, true)
 	equal(t, changes[1].Value, "\x00\xff")
 
-	refusal := errors.New("no")
-	_, err := client.Update(ctx, "keys/a", func(string, bool) (string, error) { return "x", refusal })
-	equal(t, err, refusal)
+	rejection := errors.New("no")
+	_, err := client.Update(ctx, "keys/a", func(string, bool) (string, error) { return "x", rejection })
+	equal(t, err, rejection)
 	equal(t, must(client.Get(ctx, "keys/a")), nil)
 	_, err = client.Put(ctx, "", "x")
 	matches(t, err, pawl.ErrNotApplied)
@@ -81,11 +81,11 @@ func TestKeys(t *testing.T) {
 func TestUpdateAfterAnotherWriter(t *testing.T) {
 	t.Parallel()
 	ctx, c := t.Context(), connect(t, pawl.Config{})
-	for _, refused := range []string{"", "own"} {
+	for _, rejected := range []string{"", "own"} {
 		must(c.Update(ctx, "stale", func(string, bool) (string, error) { return "own", nil }))
 		must(client.Put(ctx, "stale", "other"))
 		value, err := c.Update(ctx, "stale", func(old string, _ bool) (string, error) {
-			if old == refused {
+			if old == rejected {
 				return "", errors.New("refused a value that the key no longer has")
 			}
 			return old + "!", nil
@@ -253,7 +253,7 @@ func TestUsers(t *testing.T) {
 	}
 }
 
-func TestANamespaceIsRefused(t *testing.T) {
+func TestANamespaceIsRejected(t *testing.T) {
 	etcd := connectEtcd(t, server, "")
 	etcd.KV = namespace.NewKV(etcd.KV, "app/")
 	_, err := pawl.Connect(pawl.Config{Etcd: etcd})

@@ -26,14 +26,14 @@ type watches struct {
 // A watchStream is one Watch RPC, together with the watches that were requested on it.
 type watchStream struct {
 	*watches
-	cancel     context.CancelFunc
-	token      *string // the client's authentication token when the stream was opened
-	hasRefused bool    // The member has refused a watch, perhaps because of that token.
-	byID       map[int64]*watch
-	requested  int64 // the number of create requests; the n-th one has the id n
-	created    int64 // the number of responses to them
-	outbox     []*pb.WatchRequest
-	wake       signal // The outbox has grown.
+	cancel      context.CancelFunc
+	token       *string // the client's authentication token when the stream was opened
+	hasRejected bool    // The member has rejected a watch, perhaps because of that token.
+	byID        map[int64]*watch
+	requested   int64 // the number of create requests; the n-th one has the id n
+	created     int64 // the number of responses to them
+	outbox      []*pb.WatchRequest
+	wake        signal // The outbox has grown.
 }
 
 type watch struct {
@@ -74,7 +74,7 @@ func (c *Client) addWatch(keys span, after int64) *watch {
 	defer ws.mu.Unlock()
 	// A stream keeps the token with which it was opened, and that token may have expired.
 	// clientv3 hides its token, so it is assumed to have changed.
-	if s := ws.stream; s != nil && s.hasRefused {
+	if s := ws.stream; s != nil && s.hasRejected {
 		if hasNewToken := s.token != token || c.usesEtcd; hasNewToken {
 			ws.stream = nil // The old stream stays open, so a rejection does not interrupt its other watches.
 		}
@@ -133,12 +133,12 @@ func (s *watchStream) receive(out *pb.WatchResponse) {
 	}
 	switch {
 	case out.Created && out.Canceled: // A rejection has no ID, but these responses arrive in request order.
-		s.hasRefused = true
+		s.hasRejected = true
 		s.remove(s.created, errors.New(out.CancelReason))
 	case out.Canceled && out.CompactRevision != 0:
 		s.remove(out.WatchId, fmt.Errorf("%w: required revision has been compacted (compact revision %d)", ErrCompacted, out.CompactRevision))
 	case out.Canceled && isAboutLogin(out.CancelReason):
-		s.hasRefused = true
+		s.hasRejected = true
 		s.remove(out.WatchId, errors.New(out.CancelReason))
 	case out.Canceled:
 		s.remove(out.WatchId, fmt.Errorf("%w: %s", errWatchEnded, out.CancelReason))

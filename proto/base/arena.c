@@ -30,7 +30,7 @@ static void *allocator_alloc(void *data, size_t size)
     struct arena *a = data;
 
     if (size > a->allocator_left) {
-        a->was_refused = true;
+        a->was_rejected = true;
         return NULL;
     }
     a->allocator_left -= size;
@@ -200,7 +200,7 @@ void arena_reset(struct arena *a)
         }
     }
     a->allocator_left = SIZE_MAX;
-    a->was_refused = false;
+    a->was_rejected = false;
     a->next = a->end = NULL;
     if (kept != NULL) {
         kept->older = NULL;

@@ -26,7 +26,7 @@ struct arena {
     struct budget *memory; /* see arena_charge_to() */
     /* Bytes that allocator may still return; beyond them it returns NULL. */
     size_t allocator_left;
-    bool was_refused; /* allocator has returned NULL since the last reset */
+    bool was_rejected; /* allocator has returned NULL since the last reset */
 };
 
 void arena_init(struct arena *a);

@@ -27,7 +27,7 @@ struct bolt {
 
 /* True if these bytes begin as a bbolt file does. */
 bool bolt_has_magic(struct slice file);
-/* Returns false if the file is damaged, truncated or of another kind. */
+/* Returns false if the file is corrupt, truncated or of another kind. */
 bool bolt_open(struct bolt *b, struct slice file);
 
 /* key and value point into the file. Return false to end the walk. */
@@ -37,7 +37,7 @@ enum bolt_status {
     BOLT_OK,
     BOLT_STOPPED, /* visit has returned false */
     BOLT_NO_BUCKET,
-    BOLT_DAMAGED, /* see error; some pairs may have been visited */
+    BOLT_CORRUPT, /* see error; some pairs may have been visited */
 };
 
 /* Visit the pairs of a bucket, ascending by key. */

@@ -232,7 +232,7 @@ static enum bolt_status find_and_walk(struct bolt *b, const char *bucket,
 
     b->error = NULL;
     if (!walk_page(&buckets, b->root, 0)) {
-        return BOLT_DAMAGED;
+        return BOLT_CORRUPT;
     }
     if (search.value.data == NULL) {
         return BOLT_NO_BUCKET;
@@ -240,7 +240,7 @@ static enum bolt_status find_and_walk(struct bolt *b, const char *bucket,
     if (walk_bucket(&pairs, search.value)) {
         return BOLT_OK;
     }
-    return b->error != NULL ? BOLT_DAMAGED : BOLT_STOPPED;
+    return b->error != NULL ? BOLT_CORRUPT : BOLT_STOPPED;
 }
 
 enum bolt_status bolt_each(struct bolt *b, const char *bucket,

@@ -84,7 +84,7 @@ struct etcdfile {
     struct slice bytes; /* the whole file */
     /*
      * The verified SHA-256 of the file. If it is empty, the file is not a
-     * snapshot but the database of a member, and damage may go unnoticed.
+     * snapshot but the database of a member, and corruption may go unnoticed.
      */
     struct slice hash;
     /*
@@ -128,7 +128,7 @@ int64_t etcdfile_peek_revision(const char *path);
 
 /*
  * Visit the pairs of a bucket, ascending by key. visit returns false for a pair
- * that is invalid. Returns false if the file is damaged; see f->error.
+ * that is invalid. Returns false if the file is corrupt; see f->error.
  */
 bool etcdfile_each(struct etcdfile *f, enum etcdfile_bucket bucket,
                    bolt_visit *visit, void *context);
@@ -138,7 +138,7 @@ typedef void etcdfile_visit(void *context, const struct etcdfile_change *c);
 
 /*
  * Visit all changes of keys, in the order of their revisions. Returns false if
- * the file is damaged.
+ * the file is corrupt.
  */
 bool etcdfile_each_change(struct etcdfile *f, etcdfile_visit *visit,
                           void *context);

@@ -171,7 +171,7 @@ enum h2_error {
 };
 
 struct h2_events {
-    /* Server: a request starts. Return its stream, or NULL to refuse it. */
+    /* Server: a request starts. Return its stream, or NULL to reject it. */
     struct h2_stream *(*on_request)(struct h2 *c);
     void (*on_header)(struct h2_stream *s, struct slice name,
                       struct slice value);

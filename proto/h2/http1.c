@@ -221,7 +221,7 @@ static const parser_settings settings = {
 /* ---- responses ----------------------------------------------------------- */
 
 /* Reject malformed input without involving the owner, and close. */
-static void refuse(struct h2 *c, const char *status)
+static void reject(struct h2 *c, const char *status)
 {
     struct http1 *h = c->http1;
 
@@ -430,7 +430,7 @@ static size_t gather(struct h2 *c, uint8_t *out)
     if (h->stream != NULL && h->stream->headers_state != H2_HEADERS_NONE) {
         return waits_for_body(h) ? 0 : put_body(c, out);
     }
-    if (h->stream == NULL && h->head.size > 0) { /* the response of refuse() */
+    if (h->stream == NULL && h->head.size > 0) { /* the response of reject() */
         n = h->head.size;
         memcpy(out, h->head.data, n);
         h->head.size = 0;
@@ -464,9 +464,9 @@ static size_t receive(struct h2 *c, const uint8_t *data, size_t size)
     }
     if (!h->has_headers &&
         c->header_bytes > c->config.header_bytes_max + HEADER_EXCESS_BYTES) {
-        refuse(c, "431 Request Header Fields Too Large");
+        reject(c, "431 Request Header Fields Too Large");
     } else if (result != HPE_OK) {
-        refuse(c, "400 Bad Request");
+        reject(c, "400 Bad Request");
     }
     return size;
 }
@@ -501,7 +501,7 @@ static void on_timer(struct h2 *c)
         if (h->has_headers && idle_ms < c->config.client_timeout_ms) {
             set_timer(c, c->config.client_timeout_ms - idle_ms);
         } else {
-            refuse(c, "408 Request Timeout");
+            reject(c, "408 Request Timeout");
         }
     }
 }

@@ -27,7 +27,7 @@
  * Backpressure. If a limit is exceeded and the socket is full, a server does
  * not read the connection: more requests would only queue more responses. If
  * the socket is not full, the flow control windows are closed. WINDOW_UPDATE
- * frames open them, so we must keep reading; requests are refused when the
+ * frames open them, so we must keep reading; requests are rejected when the
  * client's share of memory is used up (window_blocked). A client always reads:
  * if both sides stopped reading, they would wait forever.
  */

@@ -313,7 +313,7 @@ void h2_sessions_init(struct h2_loop *l)
     /* Mitigate floods of CONTINUATION frames (CVE-2024-28182). */
     nghttp2_option_set_max_continuations(option, CONTINUATIONS_MAX);
     /*
-     * Allow sending large header blocks, so that the server can refuse them
+     * Allow sending large header blocks, so that the server can reject them
      * with an error message. nghttp2 would fail the request without one, as if
      * a retry could help.
      */

@@ -4,7 +4,7 @@
  *
  *     accepted ---> unauthenticated ---a call of a known caller---> client
  *
- * A client that exceeds its memory share (share.c) has its requests refused.
+ * A client that exceeds its memory share (share.c) has its requests rejected.
  * But a connection also grows without a request: in OpenSSL, in nghttp2 and in
  * its socket. So the sum is checked after each read and write, and connections
  * are closed until it fits.
@@ -215,7 +215,7 @@ void server_enforce_limit(void *server)
     bool has_grown;
 
     /*
-     * A full budget refuses requests, but old unauthenticated connections are
+     * A full budget rejects requests, but old unauthenticated connections are
      * to be closed for new ones instead. So their budget is larger than the
      * limit, which is reached first. The owner of the server may change the
      * limit at any time.
@@ -292,7 +292,7 @@ static bool close_client_for(const struct server_connection *connection)
 /*
  * Returns true if the server has a connection slot and memory for one more
  * client, or has closed a client for it. The searches visit all clients, so a
- * refused connection must not repeat them with each call.
+ * rejected connection must not repeat them with each call.
  */
 static bool find_capacity_for_client(struct server_connection *connection)
 {
@@ -349,8 +349,8 @@ bool server_admit(struct rpc_call *c)
 {
     ASSERT(c->connection->is_unauthenticated);
     if (!find_capacity_for_client(c->connection)) {
-        c->connection->was_refused = true;
-        c->connection->server->stats.refused++;
+        c->connection->was_rejected = true;
+        c->connection->server->stats.rejected++;
         return false;
     }
     rpc_call_admit(c);

@@ -330,7 +330,7 @@ static bool check_prefix(struct rpc_call *c, const uint8_t *prefix,
         return false;
     }
     if (*size > c->message_bytes_max) {
-        c->side->refuse_size(c, *size);
+        c->side->reject_size(c, *size);
         return false;
     }
     return true;

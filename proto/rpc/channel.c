@@ -784,7 +784,7 @@ static void copy_metadata(struct rpc_call *c, const struct rpc_metadata *from,
     }
 }
 
-static void refuse_size(struct rpc_call *c, size_t size)
+static void reject_size(struct rpc_call *c, size_t size)
 {
     rpc_call_abort(
         c, GRPC_RESOURCE_EXHAUSTED,
@@ -803,7 +803,7 @@ static void on_deadline(struct rpc_call *c)
 
 static const struct call_side side = {
     .deliver = deliver,
-    .refuse_size = refuse_size,
+    .reject_size = reject_size,
     .abort = abort_call,
     .on_deadline = on_deadline,
 };

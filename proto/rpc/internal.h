@@ -50,7 +50,7 @@ struct call_side {
     /* A complete message was received. */
     void (*deliver)(struct rpc_call *c, const uint8_t *data, size_t size);
     /* End the call, since a message of this size is above message_bytes_max. */
-    void (*refuse_size)(struct rpc_call *c, size_t size);
+    void (*reject_size)(struct rpc_call *c, size_t size);
     /* rpc_call_abort(), for a call that has not ended. */
     void (*abort)(struct rpc_call *c, enum grpc_code code, const char *text);
     void (*on_deadline)(struct rpc_call *c);

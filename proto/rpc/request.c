@@ -239,7 +239,7 @@ static const char *quote(struct rpc_call *c, struct slice s)
     return out;
 }
 
-static void refuse_path(struct rpc_call *c)
+static void reject_path(struct rpc_call *c)
 {
     size_t last = c->path.size;
     const char *path, *text;
@@ -274,7 +274,7 @@ static void refuse_path(struct rpc_call *c)
 /*
  * Reject the request if its headers are not acceptable, and return true then.
  */
-static bool refuse_headers(struct rpc_call *c)
+static bool reject_headers(struct rpc_call *c)
 {
     if (c->stream.headers_too_large > 0) {
         abort_with(
@@ -292,7 +292,7 @@ static bool refuse_headers(struct rpc_call *c)
         rpc_call_abort(c, GRPC_INVALID_ARGUMENT,
                        "invalid gRPC request content-type \"\"");
     } else if (c->entry == NULL) {
-        refuse_path(c);
+        reject_path(c);
     } else if (c->encoding.size > 0) {
         rpc_call_abort(c, GRPC_UNIMPLEMENTED,
                        arena_printf(&c->arena,
@@ -362,7 +362,7 @@ static void on_headers(struct h2_stream *stream, bool trailers)
         } else {
             c->http->on_request(c);
         }
-    } else if (!trailers && !refuse_headers(c)) {
+    } else if (!trailers && !reject_headers(c)) {
         open_call(c);
     }
 }
@@ -414,7 +414,7 @@ static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
 
     arena_limit_allocator(arena, available + DECODE_FACTOR * size);
     message = call_decode(c, arena, data, size);
-    if (message == NULL && arena->was_refused && available < DECODE_BYTES) {
+    if (message == NULL && arena->was_rejected && available < DECODE_BYTES) {
         abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_report_over_share(c));
     } else if (message == NULL) {
         fail_unmarshal(c);
@@ -499,7 +499,7 @@ static void on_end(struct h2_stream *stream)
     }
 }
 
-static void refuse_size(struct rpc_call *c, size_t size)
+static void reject_size(struct rpc_call *c, size_t size)
 {
     const char *text = arena_printf(&c->arena, "%s (%zu vs. %zu)",
                                     status_text(ST_MESSAGE_TOO_LARGE), size,
@@ -508,7 +508,7 @@ static void refuse_size(struct rpc_call *c, size_t size)
         c->message_bytes_max == RPC_UNAUTHENTICATED_MESSAGE_BYTES;
 
     if (is_unauthenticated_limit) {
-        rpc_call_report_refused(c, text);
+        rpc_call_report_rejected(c, text);
     }
     abort_with(c, ST_MESSAGE_TOO_LARGE, text);
 }
@@ -517,7 +517,7 @@ static void refuse_size(struct rpc_call *c, size_t size)
 
 static const struct call_side side = {
     .deliver = deliver,
-    .refuse_size = refuse_size,
+    .reject_size = reject_size,
     .abort = server_call_abort,
     .on_deadline = server_call_deadline,
     .send_headers = server_call_send_headers,
@@ -529,7 +529,7 @@ static struct h2_stream *on_request(struct h2 *h2)
     struct rpc_server *s = connection->server;
     struct rpc_call *c;
 
-    if (!h2_is_http1(h2) && server_refuses_at_once(connection)) {
+    if (!h2_is_http1(h2) && server_rejects_at_once(connection)) {
         return NULL;
     }
     c = call_new(s->loop, &side);

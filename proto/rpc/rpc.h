@@ -313,14 +313,14 @@ void rpc_server_set_detail(struct rpc_server *s,
 struct rpc_stats {
     /* The fields with _now count what is open now; the other two are totals. */
     uint64_t connections, connections_now, calls, calls_now;
-    uint64_t refused; /* new connections closed for lack of capacity */
-    uint64_t evicted; /* connections that were closed for a new one */
+    uint64_t rejected; /* new connections closed for lack of capacity */
+    uint64_t evicted;  /* connections that were closed for a new one */
     /*
-     * How many of the refused and evicted connections were closed for lack of
+     * How many of the rejected and evicted connections were closed for lack of
      * memory.
      */
     uint64_t out_of_memory;
-    /* Requests that were refused because the client had used up its share. */
+    /* Requests that were rejected because the client had used up its share. */
     uint64_t over_share;
     /* The address or user of the last such client. */
     char last_over_share[CLIENT_NAME_BYTES];
@@ -369,8 +369,8 @@ size_t rpc_server_largest_client(const struct rpc_server *s, char *name);
 /* The same for the client that uses the most memory. Returns its bytes. */
 size_t rpc_server_largest_memory(const struct rpc_server *s, char *name);
 /*
- * Set a callback for each request that was refused because that client has used
- * up its memory share. text is the error that the client gets.
+ * Set a callback for each request that was rejected because that client has
+ * used up its memory share. text is the error that the client gets.
  */
 void rpc_server_on_over_share(struct rpc_server *s,
                               void (*on_over_share)(void *context,
@@ -482,7 +482,7 @@ void rpc_call_set_detail(struct rpc_call *c, const char *detail);
  * detail. Or code and text come from this side: UNAVAILABLE, DEADLINE_EXCEEDED,
  * CANCELLED, INTERNAL, UNKNOWN (the response is not gRPC), RESOURCE_EXHAUSTED
  * (it is larger than message_bytes_max). maybe_processed is false if the server
- * certainly did not process the request, because it was not sent, was refused,
+ * certainly did not process the request, because it was not sent, was rejected,
  * or comes after the last stream of a GOAWAY. Then a retry is safe.
  */
 struct rpc_call_events {
@@ -649,14 +649,14 @@ bool rpc_call_peer_key(const struct rpc_call *c, uint8_t hash[32]);
  * Server: charge the client for memory that this call uses outside of its
  * arena, such as a watch, until rpc_call_uncharge() or the end of the call.
  * Returns false if the client now exceeds its share. The bytes are charged
- * anyway: refuse the request that needs them, and call rpc_call_uncharge().
+ * anyway: reject the request that needs them, and call rpc_call_uncharge().
  */
 bool rpc_call_charge(struct rpc_call *c, size_t bytes);
 void rpc_call_uncharge(struct rpc_call *c, size_t bytes);
 /* The budget of the call's connection, for memory that may outlive the call. */
 struct budget *rpc_call_memory(struct rpc_call *c);
 /*
- * Record, for the metrics and the log, that a request is refused because its
+ * Record, for the metrics and the log, that a request is rejected because its
  * client exceeds its share. Returns the error message, in the call's arena.
  */
 const char *rpc_call_report_over_share(struct rpc_call *c);
@@ -664,6 +664,6 @@ const char *rpc_call_report_over_share(struct rpc_call *c);
  * Like rpc_call_report_over_share(), for a share of another resource, with the
  * caller's message.
  */
-void rpc_call_report_refused(struct rpc_call *c, const char *text);
+void rpc_call_report_rejected(struct rpc_call *c, const char *text);
 
 #endif

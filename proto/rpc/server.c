@@ -141,7 +141,7 @@ static bool has_admission_deadline(const struct server_connection *connection)
 {
     return connection->is_unauthenticated &&
            (connection->server->limits.limits_unauthenticated ||
-            connection->was_refused);
+            connection->was_rejected);
 }
 
 /*
@@ -196,7 +196,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     };
 
     if (!server_find_capacity_for_unauthenticated(s)) {
-        s->stats.refused++;
+        s->stats.rejected++;
         evutil_closesocket(fd);
         return;
     }
@@ -272,7 +272,7 @@ static void on_accept_error(struct evconnlistener *ev, void *context)
     if (!is_awaited(ev)) {
         return;
     }
-    s->stats.refused++;
+    s->stats.rejected++;
     if (!server_evict(server_oldest_unauthenticated(s, true)) &&
         !s->limits.limits_unauthenticated) {
         (void)server_evict(clients_longest_idle(&s->clients));

@@ -45,7 +45,7 @@ struct server_connection {
     bool is_unauthenticated; /* until rpc_call_admit() */
     /* How many periodic checks (on_sweep()) found it unauthenticated. */
     unsigned n_sweeps;
-    bool was_refused; /* server_admit() has found no capacity for it */
+    bool was_rejected; /* server_admit() has found no capacity for it */
     /* When it may search for capacity again, by clock_ms(). */
     uint64_t next_search_ms;
     struct rpc_server *server;
@@ -168,10 +168,10 @@ bool server_call_exceeds_share(const struct rpc_call *c);
  * unauthenticated connections? */
 bool server_lacks_memory(const struct rpc_server *s);
 /*
- * Returns true if a new call must be refused with only REFUSED_STREAM, without
- * a gRPC status, and records that refusal.
+ * Returns true if a new call must be rejected with only REFUSED_STREAM, without
+ * a gRPC status, and records that rejection.
  */
-bool server_refuses_at_once(const struct server_connection *connection);
+bool server_rejects_at_once(const struct server_connection *connection);
 
 /* ---- response.c ---------------------------------------------------------- */
 

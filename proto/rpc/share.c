@@ -10,7 +10,7 @@
 
 #include "proto/rpc/server.h"
 
-#define ERROR_RESPONSES_MAX 20 /* see server_refuses_at_once() */
+#define ERROR_RESPONSES_MAX 20 /* see server_rejects_at_once() */
 
 void server_call_update_charge(struct rpc_call *c)
 {
@@ -18,9 +18,9 @@ void server_call_update_charge(struct rpc_call *c)
                       sizeof(*c) + c->handler_bytes);
 }
 
-/* Record a refused request for monitoring and the log. */
-static void report_refused(const struct server_connection *connection,
-                           const char *text)
+/* Record a rejected request for monitoring and the log. */
+static void report_rejected(const struct server_connection *connection,
+                            const char *text)
 {
     struct rpc_server *s = connection->server;
     char *client = s->stats.last_over_share;
@@ -33,9 +33,9 @@ static void report_refused(const struct server_connection *connection,
     }
 }
 
-void rpc_call_report_refused(struct rpc_call *c, const char *text)
+void rpc_call_report_rejected(struct rpc_call *c, const char *text)
 {
-    report_refused(c->connection, text);
+    report_rejected(c->connection, text);
 }
 
 static void report_over_share(const struct server_connection *connection,
@@ -54,7 +54,7 @@ static void report_over_share(const struct server_connection *connection,
                  status_text(ST_CLIENT_LIMIT_EXCEEDED), client, bytes,
                  connection->server->clients.memory->max);
     }
-    report_refused(connection, text);
+    report_rejected(connection, text);
 }
 
 const char *rpc_call_report_over_share(struct rpc_call *c)
@@ -77,7 +77,7 @@ bool server_lacks_memory(const struct rpc_server *s)
  * few calls of very many connections add up, so the same holds for any number
  * of calls once the memory of the whole server is used up.
  */
-bool server_refuses_at_once(const struct server_connection *connection)
+bool server_rejects_at_once(const struct server_connection *connection)
 {
     char text[SHARE_TEXT_BYTES];
 

@@ -475,7 +475,7 @@ out:
 
 /*
  * Returns the list of that issuer in a text of lists, or an empty one, and
- * writes the other lists to others. Returns NULL if the text is damaged.
+ * writes the other lists to others. Returns NULL if the text is corrupt.
  */
 static X509_CRL *find_list(const char *lists, const X509_NAME *issuer,
                            BIO *others)

@@ -12,7 +12,7 @@
  *     read.c        load and scrub
  *     write.c       batches, repaired logs, log compaction
  *     format.c      checksums
- *     salvage.c     reads a damaged file
+ *     salvage.c     reads a corrupt file
  */
 #ifndef RAFT_STORE_INTERNAL_H
 #define RAFT_STORE_INTERNAL_H
@@ -188,7 +188,7 @@ enum raft_store_status store_prepare_statements(struct raft_store *s);
 void store_watch_wal(struct raft_store *s);
 /*
  * Zero the frames that a rolled back transaction left after the valid ones.
- * Among the frames of a later transaction they would look like damage. But
+ * Among the frames of a later transaction they would look like corruption. But
  * after a checkpoint, frames are kept until SQLite writes a new WAL header: if
  * some of them were missing, recovery would restore old pages from the others.
  */

@@ -175,7 +175,7 @@ static enum raft_store_status check_version(struct raft_store *s, bool *empty)
                                  &n_tables))) {
         return st;
     }
-    if (sql_file_format_is_damaged(s->db)) {
+    if (sql_file_format_is_corrupt(s->db)) {
         return store_fail(s, RAFT_STORE_CORRUPT, "the file header is corrupt");
     }
     *empty = application_id == 0 && version == 0 && n_tables == 0;

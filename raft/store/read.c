@@ -41,7 +41,7 @@ enum raft_store_status store_scan(struct raft_store *s, raft_index first,
     return st == RAFT_STORE_OK ? store_bind_numbers(s, SQL_SCAN, &row, 1) : st;
 }
 
-static enum raft_store_status fail_damaged(struct raft_store *s,
+static enum raft_store_status fail_corrupt(struct raft_store *s,
                                            raft_index index)
 {
     return store_fail(s, RAFT_STORE_CORRUPT, "entry %" PRIu64 " is corrupt",
@@ -64,14 +64,14 @@ enum raft_store_status store_scan_next(struct raft_store *s,
             }
         }
         if (!store_row_is_done(&place->row)) {
-            return fail_damaged(s, place->row.index);
+            return fail_corrupt(s, place->row.index);
         }
         st = store_fetch_row(s, SQL_SCAN, "read the log", found);
         if (st != RAFT_STORE_OK || !*found) {
             return st;
         }
         if (!store_row_read(s->statements[SQL_SCAN], &place->row)) {
-            return fail_damaged(s, place->row.index);
+            return fail_corrupt(s, place->row.index);
         }
     }
 }
@@ -154,7 +154,7 @@ static enum raft_store_status load_entries(struct raft_store *s,
     size_t capacity = 0;
 
     for (size_t i = 0; st == RAFT_STORE_OK && i < n; i++) {
-        /* Grow the array in steps, because n may come from a damaged row. */
+        /* Grow the array in steps, because n may come from a corrupt row. */
         if (i == capacity) {
             capacity = capacity == 0 ? 64 : 2 * capacity;
             out->entries =

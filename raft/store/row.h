@@ -78,12 +78,12 @@ struct store_row {
     uint64_t one_checksum; /* the stored checksum of that entry */
 };
 
-/* Returns false if the columns are damaged. */
+/* Returns false if the columns are corrupt. */
 bool store_row_read(sqlite3_stmt *stmt, struct store_row *row);
 /* Get the row's next entry, with borrowed data. Returns false at the end. */
 bool store_row_next(struct store_row *row, struct raft_entry *e,
                     uint64_t *checksum);
-/* After the last entry: returns false if damaged bytes are left. */
+/* After the last entry: returns false if corrupt bytes are left. */
 bool store_row_is_done(const struct store_row *row);
 
 #endif

@@ -1,5 +1,5 @@
 /*
- * salvage.c - reads a damaged raft.db row by row, and verifies its entries.
+ * salvage.c - reads a corrupt raft.db row by row, and verifies its entries.
  */
 #include "raft/store/salvage.h"
 
@@ -108,8 +108,8 @@ void raft_store_salvage_give_up(struct raft_store_salvage *s)
 /* ---- reading ------------------------------------------------------------- */
 
 /*
- * Returns true if a read succeeded. After damage the store is made usable for
- * the next read; any other failure remains set in file->failed.
+ * Returns true if a read succeeded. After corruption the store is made usable
+ * for the next read; any other failure remains set in file->failed.
  */
 static bool is_intact(struct raft_store *file, enum raft_store_status st)
 {
@@ -124,7 +124,7 @@ static bool is_intact(struct raft_store *file, enum raft_store_status st)
 }
 
 /*
- * Read the start of the log. If that row is damaged, returns false, and the log
+ * Read the start of the log. If that row is corrupt, returns false, and the log
  * is assumed to start with entry 1. The checksum of that entry will show
  * whether it does.
  */
@@ -145,7 +145,7 @@ static bool read_start(struct raft_store *file, struct raft_store_content *log)
 }
 
 /*
- * Each entry is looked up separately, since a scan would stop at a damaged
+ * Each entry is looked up separately, since a scan would stop at a corrupt
  * page.
  */
 static struct raft_entry read_entry(struct raft_store *file, raft_index index)

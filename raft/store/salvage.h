@@ -16,7 +16,7 @@
  *     first_prev_index            wanted                  last
  *            |   not verified yet    |      verified       |
  *
- * The damaged file is never written. Not thread-safe.
+ * The corrupt file is never written. Not thread-safe.
  */
 #ifndef RAFT_STORE_SALVAGE_H
 #define RAFT_STORE_SALVAGE_H
@@ -51,8 +51,8 @@ struct raft_store_salvage {
  * Read the file that options describes with its path, vfs and ids. Set
  * is_current if nothing indicates that the file's term and vote are outdated.
  * On success the caller releases out->log, which may be empty. Returns false if
- * a read fails for a reason other than damage; error, of error_size bytes, then
- * gets the reason.
+ * a read fails for a reason other than corruption; error, of error_size bytes,
+ * then gets the reason.
  */
 bool raft_store_salvage_read(const struct raft_store_options *options,
                              bool is_current, struct raft_store_salvage *out,

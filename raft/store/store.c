@@ -51,8 +51,8 @@ const char *raft_store_status_text(enum raft_store_status st)
 /* ---- errors -------------------------------------------------------------- */
 
 /*
- * Returns advice for the operator. There is no advice for damage, because only
- * the caller knows whether it can be repaired.
+ * Returns advice for the operator. There is no advice for corruption, because
+ * only the caller knows whether it can be repaired.
  */
 static const char *advice(enum raft_store_status st)
 {
@@ -110,7 +110,7 @@ static enum raft_store_status status_of_sqlite(int rc)
         return RAFT_STORE_FULL;
     case SQLITE_CORRUPT:
     case SQLITE_NOTADB:
-    case SQLITE_ERROR:      /* the SQL is valid, so the schema is damaged */
+    case SQLITE_ERROR:      /* the SQL is valid, so the schema is corrupt */
     case SQLITE_CONSTRAINT: /* an unexpected row, or a missing one */
     case SQLITE_MISMATCH:
         return RAFT_STORE_CORRUPT;

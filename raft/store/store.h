@@ -40,7 +40,7 @@ enum raft_store_status {
     RAFT_STORE_OK = 0,
     RAFT_STORE_IO,       /* a read, write or sync failed */
     RAFT_STORE_FULL,     /* no space left; nothing was changed */
-    RAFT_STORE_CORRUPT,  /* damaged, by SQLite's checks or by the checksums */
+    RAFT_STORE_CORRUPT,  /* corrupt, by SQLite's checks or by the checksums */
     RAFT_STORE_LOCKED,   /* another process has it open */
     RAFT_STORE_MISMATCH, /* belongs to another member or cluster */
     RAFT_STORE_VERSION,  /* written by a newer pawl, or another kind of file */
@@ -117,7 +117,7 @@ struct raft_store_content {
 
 /*
  * Read the whole log and check it. After RAFT_STORE_CORRUPT, raft_store_error()
- * has the index of the damaged entry. On success the caller owns *out:
+ * has the index of the corrupt entry. On success the caller owns *out:
  * raft_store_content_release().
  */
 enum raft_store_status raft_store_load(struct raft_store *s,
@@ -166,7 +166,7 @@ enum raft_store_status raft_store_write_ready(struct raft_store *s,
 
 /*
  * Write and sync an empty transaction, unless the last one was empty. If the
- * last write is damaged later, recovery can distinguish it from an incomplete
+ * last write is corrupt later, recovery can distinguish it from an incomplete
  * write only if another transaction follows it. Call it from time to time when
  * idle.
  */
@@ -217,7 +217,7 @@ void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on);
 /*
  * Read the next n_max entries from disk, at most 1 MiB, and check them. After
  * the last entry it checks the list of free pages, and continues with the first
- * entry. Returns RAFT_STORE_CORRUPT if it finds damage.
+ * entry. Returns RAFT_STORE_CORRUPT if it finds corruption.
  */
 enum raft_store_status raft_store_scrub(struct raft_store *s, size_t n_max);
 

@@ -241,18 +241,18 @@ static int scan_unused_wal(sqlite3_file *file, sqlite3_int64 size, bool *unused)
 }
 
 /*
- * Recovery: distinguish an incomplete write from damage.
+ * Recovery: distinguish an incomplete write from corruption.
  *
  * SQLite uses the WAL up to the first frame with a wrong checksum and ignores
  * the rest, without an error. So one flipped bit could undo votes and
  * acknowledged entries. A transaction is synced before the next one starts, so
  * only the last one can be incomplete. If frames of another transaction follow
- * the invalid frame, that frame was synced and then damaged.
+ * the invalid frame, that frame was synced and then corrupt.
  *
- * Damage in the very last transaction looks like an incomplete write. So an
+ * Corruption in the very last transaction looks like an incomplete write. So an
  * empty transaction is written after it: raft_store_write_marker(). SQLite
  * syncs a new header before the frames after it, so frames without their header
- * are damage too.
+ * are corruption too.
  */
 static enum raft_store_status check_wal(struct raft_store *s, int n_valid)
 {

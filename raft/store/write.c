@@ -291,7 +291,7 @@ enum raft_store_status raft_store_write_marker(struct raft_store *s)
     /*
      * Writing the unchanged schema version makes page 1 the first frame. No
      * frame of the same transaction can precede that page, so recovery sees the
-     * boundary even if the only frame of a vote is damaged. The exception is a
+     * boundary even if the only frame of a vote is corrupt. The exception is a
      * frame whose page number recovery cannot trust: see is_split() in wal.c.
      */
     st = begin(s);

@@ -185,7 +185,7 @@ static bool calls_need_in_sync(const struct api *api)
  * leases expire.
  *
  * A member that starts, or has no leader, tries to confirm that it is in sync
- * even without such calls, so that it can refuse the first one immediately if
+ * even without such calls, so that it can reject the first one immediately if
  * the outage lasts.
  */
 static void end_calls_if_stale(struct api *api)

@@ -205,7 +205,7 @@ static void start_hashing(struct password_call *p,
         passwords_hash(l->passwords, login, password, p->expected, done, p);
     explicit_bzero(password, strlen(password));
     if (p->task == NULL) {
-        rpc_call_report_refused(p->call, TOO_MANY_LOGINS);
+        rpc_call_report_rejected(p->call, TOO_MANY_LOGINS);
         rpc_call_fail(p->call, ST_OVERLOADED);
         return;
     }
@@ -319,7 +319,7 @@ static void log_wrong_password(const struct password_call *p)
         reason = arena_printf(rpc_call_arena(p->call),
                               "wrong password for user %.64s", p->who.user);
     }
-    caller_log_refusal(&l->wrong_passwords, p->call, reason);
+    caller_log_rejection(&l->wrong_passwords, p->call, reason);
 }
 
 static void check_password(void *context, const char *hash)
@@ -330,7 +330,7 @@ static void check_password(void *context, const char *hash)
 
     rpc_call_set_context(p->call, NULL);
     if (hash == NULL) {
-        rpc_call_report_refused(p->call, TOO_MANY_LOGINS);
+        rpc_call_report_rejected(p->call, TOO_MANY_LOGINS);
         st = ST_OVERLOADED;
     }
     if (st == ST_OK && (hash[0] == '\0' || strcmp(hash, p->expected) != 0)) {

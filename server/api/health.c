@@ -51,7 +51,7 @@ response_with(serving_status status)
     return rs;
 }
 
-/* A learner is refused, unless it is a read replica. This check replaces
+/* A learner is rejected, unless it is a read replica. This check replaces
  * method_check_member(), which would fail a call without a leader. Here the
  * client must get the status NOT_SERVING instead. */
 static enum status check_not_restricted(struct rpc_call *c, const void *m)

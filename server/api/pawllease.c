@@ -58,7 +58,7 @@ struct renew_call {
     bool has_result;     /* a query has succeeded */
     struct looptimer *stall_timer; /* runs if has_result; otherwise NULL */
     bool has_new_result;           /* since that timer last fired */
-    bool has_refusal;              /* the audit log has a refusal of the call */
+    bool has_rejection; /* the audit log has a rejection of the call */
 };
 
 static bool has_unstarted(const struct renew_call *rc)
@@ -172,7 +172,7 @@ static void renewal_done(struct node_lease_query *q, enum status st,
 }
 
 /* Checks the permission for one lease, as for a keepalive. The audit log gets
- * the first refusal of a call. */
+ * the first rejection of a call. */
 static bool may_renew(struct renew_call *rc, int64_t lease)
 {
     Etcdserverpb__LeaseKeepAliveRequest rq =
@@ -181,9 +181,9 @@ static bool may_renew(struct renew_call *rc, int64_t lease)
 
     rq.id = lease;
     st = caller_check(rc->call, &rq.base);
-    if (st != ST_OK && !rc->has_refusal) {
-        rc->has_refusal = true;
-        authorizer_record_refusal(rc->call, &rq.base, st);
+    if (st != ST_OK && !rc->has_rejection) {
+        rc->has_rejection = true;
+        authorizer_record_rejection(rc->call, &rq.base, st);
     }
     return st == ST_OK;
 }

@@ -23,7 +23,7 @@ static bool is_published(const struct service *s)
     if (member_key(self).size > 0 && !member_has_key(m, member_key(self))) {
         /*
          * If the member is listed with another key, do not propose the new key,
-         * because it would be refused. server/peers reports that case (F6).
+         * because it would be rejected. server/peers reports that case (F6).
          */
         return ms->n > 1 && member_key(m).size > 0;
     }
@@ -53,7 +53,7 @@ static bool may_publish(const struct service *s)
 
 /* A read replica must not become a voter. It is enough to check that here,
  * because the leader promotes a learner only after it has published its key. */
-static void refuse_promotion(const struct service *s)
+static void reject_promotion(const struct service *s)
 {
     const struct member *m = service_own_member(s);
 
@@ -99,7 +99,7 @@ static void publish(struct publisher *pub, const struct service *s)
 void publisher_tick(struct publisher *pub, const struct service *s)
 {
     if (!pub->is_proposed && !is_published(s) && may_publish(s)) {
-        refuse_promotion(s);
+        reject_promotion(s);
         publish(pub, s);
     }
 }

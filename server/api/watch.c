@@ -436,7 +436,7 @@ static void cancel(struct watch_stream *st, int64_t id)
  * more than half of the memory that the connection may queue, and the stream
  * has nothing queued, waiting for memory cannot help, so the watch is canceled.
  */
-static void on_refused(void *context, struct watcher *watcher, size_t bytes)
+static void on_rejected(void *context, struct watcher *watcher, size_t bytes)
 {
     struct watch *w = (struct watch *)watcher;
     size_t bytes_max = rpc_call_queue_max(w->stream->call);
@@ -540,11 +540,11 @@ static void request_progress(struct watch_stream *st)
 /* ---- permissions --------------------------------------------------------- */
 
 /*
- * Returns the cancel reason for a refused watch. etcd's message has the prefix
+ * Returns the cancel reason for a rejected watch. etcd's message has the prefix
  * "rpc error" by mistake, and clients search for the whole message. The caller
  * frees the result.
  */
-static char *refusal_text(enum status why)
+static char *rejection_text(enum status why)
 {
     const char *code =
         status_code(why) == GRPC_INVALID_ARGUMENT  ? "InvalidArgument"
@@ -556,9 +556,9 @@ static char *refusal_text(enum status why)
 
 /* Rejects a watch for which the user has no permission. The stream stays open
  * (WAT6 in docs/etcd-behaviour.md). */
-static void refuse_watch(struct rpc_call *c, enum status why)
+static void reject_create_request(struct rpc_call *c, enum status why)
 {
-    char *reason = refusal_text(why);
+    char *reason = rejection_text(why);
 
     reject(rpc_call_context(c), reason);
     free(reason);
@@ -573,7 +573,7 @@ static void cancel_if_forbidden(struct watch *w)
         caller_may_read(st->call, w->watcher.from, to.data != NULL ? to : all);
 
     if (why != ST_OK) {
-        char *reason = refusal_text(why);
+        char *reason = rejection_text(why);
 
         end_watch(w, reason);
         free(reason);
@@ -837,7 +837,7 @@ static const struct method methods[] = {
              .on_close = on_close},
      .kind = METHOD_VOTER,
      .handler = on_open,
-     .refuse_message = refuse_watch},
+     .reject_message = reject_create_request},
 };
 
 struct watch_streams *watch_streams_new(struct service *s,
@@ -852,7 +852,7 @@ struct watch_streams *watch_streams_new(struct service *s,
         .has_space = has_space,
         .send = send_events,
         .on_compacted = on_compacted,
-        .on_refused = on_refused,
+        .on_rejected = on_rejected,
     };
 
     ws->service = s;

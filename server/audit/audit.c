@@ -349,7 +349,7 @@ static bool add_keys(struct buffer *b, const struct audit_entry *e)
 {
     struct list keys = {
         .text = b,
-        .write_bytes_max = e->is_refused ? LIST_BYTES_MAX : SIZE_MAX,
+        .write_bytes_max = e->is_rejected ? LIST_BYTES_MAX : SIZE_MAX,
     };
 
     (void)access_each(e->request, add_access, &keys); /* never fails */

@@ -35,14 +35,14 @@ struct audit_entry {
     const char *user; /* NULL without credentials or authentication */
     const char *client;
     const char *method;
-    /* NULL if a stream of requests was refused when it was opened. */
+    /* NULL if a stream of requests was rejected when it was opened. */
     const ProtobufCMessage *request;
     /*
      * The session's lease and the sequence number of an exactly-once write.
      * They are the same for all its retries. session is 0 for other requests.
      */
     int64_t session, sequence;
-    bool is_refused; /* it is certain that nothing was written */
+    bool is_rejected; /* it is certain that nothing was written */
     enum grpc_code code;
     const char *text; /* the error text; or "" */
 };

@@ -24,7 +24,7 @@ struct exporter *export_new(const char *path, bool is_stale);
 void export_free(struct exporter *e); /* NULL is fine */
 
 /* After a status other than STATEDB_OK, only export_error() and export_free()
- * may be called. STATEDB_CORRUPT means that the copy is damaged. */
+ * may be called. STATEDB_CORRUPT means that the copy is corrupt. */
 
 /* Take one step of the first pass, which covers about bytes_max of the copy. */
 enum statedb_status export_measure(struct exporter *e, size_t bytes_max);

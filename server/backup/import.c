@@ -91,7 +91,7 @@ static bool read_auth_state(void *context, struct slice key, struct slice value)
     if (!slice_is(key, ETCDFILE_AUTH_REVISION) ||
         !etcdfile_take_number(&value, &revision) || revision < 0) {
         /*
-         * Reject an unknown key, because a damaged key must not turn
+         * Reject an unknown key, because a corrupt key must not turn
          * authentication off.
          */
         return false;
@@ -100,7 +100,7 @@ static bool read_auth_state(void *context, struct slice key, struct slice value)
     return true;
 }
 
-/* The name in the message must equal the key. This also refuses a name with a
+/* The name in the message must equal the key. This also rejects a name with a
  * zero byte, which would be taken for a shorter name. */
 static bool read_role(void *context, struct slice key, struct slice value)
 {

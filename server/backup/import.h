@@ -15,7 +15,7 @@ typedef void import_visit(void *context, const struct changeset_row *row);
  * Visit the rows in this order: leases (with a granted_index of 1 or
  * LEASE_ORPHANED), users and roles, feature levels, guards, revision metadata,
  * and key revisions. The rows are not checked against each other. Returns false
- * if the file is damaged; f->error has the reason.
+ * if the file is corrupt; f->error has the reason.
  */
 bool import_rows(struct etcdfile *f, import_visit *visit, void *context);
 

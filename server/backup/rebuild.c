@@ -147,7 +147,7 @@ static void add_row(struct rebuild *r, const struct changeset_row *row)
  * A restored lease gets RESTORED_INDEX as the index of its grant. A session is
  * identified by its lease and that index, and no cluster grants a lease at this
  * index. So the new cluster recognizes none of the old cluster's sessions: it
- * refuses a retried write, and never applies it twice.
+ * rejects a retried write, and never applies it twice.
  *
  * Unless --keep-revisions is set, the bootstrap entries will orphan every
  * lease.
@@ -174,7 +174,7 @@ static void track_lease(struct rebuild *r, const struct kv_change *c)
 {
     struct leased_key *k;
 
-    if (c->key.size == 0) { /* such a key may be NULL, and is refused later */
+    if (c->key.size == 0) { /* such a key may be NULL, and is rejected later */
         return;
     }
     HASH_FIND(hh, r->leased_keys, c->key.data, (unsigned)c->key.size, k);
@@ -343,7 +343,7 @@ static bool warn_of_guard(void *context, struct slice key, struct slice lock)
 
 /*
  * Log which data the backup may be missing. Returns false if the file is
- * damaged.
+ * corrupt.
  */
 static bool warn_of_losses(struct rebuild *r, struct etcdfile *f)
 {
@@ -425,7 +425,7 @@ static void read_source(struct rebuild *r)
  * etcd does not enforce the rules of lock queues (lock.h). A violation in the
  * history is harmless. But two live keys of a queue must not have the same
  * fencing token, unless their leases are orphaned, so that their tokens are
- * refused.
+ * rejected.
  */
 static bool check_token(void *context, const struct kv_change *pair)
 {

@@ -67,8 +67,8 @@ static void begin(const char *member_dir, const char *draft)
 }
 
 /*
- * The rename is the last step. It is refused if a WAL is left, which would have
- * content that the file does not have.
+ * The rename is the last step. It is rejected if a WAL is left, which would
+ * have content that the file does not have.
  */
 static void put_in_place(const char *draft, const char *path)
 {

@@ -1,7 +1,7 @@
 /*
  * lockwait.h - waits for the locks that other processes hold on our SQLite
  * files: a sqlite3 shell with an open transaction, a backup tool. Such a lock
- * is temporary; it is neither damage nor a failure of the disk.
+ * is temporary; it is neither corruption nor a failure of the disk.
  *
  * Every SQLite connection that is opened after lockwait_install() waits
  * automatically, without a time limit. A wait of more than a second is logged,

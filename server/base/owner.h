@@ -4,7 +4,7 @@
  *
  * The owner of a directory can replace anything below it with a link, also
  * between a check and the open() that follows it. So the command does not look
- * for links: it becomes that user, and the kernel refuses each write that the
+ * for links: it becomes that user, and the kernel rejects each write that the
  * user could not make. This also covers the files that SQLite opens.
  *
  * A path is controlled by the owner of its first directory, link or file that

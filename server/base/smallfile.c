@@ -62,7 +62,7 @@ enum smallfile_status smallfile_read(const char *path, const char *kind,
     line[size] = '\0';
     return strlen(line) == size && smallfile_parse(line, kind, numbers, n)
                ? SMALLFILE_OK
-               : SMALLFILE_DAMAGED;
+               : SMALLFILE_CORRUPT;
 }
 
 int smallfile_write(const char *path, const char *kind, const uint64_t *numbers,

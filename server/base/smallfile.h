@@ -13,7 +13,7 @@
 enum smallfile_status {
     SMALLFILE_OK,
     SMALLFILE_NONE,    /* there is no such file */
-    SMALLFILE_DAMAGED, /* wrong checksum, or the file has another `kind` */
+    SMALLFILE_CORRUPT, /* wrong checksum, or the file has another `kind` */
     SMALLFILE_FAILED,  /* it cannot be read; see errno */
 };
 

@@ -33,16 +33,17 @@
 #define CHEAP_BYTES_MAX ((uint64_t)1 << 30)
 
 /*
- * A write is refused before it would reach the quota, so state.db may never
- * reach it. Therefore a voter that has refused a write counts as over the quota
- * until it uses less than 95 % of it. Then it accepts writes again, without a
- * command to disarm an alarm. For a learner only the whole quota counts.
+ * A write is rejected before it would reach the quota, so state.db may never
+ * reach it. Therefore a voter that has rejected a write counts as over the
+ * quota until it uses less than 95 % of it. Then it accepts writes again,
+ * without a command to disarm an alarm. For a learner only the whole quota
+ * counts.
  */
-static bool is_over_quota(struct capacity *c, bool has_refused_write)
+static bool is_over_quota(struct capacity *c, bool has_rejected_write)
 {
     uint64_t quota = c->quota_bytes, bytes = statedb_data_bytes(c->statedb);
     bool is_voter = node_is_voter(c->node, c->config->id);
-    uint64_t limit = is_voter && (c->is_over_quota || has_refused_write)
+    uint64_t limit = is_voter && (c->is_over_quota || has_rejected_write)
                          ? quota - quota / 20
                          : quota;
     bool is_over =
@@ -64,19 +65,19 @@ static bool is_over_quota(struct capacity *c, bool has_refused_write)
     return is_over;
 }
 
-bool capacity_is_exhausted(struct capacity *c, bool has_refused_write)
+bool capacity_is_exhausted(struct capacity *c, bool has_rejected_write)
 {
-    return is_over_quota(c, has_refused_write) || space_is_low(c->space) ||
+    return is_over_quota(c, has_rejected_write) || space_is_low(c->space) ||
            node_state_is_stuck(c->node);
 }
 
-bool capacity_wants_packing(struct capacity *c, bool has_refused_write)
+bool capacity_wants_packing(struct capacity *c, bool has_rejected_write)
 {
     uint64_t quota = c->quota_bytes, now_ms = node_now_ms(c->node);
     bool is_near_quota =
         quota > 0 && statedb_data_bytes(c->statedb) >= quota - quota / 20;
 
-    if (has_refused_write || space_is_low(c->space) || is_near_quota) {
+    if (has_rejected_write || space_is_low(c->space) || is_near_quota) {
         c->packing_end_ms = now_ms + PACKING_MS;
     }
     return now_ms < c->packing_end_ms;

@@ -1,6 +1,6 @@
 /*
  * capacity.h - decides whether this member has space for more data. A voter
- * without space refuses writes that add data. A learner cannot refuse what the
+ * without space rejects writes that add data. A learner cannot reject what the
  * voters commit, so it exits. Main thread.
  */
 #ifndef PAWL_CAPACITY_H
@@ -25,10 +25,10 @@ struct capacity {
 
 /*
  * Returns true if this member has no space for more data. Call this function
- * and the next one on each tick. has_refused_write means that the quota has
- * refused the last write that adds data.
+ * and the next one on each tick. has_rejected_write means that the quota has
+ * rejected the last write that adds data.
  */
-bool capacity_is_exhausted(struct capacity *c, bool has_refused_write);
+bool capacity_is_exhausted(struct capacity *c, bool has_rejected_write);
 /* Returns true, and logs the reason, if this member is a learner that must
  * exit. */
 bool capacity_is_too_small(struct capacity *c, const struct snapshots *s);
@@ -36,7 +36,7 @@ bool capacity_is_too_small(struct capacity *c, const struct snapshots *s);
  * Returns true if space is so scarce that state.db should be packed
  * (defragmented; see statedb/pack.c). Call this function regularly.
  */
-bool capacity_wants_packing(struct capacity *c, bool has_refused_write);
+bool capacity_wants_packing(struct capacity *c, bool has_rejected_write);
 /* Returns the value for node_set_disk_load(), from the data in state.db, the
  * free space of its disk, and --quota-backend-bytes (0: none). */
 double capacity_disk_load(uint64_t data_bytes, uint64_t free_bytes,

@@ -101,12 +101,12 @@ static bool take_report(struct connections_report *r,
     struct rpc_stats f;
 
     rpc_server_get_stats(s, &f);
-    if ((f.refused == r->stats.refused && f.evicted == r->stats.evicted) ||
+    if ((f.rejected == r->stats.rejected && f.evicted == r->stats.evicted) ||
         !is_due(r->reported_ms, now_ms)) {
         return false;
     }
     *since = f;
-    since->refused -= r->stats.refused;
+    since->rejected -= r->stats.rejected;
     since->evicted -= r->stats.evicted;
     since->out_of_memory -= r->stats.out_of_memory;
     r->stats = f;
@@ -131,7 +131,7 @@ bool connections_report(struct connections_report *r,
                  "--client-memory-bytes is exhausted: %" PRIu64
                  " connections rejected, %" PRIu64
                  " evicted; the largest consumer is %s, with %zu bytes",
-                 f.refused, f.evicted, address, held);
+                 f.rejected, f.evicted, address, held);
         return true;
     }
     held = rpc_server_largest_client(clients, address);
@@ -139,7 +139,7 @@ bool connections_report(struct connections_report *r,
              "too many client connections: %" PRIu64 " rejected, %" PRIu64
              " evicted; of the %" PRIu64 " open connections, %s has %zu; check "
              "that client for a connection leak",
-             f.refused, f.evicted, f.connections_now, address, held);
+             f.rejected, f.evicted, f.connections_now, address, held);
     return true;
 }
 
@@ -160,7 +160,7 @@ bool connections_report_members(struct connections_report *r,
         "too many connections on the peer port: %" PRIu64 " rejected, %" PRIu64
         " unauthenticated connections evicted; of the %" PRIu64
         " open connections, %s has %zu; restrict this port to cluster members",
-        f.refused, f.evicted, f.connections_now, address, held);
+        f.rejected, f.evicted, f.connections_now, address, held);
     return true;
 }
 

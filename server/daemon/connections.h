@@ -32,7 +32,7 @@ struct connections_report {
 };
 
 /*
- * Returns true if a log line is due, because connections were refused, or were
+ * Returns true if a log line is due, because connections were rejected, or were
  * closed to make room for others. The line is written to text. It names the
  * client that has the most connections, or that uses the most memory if memory
  * was the reason.
@@ -73,7 +73,7 @@ bool connections_report_rejected(struct rejections *r, const char *client,
                                  const char *reason, uint64_t now_ms,
                                  char *text, size_t size);
 
-/* A request was refused because its address has used up its share of the
+/* A request was rejected because its address has used up its share of the
  * memory. Returns true if a log line is due: at most once a minute for each
  * address, and for at most REJECTIONS_MAX addresses. */
 bool connections_report_memory(struct rejections *r, const char *address,

@@ -82,12 +82,12 @@ static void write_marker_file(const struct daemon *d, enum marker marker)
     markers_write(d->start->dir.path, marker, d->start->space);
 }
 
-static void on_log_damage(void *context)
+static void on_log_corruption(void *context)
 {
     write_marker_file(context, MARKER_REWRITE_LOG);
 }
 
-static void on_statedb_damage(void *context)
+static void on_statedb_corruption(void *context)
 {
     write_marker_file(context, MARKER_REWRITE_STATE);
 }
@@ -99,12 +99,12 @@ static void on_statedb_damage(void *context)
  * discarded, because the file may still be readable, and may be the only copy
  * of the state.
  */
-static void on_state_damaged(void *context, const char *why)
+static void on_state_corrupt(void *context, const char *why)
 {
     const struct daemon *d = context;
 
     write_marker_file(d, MARKER_REWRITE_STATE);
-    d->config.on_state_damaged(d->config.context, why);
+    d->config.on_state_corrupt(d->config.context, why);
 }
 
 /* ---- effects of the node ------------------------------------------------- */
@@ -329,15 +329,15 @@ static void on_persisted(void *context, raft_index index)
                    statedb_checkpointed_index(d->start->dir.statedb));
 }
 
-static void on_refused(void *context, enum peers_refusal why)
+static void on_rejected(void *context, enum peers_rejection why)
 {
-    /* Only record the refusal here; daemon_tick() acts on it. */
+    /* Only record the rejection here; daemon_tick() acts on it. */
     struct daemon *d = context;
 
     if (why == PEERS_REMOVED) {
         d->removal.is_reported = true;
     } else {
-        d->refusal = why;
+        d->rejection = why;
     }
 }
 
@@ -365,7 +365,7 @@ static void build_peers(struct daemon *d)
         .removed_contact_ms = 3 * (uint64_t)nc->election_ms,
         .reconnect_ms = nc->election_ms,
         .queued_bytes_max = d->config.bounds.peer_queue,
-        .on_refused = on_refused,
+        .on_rejected = on_rejected,
         .on_hello = on_hello,
         .context = d,
     };
@@ -381,10 +381,10 @@ static void build_threads(struct daemon *d)
     d->logthread = logthread_new(base, s->dir.store, on_stable, d);
     logthread_set_metadata(d->logthread, s->dir.path, &s->dir.metadata);
     logthread_set_space(d->logthread, s->space);
-    logthread_set_on_damage(d->logthread, on_log_damage, d);
+    logthread_set_on_corruption(d->logthread, on_log_corruption, d);
     d->statethread = statethread_new(base, s->dir.statedb, on_persisted, d);
     statethread_set_space(d->statethread, s->space);
-    statethread_set_on_damage(d->statethread, on_statedb_damage, d);
+    statethread_set_on_corruption(d->statethread, on_statedb_corruption, d);
 }
 
 static void build_node(struct daemon *d)
@@ -413,7 +413,7 @@ static void build_snapshots(struct daemon *d)
     };
 
     d->config.snapshots.election_ms = d->config.node.election_ms;
-    d->config.snapshots.on_state_damaged = on_state_damaged;
+    d->config.snapshots.on_state_corrupt = on_state_corrupt;
     d->config.snapshots.context = d;
     d->snapshots = snapshots_new(&d->config.snapshots, &parts);
     snapshots_serve(d->snapshots, s->config.members);
@@ -468,7 +468,7 @@ build_history(struct daemon *d, enum statedb_fetcher who, size_t n_threads)
                                         d->start->dir.statedb, who, n_threads,
                                         node_tasks(d->node));
 
-    kvhistory_set_on_damage(h, on_statedb_damage, d);
+    kvhistory_set_on_corruption(h, on_statedb_corruption, d);
     return h;
 }
 
@@ -552,7 +552,7 @@ bool daemon_iteration(struct daemon *d)
     return more || tasks_are_ready(node_tasks(d->node));
 }
 
-enum peers_refusal daemon_tick(struct daemon *d)
+enum peers_rejection daemon_tick(struct daemon *d)
 {
     node_check_disk(d->node, stall_tick());
     node_set_out_of_space(
@@ -572,18 +572,19 @@ enum peers_refusal daemon_tick(struct daemon *d)
          * cluster may be down, and unable to stop this member.
          */
         write_marker_file(d, MARKER_REJECTED);
-        d->refusal = PEERS_SPLIT_BRAIN;
+        d->rejection = PEERS_SPLIT_BRAIN;
     }
     if (node_is_too_old(d->node)) {
-        d->refusal = PEERS_TOO_OLD;
+        d->rejection = PEERS_TOO_OLD;
     }
-    if (d->refusal == 0 && capacity_is_too_small(&d->capacity, d->snapshots)) {
-        d->refusal = PEERS_TOO_SMALL;
+    if (d->rejection == 0 &&
+        capacity_is_too_small(&d->capacity, d->snapshots)) {
+        d->rejection = PEERS_TOO_SMALL;
     }
     return removal_is_due(&d->removal, node_raft(d->node), clock_ms(),
                           d->config.node.election_ms)
                ? PEERS_REMOVED
-               : d->refusal;
+               : d->rejection;
 }
 
 void daemon_scrub(struct daemon *d)

@@ -42,14 +42,14 @@ struct daemon_config {
     void *context;
     /*
      * on_diverged is called if the state of this member differs from that of a
-     * majority, at this entry or earlier. on_state_damaged is called if no
+     * majority, at this entry or earlier. on_state_corrupt is called if no
      * valid copy of state.db can be made. In both cases a marker file was
      * written, so the next start rebuilds the file. The process must not serve
      * any more requests: terminate it immediately, or as soon as
      * daemon_iteration() returns.
      */
     void (*on_diverged)(void *context, raft_index index);
-    void (*on_state_damaged)(void *context, const char *why);
+    void (*on_state_corrupt)(void *context, const char *why);
     /* This hook lets a simulator observe the node: it may wrap the functions in
      * env. May be NULL. */
     void (*observe)(void *context, struct node_env *env);
@@ -73,7 +73,7 @@ struct daemon {
     struct service *service; /* a part of api */
     struct removal removal;
     /* Why the process must exit; 0 if it may continue. */
-    enum peers_refusal refusal;
+    enum peers_rejection rejection;
     struct splitbrain splitbrain;
     struct scrub scrub;
     struct capacity capacity;
@@ -90,7 +90,7 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
  * before the next iteration. */
 bool daemon_iteration(struct daemon *d);
 /* Returns the reason for which the process must exit, or 0. */
-enum peers_refusal daemon_tick(struct daemon *d);
+enum peers_rejection daemon_tick(struct daemon *d);
 /* Take the next step of server/recovery/scrub.h, and pack state.db if space
  * is scarce. */
 void daemon_scrub(struct daemon *d);

@@ -601,7 +601,7 @@ static void on_diverged(void *context, raft_index index)
     _exit(EXIT_DIVERGED);
 }
 
-static void on_state_damaged(void *context, const char *why)
+static void on_state_corrupt(void *context, const char *why)
 {
     (void)context;
     log_die("state.db is corrupt: %s; exiting. On restart, pawld will repair "
@@ -651,7 +651,7 @@ static void begin(struct pawld *p)
     };
     config.audit = p->audit;
     config.on_diverged = on_diverged;
-    config.on_state_damaged = on_state_damaged;
+    config.on_state_corrupt = on_state_corrupt;
     p->memory.max = p->options.memory_bytes_max;
     p->daemon = daemon_new(&config, p->start, p->clients);
     waiting_free(p->waiting);
@@ -674,7 +674,7 @@ static void begin(struct pawld *p)
 /* ---- the loop ------------------------------------------------------------ */
 
 /* Log why the process must exit, and return its exit status. */
-static int report_refusal(const struct pawld *p, enum peers_refusal why)
+static int report_rejection(const struct pawld *p, enum peers_rejection why)
 {
     switch (why) {
     case PEERS_REMOVED:
@@ -790,10 +790,10 @@ static void log_when_ready(struct pawld *p)
 static void on_tick(void *context)
 {
     struct pawld *p = context;
-    enum peers_refusal why = daemon_tick(p->daemon);
+    enum peers_rejection why = daemon_tick(p->daemon);
 
     if (why != 0) {
-        p->exit_status = report_refusal(p, why);
+        p->exit_status = report_rejection(p, why);
         p->stopping = true;
     }
     if (p->holds_clients && !p->stopping &&

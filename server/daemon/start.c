@@ -624,7 +624,7 @@ static enum start_status finish_load(struct start *s,
     switch (status) {
     case DATADIR_OK:
         break;
-    case DATADIR_DAMAGED: /* the log is corrupt */
+    case DATADIR_CORRUPT: /* the log is corrupt */
         return begin_repair(s);
     case DATADIR_REMOVED:
         return START_REMOVED;

@@ -74,7 +74,7 @@ static void exit_if_signaled(void)
 
 /* ---- clients ------------------------------------------------------------- */
 
-static const char *refusal_text(struct rpc_call *c)
+static const char *rejection_text(struct rpc_call *c)
 {
     return arena_printf(rpc_call_arena(c), "pawl: not applied: %s",
                         startup_text().text);
@@ -190,7 +190,7 @@ static void take_over(struct waiting *w, size_t i,
             ? rpc_server_new(w->loop, limits)
             : connections_new_metrics_server(w->loop, w->servers[0], limits);
 
-    rpc_server_set_starting(s, refusal_text);
+    rpc_server_set_starting(s, rejection_text);
     rpc_server_on_unavailable(s, redirect_text);
     rpc_server_on_rejected(s, connections_log_rejected, &w->rejected);
     rpc_server_share_ports(s, port->server);

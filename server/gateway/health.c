@@ -65,7 +65,7 @@ static void start_quorum_check(struct http_request *r,
     struct quorum_check *p = arena_alloc(rpc_call_arena(r->call), sizeof(*p));
     const char *fault = node_disk_fault(r->service->node);
 
-    /* The read might succeed from memory, but the member refuses writes. */
+    /* The read might succeed from memory, but the member rejects writes. */
     if (fault != NULL) {
         done(r, fault);
         return;

@@ -80,7 +80,7 @@ static bool decodes_to(struct slice encoded, const char *value)
     return is_equal;
 }
 
-/* The query is parsed here, because libevent's parser refuses parameters
+/* The query is parsed here, because libevent's parser rejects parameters
  * without a value. */
 bool http_has_parameter(const struct http_request *r, const char *name,
                         const char *value)

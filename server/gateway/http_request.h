@@ -51,7 +51,7 @@ bool http_has_parameter(const struct http_request *r, const char *name,
                         const char *value);
 
 /* Checks the headers Host and Origin, and sets r->origin. Returns false if it
- * has refused the request; then r must not be used. */
+ * has rejected the request; then r must not be used. */
 bool origin_admit(struct http_request *r);
 
 void serve_version(struct http_request *r);

@@ -1,10 +1,10 @@
 /*
- * origin.c - refuses cross-site requests, which another site's page makes a
+ * origin.c - rejects cross-site requests, which another site's page makes a
  * browser send.
  *
  * A browser sends a POST to any address, and only hides the response if the
  * CORS headers are missing. That is too late for a write, so the request is
- * refused by its Origin. Browsers send one with every POST and WebSocket, and
+ * rejected by its Origin. Browsers send one with every POST and WebSocket, and
  * other clients send none.
  *
  * A page can also point its own host name at this member (DNS rebinding). Then
@@ -154,7 +154,7 @@ bool origin_admit(struct http_request *r)
     }
     if (strncmp(r->path, "/ui/", 4) == 0) {
         /* The files of the web UI are always served. Without its scripts, the
-         * web UI could not explain why its requests are refused. */
+         * web UI could not explain why its requests are rejected. */
         return true;
     }
     if (has(r->config->origins, "*")) {

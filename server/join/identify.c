@@ -182,7 +182,7 @@ static void serve_with_data(struct identify *s, struct rpc_call *c,
         peers_connect_soon(s->peers);
     }
     if (rq->rejoin && fault != ST_OK) {
-        peers_log_refusal(s->peers, c, NULL, fault, status_text(fault));
+        peers_log_rejection(s->peers, c, NULL, fault, status_text(fault));
         rpc_call_fail(c, fault);
     } else if (rq->rejoin && peers_key_of(s->peers, id).size > 0 &&
                membership_urls_are_good(rq->peer_urls, rq->n_peer_urls)) {

@@ -564,7 +564,7 @@ static void execute_put(struct txn_execution *x,
         /*
          * An earlier delete of an open-ended range, in the same branch, has
          * deleted the key: no lease or value is left to keep. txn_check()
-         * refuses such a branch for all other deletes.
+         * rejects such a branch for all other deletes.
          */
         put.ignore_value = put.ignore_lease = false;
     }
@@ -634,7 +634,7 @@ void txn_continue(struct txn_result *out)
         } else if (op->request->request_case == OP(PUT)) {
             execute_put(x, op->request->request_put, op->response);
         } else {
-            /* check() has refused all other kinds. */
+            /* check() has rejected all other kinds. */
             ASSERT(op->request->request_case == OP(DELETE_RANGE));
             execute_delete(x, op->request->request_delete_range, op->response);
         }

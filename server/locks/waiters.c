@@ -114,7 +114,7 @@ struct waiter {
     struct node_proposal proposal;
     /* What LockAcquire reserves of the client's shares. */
     struct admission admission;
-    /* The alarm CORRUPT has refused the release. It is proposed again when the
+    /* The alarm CORRUPT has rejected the release. It is proposed again when the
      * alarm ends. */
     bool is_deferred;
 

@@ -63,7 +63,7 @@ static enum smallfile_status read_newest(const char *path, struct metadata *m,
     has_second = parse_slot(bytes + SLOT_BYTES, &records[1]);
     *slot = !has_first || is_before(&records[0], &records[1]) ? 1 : 0;
     *m = records[*slot];
-    return has_first && has_second ? SMALLFILE_OK : SMALLFILE_DAMAGED;
+    return has_first && has_second ? SMALLFILE_OK : SMALLFILE_CORRUPT;
 }
 
 enum smallfile_status metadata_read(const char *member_dir, struct metadata *m)

@@ -26,7 +26,7 @@ struct metadata {
 
 /*
  * Sets *m to the newest valid record, or to zero if there is none. After
- * SMALLFILE_DAMAGED that record is only a lower bound of the term and vote: a
+ * SMALLFILE_CORRUPT that record is only a lower bound of the term and vote: a
  * torn write cannot be told from the later corruption of a record that was
  * used.
  */

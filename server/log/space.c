@@ -261,7 +261,7 @@ static void update(struct space *s)
 }
 
 /*
- * A write was refused. If the file system still reports free space, the cause
+ * A write was rejected. If the file system still reports free space, the cause
  * is a quota. The caller holds the mutex.
  */
 static void detect_quota(struct space *s)

@@ -18,7 +18,7 @@
  * free.
  *
  * The file system does not report how much space is left under a disk quota. So
- * at startup, and after a refused write, this module tests for a quota by
+ * at startup, and after a rejected write, this module tests for a quota by
  * making the reserve larger for a moment.
  *
  * The process exits if the mount or the permissions forbid writing the reserve.

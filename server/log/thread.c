@@ -39,8 +39,8 @@ struct logthread {
     struct raft_store *store;
     const char *member_dir; /* NULL: there is no metadata file */
     struct space *space;
-    void (*on_damage)(void *context); /* may be NULL */
-    void *damage_context;
+    void (*on_corruption)(void *context); /* may be NULL */
+    void *corruption_context;
     void (*on_stable)(void *context, uint64_t batch);
     void *context;
     _Atomic uint64_t given_batch; /* the newest appended batch; 0: none yet */
@@ -79,8 +79,8 @@ struct log_job {
 static void check(struct logthread *t, enum raft_store_status st,
                   const char *what)
 {
-    if (st == RAFT_STORE_CORRUPT && t->on_damage != NULL) {
-        t->on_damage(t->damage_context);
+    if (st == RAFT_STORE_CORRUPT && t->on_corruption != NULL) {
+        t->on_corruption(t->corruption_context);
     }
     if (st != RAFT_STORE_OK) {
         log_die("%s failed; exiting to avoid acknowledging entries that may "
@@ -428,11 +428,12 @@ void logthread_set_space(struct logthread *t, struct space *s)
     t->space = s;
 }
 
-void logthread_set_on_damage(struct logthread *t,
-                             void (*on_damage)(void *context), void *context)
+void logthread_set_on_corruption(struct logthread *t,
+                                 void (*on_corruption)(void *context),
+                                 void *context)
 {
-    t->on_damage = on_damage;
-    t->damage_context = context;
+    t->on_corruption = on_corruption;
+    t->corruption_context = context;
 }
 
 void logthread_append(struct logthread *t, const struct raft_ready *rd)

@@ -13,7 +13,7 @@
  * once, after the disk reserve is released (space.h). If the data directory is
  * gone, the process continues, but on_stable() is not called again.
  *
- * Main thread, except for the callback of logthread_set_on_damage().
+ * Main thread, except for the callback of logthread_set_on_corruption().
  */
 #ifndef PAWL_LOGTHREAD_H
 #define PAWL_LOGTHREAD_H
@@ -47,11 +47,12 @@ void logthread_set_metadata(struct logthread *t, const char *member_dir,
  */
 void logthread_set_space(struct logthread *t, struct space *s);
 /*
- * on_damage is called on the log thread before the process exits because
- * raft.db is damaged, to leave a marker file for the next start.
+ * on_corruption is called on the log thread before the process exits because
+ * raft.db is corrupt, to leave a marker file for the next start.
  */
-void logthread_set_on_damage(struct logthread *t,
-                             void (*on_damage)(void *context), void *context);
+void logthread_set_on_corruption(struct logthread *t,
+                                 void (*on_corruption)(void *context),
+                                 void *context);
 /* Write a batch; rd.batch is not 0. The entries are borrowed until
  * on_stable. */
 void logthread_append(struct logthread *t, const struct raft_ready *rd);
@@ -59,7 +60,7 @@ void logthread_append(struct logthread *t, const struct raft_ready *rd);
 void logthread_compact(struct logthread *t, raft_index index,
                        const struct raft_configuration *configuration);
 /*
- * Check some entries on disk when the thread is idle; damage terminates the
+ * Check some entries on disk when the thread is idle; corruption terminates the
  * process. Call this regularly, because it also runs raft_store_write_marker().
  */
 void logthread_scrub(struct logthread *t);

@@ -230,19 +230,19 @@ static char *address_of(const char *client)
 }
 
 /*
- * Refuse one login, because too many wait. Returns true if that was t, which is
+ * Reject one login, because too many wait. Returns true if that was t, which is
  * then freed.
  */
-static bool refuse_one(struct passwords *p, const struct password_task *t)
+static bool reject_one(struct passwords *p, const struct password_task *t)
 {
-    struct password_task *refused = most_rivals(p);
-    bool is_new = refused == t;
+    struct password_task *rejected = most_rivals(p);
+    bool is_new = rejected == t;
 
-    dequeue(p, refused);
+    dequeue(p, rejected);
     if (!is_new) {
-        refused->done(refused->context, NULL);
+        rejected->done(rejected->context, NULL);
     }
-    task_free(refused);
+    task_free(rejected);
     return is_new;
 }
 
@@ -268,7 +268,7 @@ passwords_hash(struct passwords *p, const struct password_login *login,
     t->done = done;
     t->context = context;
     enqueue(p, t);
-    if (p->n_logins > WAITING_MAX && refuse_one(p, t)) {
+    if (p->n_logins > WAITING_MAX && reject_one(p, t)) {
         return NULL;
     }
     run_next(p);

@@ -38,9 +38,9 @@ struct password_login {
  * login is NULL for a request that is already authorized. For fairness, the
  * next login to run is the one that shares its address or user with the fewest
  * other queued logins. So a client that guesses passwords delays only itself.
- * When too many logins wait, the one that shares them with the most is refused:
- * its done() gets NULL. If the new login is refused, this function returns NULL
- * instead.
+ * When too many logins wait, the one that shares them with the most is
+ * rejected: its done() gets NULL. If the new login is rejected, this function
+ * returns NULL instead.
  */
 struct password_task *
 passwords_hash(struct passwords *p, const struct password_login *login,

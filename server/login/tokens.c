@@ -353,7 +353,7 @@ static bool may_have_missed_expiry(const struct tokens *t,
 
 /*
  * Returns false if the token's user was deleted or has a new password. A token
- * is not refused just because this member has not yet applied its user or
+ * is not rejected just because this member has not yet applied its user or
  * revision. The request is decided later, when they are applied.
  */
 static bool is_current(const struct auth *a, const struct jwt_claims *claims)

@@ -214,7 +214,7 @@ static double lower(double a, double b)
 }
 
 /*
- * Returns the size of state.db at which puts will be refused. etcd has one
+ * Returns the size of state.db at which puts will be rejected. etcd has one
  * limit, and its alert rules compare the size of the database with it. pawl has
  * three: the disk, --quota-backend-bytes and the memory quota. Neither quota
  * counts the whole file, so each is scaled: if the data uses half of a quota,
@@ -617,7 +617,7 @@ static void print_network(struct buffer *out, const struct service *s)
     counter(out, "pawl_client_connections_rejected_total",
             "Total number of client connections closed because the connection "
             "limit was reached.",
-            f.refused + f.evicted);
+            f.rejected + f.evicted);
     print_client_memory(out, clients, &f);
     print_requests(out, clients);
     describe(out, "grpc_server_started_total", "counter",

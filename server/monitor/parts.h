@@ -22,7 +22,7 @@ struct member_parts {
     const struct space *space;         /* the free bytes on disk */
     struct quorum *quorum;             /* if NULL, errors have no details */
     struct peers *peers;               /* NULL only in tests */
-    struct snapshots *snapshots;       /* if NULL, backups are refused */
+    struct snapshots *snapshots;       /* if NULL, backups are rejected */
     struct service_ports ports;
     /*
      * These strings are described in StatsResponse. They change in place, and

@@ -439,7 +439,7 @@ static void measure_rejections(struct member_stats *stats, uint64_t now_ms)
 
     rpc_server_get_stats(s->server, &f);
     record_rejections(&stats->over_share, f.over_share, now_ms);
-    record_rejections(&stats->connections, f.refused + f.evicted, now_ms);
+    record_rejections(&stats->connections, f.rejected + f.evicted, now_ms);
     record_rejections(&stats->busy_writes, node_stats(s->node).busy_proposals,
                       now_ms);
 }

@@ -37,8 +37,8 @@ raft_index node_append_own(struct node *n, Pawl__Command__V1__Command *cmd);
 bool node_command_is_by_member(const uint8_t *command, size_t size);
 
 /* Check whether the unapplied or unsynced entries have reached
- * config.unapplied_bytes_max. If so, returns true, and all commands are refused
- * until the next call. */
+ * config.unapplied_bytes_max. If so, returns true, and all commands are
+ * rejected until the next call. */
 bool node_limit_appends(struct node *n);
 /*
  * Returns the time for which this member has led, but which no entry of its log

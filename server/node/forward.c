@@ -29,7 +29,7 @@ static enum status append_forwarded(struct node *n, raft_id from,
     }
     /* A member that needs a snapshot could not apply its write in time. That
      * member learns of the problem only when the snapshot arrives, so the
-     * leader refuses its writes until then. */
+     * leader rejects its writes until then. */
     if (node_member_needs_snapshot(n, from) &&
         !node_command_is_by_member(item->propose.data, item->propose.len)) {
         return ST_NOT_CAUGHT_UP;
@@ -55,7 +55,7 @@ static void serve_write(struct node *n, raft_id from,
     } else if (st == ST_TOO_MANY_REQUESTS) {
         result.status = PAWL__PEER__V1__FORWARD_STATUS__FORWARD_BUSY;
     } else {
-        result.status = PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REFUSED;
+        result.status = PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REJECTED;
         result.why = st;
     }
     n->env.forward_reply(n->env.context, from, &result);

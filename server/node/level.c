@@ -69,7 +69,7 @@ static size_t find_submessages(ProtobufCMessage *m,
 
 /*
  * An unknown field of a client's request must not get into the log. A later
- * release may define that field, fail to parse it, and so refuse a command that
+ * release may define that field, fail to parse it, and so reject a command that
  * this release has applied. The level would not help, because it is a field of
  * the command that does not parse.
  */

@@ -56,7 +56,7 @@ bool node_leads_and_has_applied(const struct node *n)
  * A learner needs a published peer key to become a voter. Without the key it
  * could lose its data, and return unnoticed with the same id (F6). It must also
  * have enough memory and disk space for the data, or its limits would make the
- * cluster refuse all puts.
+ * cluster reject all puts.
  */
 static bool may_promote(const struct node *n, const struct member *m)
 {
@@ -202,7 +202,7 @@ static bool needs_barrier(const struct node *n, const member_change *change)
 /*
  * A retried request gets a new barrier, so a timeout that slow disks miss would
  * prevent every change. The voters therefore get as long as a write may take,
- * less an election timeout in which a refusal can still reach the client.
+ * less an election timeout in which a rejection can still reach the client.
  */
 static unsigned barrier_timeout_ms(const struct node_config *c)
 {

@@ -329,7 +329,7 @@ static void confirm_batch(struct node *n)
 
 /*
  * A member that applies entries more slowly than they arrive must not
- * accumulate them without a limit. A leader refuses proposals. A follower acts
+ * accumulate them without a limit. A leader rejects proposals. A follower acts
  * as if its disk were slow: it reports synced batches of log writes to the Raft
  * core later, so the core sends no acknowledgement, and the leader stops when
  * its limit of entries in flight is reached. The delay lasts only while

@@ -220,7 +220,8 @@ static void end_proposal(struct node *n, struct node_proposal *p,
                          enum status st, const struct apply_result *result)
 {
     node_cancel_proposal(n, p);
-    /* As in etcd, a refusal, such as for a quota, is not counted as a failure.
+    /* As in etcd, a rejection, such as for a quota, is not counted as a
+     * failure.
      */
     n->stats.failed_proposals +=
         result == NULL && status_code(st) == GRPC_UNAVAILABLE;
@@ -449,7 +450,7 @@ bool node_proposal_rejected(struct node *n,
     } else if (is_busy) {
         end_proposal(n, p, ST_TOO_MANY_REQUESTS, NULL);
     } else if (item->status ==
-               PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REFUSED) {
+               PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REJECTED) {
         bool is_known = item->why != ST_OK && item->why < STATUS_COUNT;
 
         end_proposal(

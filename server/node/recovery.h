@@ -27,7 +27,7 @@ bool node_disk_is_stalled(const struct node *n);
 #define NODE_STALLED_TEXT "this member's disk is stalled"
 /*
  * Report that this member's files were deleted, moved or replaced. From now on
- * the member refuses writes, and does not lead if another member can. The
+ * the member rejects writes, and does not lead if another member can. The
  * caller must not report any further batch as synced. Idempotent.
  */
 void node_set_files_lost(struct node *n);

@@ -15,9 +15,9 @@
     {                                                                          \
         name, ETCD_FLAG_IGNORED, true, same, instead                           \
     }
-#define REFUSED(name, same, instead)                                           \
+#define REJECTED(name, same, instead)                                          \
     {                                                                          \
-        name, ETCD_FLAG_REFUSED, false, same, instead                          \
+        name, ETCD_FLAG_REJECTED, false, same, instead                         \
     }
 
 #define NO_DISCOVERY                                                           \
@@ -94,12 +94,12 @@ static const struct etcd_flag flags[] = {
                    "pawld keeps serving requests during defragmentation"),
 
     /*
-     * Discovery. The first flags are refused, because without the service each
+     * Discovery. The first flags are rejected, because without the service each
      * member would bootstrap a separate cluster.
      */
-    REFUSED("discovery", "", NO_DISCOVERY),
-    REFUSED("discovery-token", "", NO_DISCOVERY),
-    REFUSED("discovery-endpoints", "", NO_DISCOVERY),
+    REJECTED("discovery", "", NO_DISCOVERY),
+    REJECTED("discovery-token", "", NO_DISCOVERY),
+    REJECTED("discovery-endpoints", "", NO_DISCOVERY),
     IGNORED("discovery-dial-timeout", NULL, NO_DISCOVERY),
     IGNORED("discovery-request-timeout", NULL, NO_DISCOVERY),
     IGNORED("discovery-keepalive-time", NULL, NO_DISCOVERY),
@@ -146,10 +146,10 @@ static const struct etcd_flag flags[] = {
     IGNORED("distributed-tracing-sampling-rate", NULL, NO_TRACING),
 
     /*
-     * The proxy mode is refused: a proxy holds no data, so starting a member
+     * The proxy mode is rejected: a proxy holds no data, so starting a member
      * instead would be wrong.
      */
-    REFUSED("proxy", "off", "proxy mode is not supported"),
+    REJECTED("proxy", "off", "proxy mode is not supported"),
     IGNORED("proxy-failure-wait", NULL, "proxy mode is not supported"),
     IGNORED("proxy-refresh-interval", NULL, "proxy mode is not supported"),
     IGNORED("proxy-dial-timeout", NULL, "proxy mode is not supported"),

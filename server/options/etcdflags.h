@@ -15,7 +15,7 @@
 
 enum etcd_flag_kind {
     ETCD_FLAG_IGNORED,
-    ETCD_FLAG_REFUSED, /* pawld does not start with this flag */
+    ETCD_FLAG_REJECTED, /* pawld does not start with this flag */
 };
 
 struct etcd_flag {

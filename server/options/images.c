@@ -124,7 +124,7 @@ static bool is_anything(const char *value)
 
 static const struct {
     const char *name;
-    bool (*is_refused)(const char *value);
+    bool (*is_rejected)(const char *value);
     const char *advice;
 } variables[] = {
     {"ETCD_ROOT_PASSWORD", is_anything, ENABLE_AUTH},
@@ -143,7 +143,8 @@ bool images_check_variables(void)
     for (size_t i = 0; i < ARRAY_LENGTH(variables); i++) {
         const char *value = getenv(variables[i].name);
 
-        if (value != NULL && *value != '\0' && variables[i].is_refused(value)) {
+        if (value != NULL && *value != '\0' &&
+            variables[i].is_rejected(value)) {
             report_line(LOG_ERROR,
                         "%s is only supported by Bitnami's etcd image; %s",
                         variables[i].name, variables[i].advice);

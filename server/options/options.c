@@ -51,7 +51,7 @@ static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
     if (etcd_flag_is_same(f, value)) {
         return true;
     }
-    if (f->kind == ETCD_FLAG_REFUSED) {
+    if (f->kind == ETCD_FLAG_REJECTED) {
         return report_bad(name, value, f->instead);
     }
     report_line(LOG_WARN, "--%s '%s' has no effect: %s", name, value,

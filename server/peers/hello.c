@@ -157,8 +157,8 @@ bool peers_runs_twice(struct link *k, uint64_t incarnation)
     return k->is_alive;
 }
 
-const char *peers_refusal_text(const struct link *k, enum status fault,
-                               struct arena *arena)
+const char *peers_rejection_text(const struct link *k, enum status fault,
+                                 struct arena *arena)
 {
     if (fault != ST_DUPLICATE_MEMBER) {
         return status_text(fault);
@@ -190,7 +190,7 @@ void peers_check_runs_twice(struct link *k, enum status why)
     k->twice_last_ms = now_ms;
     if (now_ms - k->twice_since_ms >=
             deadline_scaled_ms(PEERS_TWICE_MS, c->election_ms) &&
-        c->on_refused != NULL) {
-        c->on_refused(c->context, PEERS_RUNS_TWICE);
+        c->on_rejected != NULL) {
+        c->on_rejected(c->context, PEERS_RUNS_TWICE);
     }
 }

@@ -13,7 +13,7 @@
 #define ROUND_TRIP_MS 4000 /* time between measurements of the round trip */
 #define RECONNECT_MS 100
 /* The minimum time between two log lines about rejections. */
-#define REFUSED_LOG_MS 60000
+#define REJECTED_LOG_MS 60000
 
 /* Messages that are collected until peers_flush(). */
 struct batch_buffer {
@@ -38,13 +38,13 @@ struct peer_stream {
      * immediately.
      */
     uint64_t opened_ms;
-    unsigned n_unknown; /* consecutive refusals because of an unknown key */
+    unsigned n_unknown; /* consecutive rejections because of an unknown key */
     bool hello_sent;    /* this member's Hello was sent */
     bool up;            /* the other member's Hello was received */
     bool no_answer; /* the last stream was closed before a Hello was received */
     struct batch_buffer *batch; /* requests to send; NULL for Raft */
     /* The last stream was rejected, and channel still has that connection. */
-    bool refused;
+    bool rejected;
 };
 
 enum link_kind { LINK_MEMBER, LINK_UNLISTED, LINK_REMOVED };
@@ -90,9 +90,9 @@ struct link {
      */
     uint64_t pinged_ms;
 
-    uint64_t refused_ms; /* when a refusal on any stream was logged last */
-    uint64_t dropped_ms; /* when an impossible message was last logged, or 0 */
-    bool is_alive;       /* an inbound stream answered the last ping */
+    uint64_t rejected_ms; /* when a rejection on any stream was logged last */
+    uint64_t dropped_ms;  /* when an impossible message was last logged, or 0 */
+    bool is_alive;        /* an inbound stream answered the last ping */
     /*
      * The time since which the other member has been rejecting this process,
      * because another process is connected with the same member id; or 0.
@@ -132,7 +132,7 @@ struct peers {
     uint64_t introduced;
 
     /* When a rejection for each reason was last logged, or 0. */
-    uint64_t refused_ms[STATUS_COUNT];
+    uint64_t rejected_ms[STATUS_COUNT];
     /* Until this time, reconnect every RECONNECT_MS. */
     uint64_t fast_reconnect_until_ms;
     struct arena arena;
@@ -192,11 +192,11 @@ bool peers_runs_twice(struct link *k, uint64_t incarnation);
 /* Returns the text for a rejection, which is static or from the arena. For
  * ST_DUPLICATE_MEMBER it names the connected process; otherwise k may be
  * NULL. */
-const char *peers_refusal_text(const struct link *k, enum status fault,
-                               struct arena *arena);
+const char *peers_rejection_text(const struct link *k, enum status fault,
+                                 struct arena *arena);
 /*
  * The member of k has ended this member's Raft stream with the status why. If
- * the status has been ST_DUPLICATE_MEMBER for PEERS_TWICE_MS, call on_refused.
+ * the status has been ST_DUPLICATE_MEMBER for PEERS_TWICE_MS, call on_rejected.
  */
 void peers_check_runs_twice(struct link *k, enum status why);
 

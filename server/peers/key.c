@@ -67,7 +67,7 @@ int peer_key_load(struct peer_key *k, const char *member_dir)
             break;
         case SMALLFILE_NONE:
             break;
-        case SMALLFILE_DAMAGED:
+        case SMALLFILE_CORRUPT:
             log_line(LOG_WARN, "%s is corrupt; replacing it", path);
             break;
         case SMALLFILE_FAILED:

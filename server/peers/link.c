@@ -113,12 +113,12 @@ static bool is_expected_server(const struct peer_stream *s)
 }
 
 /* Report a rejection that means that this process must exit. */
-static void report_refusal(const struct peers_config *c, enum status why)
+static void report_rejection(const struct peers_config *c, enum status why)
 {
     if ((why == ST_MEMBER_REMOVED || why == ST_MEMBER_KEY_MISMATCH) &&
-        c->on_refused != NULL) {
-        c->on_refused(c->context, why == ST_MEMBER_REMOVED ? PEERS_REMOVED
-                                                           : PEERS_LOST_DATA);
+        c->on_rejected != NULL) {
+        c->on_rejected(c->context, why == ST_MEMBER_REMOVED ? PEERS_REMOVED
+                                                            : PEERS_LOST_DATA);
     }
 }
 
@@ -144,14 +144,14 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     uint64_t now_ms = clock_ms();
     /* A loss is not logged if this member has closed the stream. */
     bool lost = s->up && code != GRPC_CANCELLED && is_loss_logged(s, why);
-    bool stays_unknown, refused;
+    bool stays_unknown, rejected;
 
     if (why == ST_UNKNOWN_MEMBER_KEY) {
         s->n_unknown++;
     }
     stays_unknown = why == ST_UNKNOWN_MEMBER_KEY && s->n_unknown >= UNKNOWN_MAX;
-    refused = (code == GRPC_FAILED_PRECONDITION || stays_unknown) &&
-              now_ms - s->link->refused_ms >= REFUSED_LOG_MS;
+    rejected = (code == GRPC_FAILED_PRECONDITION || stays_unknown) &&
+               now_ms - s->link->rejected_ms >= REJECTED_LOG_MS;
 
     /* The peer services are added only after the other member's startup. */
     if (code == GRPC_UNIMPLEMENTED) {
@@ -165,23 +165,23 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     s->call = NULL;
     s->hello_sent = false;
     s->no_answer = !s->up;
-    if (refused) {
-        s->link->refused_ms = now_ms;
+    if (rejected) {
+        s->link->rejected_ms = now_ms;
     }
     if (lost && why == ST_STOPPED) {
         log_line(LOG_INFO, "member %s stopped", link_label(s->link).text);
-    } else if (lost || refused) {
+    } else if (lost || rejected) {
         log_line(LOG_WARN, "connection %sto member %s at %s failed: %s: %s",
                  lost && s == &s->link->appends ? "for log replication " : "",
                  link_label(s->link).text, s->link->address,
                  grpc_code_name((int)code), text != NULL ? text : "");
     }
     s->up = false;
-    s->refused = code == GRPC_FAILED_PRECONDITION;
+    s->rejected = code == GRPC_FAILED_PRECONDITION;
     if (s == &s->link->raft) {
         peers_check_runs_twice(s->link, why);
     }
-    report_refusal(&s->link->peers->config, why);
+    report_rejection(&s->link->peers->config, why);
 }
 
 /*
@@ -215,7 +215,8 @@ static void return_unsent(struct peer_stream *s)
  * ST_MEMBER_REMOVED takes effect only while there is no leader
  * (server/join/removal.h).
  */
-static enum status trusted_refusal(const struct peer_stream *s, enum status why)
+static enum status trusted_rejection(const struct peer_stream *s,
+                                     enum status why)
 {
     return why == ST_OK || why == ST_MEMBER_REMOVED || is_expected_server(s)
                ? why
@@ -257,7 +258,7 @@ static void on_stream_close(struct rpc_call *c, enum grpc_code code,
     if (code != GRPC_CANCELLED) {
         log_other_key(s->link);
     }
-    stream_closed(s, code, text, trusted_refusal(s, rpc_call_status(c)));
+    stream_closed(s, code, text, trusted_rejection(s, rpc_call_status(c)));
     if (!was_up && s->batch != NULL) {
         return_unsent(s);
     }
@@ -306,13 +307,13 @@ static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
     if (fault == ST_OK) {
         return true;
     }
-    if (clock_ms() - k->refused_ms >= REFUSED_LOG_MS) {
-        k->refused_ms = clock_ms();
+    if (clock_ms() - k->rejected_ms >= REJECTED_LOG_MS) {
+        k->rejected_ms = clock_ms();
         log_line(LOG_WARN,
                  "the server at %s is not the expected member %s: %s; not "
                  "sending messages to it",
                  k->address, link_label(k).text,
-                 peers_refusal_text(k, fault, rpc_call_arena(c)));
+                 peers_rejection_text(k, fault, rpc_call_arena(c)));
     }
     rpc_call_cancel(c);
     return false;
@@ -401,7 +402,7 @@ static void stream_init(struct peer_stream *s, struct link *link,
                         const ProtobufCMessageDescriptor *answer)
 {
     s->link = link;
-    s->no_answer = s->refused = false;
+    s->no_answer = s->rejected = false;
     s->path = path;
     s->answer = answer;
     s->channel = open_channel(link);
@@ -443,7 +444,7 @@ void link_set_address(struct link *k, const char *address)
 
 static void stream_reconnect(struct peer_stream *s)
 {
-    if (s->refused && s->call == NULL) {
+    if (s->rejected && s->call == NULL) {
         rpc_channel_free(s->channel);
         stream_init(s, s->link, s->path, s->answer);
     }
@@ -560,7 +561,7 @@ static void send_batch(struct peer_stream *s,
     bool is_for_appends = s == &k->appends;
     /*
      * The stream for appends is opened only after the other one is up. So a
-     * member that is down, or that refuses this one, costs one TLS handshake
+     * member that is down, or that rejects this one, costs one TLS handshake
      * for each attempt, and not two.
      */
     bool may_use = !is_for_appends || k->raft.up || s->up;

@@ -60,7 +60,7 @@ struct peers;
  * process must exit. This module reports the first three, and the daemon finds
  * the others.
  */
-enum peers_refusal {
+enum peers_rejection {
     PEERS_REMOVED = 1, /* this member was removed from the cluster */
     PEERS_LOST_DATA,   /* this member's id belongs to another data directory */
     PEERS_RUNS_TWICE,  /* another process has been connected with this member id
@@ -115,7 +115,8 @@ struct peers_config {
      */
     size_t queued_bytes_max;
 
-    void (*on_refused)(void *context, enum peers_refusal why); /* may be NULL */
+    /* May be NULL. */
+    void (*on_rejected)(void *context, enum peers_rejection why);
     /* This is called with the Hello of each incoming connection, even if it is
      * rejected. The arguments are borrowed. May be NULL. */
     void (*on_hello)(void *context, const Pawl__Peer__V1__Hello *h,
@@ -217,9 +218,9 @@ enum status peers_check_address(const struct peers *p, raft_id id,
                                 const struct rpc_call *c);
 /* Log that a call is rejected, at most once a minute for each reason, because a
  * rejected member connects again every 100 ms. h may be NULL. */
-void peers_log_refusal(struct peers *p, const struct rpc_call *c,
-                       const Pawl__Peer__V1__Hello *h, enum status why,
-                       const char *text);
+void peers_log_rejection(struct peers *p, const struct rpc_call *c,
+                         const Pawl__Peer__V1__Hello *h, enum status why,
+                         const char *text);
 /* Is the caller the member of this cluster that its Hello names? Returns ST_OK,
  * or the reason to reject it. h may be NULL. */
 enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,

@@ -54,13 +54,13 @@ static void record_address(struct link *k, const Pawl__Peer__V1__Hello *h)
     }
 }
 
-void peers_log_refusal(struct peers *p, const struct rpc_call *c,
-                       const Pawl__Peer__V1__Hello *h, enum status why,
-                       const char *text)
+void peers_log_rejection(struct peers *p, const struct rpc_call *c,
+                         const Pawl__Peer__V1__Hello *h, enum status why,
+                         const char *text)
 {
-    uint64_t now_ms = clock_ms(), *logged_ms = &p->refused_ms[why];
+    uint64_t now_ms = clock_ms(), *logged_ms = &p->rejected_ms[why];
 
-    if (*logged_ms != 0 && now_ms - *logged_ms < REFUSED_LOG_MS) {
+    if (*logged_ms != 0 && now_ms - *logged_ms < REJECTED_LOG_MS) {
         return;
     }
     *logged_ms = now_ms;
@@ -101,9 +101,9 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
         fault = ST_VERSION_TOO_OLD;
     }
     if (fault != ST_OK) {
-        const char *text = peers_refusal_text(k, fault, rpc_call_arena(c));
+        const char *text = peers_rejection_text(k, fault, rpc_call_arena(c));
 
-        peers_log_refusal(p, c, h, fault, text);
+        peers_log_rejection(p, c, h, fault, text);
         rpc_call_fail_with(c, fault, text);
         return NULL;
     }
@@ -162,7 +162,8 @@ static void log_dropped(struct link *k, const struct raft_message *m,
             LOG_DEBUG,
             "dropped an invalid Raft message of type %d from member %" PRIx64,
             (int)m->type, k->id);
-    } else if (k->dropped_ms == 0 || now_ms - k->dropped_ms >= REFUSED_LOG_MS) {
+    } else if (k->dropped_ms == 0 ||
+               now_ms - k->dropped_ms >= REJECTED_LOG_MS) {
         k->dropped_ms = now_ms;
         log_line(LOG_ERROR,
                  "dropped a message from member %s with term %" PRIu64

@@ -183,7 +183,7 @@ char *claim_check_writable(const char *path)
     return is_denied ? describe_failure("write to", path, EACCES) : NULL;
 }
 
-static char *refuse_etcd(const char *path, const char *name)
+static char *reject_etcd(const char *path, const char *name)
 {
     return mem_printf(
         "%s contains etcd data (%s), which pawld cannot use directly. To "
@@ -194,7 +194,7 @@ static char *refuse_etcd(const char *path, const char *name)
         path, name, name);
 }
 
-static char *refuse_used(const char *path, const char *name)
+static char *reject_used(const char *path, const char *name)
 {
     return mem_printf(
         "the data directory %s is incomplete: it contains %s, but other files "
@@ -203,7 +203,7 @@ static char *refuse_used(const char *path, const char *name)
         path, name);
 }
 
-static char *refuse_parent(const char *data_dir, const char *name)
+static char *reject_parent(const char *data_dir, const char *name)
 {
     return mem_printf("%s contains %s, which looks like a data directory. To "
                       "start that member, set --data-dir to %s/%s. To start a "
@@ -211,7 +211,7 @@ static char *refuse_parent(const char *data_dir, const char *name)
                       data_dir, name, data_dir, name);
 }
 
-static char *refuse_layout(const char *data_dir, const char *name)
+static char *reject_layout(const char *data_dir, const char *name)
 {
     return mem_printf("%s contains %s, but pawld keeps its files in the "
                       "'member' subdirectory of --data-dir. If this is that "
@@ -220,11 +220,11 @@ static char *refuse_layout(const char *data_dir, const char *name)
                       data_dir, name);
 }
 
-/* Returns the error from refuse() if the directory has an entry that matches a
+/* Returns the error from reject() if the directory has an entry that matches a
  * pattern of names, and none of allowed. */
 static char *check_absent(const char *directory, const char *const *names,
                           const char *const *allowed,
-                          char *(*refuse)(const char *, const char *))
+                          char *(*reject)(const char *, const char *))
 {
     char *name, *why;
     int error = files_find(directory, names, allowed, &name);
@@ -232,7 +232,7 @@ static char *check_absent(const char *directory, const char *const *names,
     if (error != 0) {
         return describe_failure("list", directory, error);
     }
-    why = name != NULL ? refuse(directory, name) : NULL;
+    why = name != NULL ? reject(directory, name) : NULL;
     free(name);
     return why;
 }
@@ -275,13 +275,13 @@ char *claim_check_data_dir(const char *data_dir, const char *path)
     if (is_complete(data_dir, path)) {
         return NULL;
     }
-    why = check_absent(data_dir, misplaced, none, refuse_layout);
+    why = check_absent(data_dir, misplaced, none, reject_layout);
     if (why != NULL || files_exist(path)) {
         return why;
     }
-    why = check_absent(data_dir, of_etcd, none, refuse_etcd);
+    why = check_absent(data_dir, of_etcd, none, reject_etcd);
     return why != NULL ? why
-                       : check_absent(data_dir, of_pawl, none, refuse_parent);
+                       : check_absent(data_dir, of_pawl, none, reject_parent);
 }
 
 /* The names "snap" and "wal" prove nothing, because pawl's markers have them
@@ -295,7 +295,7 @@ char *claim_check_no_etcd(const char *path)
     int error = files_find(wal, logs, none, &log);
 
     if (log != NULL || files_exist(database)) {
-        why = refuse_etcd(path, "snap and wal");
+        why = reject_etcd(path, "snap and wal");
     } else if (error != 0) {
         why = describe_failure("list", path, error);
     }
@@ -311,7 +311,7 @@ char *claim_check_unused(const char *path, const char *const *allowed)
                                        NULL};
     char *why = claim_check_no_etcd(path);
 
-    return why != NULL ? why : check_absent(path, used, allowed, refuse_used);
+    return why != NULL ? why : check_absent(path, used, allowed, reject_used);
 }
 
 void claim_mark(const char *path)

@@ -29,7 +29,7 @@ static struct diagnosis quarantine_state(struct datadir *d)
     return diagnosis_from_error(replace_quarantine(d->state_path));
 }
 
-/* No part of a damaged state is ever served. The member starts with an empty
+/* No part of a corrupt state is ever served. The member starts with an empty
  * state, and applies its log again or requests a snapshot. */
 static struct diagnosis start_with_empty_state(struct datadir *d)
 {
@@ -38,16 +38,16 @@ static struct diagnosis start_with_empty_state(struct datadir *d)
     if (diag.kind == DIAG_OK) {
         diag = inspect_open_state(d);
     }
-    /* A new file is damaged too, so the disk is at fault: give up. */
-    if (diag.kind == DIAG_STATE_DAMAGED) {
+    /* A new file is corrupt too, so the disk is at fault: give up. */
+    if (diag.kind == DIAG_STATE_CORRUPT) {
         diag.kind = DIAG_ERROR;
     }
     return diag;
 }
 
-/* The new file is verified, because the copy keeps damage that no checksum
- * shows, such as NULL in place of 0. With such damage each snapshot would fail,
- * and would ask for another rewrite. */
+/* The new file is verified, because the copy keeps corruption that no checksum
+ * shows, such as NULL in place of 0. With such corruption each snapshot would
+ * fail, and would ask for another rewrite. */
 static struct diagnosis rewrite_state(struct datadir *d)
 {
     char *draft = replace_begin(d->state_path);
@@ -62,7 +62,7 @@ static struct diagnosis rewrite_state(struct datadir *d)
     inspect_close_state(d);
     if (st != STATEDB_OK) {
         replace_cancel(d->state_path);
-        diag.kind = st == STATEDB_CORRUPT ? DIAG_STATE_DAMAGED : DIAG_ERROR;
+        diag.kind = st == STATEDB_CORRUPT ? DIAG_STATE_CORRUPT : DIAG_ERROR;
         return diag;
     }
     log_line(
@@ -99,7 +99,7 @@ static const struct rule {
     [DIAG_REMOVED] = {.status = DATADIR_REMOVED},
 
     /* README.md, rule 3: a lost state is replaced by an ordinary snapshot. */
-    [DIAG_STATE_DAMAGED] = {.needs_other_copy = true,
+    [DIAG_STATE_CORRUPT] = {.needs_other_copy = true,
                             .warning = "quarantining and rebuilding the file",
                             .remedy = start_with_empty_state},
     [DIAG_STATE_UNWRITABLE] = {.remedy = rewrite_state},
@@ -109,12 +109,12 @@ static const struct rule {
                                .warning =
                                    "requesting a snapshot from another member"},
 
-    [DIAG_LOG_MISSING] = {.status = DATADIR_DAMAGED, .needs_metadata = true},
-    [DIAG_LOG_UNREADABLE] = {.status = DATADIR_DAMAGED, .needs_metadata = true},
-    [DIAG_LOG_DAMAGED] = {.status = DATADIR_DAMAGED},
+    [DIAG_LOG_MISSING] = {.status = DATADIR_CORRUPT, .needs_metadata = true},
+    [DIAG_LOG_UNREADABLE] = {.status = DATADIR_CORRUPT, .needs_metadata = true},
+    [DIAG_LOG_CORRUPT] = {.status = DATADIR_CORRUPT},
 
     [DIAG_SALVAGE_COMPLETE] = {.warning = REPAIRING},
-    /* Rule 1: damaged entries are fetched. */
+    /* Rule 1: corrupt entries are fetched. */
     [DIAG_SALVAGE_WITH_GAPS] = {.needs_others = true, .warning = REPAIRING},
     /* Rule 2: the member starts in the next term, and abstains. */
     [DIAG_SALVAGE_WITHOUT_END] = {.needs_others = true,
@@ -126,7 +126,7 @@ static const struct rule {
  */
 static bool has_metadata(const struct datadir *d)
 {
-    return d->metadata.member_id != 0 && !d->is_metadata_damaged;
+    return d->metadata.member_id != 0 && !d->is_metadata_corrupt;
 }
 
 static bool can_ask_others(const struct datadir *d)
@@ -188,8 +188,8 @@ static enum datadir_status decide(struct datadir *d, struct diagnosis diag)
         ASSERT(next.kind < diag.kind); /* so the recursion ends */
         return decide(d, next);
     }
-    if (rule->status == DATADIR_DAMAGED) {
-        d->damage = diag;
+    if (rule->status == DATADIR_CORRUPT) {
+        d->corruption = diag;
     } else if (rule->status != DATADIR_OK) {
         (void)snprintf(d->error, sizeof(d->error), "%s", diag.text);
     }
@@ -300,7 +300,7 @@ static struct diagnosis update_metadata(struct datadir *d)
                               strerror(error));
     }
     d->metadata = m;
-    d->is_metadata_damaged = false;
+    d->is_metadata_corrupt = false;
     return NO_FAULT;
 }
 
@@ -330,10 +330,10 @@ enum datadir_status datadir_load(struct datadir *d,
 
     d->config = *config;
     of_log = run(d, read_ids);
-    if (of_log != DATADIR_OK && of_log != DATADIR_DAMAGED) {
+    if (of_log != DATADIR_OK && of_log != DATADIR_CORRUPT) {
         return of_log;
     }
-    /* The state is loaded even if the log is damaged: the repair needs its
+    /* The state is loaded even if the log is corrupt: the repair needs its
      * members and its last applied entry. */
     /* Either file provides the cluster id and the member id. */
     ASSERT(d->store != NULL || has_metadata(d));
@@ -348,7 +348,7 @@ enum datadir_status datadir_load(struct datadir *d,
 
 enum datadir_status datadir_repair_begin(struct datadir *d)
 {
-    ASSERT(rules[d->damage.kind].status == DATADIR_DAMAGED);
+    ASSERT(rules[d->corruption.kind].status == DATADIR_CORRUPT);
     raft_store_close(d->store);
     d->store = NULL;
     return decide(d, inspect_salvage(d));
@@ -426,8 +426,8 @@ enum datadir_status datadir_repair_end(struct datadir *d)
         }
         /*
          * The abstention (the member does not vote for now) is stored in the
-         * new file, so no crash or damage can keep the shortened log and lose
-         * the abstention.
+         * new file, so no crash or corruption can keep the shortened log and
+         * lose the abstention.
          */
         s->log.abstain_term = s->log.hard_state.term;
     }
@@ -436,9 +436,9 @@ enum datadir_status datadir_repair_end(struct datadir *d)
     if (status == DATADIR_OK) {
         status = load_log(d);
     }
-    /* The new file is damaged too, so the disk is at fault: give up. */
-    if (status == DATADIR_DAMAGED) {
-        return decide(d, diagnosis_make(DIAG_ERROR, "%s", d->damage.text));
+    /* The new file is corrupt too, so the disk is at fault: give up. */
+    if (status == DATADIR_CORRUPT) {
+        return decide(d, diagnosis_make(DIAG_ERROR, "%s", d->corruption.text));
     }
     return status;
 }

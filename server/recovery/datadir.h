@@ -6,7 +6,7 @@
  *                         databases exist. Without any, the directory must be
  *                         unused; server/join/bootstrap.h creates the first log
  *     datadir_load()      reads the ids; loads and checks the state and the log
- *       DATADIR_DAMAGED   raft.db must be replaced:
+ *       DATADIR_CORRUPT   raft.db must be replaced:
  *           datadir_repair_begin()   reads what is left of it into salvage;
  *                                    repair.h fetches the missing entries
  *           datadir_repair_end()     writes the new file, and loads it
@@ -41,7 +41,7 @@
  */
 enum datadir_status {
     DATADIR_OK,
-    DATADIR_DAMAGED, /* raft.db must be repaired; damage has the reason */
+    DATADIR_CORRUPT, /* raft.db must be repaired; corruption has the reason */
     DATADIR_REMOVED, /* the member was permanently removed from its cluster */
     DATADIR_FAILED,
     DATADIR_BEYOND_REPAIR, /* the member needs a backup, or must be replaced */
@@ -58,7 +58,7 @@ enum diagnosis_kind {
     DIAG_NEWER_DATA,
     DIAG_REMOVED,
 
-    DIAG_STATE_DAMAGED,
+    DIAG_STATE_CORRUPT,
     DIAG_STATE_UNWRITABLE, /* see MARKER_REWRITE_STATE */
     DIAG_STATE_DIVERGED,   /* see MARKER_DIVERGED */
     /* The entries that state.db does not have are compacted. */
@@ -66,8 +66,8 @@ enum diagnosis_kind {
 
     DIAG_LOG_MISSING,
     DIAG_LOG_UNREADABLE, /* raft.db cannot be opened */
-    /* raft.db can be opened, but is damaged, unwritable or outdated. */
-    DIAG_LOG_DAMAGED,
+    /* raft.db can be opened, but is corrupt, unwritable or outdated. */
+    DIAG_LOG_CORRUPT,
 
     /*
      * These kinds describe the salvage: what can still be read of such a log.
@@ -120,10 +120,10 @@ struct datadir {
     struct raft_snapshot installed;
     struct metadata metadata; /* zero if its file has no valid record */
     /* One of its records is invalid, and may have been the newer one. */
-    bool is_metadata_damaged;
+    bool is_metadata_corrupt;
 
     /* These fields are used for a repair. */
-    struct diagnosis damage; /* the reason for DATADIR_DAMAGED */
+    struct diagnosis corruption; /* the reason for DATADIR_CORRUPT */
     struct raft_store_salvage salvage;
     struct members others; /* the members that can be asked for help */
 };
@@ -135,7 +135,7 @@ enum datadir_status datadir_load(struct datadir *d,
                                  const struct datadir_config *config);
 
 /*
- * Neither of these returns DATADIR_DAMAGED. Call the second one when the
+ * Neither of these returns DATADIR_CORRUPT. Call the second one when the
  * salvage needs no more entries.
  */
 enum datadir_status datadir_repair_begin(struct datadir *d);

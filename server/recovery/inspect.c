@@ -116,7 +116,7 @@ struct diagnosis inspect_names(struct datadir *d)
 /* ---- the identity -------------------------------------------------------- */
 
 /*
- * A damaged file is not an error, because it is only a copy. A file that
+ * A corrupt file is not an error, because it is only a copy. A file that
  * cannot be read is an error, because it may have a vote that raft.db does not
  * have.
  */
@@ -131,8 +131,8 @@ struct diagnosis inspect_metadata(struct datadir *d)
                               "raft.db contains the latest vote",
                               d->path, strerror(errno));
     }
-    d->is_metadata_damaged = st == SMALLFILE_DAMAGED;
-    if (st == SMALLFILE_DAMAGED) {
+    d->is_metadata_corrupt = st == SMALLFILE_CORRUPT;
+    if (st == SMALLFILE_CORRUPT) {
         log_line(LOG_WARN, "%s/" METADATA_FILE " is corrupt", d->path);
     } else if (st == SMALLFILE_OK) {
         /* Use these ids for now; those in raft.db take precedence. */
@@ -257,7 +257,7 @@ static struct diagnosis state_failure(enum statedb_status st, const char *why)
         return diagnosis_make(DIAG_NEWER_DATA, "%s", why);
     }
     return diagnosis_make(
-        st == STATEDB_CORRUPT ? DIAG_STATE_DAMAGED : DIAG_ERROR, "%s", why);
+        st == STATEDB_CORRUPT ? DIAG_STATE_CORRUPT : DIAG_ERROR, "%s", why);
 }
 
 struct diagnosis inspect_open_state(struct datadir *d)
@@ -279,7 +279,7 @@ struct diagnosis inspect_open_state(struct datadir *d)
     }
     /*
      * The feature level is checked first, because rows of a newer level may
-     * look like damage. Usually the marker file of that level has aborted
+     * look like corruption. Usually the marker file of that level has aborted
      * startup before this point.
      */
     if (applier_level(d->applier) > d->config.level) {
@@ -367,7 +367,7 @@ static void add_configuration(struct datadir *d,
 
 /*
  * Fill d->others with the members that the state lists, or else those of the
- * flags, and with those of newer configurations in log, which may be damaged.
+ * flags, and with those of newer configurations in log, which may be corrupt.
  */
 static void find_others(struct datadir *d, const struct raft_store_content *log)
 {
@@ -453,7 +453,7 @@ static struct diagnosis find_lost_writes(const struct datadir *d,
     raft_index applied = applier_index(d->applier);
 
     if (!d->config.force && metadata_is_newer(&d->metadata, &log->hard_state)) {
-        return diagnosis_make(DIAG_LOG_DAMAGED,
+        return diagnosis_make(DIAG_LOG_CORRUPT,
                               "the term in raft.db is %" PRIu64
                               ", but %s/" METADATA_FILE " has term %" PRIu64
                               ", or a different vote in the same term: raft.db "
@@ -464,7 +464,7 @@ static struct diagnosis find_lost_writes(const struct datadir *d,
      * snapshot may be ahead of the log: see raft_start.snapshot. */
     if (applied > inspect_last_index(log) && !state_is_snapshot(d)) {
         return diagnosis_make(
-            DIAG_LOG_DAMAGED,
+            DIAG_LOG_CORRUPT,
             "state.db is at entry %" PRIu64 ", but raft.db has only entries "
             "%" PRIu64 " to %" PRIu64 ": one of the two files is an old copy",
             applied, log->first_prev_index + 1, inspect_last_index(log));
@@ -478,16 +478,16 @@ struct diagnosis inspect_entries(struct datadir *d)
 
     /*
      * Only RAFT_STORE_CORRUPT starts a repair: an I/O error does not prove
-     * damage.
+     * corruption.
      */
     if (st != RAFT_STORE_OK) {
-        return diagnosis_make(st == RAFT_STORE_CORRUPT ? DIAG_LOG_DAMAGED
+        return diagnosis_make(st == RAFT_STORE_CORRUPT ? DIAG_LOG_CORRUPT
                                                        : DIAG_ERROR,
                               "%s", raft_store_error(d->store));
     }
     if (markers_have(d->path, MARKER_REWRITE_LOG)) {
         return diagnosis_make(
-            DIAG_LOG_DAMAGED,
+            DIAG_LOG_CORRUPT,
             "%s can be read but not written: it has corrupt pages",
             d->raft_path);
     }
@@ -554,11 +554,11 @@ struct diagnosis inspect_salvage(struct datadir *d)
 {
     const struct raft_store_options options = inspect_log_options(d);
     struct raft_store_salvage *s = &d->salvage;
-    struct diagnosis diag = d->damage, lost;
+    struct diagnosis diag = d->corruption, lost;
     char why[DATADIR_ERROR_BYTES];
 
     if (diag.kind != DIAG_LOG_MISSING &&
-        !raft_store_salvage_read(&options, diag.kind == DIAG_LOG_DAMAGED, s,
+        !raft_store_salvage_read(&options, diag.kind == DIAG_LOG_CORRUPT, s,
                                  why, sizeof(why))) {
         return diagnosis_make(DIAG_ERROR, "%s", why);
     }

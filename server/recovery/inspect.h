@@ -28,7 +28,7 @@ struct diagnosis inspect_entries(struct datadir *d);
 struct diagnosis inspect_histories(struct datadir *d);
 struct diagnosis inspect_compaction(struct datadir *d);
 struct diagnosis inspect_installation(struct datadir *d);
-/* After DATADIR_DAMAGED, read what is left of raft.db, which must be closed. */
+/* After DATADIR_CORRUPT, read what is left of raft.db, which must be closed. */
 struct diagnosis inspect_salvage(struct datadir *d);
 
 /*

@@ -1,7 +1,7 @@
 /*
  * markers.c - reads and writes the marker files. Except for "bootstrap", a
  * marker is an empty file, which needs no block of the disk and cannot be
- * damaged.
+ * corrupt.
  */
 #include "server/recovery/markers.h"
 
@@ -150,7 +150,7 @@ char *markers_read_bootstrap(const char *member_dir,
     *marker = (struct bootstrap_marker){(enum bootstrap_step)n[0], n[1],
                                         (int64_t)n[2], n[3], n[4] != 0};
     return describe(st == SMALLFILE_FAILED    ? errno
-                    : st == SMALLFILE_DAMAGED ? EBADMSG
+                    : st == SMALLFILE_CORRUPT ? EBADMSG
                                               : 0,
                     "read", path);
 }

@@ -11,7 +11,7 @@
 
 /*
  * Faults that a running member has found, and that the next start could not
- * find by itself. A file must be rewritten if it has a damaged page that is not
+ * find by itself. A file must be rewritten if it has a corrupt page that is not
  * read at startup.
  */
 enum marker {

@@ -1,14 +1,14 @@
 /*
- * repair.c - fetches damaged entries from the other members, and serves the
+ * repair.c - fetches corrupt entries from the other members, and serves the
  * entries that they request.
  *
  * The member repeatedly asks each other member for the newest entry that is not
  * verified, and for the entries before it. Checksums are chained: each one
  * covers the checksum of the previous entry, so the log is verified backwards.
- * The readable part of the damaged log is a struct raft_store_salvage
+ * The readable part of the corrupt log is a struct raft_store_salvage
  * (raft/store/salvage.h, unrelated to pawl-salvage), which accepts an entry if
  * it matches the chain. A member that is being repaired serves the entries that
- * it could read, so logs that are damaged in different places repair each
+ * it could read, so logs that are corrupt in different places repair each
  * other.
  *
  * An entry may exist on no other member, because it was compacted or never
@@ -51,7 +51,7 @@ struct source {
     struct rpc_channel *channel;
     struct rpc_call *call; /* NULL: no request is in flight */
     bool made_progress;    /* its last reply had a needed entry */
-    bool is_damaged;       /* it is being repaired too */
+    bool is_corrupt;       /* it is being repaired too */
     char last_error[200];  /* why it cannot help, for log lines */
 };
 
@@ -172,7 +172,7 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
                           : check_caller(r, c, rq->hello);
     if (why != ST_OK) {
         if (r->raft != NULL) {
-            peers_log_refusal(r->peers, c, rq->hello, why, status_text(why));
+            peers_log_rejection(r->peers, c, rq->hello, why, status_text(why));
         }
         rpc_call_fail(c, why);
         return;
@@ -193,7 +193,7 @@ static const struct rpc_method methods[] = {{
 void repair_serve_node(struct repair *r, const struct raft *raft,
                        struct peers *peers)
 {
-    ASSERT(r->config.salvage == NULL); /* Raft never runs on a damaged log */
+    ASSERT(r->config.salvage == NULL); /* Raft never runs on a corrupt log */
     r->raft = raft;
     r->peers = peers;
 }
@@ -206,7 +206,7 @@ static bool has_waited_since(const struct repair *r, uint64_t since_ms)
            WAIT_ELECTIONS * (uint64_t)r->config.election_ms;
 }
 
-/* Pass the entries of a reply to the damaged log. Returns true if at least one
+/* Pass the entries of a reply to the corrupt log. Returns true if at least one
  * was verified. */
 static bool verify_entries(struct raft_store_salvage *salvage,
                            const Pawl__Peer__V1__FetchReply *reply)
@@ -248,7 +248,7 @@ static void on_reply(struct rpc_call *c, const ProtobufCMessage *m)
     (void)snprintf(s->last_error, sizeof(s->last_error),
                    "the member does not have the entry%s",
                    reply->is_running ? "" : ", and is being repaired itself");
-    s->is_damaged = !reply->is_running;
+    s->is_corrupt = !reply->is_running;
     if (reply->is_running) {
         r->last_reply_ms = clock_ms();
     }
@@ -277,7 +277,7 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     /* Remember the key that the server at this address presented. */
     trust_record_server(r->config.trust, s->address, s->channel);
     if (code != GRPC_OK) {
-        s->is_damaged = false;
+        s->is_corrupt = false;
         (void)snprintf(s->last_error, sizeof(s->last_error), "%s",
                        text != NULL ? text : grpc_code_name((int)code));
     }
@@ -325,26 +325,26 @@ static void fetch(struct source *s)
  * may decide that. */
 static void warn(const struct repair *r)
 {
-    size_t n = r->n_sources + 1, n_damaged = 1;
+    size_t n = r->n_sources + 1, n_corrupt = 1;
 
     for (size_t i = 0; i < r->n_sources; i++) {
         const struct source *s = &r->sources[i];
 
-        n_damaged += s->is_damaged;
+        n_corrupt += s->is_corrupt;
         log_line(LOG_WARN,
                  "repairing entry %" PRIu64
                  " of raft.db: waiting for member %" PRIx64 " (%s): %s",
                  r->config.salvage->wanted, s->member->id, s->address,
                  s->last_error[0] != '\0' ? s->last_error : "no response");
     }
-    if (n - n_damaged <= n / 2) {
+    if (n - n_corrupt <= n / 2) {
         log_line(LOG_ERROR,
                  "no quorum of intact logs: %zu of %zu members are being "
                  "repaired. If this lasts longer than a minute, they cannot "
                  "repair each other. Recover from one member's data: use "
                  "--force-new-cluster if its log is intact, or else "
                  "--restore-from with its state.db (see docs/recovery.md)",
-                 n_damaged, n);
+                 n_corrupt, n);
     }
 }
 

@@ -1,9 +1,9 @@
 /*
- * repair.h - both sides of Peer.FetchEntries: a member whose log has damaged
+ * repair.h - both sides of Peer.FetchEntries: a member whose log has corrupt
  * entries fetches them from the other members, before its node starts.
  *
  *     repair_new()           adds the method to the peer port
- *     repair_begin()         fetches entries; serves those of the damaged log
+ *     repair_begin()         fetches entries; serves those of the corrupt log
  *     repair_result()        until it is not REPAIR_FETCHING
  *     repair_end()
  *     repair_serve_node()    from now on, serves the entries of the core

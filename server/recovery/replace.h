@@ -1,6 +1,6 @@
 /*
  * replace.h - a new SQLite file gets its name only when it is complete. A
- * damaged file with that name is kept as PATH.damaged-N.
+ * corrupt file with that name is kept as PATH.damaged-N.
  *
  *     PATH.repairing   the draft, still being written; dropped after a crash
  *     PATH.repaired    complete and synced; it is renamed to PATH as soon as

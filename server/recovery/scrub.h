@@ -1,9 +1,9 @@
 /*
  * scrub.h - checks the stored rows of a running member, a few in each step, so
- * that damage is found while the other members can still repair it. A step also
- * returns free pages of state.db to the file system. If state.db is damaged,
- * the process leaves a marker file for the next start, and exits. Each step
- * first checks that both databases are still at their paths. Main thread.
+ * that corruption is found while the other members can still repair it. A step
+ * also returns free pages of state.db to the file system. If state.db is
+ * corrupt, the process leaves a marker file for the next start, and exits. Each
+ * step first checks that both databases are still at their paths. Main thread.
  *
  * A pass through state.db may take hours. So its progress is saved in the file
  * DATA-DIR/scrub, and the next process continues it. raft.db needs no such

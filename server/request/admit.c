@@ -22,7 +22,7 @@
  */
 #define WRITE_OVERHEAD 256
 
-static bool refuse(struct rpc_call *c, enum status st, const char *detail)
+static bool reject(struct rpc_call *c, enum status st, const char *detail)
 {
     rpc_call_set_detail(c, detail);
     service_fail(c, st, NULL);
@@ -36,12 +36,12 @@ static bool check_memory_quota(struct rpc_call *c)
     const char *problem =
         node_memory_full_message(service_of(c)->node, rpc_call_arena(c));
 
-    return problem == NULL || refuse(c, ST_NO_SPACE, problem);
+    return problem == NULL || reject(c, ST_NO_SPACE, problem);
 }
 
 /*
  * As in etcd, the member that receives a write checks its own quota (LIM2). The
- * quota of a read replica never causes a refusal: see
+ * quota of a read replica never causes a rejection: see
  * server/node/reports/learner.c.
  */
 static bool check_disk_quota(struct rpc_call *c)
@@ -58,7 +58,7 @@ static bool check_disk_quota(struct rpc_call *c)
                               node_unwritten_bytes(s->node));
     s->is_at_quota = used + size >= s->config.quota_bytes;
     return !s->is_at_quota ||
-           refuse(c, ST_NO_SPACE,
+           reject(c, ST_NO_SPACE,
                   arena_printf(rpc_call_arena(c),
                                "%zu bytes requested, %" PRIu64
                                " in use, and the quota is %" PRIu64
@@ -132,7 +132,7 @@ static bool add_metadata(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
 
 /* ---- the client's shares of leases and memory ---------------------------- */
 
-static bool refuse_lease(struct rpc_call *c)
+static bool reject_lease(struct rpc_call *c)
 {
     const struct service *s = service_of(c);
     const char *text = arena_printf(
@@ -142,7 +142,7 @@ static bool refuse_lease(struct rpc_call *c)
         status_text(ST_TOO_MANY_LEASES),
         leases_count(applier_leases(s->applier)), s->config.leases_max);
 
-    rpc_call_report_refused(c, text);
+    rpc_call_report_rejected(c, text);
     rpc_call_fail_with(c, ST_TOO_MANY_LEASES, text);
     return false;
 }
@@ -179,7 +179,7 @@ static bool reserve_leases(struct rpc_call *c,
     n_needed = n - lease_exists(leases, a->lease);
     if (leases_available(leases, s->config.leases_max, user, rpc_call_peer(c)) <
         n_needed) {
-        return refuse_lease(c);
+        return reject_lease(c);
     }
     a->claim = leases_claim(leases, n, user, rpc_call_peer(c));
     return true;
@@ -210,8 +210,8 @@ static bool reserve_bytes(struct rpc_call *c,
                         writer->used);
     budget_close(writer);
     admission_end(a, NULL);
-    rpc_call_report_refused(c, text);
-    return refuse(c, ST_TOO_MANY_REQUESTS, text);
+    rpc_call_report_rejected(c, text);
+    return reject(c, ST_TOO_MANY_REQUESTS, text);
 }
 
 static bool check_connection_memory(struct rpc_call *c, size_t bytes)

@@ -34,7 +34,7 @@ bool admit_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
 /*
  * The checks for a LockAcquire. The argument bytes is how much of the
  * connection's memory its waiter needs. The waiter counts them itself, because
- * it outlives the proposal. A request with a sequence number is refused.
+ * it outlives the proposal. A request with a sequence number is rejected.
  */
 bool admit_lock_acquire(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                         size_t bytes, struct admission *a);

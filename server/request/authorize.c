@@ -3,7 +3,7 @@
  * open calls when permissions change.
  *
  * A permission may have been granted through another member, and not be applied
- * here yet. So a request is refused only after a read index.
+ * here yet. So a request is rejected only after a read index.
  */
 #include "server/request/authorize.h"
 
@@ -99,7 +99,7 @@ static bool has_permissions(struct authorizer *a)
 /* ---- logs ---------------------------------------------------------------- */
 
 /* Adds a line to the audit log. m is NULL if a client-streaming call was
- * refused when it was opened. */
+ * rejected when it was opened. */
 static void record(struct rpc_call *c, const ProtobufCMessage *m,
                    enum grpc_code code, const char *text)
 {
@@ -110,8 +110,8 @@ static void record(struct rpc_call *c, const ProtobufCMessage *m,
         .client = rpc_call_peer(c),
         .method = rpc_call_path(c),
         .request = m,
-        .is_refused = g->held != NULL || g->refusal != ST_OK ||
-                      code == GRPC_INVALID_ARGUMENT,
+        .is_rejected = g->held != NULL || g->rejection != ST_OK ||
+                       code == GRPC_INVALID_ARGUMENT,
         .code = code,
         .text = text,
     };
@@ -125,8 +125,8 @@ static void record(struct rpc_call *c, const ProtobufCMessage *m,
     }
 }
 
-void authorizer_record_refusal(struct rpc_call *c, const ProtobufCMessage *m,
-                               enum status why)
+void authorizer_record_rejection(struct rpc_call *c, const ProtobufCMessage *m,
+                                 enum status why)
 {
     record(c, m, status_code(why), status_text(why));
 }
@@ -135,12 +135,12 @@ static void log_if_invalid_token(struct authorizer *a, const struct rpc_call *c,
                                  enum status why)
 {
     if (why == ST_INVALID_AUTH_TOKEN) {
-        caller_log_refusal(&a->invalid_tokens, c,
-                           "the auth token is invalid or has expired");
+        caller_log_rejection(&a->invalid_tokens, c,
+                             "the auth token is invalid or has expired");
     }
 }
 
-/* ---- the reason for a refusal -------------------------------------------- */
+/* ---- the reason for a rejection ------------------------------------------ */
 
 struct denial {
     struct rpc_call *call;
@@ -210,7 +210,7 @@ static enum status explain_denial(struct rpc_call *c, const ProtobufCMessage *m)
 
 /* Ends the call with an error, even if its handler holds it. m is NULL when a
  * client-streaming call is opened. */
-static void refuse(struct authorizer *a, struct rpc_call *c,
+static void reject(struct authorizer *a, struct rpc_call *c,
                    const ProtobufCMessage *m, enum status why)
 {
     if (why == ST_PERMISSION_DENIED && m != NULL) {
@@ -236,11 +236,11 @@ static void read_index_reached(struct node_read *r, enum status st)
     if (st == ST_OK) {
         /* Find the user again, because the token may be valid by now. */
         g->is_identified = false;
-        g->refusal = caller_permits(h->call);
-    } else if (g->refusal == ST_OK) {
-        g->refusal = st;
+        g->rejection = caller_permits(h->call);
+    } else if (g->rejection == ST_OK) {
+        g->rejection = st;
     }
-    if (g->refusal == ST_OK) {
+    if (g->rejection == ST_OK) {
         /* is_known() had only the older permissions, so decide again. */
         bool is_known_now =
             g->who.user != NULL || !auth_is_enabled(service_auth(h->call));
@@ -250,24 +250,25 @@ static void read_index_reached(struct node_read *r, enum status st)
         }
         rpc_call_pass(h->call);
     } else {
-        refuse(h->authorizer, h->call, rpc_call_request(h->call), g->refusal);
+        reject(h->authorizer, h->call, rpc_call_request(h->call), g->rejection);
     }
 }
 
 /*
  * Authorizes the request again after a read index. If the read index fails, the
- * call fails with the status in the argument refusal; it fails immediately if
- * there is no leader. If refusal is ST_OK, the call waits for a leader instead.
+ * call fails with the status in the argument rejection; it fails immediately if
+ * there is no leader. If rejection is ST_OK, the call waits for a leader
+ * instead.
  */
 static enum rpc_verdict hold(struct authorizer *a, struct rpc_call *c,
-                             enum status refusal)
+                             enum status rejection)
 {
     struct caller *g = caller_of(c);
     struct held_request *h;
 
-    g->refusal = refusal;
-    if (refusal != ST_OK && raft_leader(node_raft(a->service->node)) == 0) {
-        refuse(a, c, rpc_call_request(c), refusal);
+    g->rejection = rejection;
+    if (rejection != ST_OK && raft_leader(node_raft(a->service->node)) == 0) {
+        reject(a, c, rpc_call_request(c), rejection);
         return RPC_STOP;
     }
     h = arena_alloc(rpc_call_arena(c), sizeof(*h));
@@ -290,7 +291,7 @@ static enum rpc_verdict decide_stream(struct authorizer *a, struct rpc_call *c)
         return RPC_PASS;
     }
     record(c, NULL, status_code(st), status_text(st));
-    refuse(a, c, NULL, st);
+    reject(a, c, NULL, st);
     return RPC_STOP;
 }
 
@@ -320,11 +321,11 @@ static enum rpc_verdict decide_message(struct authorizer *a, struct rpc_call *c,
         return RPC_PASS;
     }
     /* A transient error ends the stream, so that the client reconnects. */
-    if (method->refuse_message != NULL && st != ST_NOT_CAUGHT_UP) {
+    if (method->reject_message != NULL && st != ST_NOT_CAUGHT_UP) {
         log_if_invalid_token(a, c, st);
-        method->refuse_message(c, st);
+        method->reject_message(c, st);
     } else {
-        refuse(a, c, m, st);
+        reject(a, c, m, st);
     }
     return RPC_STOP;
 }
@@ -363,7 +364,7 @@ static enum rpc_verdict postpone(struct authorizer *a, struct rpc_call *c,
     return RPC_STOP;
 }
 
-static void refuse_other_cluster(const struct service *s, struct rpc_call *c)
+static void reject_other_cluster(const struct service *s, struct rpc_call *c)
 {
     rpc_call_fail_with(
         c, ST_CLUSTER_ID_MISMATCH,
@@ -412,7 +413,7 @@ static enum rpc_verdict decide(void *context, struct rpc_call *c,
     enum status st;
 
     if (caller_of(c)->metadata.is_for_other_cluster) {
-        refuse_other_cluster(s, c);
+        reject_other_cluster(s, c);
         return RPC_STOP;
     }
     (void)caller_identify(c);
@@ -490,7 +491,7 @@ static bool is_decided_by_the_log(const struct rpc_call *c)
 }
 
 /*
- * Rechecks an open call after permissions have changed, and refuses it if it is
+ * Rechecks an open call after permissions have changed, and rejects it if it is
  * no longer permitted.
  */
 static void check_again(void *context, struct rpc_call *c)
@@ -508,7 +509,7 @@ static void check_again(void *context, struct rpc_call *c)
     }
     st = caller_permits(c);
     if (st != ST_OK) {
-        refuse(a, c, rpc_call_request(c), st);
+        reject(a, c, rpc_call_request(c), st);
     }
 }
 

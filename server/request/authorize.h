@@ -25,7 +25,7 @@ struct authorizer {
     raft_index change_index;
     raft_term change_term;
     bool has_permissions; /* see has_permissions(); once true, it stays true */
-    struct refusals invalid_tokens;
+    struct auth_failures invalid_tokens;
 };
 
 /* Intercepts all requests of s->server from now on. */
@@ -33,8 +33,8 @@ void authorizer_start(struct authorizer *a, struct service *s);
 /* Call this after each change of permissions. It ends the open calls that are
  * no longer permitted, except for client-streaming calls. */
 void authorizer_check_calls(struct authorizer *a);
-/* Adds a line to the audit log for m, a refused part of the call's request. */
-void authorizer_record_refusal(struct rpc_call *c, const ProtobufCMessage *m,
-                               enum status why);
+/* Adds a line to the audit log for m, a rejected part of the call's request. */
+void authorizer_record_rejection(struct rpc_call *c, const ProtobufCMessage *m,
+                                 enum status why);
 
 #endif

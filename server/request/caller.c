@@ -11,7 +11,7 @@
 #include "server/state/access.h"
 
 /* Each kind of wrong credentials is logged at most once in this interval. */
-#define REFUSED_LOG_MS 60000
+#define REJECTED_LOG_MS 60000
 
 static enum status find_user_of_token(struct rpc_call *c, struct arena *arena,
                                       struct auth_subject *who)
@@ -128,13 +128,13 @@ struct tokens_time caller_clock_for_tokens(const struct service *s)
     };
 }
 
-void caller_log_refusal(struct refusals *r, const struct rpc_call *c,
-                        const char *reason)
+void caller_log_rejection(struct auth_failures *r, const struct rpc_call *c,
+                          const char *reason)
 {
     uint64_t now_ms = clock_ms();
 
     r->n++;
-    if (r->logged_ms == 0 || now_ms - r->logged_ms >= REFUSED_LOG_MS) {
+    if (r->logged_ms == 0 || now_ms - r->logged_ms >= REJECTED_LOG_MS) {
         r->logged_ms = now_ms;
         log_line(LOG_WARN,
                  "client %s was rejected: %s (%" PRIu64

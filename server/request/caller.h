@@ -22,7 +22,7 @@ struct caller {
     enum status identity; /* why the token is invalid; or ST_OK */
     /* The rest belongs to authorize.c. */
     struct node_read *held; /* the request waits for this read index; or NULL */
-    enum status refusal;    /* why the request is held or refused; or ST_OK */
+    enum status rejection;  /* why the request is held or rejected; or ST_OK */
 };
 
 /* Returns the caller. The first use for a call parses its metadata. */
@@ -51,12 +51,12 @@ void caller_keep_token_alive(struct rpc_call *c);
 struct tokens_time caller_clock_for_tokens(const struct service *s);
 
 /* Counts the requests with one kind of wrong credentials. */
-struct refusals {
+struct auth_failures {
     uint64_t n;
     uint64_t logged_ms; /* the time of the last log line; 0: none yet */
 };
 /* Counts the call in r, and logs at most one line a minute for each r. */
-void caller_log_refusal(struct refusals *r, const struct rpc_call *c,
-                        const char *reason);
+void caller_log_rejection(struct auth_failures *r, const struct rpc_call *c,
+                          const char *reason);
 
 #endif

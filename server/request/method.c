@@ -59,7 +59,7 @@ enum status method_check_kind(struct rpc_call *c,
         return ST_OK;
     }
     /* etcd's Go client retries a unary call at another member when a learner
-     * has refused it. But it opens a watch again only after UNAVAILABLE. */
+     * has rejected it. But it opens a watch again only after UNAVAILABLE. */
     if (is_stream(m) && service_is_joining(service_of(c))) {
         return ST_NOT_CAUGHT_UP;
     }
@@ -109,9 +109,9 @@ bool method_is_serializable(const ProtobufCMessage *request)
 }
 
 /*
- * Calls are not refused as soon as the leader is lost, because a new one is
+ * Calls are not rejected as soon as the leader is lost, because a new one is
  * normally elected soon. A client whose watch was on the failed leader opens it
- * again here immediately. If that were refused, the client would have to read
+ * again here immediately. If that were rejected, the client would have to read
  * all its keys again. etcd's followers, too, assume that there is a leader for
  * an election timeout.
  */

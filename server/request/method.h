@@ -26,7 +26,7 @@ enum method_kind {
     METHOD_READ,
     /*
      * The handler proposes a command, with the fencing token and the sequence
-     * number of the request. The kinds above refuse a request that has a
+     * number of the request. The kinds above reject a request that has a
      * fencing token or a sequence number, because they would ignore it.
      */
     METHOD_WRITE,
@@ -45,7 +45,7 @@ struct method {
      * For a client-streaming call: responds to a message that its user may not
      * send, and keeps the stream open. If NULL, such a message ends the stream.
      */
-    void (*refuse_message)(struct rpc_call *c, enum status why);
+    void (*reject_message)(struct rpc_call *c, enum status why);
 };
 
 /*

@@ -63,7 +63,7 @@ void write_reply_header(struct rpc_call *c, const struct apply_result *result);
  * A configuration takes effect when it is in the log, before it is applied. So
  * neither a fencing token nor permissions can be checked at apply time. The RPC
  * must therefore be registered with the kind METHOD_READ (method.h), although
- * it writes: that kind refuses a fencing token, and checks up-to-date
+ * it writes: that kind rejects a fencing token, and checks up-to-date
  * permissions before the handler runs.
  */
 void write_members(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,

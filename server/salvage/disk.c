@@ -100,7 +100,7 @@ static bool check_sum(struct wal_sum *s, const uint8_t *stored)
     return ok;
 }
 
-/* Start the sum with the header of the WAL. Returns false if it is damaged. */
+/* Start the sum with the header of the WAL. Returns false if it is corrupt. */
 static bool check_wal_header(struct wal_sum *s, const uint8_t *header)
 {
     uint32_t magic = disk_load32(header);
@@ -151,7 +151,8 @@ struct wal_survey disk_survey_wal(int wal_fd)
         disk_read(wal_fd, frame, sizeof(frame), frame_offset(i));
         are_all_good &= check_frame(&sum, frame);
         if (!is_current_frame(frame, salts)) {
-            are_all_good = false; /* it is damage if a current frame follows */
+            /* It is corruption if a current frame follows. */
+            are_all_good = false;
             continue;
         }
         w.n_frames = i;

@@ -1,5 +1,5 @@
 /*
- * disk.h - reads a damaged SQLite file and its WAL as plain bytes. The format
+ * disk.h - reads a corrupt SQLite file and its WAL as plain bytes. The format
  * is described in "Database File Format" in SQLite's documentation. Nothing is
  * written. The functions block.
  */

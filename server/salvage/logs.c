@@ -30,7 +30,7 @@ static raft_index last_index(const struct member_log *log)
     return log->read.log.first_prev_index + log->read.log.n_entries;
 }
 
-/* Returns NULL if the log has no entry there. The entry may be damaged. */
+/* Returns NULL if the log has no entry there. The entry may be corrupt. */
 static const struct raft_entry *entry_at(const struct member_log *log,
                                          raft_index index)
 {
@@ -51,7 +51,7 @@ static const struct raft_entry *verified_at(const struct member_log *log,
     return is_verified ? entry_at(log, index) : NULL;
 }
 
-/* The term of the last entry. If that entry is damaged, the result is the term
+/* The term of the last entry. If that entry is corrupt, the result is the term
  * of the member, which is an upper bound. */
 static raft_term last_term(const struct member_log *log)
 {
@@ -123,8 +123,8 @@ static bool is_intact_wal(const char *path)
     return is_intact;
 }
 
-/* Open the copy as pawld does, which detects damage in the middle of the WAL,
- * and then read as much of it as possible. */
+/* Open the copy as pawld does, which detects corruption in the middle of the
+ * WAL, and then read as much of it as possible. */
 static void read_copy(struct member_log *log, const char *path)
 {
     const struct raft_store_options options = {
@@ -159,7 +159,7 @@ static void read_copy(struct member_log *log, const char *path)
     }
 }
 
-/* Let the logs replace each other's damaged entries, as running members do. */
+/* Let the logs replace each other's corrupt entries, as running members do. */
 static void repair_logs(struct logs *logs)
 {
     for (bool has_helped = true; has_helped;) {
@@ -197,7 +197,7 @@ struct member_log *logs_add(struct logs *logs, const char *directory,
                                .has_all_entries = true};
     read_copy(log, scratch);
     /* pawld accepts a WAL that ends with an incomplete write, because a crash
-     * can cause that. But damage can look the same. */
+     * can cause that. But corruption can look the same. */
     if (!has_intact_wal) {
         distrust_end(log, "raft.db-wal is missing, truncated or corrupt");
     }

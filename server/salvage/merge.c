@@ -2,7 +2,7 @@
  * merge.c - searches for the rows that complete the sum of a base.
  *
  * A union of all rows would be wrong. Members stop at different entries, and
- * remove compacted rows at different times, and a damaged page has deleted rows
+ * remove compacted rows at different times, and a corrupt page has deleted rows
  * among the current ones. So each table gets a few alternative "fillings"
  * (candidate sets of rows for its gaps), and the sum decides which combination
  * is right.

@@ -21,7 +21,7 @@ struct group {
      * files show. It is INT64_MAX for a row that stays. */
     int64_t obsolete_at;
     /* merge_prove() sets these. */
-    bool is_in_gap;           /* the base shows damage at this primary key */
+    bool is_in_gap; /* the base shows corruption at this primary key */
     const struct row *chosen; /* NULL: the base had no such row */
 };
 

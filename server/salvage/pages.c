@@ -72,7 +72,7 @@ enum serial_type {
 
 /* The use of a page, as the pointer map encodes it. */
 enum page_use {
-    USE_UNKNOWN, /* the entry of the map is damaged */
+    USE_UNKNOWN, /* the entry of the map is corrupt */
     USE_ROOT,
     USE_FREE,
     USE_FIRST_OVERFLOW,
@@ -173,7 +173,9 @@ struct pages *pages_open(int fd, int wal_fd, uint32_t n_frames)
 
     p->fd = fd;
     p->wal_fd = wal_fd;
-    /* Each frame may add a page. A higher page number is taken for damage. */
+    /*
+     * Each frame may add a page. A higher page number is taken for corruption.
+     */
     p->n_pages = (uint32_t)MIN(n_in_file + n_frames, PAGE_NUMBER_MAX);
     p->info = mem_alloc((size_t)p->n_pages + 1, sizeof(p->info[0]));
     for (uint32_t i = 1; i <= n_frames; i++) {
@@ -469,7 +471,7 @@ static bool try_cell(const struct tree_page *t, size_t offset, bool has_rowid,
     return true;
 }
 
-/* The offsets of a damaged page may be lost, so try each possible offset. */
+/* The offsets of a corrupt page may be lost, so try each possible offset. */
 static void search_page(const struct tree_page *t,
                         const struct pages_visitor *v)
 {
@@ -494,7 +496,7 @@ static void visit_cell(const struct tree_page *t, size_t i,
 }
 
 /*
- * Visit the cells of a page that is damaged, or whose position in its tree is
+ * Visit the cells of a page that is corrupt, or whose position in its tree is
  * unknown. Its children are left to pages_scan().
  */
 static void visit_stray_page(struct tree_page *t, const struct pages_visitor *v)
@@ -626,7 +628,7 @@ static struct pages_column decode_column(uint64_t type, const uint8_t *bytes)
     if (type == SERIAL_ZERO || type == SERIAL_ONE) {
         return (struct pages_column){.number = type == SERIAL_ONE ? 1 : 0};
     }
-    /* read_record_header() has refused all other types but the integers. They
+    /* read_record_header() has rejected all other types but the integers. They
      * are signed and big-endian. */
     ASSERT(size >= 1 && size <= sizeof(number));
     number = bytes[0] >= 0x80 ? UINT64_MAX : 0;

@@ -1,5 +1,5 @@
 /*
- * pages.h - reads the records of a damaged SQLite file without SQLite, which
+ * pages.h - reads the records of a corrupt SQLite file without SQLite, which
  * gives up at the first bad page. The file must use auto-vacuum and pages of
  * PAGE_BYTES. Its header and its schema are not needed.
  *
@@ -39,9 +39,9 @@ struct cell {
  */
 enum found_by {
     FOUND_BY_TREE,   /* intact pages lead from the root to the cell */
-    FOUND_BY_OFFSET, /* its page lists it, but that page or its path is damaged
+    FOUND_BY_OFFSET, /* its page lists it, but that page or its path is corrupt
                       */
-    FOUND_BY_SEARCH, /* it is somewhere in a damaged page */
+    FOUND_BY_SEARCH, /* it is somewhere in a corrupt page */
 };
 
 struct pages_visitor {

@@ -1,5 +1,5 @@
 /*
- * position.h - the position of a damaged state.db: its last applied entry, and
+ * position.h - the position of a corrupt state.db: its last applied entry, and
  * the sum that the checksums of its rows must have.
  *
  * These numbers are in the tables state, raft and checks, which have one row

@@ -3,8 +3,8 @@
  *
  * An entry is applied only to the exact state to which the cluster has applied
  * it, because otherwise its outcome could differ. For example, a put was
- * refused because of a guard, and would succeed if that guard were lost. So the
- * replay stops at an entry that needs a lost value.
+ * rejected because of a guard, and would succeed if that guard were lost. So
+ * the replay stops at an entry that needs a lost value.
  */
 #include "server/salvage/replay.h"
 
@@ -51,7 +51,7 @@ static void write_rows(struct replay *r)
 /*
  * A lost value is replaced by a placeholder, which has the minimum size of a
  * large value. A large value is not loaded into memory (kv/cache.h), so an
- * entry cannot use it without fetch(), which refuses.
+ * entry cannot use it without fetch(), which rejects.
  *
  * The wrong size cannot change the outcome of an entry either. A transaction
  * whose values exceed their limit with this size has also exceeded it with the

@@ -46,7 +46,7 @@ struct salvage {
 
 /* ---- the sources --------------------------------------------------------- */
 
-/* id is 0 if the file at path is too damaged to show its cluster. */
+/* id is 0 if the file at path is too corrupt to show its cluster. */
 static void check_cluster(struct salvage *s, const char *path, uint64_t id)
 {
     if (s->cluster_id == 0) {
@@ -73,9 +73,9 @@ static int open_file(struct salvage *s, const char *path)
 }
 
 /*
- * A file is read with all committed frames of its WAL. If the WAL is damaged,
- * the file is also read with the frames before the damage, and with none. The
- * last of these is consistent if the WAL had been checkpointed.
+ * A file is read with all committed frames of its WAL. If the WAL is corrupt,
+ * the file is also read with the frames before the corruption, and with none.
+ * The last of these is consistent if the WAL had been checkpointed.
  */
 static void add_state(void *context, const char *path)
 {

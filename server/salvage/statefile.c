@@ -203,8 +203,8 @@ static bool join_parts(struct statefile *f, struct parts parts,
     return has_further;
 }
 
-/* Set the large value of d. Returns false if it is damaged. An id may have
- * several parts, because damage can change the id of an unrelated part. */
+/* Set the large value of d. Returns false if it is corrupt. An id may have
+ * several parts, because corruption can change the id of an unrelated part. */
 static bool read_value(struct statefile *f, struct decoded *d)
 {
     bool has_further = true;
@@ -226,8 +226,8 @@ static bool read_value(struct statefile *f, struct decoded *d)
 struct walk {
     struct statefile *file;
     enum table_id table;
-    bool is_in_gap; /* damage was seen since the last row of the tree */
-    bool is_damaged[T_PARTS + 1];
+    bool is_in_gap; /* corruption was seen since the last row of the tree */
+    bool is_corrupt[T_PARTS + 1];
 };
 
 static void set_primary_key(struct row *r, const struct changeset_row *row)
@@ -288,7 +288,7 @@ static void begin_gap(void *context)
 {
     struct walk *w = context;
 
-    w->is_in_gap = w->is_damaged[w->table] = true;
+    w->is_in_gap = w->is_corrupt[w->table] = true;
 }
 
 static bool take_walked(void *context, struct cell cell, enum found_by found_by)
@@ -305,15 +305,15 @@ static bool take_walked(void *context, struct cell cell, enum found_by found_by)
 }
 
 /* The table of this cell is unknown, but a checksum includes the name of the
- * table. A table without damage has all of its rows already, so any further row
- * of it was deleted. */
+ * table. A table without corruption has all of its rows already, so any further
+ * row of it was deleted. */
 static bool take_scanned(void *context, struct cell cell,
                          enum found_by found_by)
 {
     struct walk *w = context;
 
     for (w->table = 0; w->table <= T_PARTS; w->table++) {
-        if (w->is_damaged[w->table] && add_cell(w, cell, found_by)) {
+        if (w->is_corrupt[w->table] && add_cell(w, cell, found_by)) {
             return true;
         }
     }

@@ -1,5 +1,5 @@
 /*
- * statefile.h - rule 1 of README.md: reads the rows of a damaged state.db whose
+ * statefile.h - rule 1 of README.md: reads the rows of a corrupt state.db whose
  * checksums are valid. A valid checksum shows that a row has existed, but not
  * that it is current. The file is never written.
  */
@@ -24,7 +24,7 @@ struct row {
     /* For FOUND_BY_TREE: rows may be missing directly before this one. */
     bool follows_gap;
     bool is_delete;   /* it is a revision that deletes its key */
-    bool lacks_value; /* it is a revision whose large value is damaged */
+    bool lacks_value; /* it is a revision whose large value is corrupt */
 };
 
 /* Orders rows by table, and then as SQLite does. */

@@ -202,7 +202,7 @@ static void step_done(struct file_job *j)
     struct backup *b = backup_of(j);
 
     if (b->status == STATEDB_CORRUPT) {
-        snapshot_copy_report_damage(b->copy, export_error(b->exporter));
+        snapshot_copy_report_corruption(b->copy, export_error(b->exporter));
     }
     if (b->call == NULL) {
         return; /* the tick frees the backup */
@@ -331,7 +331,7 @@ void snapshots_send_backup(struct snapshots *s, struct rpc_call *c,
     if (s->stopping || budget_available(share) == 0) {
         budget_close(share);
         if (!s->stopping) {
-            rpc_call_report_refused(c, "too many backups are in progress");
+            rpc_call_report_rejected(c, "too many backups are in progress");
         }
         rpc_call_fail(c, s->stopping ? ST_STOPPED : ST_OVERLOADED);
         return;

@@ -96,22 +96,22 @@ static void copy_failed(struct copy *c)
 
 /* The fault may be in the copy alone. The next start checks state.db itself,
  * and keeps its data if that is intact. */
-static void report_damaged(struct copy *c)
+static void report_corrupt(struct copy *c)
 {
     struct snapshots *s = c->owner;
 
-    if (c->is_damaged && s->config.on_state_damaged != NULL) {
-        s->config.on_state_damaged(s->config.context, c->error);
+    if (c->is_corrupt && s->config.on_state_corrupt != NULL) {
+        s->config.on_state_corrupt(s->config.context, c->error);
     }
 }
 
-void snapshot_copy_report_damage(struct copy *c, const char *error)
+void snapshot_copy_report_corruption(struct copy *c, const char *error)
 {
-    if (!c->is_damaged) {
+    if (!c->is_corrupt) {
         snprintf(c->error, sizeof(c->error), "%s", error);
-        c->is_damaged = true;
+        c->is_corrupt = true;
         c->unwanted = true;
-        report_damaged(c);
+        report_corrupt(c);
     }
 }
 
@@ -121,7 +121,7 @@ static void described(struct file_job *j)
 
     if (c->fd < 0) {
         copy_failed(c);
-        report_damaged(c);
+        report_corrupt(c);
         return;
     }
     c->state = COPY_READY;
@@ -134,12 +134,16 @@ static void described(struct file_job *j)
 }
 
 /* The copy is hashed before it is verified. So the verification covers the
- * hashed bytes, and any later damage makes the hash wrong at the receiver. */
+ * hashed bytes, and any later corruption makes the hash wrong at the
+ * receiver. */
 static bool describe(struct copy *c)
 {
     bool is_described =
         snapshot_describe(c->path, &c->header, c->error, sizeof(c->error));
-    /* After a failed sync, damage in the copy proves nothing about state.db. */
+    /*
+     * After a failed sync, corruption in the copy proves nothing about
+     * state.db.
+     */
     bool has_failed_to_sync = c->header.size == 0;
     char why[SNAPSHOT_ERROR_BYTES];
     enum statedb_status st;
@@ -148,15 +152,15 @@ static bool describe(struct copy *c)
         return false;
     }
     /*
-     * After another failure of snapshot_describe(), damage may be the cause.
-     * Damage must be detected twice, because SQLite's check also reports a
-     * single failed read as damage.
+     * After another failure of snapshot_describe(), corruption may be the
+     * cause. Corruption must be detected twice, because SQLite's check also
+     * reports a single failed read as corruption.
      */
     st = statedb_verify_file(c->path, why, sizeof(why));
     if (st == STATEDB_CORRUPT) {
         st = statedb_verify_file(c->path, why, sizeof(why));
     }
-    c->is_damaged = st == STATEDB_CORRUPT;
+    c->is_corrupt = st == STATEDB_CORRUPT;
     if (st != STATEDB_OK) {
         snprintf(c->error, sizeof(c->error), "%s", why);
     }
@@ -165,7 +169,7 @@ static bool describe(struct copy *c)
 
 /* Runs on the snapshot thread. For a backup it is enough to read the index of
  * the copy. If that fails, the copy is verified too, because it may be
- * damaged. */
+ * corrupt. */
 static void open_copy(struct file_job *j)
 {
     struct copy *c = CONTAINER_OF(j, struct copy, job);

@@ -124,7 +124,7 @@ struct copy {
     bool is_requested;    /* a user has requested it since the last tick */
     raft_index log_begin; /* the log's first index when copying ended */
     bool failed;
-    bool is_damaged;  /* the copy is damaged, so state.db may be, too */
+    bool is_corrupt;  /* the copy is corrupt, so state.db may be, too */
     size_t n_users;   /* see snapshot_copy_acquire() */
     uint64_t used_ms; /* last time with n_users > 0 */
     char *path;       /* NULL: the file has no name any more */
@@ -156,8 +156,10 @@ struct copy {
 struct copy *snapshot_copy_acquire(struct snapshots *s, raft_index from,
                                    enum copy_use use, bool *failed);
 void snapshot_copy_release(struct copy *c); /* NULL is fine */
-/* A backup has found damage in the copy, which then accepts no new users. */
-void snapshot_copy_report_damage(struct copy *c, const char *error);
+/*
+ * A backup has found corruption in the copy, which then accepts no new users.
+ */
+void snapshot_copy_report_corruption(struct copy *c, const char *error);
 /* Call this on each tick, after the ticks of all users of the copy. */
 void snapshot_copy_tick(struct snapshots *s, bool leading);
 /* Is the state thread making a copy? If so, this call also cancels the copy,

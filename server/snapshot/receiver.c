@@ -176,7 +176,7 @@ static void end(struct incoming *in, enum grpc_code code, const char *text,
         log_line(LOG_WARN,
                  "receiving a snapshot from member %" PRIx64 " failed: %s",
                  in->from, text);
-        in->owner->stats.refused++;
+        in->owner->stats.rejected++;
     }
     end_call(in, code, text);
     node_expect_snapshot(in->owner->parts.node, 0);
@@ -553,12 +553,12 @@ static void incoming_begin(struct snapshots *s, struct rpc_call *c,
     submit(in, open_file, opened);
 }
 
-static void refuse(struct snapshots *s, struct rpc_call *c, raft_id from,
+static void reject(struct snapshots *s, struct rpc_call *c, raft_id from,
                    enum grpc_code code, const char *why)
 {
     log_line(LOG_INFO, "rejected a snapshot from member %" PRIx64 ": %s", from,
              why);
-    s->stats.refused++;
+    s->stats.rejected++;
     rpc_call_finish(c, code, why);
 }
 
@@ -597,17 +597,17 @@ static void on_first(struct snapshots *s, struct rpc_call *c,
         return; /* peers_accept_hello() has rejected the call. */
     }
     if (m->header == NULL || !snapshot_header_decode(m->header, &header)) {
-        refuse(s, c, from, GRPC_INVALID_ARGUMENT,
+        reject(s, c, from, GRPC_INVALID_ARGUMENT,
                "pawl: a snapshot stream must begin with a header");
         return;
     }
     if (!raft_wants_snapshot(node_raft(s->parts.node), header.index)) {
         respond_installed(s, c, from); /* this member has that entry (D5) */
     } else if (node_has_lost_files(s->parts.node)) {
-        refuse(s, c, from, GRPC_UNAVAILABLE, "pawl: " NODE_LOST_FILES_TEXT);
+        reject(s, c, from, GRPC_UNAVAILABLE, "pawl: " NODE_LOST_FILES_TEXT);
     } else if (s->stopping || s->incoming != NULL) {
         replace_stream(s);
-        refuse(s, c, from, GRPC_UNAVAILABLE,
+        reject(s, c, from, GRPC_UNAVAILABLE,
                "pawl: another snapshot is being received");
     } else {
         incoming_begin(s, c, from, &header);

@@ -481,7 +481,7 @@ static void find_copy(struct transfer *t)
     if (t->copy != NULL) {
         t->index = t->copy->header.index;
         open_stream(t);
-    } else if (failed && is_requested_by_raft(t) && !s->copy->is_damaged) {
+    } else if (failed && is_requested_by_raft(t) && !s->copy->is_corrupt) {
         delegate_to_next(t);
     } else if (failed) {
         end(t, FAILED); /* copy.c has logged the failure */

@@ -34,9 +34,9 @@ struct snapshots_config {
     raft_id self;
     unsigned election_ms;      /* scales the deadlines of a transfer */
     uint64_t bytes_per_second; /* upper limit for all receivers together */
-    /* This is called on the main thread when a copy of state.db is damaged.
+    /* This is called on the main thread when a copy of state.db is corrupt.
      * May be NULL. */
-    void (*on_state_damaged)(void *context, const char *error);
+    void (*on_state_corrupt)(void *context, const char *error);
     void *context;
     /* The limit for bytes sent and not acknowledged, per receiver; 0: 4 MiB. */
     size_t window_bytes;
@@ -113,7 +113,7 @@ struct snapshots_stats {
      * were sent, that were installed here, and that were rejected or failed
      * here.
      */
-    uint64_t copies, sent, installed, refused;
+    uint64_t copies, sent, installed, rejected;
     uint64_t resumed;   /* snapshots received from an offset above 0 */
     uint64_t backups;   /* complete backups sent to clients */
     time_t backup_time; /* when the newest backup was completed */

@@ -68,7 +68,7 @@ void applier_record_keys(struct applier *a)
     }
 }
 
-enum status command_refuse(const char *why, struct arena *arena,
+enum status command_reject(const char *why, struct arena *arena,
                            struct apply_result *out)
 {
     out->text = arena_printf(arena, "pawl: not applied: %s", why);

@@ -85,7 +85,7 @@ static const char *describe_holder(const struct applier *a, const command *c,
 struct guard_walk {
     const struct guards *guards;
     struct slice lock;           /* the lock of the command's token, or empty */
-    const struct guard *refuses; /* the guard that caused ST_GUARDED */
+    const struct guard *rejects; /* the guard that caused ST_GUARDED */
 };
 
 /* Reject a write below a prefix that another lock guards. The keys of a lease
@@ -103,7 +103,7 @@ static enum status check_access(void *context, const struct access *access)
          guard_touches(&gs->list[i], access->key, access->range_end);
          i = gs->next_lock[i]) {
         if (!slice_equal(gs->list[i].lock, w->lock)) {
-            w->refuses = &gs->list[i];
+            w->rejects = &gs->list[i];
             return ST_GUARDED;
         }
     }
@@ -131,15 +131,15 @@ static enum status check_guards(const struct applier *a, const command *c,
         return ST_OK;
     }
     out->text = arena_printf(
-        arena, "%s%s", command_describe_guard(ST_GUARDED, w.refuses, arena),
-        describe_holder(a, c, w.refuses->lock, arena));
+        arena, "%s%s", command_describe_guard(ST_GUARDED, w.rejects, arena),
+        describe_holder(a, c, w.rejects->lock, arena));
     return ST_GUARDED;
 }
 
 /*
  * Rejects any access other than a read, for the fencing token of a shared lock.
  */
-static enum status refuse_write(void *context, const struct access *access)
+static enum status reject_write(void *context, const struct access *access)
 {
     (void)context;
     return access->kind == AUTH_READ ? ST_OK : ST_SHARED_LOCK_READ_ONLY;
@@ -150,7 +150,7 @@ static enum status refuse_write(void *context, const struct access *access)
 static bool only_reads(const command *c)
 {
     return c->change_case == PAWL__COMMAND__V1__COMMAND__CHANGE_TXN &&
-           access_each(&c->txn->base, refuse_write, NULL) == ST_OK;
+           access_each(&c->txn->base, reject_write, NULL) == ST_OK;
 }
 
 /* Checks the fencing token of the command against the holders of its lock. */
@@ -196,7 +196,7 @@ void command_apply(struct applier *a, const command *c, struct arena *arena,
     const struct command_kind *kind;
 
     if (c == NULL) {
-        out->status = command_refuse("the command is malformed", arena, out);
+        out->status = command_reject("the command is malformed", arena, out);
         return;
     }
     kind = command_kind_of(c);

@@ -97,7 +97,7 @@ static enum status command_unknown(struct applier *a, const command *c,
 {
     (void)a;
     (void)c;
-    return command_refuse("unknown command type", arena, out);
+    return command_reject("unknown command type", arena, out);
 }
 
 /* ---- the rows ------------------------------------------------------------ */
@@ -233,7 +233,7 @@ static const struct command_kind lease_checkpoint_row = ROW(
     .lookahead = NULL);
 
 /*
- * A LockAcquire is never replayed, because admit.c refuses its sequence number.
+ * A LockAcquire is never replayed, because admit.c rejects its sequence number.
  */
 static const struct command_kind lock_acquire_row = ROW(
     .level = first_level,

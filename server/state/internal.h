@@ -90,7 +90,7 @@ void applier_record_revision(struct applier *a, int64_t revision, size_t n);
  * keys of leases and the lock queues. */
 void applier_record_keys(struct applier *a);
 /* Set the error message of `out` from `why`, and return ST_INVALID_COMMAND. */
-enum status command_refuse(const char *why, struct arena *arena,
+enum status command_reject(const char *why, struct arena *arena,
                            struct apply_result *out);
 
 /* ---- alarm.c ------------------------------------------------------------- */

@@ -183,7 +183,7 @@ enum status command_lease_checkpoint(struct applier *a, const command *c,
     uint64_t time_ms = leases_time(a->leases);
 
     if (rq->n_remaining != rq->n_ids || rq->time > LEASE_TIME_MAX_MS) {
-        return command_refuse("the lease checkpoint is invalid", arena, out);
+        return command_reject("the lease checkpoint is invalid", arena, out);
     }
     if (rq->time > time_ms) {
         time_ms = rq->time;

@@ -16,7 +16,7 @@
  * A slot does not keep the response, which may have any size. The response is
  * built again from the duplicate request and the history of the store.
  *
- * A LockAcquire has no sequence number: admit.c refuses that.
+ * A LockAcquire has no sequence number: admit.c rejects that.
  *
  * Invariants, which session_check() asserts: A command waits for its outcome to
  * be recorded only while its entry is partly applied. Each slot that its lease

@@ -104,7 +104,7 @@ bool statedb_copy_step(struct statedb_copy *c, int pages, bool *done,
         c->backup = NULL;
     }
     if (code != SQLITE_OK) {
-        /* This call records damage for statedb_is_damaged(). */
+        /* This call records corruption for statedb_is_corrupt(). */
         (void)statedb_fail_with(c->from, statedb_status_of(code),
                                 "cannot copy the database: %s (SQLite %d)",
                                 diskread_error_or(sqlite3_errstr(code)), code);

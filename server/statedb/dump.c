@@ -119,12 +119,13 @@ static enum statedb_status begin(struct statedb *db, struct changeset *state)
 static bool cannot_create_wal(const char *path)
 {
     sqlite3 *db;
-    bool is_refused = statedb_connect_read_only(path, false, &db) &&
-                      !sql_execute(db, "PRAGMA user_version") &&
-                      sqlite3_extended_errcode(db) == SQLITE_READONLY_DIRECTORY;
+    bool is_rejected =
+        statedb_connect_read_only(path, false, &db) &&
+        !sql_execute(db, "PRAGMA user_version") &&
+        sqlite3_extended_errcode(db) == SQLITE_READONLY_DIRECTORY;
 
     (void)sqlite3_close(db); /* nothing was written */
-    return is_refused;
+    return is_rejected;
 }
 
 enum statedb_status statedb_dump_open(const char *path, bool is_copy,

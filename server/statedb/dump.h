@@ -41,10 +41,10 @@ void statedb_dump_skip_values(struct statedb_dump *d);
 const char *statedb_dump_error(const struct statedb_dump *d);
 
 /*
- * Check all pages, rows and values of a file that has no WAL. This finds damage
- * that statedb_scrub() and statedb_load() do not find. STATEDB_CORRUPT means
- * that the file is damaged; any other failure means that it could not be
- * checked.
+ * Check all pages, rows and values of a file that has no WAL. This finds
+ * corruption that statedb_scrub() and statedb_load() do not find.
+ * STATEDB_CORRUPT means that the file is corrupt; any other failure means that
+ * it could not be checked.
  */
 enum statedb_status statedb_verify_file(const char *path, char *error,
                                         size_t error_size);

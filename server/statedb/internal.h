@@ -8,7 +8,7 @@
  *     pack.c        turns the free space within pages into free pages
  *     shrink.c      returns free pages to the file system
  *     fetch.c       reads single rows for the history threads
- *     scrub.c       reads the revisions again, to find damage
+ *     scrub.c       reads the revisions again, to find corruption
  *     open.c        schema and settings; opens and closes the file
  *     load.c        loads the whole file into an applier
  *     dump.c        reads all rows, for a backup or a restore
@@ -62,7 +62,7 @@
 enum table_id {
     /*
      * T_LEVELS is first, so that a file of a newer version is not mistaken for
-     * a damaged file.
+     * a corrupt file.
      */
     T_LEVELS,
     T_LEASES,
@@ -242,7 +242,7 @@ struct statedb {
     char error[512]; /* the last error of the writer */
     struct pack pack;
     int n_copies;    /* the number of open struct statedb_copy */
-    bool is_damaged; /* a call has failed with STATEDB_CORRUPT */
+    bool is_corrupt; /* a call has failed with STATEDB_CORRUPT */
 };
 
 /* ---- errors: statedb.c --------------------------------------------------- */

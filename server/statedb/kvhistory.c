@@ -79,7 +79,7 @@ struct history_batch {
     /* Why a fetch failed, in the batch's memory; NULL: none. */
     const char *error;
 
-    bool is_damaged; /* the error is damage in the file */
+    bool is_corrupt; /* the error is corruption in the file */
 };
 
 struct kvhistory {
@@ -96,8 +96,8 @@ struct kvhistory {
     struct tasks *tasks;
     /* The task that hands waiting batches to the threads. */
     struct task starter;
-    void (*on_damage)(void *context); /* may be NULL */
-    void *damage_context;
+    void (*on_corruption)(void *context); /* may be NULL */
+    void *corruption_context;
     /*
      * Batches with more than SMALL_PAIRS_MAX pairs wait in `large` if there is
      * a separate thread for them.
@@ -120,7 +120,7 @@ static bool read_pair(void *context, int64_t sub, struct arena *arena,
 
     if (!statedb_fetch(db, who, pair->mod_revision, sub, arena, pair)) {
         b->error = arena_printf(arena, "%s", statedb_fetch_error(db, who));
-        b->is_damaged = statedb_fetch_status(db, who) == STATEDB_CORRUPT;
+        b->is_corrupt = statedb_fetch_status(db, who) == STATEDB_CORRUPT;
     } else if (!slice_equal(key, slice_of(pair->key))) {
         b->error =
             arena_printf(arena, "revision %lld.%lld belongs to a different key",
@@ -322,11 +322,12 @@ struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
     return h;
 }
 
-void kvhistory_set_on_damage(struct kvhistory *h,
-                             void (*on_damage)(void *context), void *context)
+void kvhistory_set_on_corruption(struct kvhistory *h,
+                                 void (*on_corruption)(void *context),
+                                 void *context)
 {
-    h->on_damage = on_damage;
-    h->damage_context = context;
+    h->on_corruption = on_corruption;
+    h->corruption_context = context;
 }
 
 void kvhistory_close_replaced(struct kvhistory *h)
@@ -423,8 +424,8 @@ bool history_batch_is_valid(const struct history_batch *b, bool is_compacted)
         return false;
     }
     if (b->error != NULL && !is_compacted) {
-        if (b->is_damaged && b->history->on_damage != NULL) {
-            b->history->on_damage(b->history->damage_context);
+        if (b->is_corrupt && b->history->on_corruption != NULL) {
+            b->history->on_corruption(b->history->corruption_context);
         }
         log_die("cannot read a revision from state.db: %s; exiting to avoid "
                 "serving corrupt data. On restart, pawld will repair the file "

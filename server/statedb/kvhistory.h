@@ -11,7 +11,7 @@
  * for a large range. Among batches of one kind, the clients are served
  * round-robin.
  *
- * A value that is missing or damaged terminates the process, so that no client
+ * A value that is missing or corrupt terminates the process, so that no client
  * gets wrong data. Main thread.
  */
 #ifndef PAWL_KVHISTORY_H
@@ -30,9 +30,10 @@ struct history_batch; /* a struct batch that can be lent to the thread */
 struct kvhistory *kvhistory_new(struct event_base *base, struct statedb *db,
                                 enum statedb_fetcher who, size_t n_threads,
                                 struct tasks *tasks);
-/* Called before the process exits because a value is damaged or missing. */
-void kvhistory_set_on_damage(struct kvhistory *h,
-                             void (*on_damage)(void *context), void *context);
+/* Called before the process exits because a value is corrupt or missing. */
+void kvhistory_set_on_corruption(struct kvhistory *h,
+                                 void (*on_corruption)(void *context),
+                                 void *context);
 /*
  * Call this in each event loop iteration. If a snapshot has replaced
  * state.db, the threads close the old file, which frees its disk space.

@@ -205,7 +205,7 @@ enum statedb_status statedb_identify(struct statedb *db, bool *empty)
                      &objects)) {
         return statedb_fail(db, "read the file header");
     }
-    if (sql_file_format_is_damaged(db->writer)) {
+    if (sql_file_format_is_corrupt(db->writer)) {
         return statedb_fail_with(db, STATEDB_CORRUPT,
                                  "the file header is corrupt");
     }
@@ -285,9 +285,9 @@ static enum statedb_status check_ids(struct statedb *db, uint64_t cluster_id,
         return STATEDB_OK;
     }
     /*
-     * With the right cluster id, report damage: an installed snapshot has
+     * With the right cluster id, report corruption: an installed snapshot has
      * another member's id if the disk has lost the write of statedb_adopt().
-     * That is damage, not a wrong directory.
+     * That is corruption, not a wrong directory.
      */
     if (o->cluster_id == cluster_id) {
         return statedb_fail_with(
@@ -345,7 +345,7 @@ enum statedb_status statedb_read_checks(struct statedb *db)
         db->rows_sum = (uint64_t)sqlite3_column_int64(checks, 0);
         stored = sqlite3_column_int64(checks, 1);
     }
-    if (sqlite3_reset(checks) != SQLITE_OK) { /* an error, not a damaged row */
+    if (sqlite3_reset(checks) != SQLITE_OK) { /* an error, not a corrupt row */
         return statedb_fail(db, "read the checks table");
     }
     if (!ok || !statedb_read_state(db, &c) || !statedb_read_origin(db)) {
@@ -495,7 +495,7 @@ enum statedb_status statedb_open_files(struct statedb *db)
         st = statedb_prepare_all(db);
     }
     /*
-     * Verify the checksums before the ids, because a damaged row may have any
+     * Verify the checksums before the ids, because a corrupt row may have any
      * id.
      */
     if (st == STATEDB_OK) {

@@ -54,7 +54,7 @@ static void keep_string(struct step *s, struct slice *string)
     s->bytes += string->size;
 }
 
-/* Check the current row of q, and add it to the step. A damaged row must not be
+/* Check the current row of q, and add it to the step. A corrupt row must not be
  * added again, because it would get a valid checksum. */
 static enum statedb_status take_row(struct statedb *db, sqlite3_stmt *q,
                                     struct step *s)

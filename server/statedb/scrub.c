@@ -1,7 +1,7 @@
 /*
  * scrub.c - reads the revisions of state.db again incrementally, and checks
- * each row. This finds damage, and gives a hash that members compare. It also
- * checks which pages count as unused.
+ * each row. This finds corruption, and gives a hash that members compare. It
+ * also checks which pages count as unused.
  */
 
 #include "raft/store/sql/file.h"

@@ -94,7 +94,7 @@ enum statedb_status statedb_fail_with(struct statedb *db,
     int n = snprintf(db->error, sizeof(db->error), "%s: ", db->path);
     va_list ap;
 
-    db->is_damaged |= st == STATEDB_CORRUPT;
+    db->is_corrupt |= st == STATEDB_CORRUPT;
     if (n < 0 || (size_t)n >= sizeof(db->error)) {
         return st;
     }
@@ -109,9 +109,9 @@ const char *statedb_error(const struct statedb *db)
     return db->error;
 }
 
-bool statedb_is_damaged(const struct statedb *db)
+bool statedb_is_corrupt(const struct statedb *db)
 {
-    return db->is_damaged;
+    return db->is_corrupt;
 }
 
 const char *statedb_fetch_error(const struct statedb *db,

@@ -82,7 +82,7 @@ enum statedb_status statedb_write(struct statedb *db,
                                   struct changeset *const *changes, size_t n);
 
 /*
- * One step of the scrub, which looks for damage in the background: read and
+ * One step of the scrub, which looks for corruption in the background: read and
  * check the next n_max revisions, or a megabyte of them. A pass begins with the
  * list of free pages, and ends with the revision that was the newest at its
  * start. In a large file a step reads more, so that no pass has more than
@@ -156,20 +156,20 @@ enum statedb_status statedb_pack(struct statedb *db,
 /*
  * Change the owner of a closed snapshot, which is a copy of another member's
  * file, to member_id. The file also records the index of the snapshot, and the
- * configuration at that index. Damage to the changed rows is detected before
- * they are changed.
+ * configuration at that index. Corruption of the changed rows is detected
+ * before they are changed.
  */
 enum statedb_status statedb_adopt(const char *path, uint64_t member_id,
                                   raft_index index, struct slice configuration,
                                   char *error, size_t error_size);
 
-/* Give a closed file another cluster id. Damage is detected as above. */
+/* Give a closed file another cluster id. Corruption is detected as above. */
 enum statedb_status statedb_set_cluster(const char *path, uint64_t cluster_id,
                                         char *error, size_t error_size);
 
 /*
  * Read the cluster id and member id of a closed file. Returns STATEDB_CORRUPT
- * if they are missing or damaged.
+ * if they are missing or corrupt.
  */
 enum statedb_status statedb_read_ids(const char *path, uint64_t *cluster_id,
                                      uint64_t *member_id);
@@ -238,9 +238,9 @@ uint64_t statedb_generation(const struct statedb *db);
 /*
  * Check all rows and values, copy them into a new file at path, and sync that
  * file. Call this before the state thread starts, if the last process found
- * damage that statedb_load() does not detect. STATEDB_CORRUPT means that a row
- * or value is damaged, and not only the free space of a page. The new file is
- * not checked here.
+ * corruption that statedb_load() does not detect. STATEDB_CORRUPT means that a
+ * row or value is corrupt, and not only the free space of a page. The new file
+ * is not checked here.
  */
 enum statedb_status statedb_rewrite(struct statedb *db, const char *path);
 
@@ -279,9 +279,9 @@ void statedb_close_replaced(struct statedb *db, enum statedb_fetcher who);
 
 /* The last error of a load or write. Only for the thread that called it. */
 const char *statedb_error(const struct statedb *db);
-/* Has any call of the state thread found damage, or a page that the disk cannot
- * read? */
-bool statedb_is_damaged(const struct statedb *db);
+/* Has any call of the state thread found corruption, or a page that the disk
+ * cannot read? */
+bool statedb_is_corrupt(const struct statedb *db);
 /*
  * The last error of statedb_fetch(), or NULL if it has never failed. Only for
  * the thread that fetches.

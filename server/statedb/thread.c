@@ -26,8 +26,8 @@ struct statethread {
     struct space *space;
     struct histogram write_times;
     struct slowlog slow_writes;
-    void (*on_damage)(void *context); /* may be NULL */
-    void *damage_context;
+    void (*on_corruption)(void *context); /* may be NULL */
+    void *corruption_context;
     pthread_mutex_t mutex; /* guards stopping */
     pthread_cond_t stop;
     bool stopping;
@@ -64,13 +64,13 @@ static bool is_transient(enum statedb_status st)
     return st == STATEDB_FULL || st == STATEDB_LOCKED;
 }
 
-static void exit_if_damaged(const struct statethread *t)
+static void exit_if_corrupt(const struct statethread *t)
 {
-    if (!statedb_is_damaged(t->db)) {
+    if (!statedb_is_corrupt(t->db)) {
         return;
     }
-    if (t->on_damage != NULL) {
-        t->on_damage(t->damage_context);
+    if (t->on_corruption != NULL) {
+        t->on_corruption(t->corruption_context);
     }
     log_die("state.db is corrupt: %s; exiting. On restart, pawld will repair "
             "the file or log recovery instructions",
@@ -79,7 +79,7 @@ static void exit_if_damaged(const struct statethread *t)
 
 static void check(const struct statethread *t, enum statedb_status st)
 {
-    exit_if_damaged(t);
+    exit_if_corrupt(t);
     if (st != STATEDB_OK && !is_transient(st)) {
         log_die("writing state.db failed: %s; exiting. All acknowledged writes "
                 "are safe in the Raft log. Fix the disk, then restart",
@@ -183,7 +183,7 @@ static void run(void *context, const struct job_list *jobs)
             n = 0;
             stall_timer_restart();
             sj->call(sj->context, t->db);
-            exit_if_damaged(t);
+            exit_if_corrupt(t);
             continue;
         }
         ARRAY_PUSH(t->changes, n, t->changes_capacity, sj->changes);
@@ -252,11 +252,12 @@ void statethread_set_space(struct statethread *t, struct space *s)
     t->space = s;
 }
 
-void statethread_set_on_damage(struct statethread *t,
-                               void (*on_damage)(void *context), void *context)
+void statethread_set_on_corruption(struct statethread *t,
+                                   void (*on_corruption)(void *context),
+                                   void *context)
 {
-    t->on_damage = on_damage;
-    t->damage_context = context;
+    t->on_corruption = on_corruption;
+    t->corruption_context = context;
 }
 
 void statethread_write(struct statethread *t, struct changeset *c)

@@ -29,15 +29,16 @@ struct statethread *statethread_new(struct event_base *base, struct statedb *db,
                                     void *context);
 /* As logthread_set_space(). */
 void statethread_set_space(struct statethread *t, struct space *s);
-/* As logthread_set_on_damage(); state thread. */
-void statethread_set_on_damage(struct statethread *t,
-                               void (*on_damage)(void *context), void *context);
+/* As logthread_set_on_corruption(); state thread. */
+void statethread_set_on_corruption(struct statethread *t,
+                                   void (*on_corruption)(void *context),
+                                   void *context);
 /* Queue c for writing. The thread takes ownership, and frees c afterwards. */
 void statethread_write(struct statethread *t, struct changeset *c);
 /*
  * Run call() on the state thread, after everything that was queued before, then
  * done() on the main thread. call() should be short, because writes wait for
- * it. If it finds damage, the process exits.
+ * it. If it finds corruption, the process exits.
  */
 void statethread_call(struct statethread *t,
                       void (*call)(void *context, struct statedb *db),

@@ -132,7 +132,7 @@ static bool remove_parts(struct statedb *db, struct parts parts)
 }
 
 /*
- * Delete a revision and the parts of its value. If the row is damaged, no parts
+ * Delete a revision and the parts of its value. If the row is corrupt, no parts
  * are deleted, because its part ids may point to other values.
  */
 static bool remove_revision(struct statedb *db, struct kv_position position)
@@ -305,7 +305,7 @@ static int checkpoint(struct statedb *db)
 
 /*
  * Restart a checkpointed WAL, with a write that changes nothing. Until then its
- * frames are valid. If one of them were damaged after a crash, SQLite would
+ * frames are valid. If one of them were corrupted after a crash, SQLite would
  * copy only the frames before it into the file again, and so overwrite intact
  * pages with older ones. Returns an SQLite result code.
  */
@@ -465,7 +465,7 @@ static bool remove_unfinished(struct statedb *db)
                                        sqlite3_column_int64(q, 1)};
 
         ok = sqlite3_reset(q) == SQLITE_OK && remove_revision(db, position);
-        /* Stop if the row was not found, as can happen in a damaged b-tree. */
+        /* Stop if the row was not found, as can happen in a corrupt b-tree. */
         has_more = db->rows_sum != db->committed.rows_sum;
         db->rows_sum = db->committed.rows_sum;
         ok = ok && split_if_full(db);

@@ -561,7 +561,7 @@ static bool charge_reader(struct hub_stream *s)
     leave_reader(s);
     unpin_stream(s);
     set_state(w, WATCHER_UNSYNCED);
-    c->on_refused(c->context, w, bytes);
+    c->on_rejected(c->context, w, bytes);
     return false;
 }
 

@@ -110,7 +110,7 @@ struct hub_config {
     /* The next batch of w was dropped, because it needs at least `bytes` of
      * memory, and the client's share does not have that much. The batch is read
      * again after hub_resume(). */
-    void (*on_refused)(void *context, struct watcher *w, size_t bytes);
+    void (*on_rejected)(void *context, struct watcher *w, size_t bytes);
     /* The next revision of w is compacted. The hub has removed w. */
     void (*on_compacted)(void *context, struct watcher *w, int64_t compacted);
 };

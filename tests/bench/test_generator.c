@@ -21,7 +21,7 @@ enum { VALUE_SIZE = 64, WATCHES = 25 };
 /* ---- the server ---------------------------------------------------------- */
 
 /* How the server handles gets and watches. Puts are always answered. */
-enum behaviour { ANSWER, ANSWER_WITHOUT_VALUE, REFUSE, NO_RESPONSE };
+enum behaviour { ANSWER, ANSWER_WITHOUT_VALUE, REJECT, NO_RESPONSE };
 
 static enum behaviour behaviour;
 static atomic_uint puts_seen, grants_seen, locks_seen, unlocks_seen;
@@ -111,7 +111,7 @@ static void on_get(struct rpc_call *c, const ProtobufCMessage *m)
     kv.value.len = behaviour == ANSWER ? VALUE_SIZE : 0;
     rs.n_kvs = 1;
     rs.kvs = kvs;
-    if (behaviour == REFUSE) {
+    if (behaviour == REJECT) {
         rpc_call_finish(c, GRPC_UNAVAILABLE, "etcdserver: no leader");
     } else if (behaviour != NO_RESPONSE) {
         rpc_call_reply(c, &rs.base);
@@ -278,7 +278,7 @@ TEST(load_phase_puts_every_key_once)
 
 TEST(grpc_status_is_counted_as_its_own_error)
 {
-    start_server(REFUSE);
+    start_server(REJECT);
     open_generator(0, 10000);
     measure(100, 0);
     ck_assert_uint_eq(stats.outcomes[OUTCOME_OK], 0);

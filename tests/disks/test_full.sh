@@ -111,7 +111,7 @@ put_next() {
 
 put_many() { while [ "$n" -lt "$1" ]; do until_true put_next || return; done; }
 
-put_until_refused() {
+put_until_rejected() {
     while put_next; do :; done
     grep -q 'space exceeded' "$dir/put.log"
 }
@@ -133,11 +133,11 @@ delete_half() {
 # ---- scenarios ------------------------------------------------------------------
 
 own_data_fills_the_disk() {
-    must until_true put_until_refused
+    must until_true put_until_rejected
     must each crash
     must each start
     must each has_all_values
-    must until_true put_until_refused
+    must until_true put_until_rejected
     must delete_half
     must put_many $((n + n / 3)) # two thirds of the deleted bytes
     must each until_true has_values 1
@@ -146,7 +146,7 @@ own_data_fills_the_disk() {
 another_program_fills_the_disk() {
     must each fill_disk_at_once
     must each until_true log_has 'out of disk space'
-    must until_true put_until_refused
+    must until_true put_until_rejected
     must delete_half
     must each crash
     must each start

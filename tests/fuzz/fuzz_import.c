@@ -1,13 +1,13 @@
 /*
  * fuzz_import.c - the input of pawlctl import, with each value of --format. It
- * is refused with a message, or its keys survive an export and another import.
+ * is rejected with a message, or its keys survive an export and another import.
  */
 /* NOLINTNEXTLINE(bugprone-suspicious-include) */
 #include "client/ctl/subcommands/export.c"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-/* Adds the keys of the input to im. Returns false if it is refused. */
+/* Adds the keys of the input to im. Returns false if it is rejected. */
 static bool import(struct ctl_import *im, enum ctl_source source,
                    const void *data, size_t size)
 {

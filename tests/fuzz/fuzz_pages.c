@@ -1,5 +1,5 @@
 /*
- * fuzz_pages.c - the WAL, pages, cells and records of a damaged SQLite file.
+ * fuzz_pages.c - the WAL, pages, cells and records of a corrupt SQLite file.
  * The input is as for fuzz_salvage.c, which is slower.
  */
 #include <sys/mman.h>

@@ -1,5 +1,5 @@
 /*
- * fuzz_salvage.c - a damaged state.db that is given to pawl-salvage: its pages,
+ * fuzz_salvage.c - a corrupt state.db that is given to pawl-salvage: its pages,
  * its WAL, its rows and the choice among them.
  *
  * The first byte of the input is the number of pages of the file. These pages

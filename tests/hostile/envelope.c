@@ -185,7 +185,8 @@ void envelope_init(struct envelope *e, uint64_t seed, const char *path,
     if (one_in(rng, 10)) {
         e->send_bytes = (size_t)PICK(rng, 3, 50, 1000);
     }
-    e->damage = one_in(rng, 4) ? (enum damage)draw(rng, DAMAGES) : DAMAGE_NONE;
+    e->corruption = one_in(rng, 4) ? (enum corruption)draw(rng, CORRUPTIONS)
+                                   : CORRUPTION_NONE;
     e->ending = one_in(rng, 2) ? (enum ending)draw(rng, ENDINGS) : ENDING_NONE;
     e->ending_ms = (uint64_t)PICK(rng, 0, 1, 3, 5, 10, 20);
 }
@@ -201,8 +202,8 @@ void envelope_print(const struct envelope *e)
 {
     static const char *const endings[ENDINGS] = {"stays", "cancels",
                                                  "half-closes", "disconnects"};
-    static const char *const damages[DAMAGES] = {"nothing", "messages", "sizes",
-                                                 "bytes", "frames"};
+    static const char *const corruptions[CORRUPTIONS] = {
+        "nothing", "messages", "sizes", "bytes", "frames"};
 
     printf("    %s %.150s (%zu bytes), with %zu headers\n", e->method,
            e->target, strlen(e->target), e->n_headers);
@@ -215,7 +216,7 @@ void envelope_print(const struct envelope *e)
         }
     }
     printf("    the client damages %s, and %s after %" PRIu64 " ms\n",
-           damages[e->damage], endings[e->ending], e->ending_ms);
+           corruptions[e->corruption], endings[e->ending], e->ending_ms);
 }
 
 void envelope_release(struct envelope *e)
@@ -238,7 +239,7 @@ static void repeat_part(uint64_t *rng, struct buffer *b, size_t at,
     *b = longer;
 }
 
-void envelope_damage(uint64_t *rng, struct buffer *b)
+void envelope_corruption(uint64_t *rng, struct buffer *b)
 {
     for (int64_t n = PICK(rng, 1, 1, 3); n > 0 && b->size > 0; n--) {
         size_t at = draw(rng, b->size);

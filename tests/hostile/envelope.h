@@ -19,13 +19,13 @@ enum ending {
     ENDINGS
 };
 
-enum damage {
-    DAMAGE_NONE,
-    DAMAGE_MESSAGE, /* the framing around the message stays valid */
-    DAMAGE_SIZE,    /* the message may exceed the size limit */
-    DAMAGE_CONNECTION,
-    DAMAGE_FRAMES, /* random HTTP/2 frames follow each request */
-    DAMAGES
+enum corruption {
+    CORRUPTION_NONE,
+    CORRUPTION_MESSAGE, /* the framing around the message stays valid */
+    CORRUPTION_SIZE,    /* the message may exceed the size limit */
+    CORRUPTION_CONNECTION,
+    CORRUPTION_FRAMES, /* random HTTP/2 frames follow each request */
+    CORRUPTIONS
 };
 
 struct envelope {
@@ -39,7 +39,7 @@ struct envelope {
     size_t window_bytes;        /* only for HTTP/2 */
     bool ends_streams;          /* a client-streaming call is half-closed */
     size_t send_bytes;          /* per connection and iteration */
-    enum damage damage;
+    enum corruption corruption;
     enum ending ending;
     uint64_t ending_ms; /* counted from the first byte */
 };
@@ -57,7 +57,7 @@ void envelope_print(const struct envelope *e);
 void envelope_release(struct envelope *e);
 
 /* Truncate b, change some of its bytes, or repeat a part of it. */
-void envelope_damage(uint64_t *rng, struct buffer *b);
+void envelope_corruption(uint64_t *rng, struct buffer *b);
 /* Repeat a part of b until it has up to a few megabytes. */
 void envelope_inflate(uint64_t *rng, struct buffer *b);
 

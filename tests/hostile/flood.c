@@ -31,7 +31,7 @@ struct builder {
     const struct flood *flood;
     struct envelope envelope;
     char path[100];
-    uint64_t rng; /* chooses the damage */
+    uint64_t rng; /* chooses the corruption */
 };
 
 static void builder_init(struct builder *b, const struct flood *f)
@@ -85,10 +85,10 @@ static void append_message(struct builder *b, size_t number,
     if (f->is_http1) {
         convert_to_json(f->method->request, &message);
     }
-    if (b->envelope.damage == DAMAGE_MESSAGE) {
-        envelope_damage(&b->rng, &message);
+    if (b->envelope.corruption == CORRUPTION_MESSAGE) {
+        envelope_corruption(&b->rng, &message);
     }
-    if (b->envelope.damage == DAMAGE_SIZE && f->n_connections == 1) {
+    if (b->envelope.corruption == CORRUPTION_SIZE && f->n_connections == 1) {
         envelope_inflate(&b->rng, &message);
     }
     if (f->is_http1) {
@@ -179,8 +179,8 @@ static void append_call(struct builder *b, size_t stream,
         append_literal_headers(e, stream, out);
     }
     wire_data(out, stream, body,
-              ends && (e->damage != DAMAGE_FRAMES || e->ends_streams));
-    if (e->damage == DAMAGE_FRAMES) {
+              ends && (e->corruption != CORRUPTION_FRAMES || e->ends_streams));
+    if (e->corruption == CORRUPTION_FRAMES) {
         append_random_frame(&b->rng, stream, out);
     }
 }
@@ -212,8 +212,8 @@ static void build_output(struct builder *b, struct flood *f, size_t connection)
     }
     f->n_requests = n;
     buffer_release(&body);
-    if (b->envelope.damage == DAMAGE_CONNECTION) {
-        envelope_damage(&b->rng, out);
+    if (b->envelope.corruption == CORRUPTION_CONNECTION) {
+        envelope_corruption(&b->rng, out);
     }
     f->connections[connection].request_bytes = out->size;
     if (f->ending == ENDING_CANCEL && !f->is_http1) {

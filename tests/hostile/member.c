@@ -137,7 +137,7 @@ static void on_diverged(void *context, raft_index index)
     log_die("the members differ at entry %llu", (unsigned long long)index);
 }
 
-static void on_state_damaged(void *context, const char *why)
+static void on_state_corrupt(void *context, const char *why)
 {
     (void)context;
     log_die("state.db is corrupt: %s", why);
@@ -151,7 +151,7 @@ static void continue_start(struct pawld *m)
     if (status == START_READY) {
         daemon_config_defaults(&config, m->start);
         config.on_diverged = on_diverged;
-        config.on_state_damaged = on_state_damaged;
+        config.on_state_corrupt = on_state_corrupt;
         m->daemon = daemon_new(&config, m->start, m->clients);
         gateway_set_api(m->gateway, m->daemon->api);
     } else if (status != START_WAITING && status != START_IDENTIFIED) {
@@ -198,5 +198,5 @@ uint64_t member_count_connections(const struct pawld *m, enum port port)
     struct rpc_stats stats;
 
     rpc_server_get_stats(servers[port], &stats);
-    return stats.connections + stats.refused;
+    return stats.connections + stats.rejected;
 }

@@ -46,7 +46,7 @@ bool member_iteration(struct pawld *m);
  * a new one.
  */
 void member_end_startup(struct pawld *m);
-/* The number of connections that a port has accepted or refused so far. */
+/* The number of connections that a port has accepted or rejected so far. */
 uint64_t member_count_connections(const struct pawld *m, enum port port);
 
 #endif

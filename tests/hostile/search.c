@@ -20,7 +20,7 @@
 #include "tests/hostile/flood.h"
 #include "tests/hostile/machine.h"
 #include "tests/hostile/member.h"
-#include "tests/hostile/refusal.h"
+#include "tests/hostile/rejection.h"
 
 /*
  * The limits of the oracles. An iteration has a work budget of 2,000 units, but
@@ -144,7 +144,7 @@ fail(const char *format, ...)
 static void on_abort(int number)
 {
     (void)number;
-    alarm(10); /* printing may hang if the heap is damaged */
+    alarm(10); /* printing may hang if the heap is corrupt */
     fail("the member has aborted");
 }
 
@@ -176,7 +176,7 @@ static void on_message(struct rpc_call *c, const ProtobufCMessage *m)
     }
 }
 
-/* An alarm is an operator's way to refuse writes. Without a quorum, only reads
+/* An alarm is an operator's way to reject writes. Without a quorum, only reads
  * are served. */
 static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
                      bool maybe_processed)
@@ -965,9 +965,9 @@ static void send_alone(const struct flood *f)
     wait_until_idle(0);
 }
 
-void search_refusals(uint64_t seed, const char *directory)
+void search_rejections(uint64_t seed, const char *directory)
 {
-    static const struct shape shape = {"refusals", 12, 0, 10, 1, 4, 4, false};
+    static const struct shape shape = {"rejections", 12, 0, 10, 1, 4, 4, false};
     size_t n;
 
     run.shape = &shape;
@@ -977,7 +977,7 @@ void search_refusals(uint64_t seed, const char *directory)
     fill_store();
     run.is_set_up = run.has_quorum = false; /* the quiet client stops */
     wait_until_idle(QUIET_PAUSE_MS);
-    n = refusals_check(&(struct refusal_run){
+    n = rejections_check(&(struct rejection_run){
         .member = run.target,
         .methods = run.methods,
         .n_methods = run.n_methods,

@@ -25,10 +25,10 @@ void search_sweep(uint64_t seed, const char *directory);
 void search_envelopes(uint64_t seed, const char *directory);
 
 /*
- * As search_run(), with the oracle of refusal.h. Odd seeds enable
+ * As search_run(), with the oracle of rejection.h. Odd seeds enable
  * authentication.
  */
-void search_refusals(uint64_t seed, const char *directory);
+void search_rejections(uint64_t seed, const char *directory);
 
 /* A known attack: a flood with a fixed request instead of a random one. */
 struct attack {

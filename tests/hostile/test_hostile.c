@@ -6,7 +6,7 @@
  *     test_hostile SEED SECONDS    runs from this seed on, for that time
  *     test_hostile SEED SECONDS KIND    only one of the kinds in runs[]
  *     test_hostile NAME            the known attack with this name, in which _
- *                                  stands for a space; or "refusals"
+ *                                  stands for a space; or "rejections"
  */
 #include <inttypes.h>
 #include <signal.h>
@@ -86,7 +86,7 @@ static void pack_queue_only(size_t number, struct buffer *out)
 }
 
 /* The lease does not exist, so the old value stays. */
-static void pack_refused_put(size_t number, struct buffer *out)
+static void pack_rejected_put(size_t number, struct buffer *out)
 {
     char key[16];
 
@@ -132,7 +132,7 @@ static const struct attack attacks[] = {
      "KV/Txn", TXN_VALUES, 128, .n_requests = 1, .n_connections = 1,
      .has_cold_values = true},
     {{"refused copies of cold values", .n_keys = 7, .value_bytes = 1000000},
-     "KV/Put", .pack = pack_refused_put, .n_requests = 1000, .n_connections = 8,
+     "KV/Put", .pack = pack_rejected_put, .n_requests = 1000, .n_connections = 8,
      .has_cold_values = true},
     {{"waiting keepalives", .n_keys = 1},
      "Lease/LeaseKeepAlive", "", 0, .n_requests = 100000, .n_connections = 40,
@@ -242,7 +242,7 @@ static const struct {
     {"envelopes", search_envelopes},
     {"sweep", search_sweep},
     {"floods", search_run},
-    {"refusals", search_refusals},
+    {"rejections", search_rejections},
 };
 
 /* Run the attack or, if it is NULL, the search with this seed. */
@@ -276,9 +276,9 @@ static bool passes(const char *program, const struct attack *attack,
         if (child > 0 && WIFSIGNALED(status)) {
             printf("%s\n", strsignal(WTERMSIG(status)));
         }
-        report_failure(attack != NULL           ? attack->shape.name
-                       : run == search_refusals ? "refusals"
-                                                : "search");
+        report_failure(attack != NULL             ? attack->shape.name
+                       : run == search_rejections ? "rejections"
+                                                  : "search");
         if (attack == NULL) {
             printf("  to repeat it: %s %" PRIu64 "\n", program, seed);
         }
@@ -337,8 +337,8 @@ int main(int argc, char **argv)
             n_runs++;
         }
     }
-    for (uint64_t seed = 0; seed < 2 && is_wanted("refusals", name); seed++) {
-        n_passed += passes(argv[0], NULL, search_refusals, seed);
+    for (uint64_t seed = 0; seed < 2 && is_wanted("rejections", name); seed++) {
+        n_passed += passes(argv[0], NULL, search_rejections, seed);
         n_runs++;
     }
     for (size_t i = 0; name == NULL && i < ARRAY_LENGTH(runs); i++, n_runs++) {

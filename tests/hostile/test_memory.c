@@ -61,7 +61,7 @@ struct shape {
     /* The number of puts before and after the clients' requests. */
     size_t puts_before, puts_after;
     /*
-     * The number of values that each client must get; 0 if it may be refused.
+     * The number of values that each client must get; 0 if it may be rejected.
      */
     size_t n_values;
     void (*fill)(struct buffer *b); /* all that a client of a flood sends */

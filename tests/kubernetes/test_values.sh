@@ -22,7 +22,7 @@ check "helm finds no fault in the chart" helm lint --strict --quiet $chart
 check "pawl.yaml is what the chart makes now: make kubernetes-manifest" \
     diff packaging/kubernetes/pawl.yaml <(packaging/kubernetes/make-manifest)
 while read -r values text; do
-    check "$values is refused" fails_with "$text" helm template pawl $chart --set "$values"
+    check "$values is rejected" fails_with "$text" helm template pawl $chart --set "$values"
 done <<'END'
 replicaCount=5                              replicaCount
 replicas=0                                  replicas

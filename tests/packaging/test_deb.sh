@@ -131,7 +131,7 @@ for name in n1 n2 n3; do
 done
 check "users" on laptop "$(guide install.md '4. Enable authentication and RBAC')"
 check "a fenced write" on laptop "cd pawl; $(guide install.md '5. Use it')"
-check "an old token is refused" on laptop "($(guide install.md '5. Use it' 2)) || [ \$? = 7 ]"
+check "an old token is rejected" on laptop "($(guide install.md '5. Use it' 2)) || [ \$? = 7 ]"
 check "only the first write was applied" result_is 42
 check "app has no other keys" on laptop 'cd pawl
     grep "permission denied" <(pawlctl --cert app.crt --key app.key get a 2>&1)'

@@ -55,7 +55,7 @@ changed_lines_without_a_name() {
 
 # ---- malformed names ------------------------------------------------------------
 while IFS= read -r line; do
-    check "refused: $line" fails_with "${line%% *} must be" set_names "$(first_names_with "$line")"
+    check "rejected: $line" fails_with "${line%% *} must be" set_names "$(first_names_with "$line")"
 done <<'END'
 home = example.com/pawl
 home = https://example.com/$(id)
@@ -70,15 +70,15 @@ maintainer = A, B <pawl@example.com>
 security =
 registry = example.com/Team
 END
-check "an unknown name is refused" \
+check "an unknown name is rejected" \
     fails_with 'image is not a known name' set_names "$(first_names_with 'image = example.com')"
-check "a missing name is refused" \
+check "a missing name is rejected" \
     fails_with 'security is missing' set_names "$(grep -v ^security <<<"$first_names")"
-check "a repeated name is refused" fails_with 'twice' set_names "$first_names"$'\n'"$first_names"
+check "a repeated name is rejected" fails_with 'twice' set_names "$first_names"$'\n'"$first_names"
 sed -i 's/Write to/Mail/' SECURITY.md
-check "a missing place is refused" fails_with 'SECURITY.md has no place' set_names "$first_names"
+check "a missing place is rejected" fails_with 'SECURITY.md has no place' set_names "$first_names"
 cp "$dir/original/SECURITY.md" .
-check "the refusals have changed no file" is_unchanged
+check "the rejections have changed no file" is_unchanged
 
 # ---- setting the names ----------------------------------------------------------
 require "the names are set" capture set_names "$first_names"
@@ -89,18 +89,18 @@ check "only lines with a name have changed" prints_exactly '' changed_lines_with
 require "the original names are set" capture set_names "$(<"$dir/original/packaging/names.txt")"
 check "the sources are the original ones again" is_unchanged
 
-# ---- what publish refuses -------------------------------------------------------
+# ---- what publish rejects -------------------------------------------------------
 for line in 'home = https://a.invalid' 'go-module = a.invalid/b' 'maven-group = invalid.a' \
     'maintainer = A <b@example.org>' 'security = a@b.invalid' 'registry = a.invalid'; do
     quietly set_names "$(first_names_with "$line")"
-    check "publish refuses the placeholder $line" \
+    check "publish rejects the placeholder $line" \
         fails_with "placeholders for: ${line%% *}" packaging/publish "v$version"
 done
 echo "$second_names" >packaging/names.txt
-check "publish refuses names that were not written into the sources" \
+check "publish rejects names that were not written into the sources" \
     fails_with 'are out of date' packaging/publish "v$version"
 require "these names are set" capture packaging/set-names
-check "publish refuses the tag of another version" fails_with 'the tag is v0' packaging/publish v0
+check "publish rejects the tag of another version" fails_with 'the tag is v0' packaging/publish v0
 check "SECURITY.md has the address" grep -qF '<security+pawl@second.test>' SECURITY.md
 
 # ---- the packages ---------------------------------------------------------------

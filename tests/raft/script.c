@@ -462,7 +462,7 @@ static void do_restart(struct script *s, const struct command *c)
     cluster_restart(s->cluster, v->id, v->applied);
 }
 
-static void do_damage(struct script *s, const struct command *c)
+static void do_corrupt(struct script *s, const struct command *c)
 {
     cluster_lose_end(s->cluster, number(s, word(s, c, 1)),
                      number(s, word(s, c, 2)));
@@ -498,7 +498,7 @@ static const struct {
     {"log", do_log},           {"packets", do_packets},
     {"progress", do_progress}, {"reads", do_reads},
     {"members", do_members},   {"snapshots", do_snapshots},
-    {"damage", do_damage},
+    {"corrupt", do_corrupt},
 };
 
 static void run_line(struct script *s, const char *text)

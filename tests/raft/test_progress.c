@@ -112,11 +112,11 @@ TEST(hint_below_match_index_is_ignored)
 
 TEST(probe_moves_back_with_each_rejection)
 {
-    for (raft_index refused = 10; refused > 0; refused--) {
+    for (raft_index rejected = 10; rejected > 0; rejected--) {
         progress_sent(&p, 1, 1);
         /* With a useless hint, next_index goes back one step at a time. */
-        ck_assert(progress_rejected(&p, refused, refused));
-        ck_assert_uint_eq(p.next_index, refused);
+        ck_assert(progress_rejected(&p, rejected, rejected));
+        ck_assert_uint_eq(p.next_index, rejected);
     }
 }
 

@@ -236,7 +236,7 @@ TEST(entries_that_were_not_applied_are_returned_again)
 
 TEST(messages_of_a_new_term_wait_for_the_disk)
 {
-    (void)single_append(&s, 2, 5, 9, 5, "", 1); /* refused, in a new term */
+    (void)single_append(&s, 2, 5, 9, 5, "", 1); /* rejected, in a new term */
     ck_assert_uint_eq(s.cluster->n_packets, 0);
     single_sync(&s);
     ck_assert(single_expect_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2)->reject);

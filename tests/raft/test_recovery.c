@@ -203,7 +203,7 @@ TEST(F2_snapshot_for_a_lost_state_keeps_acknowledged_entries, .first = 10,
 
 /* ---- checksums ----------------------------------------------------------- */
 
-TEST(F4_append_or_snapshot_of_a_different_log_is_refused)
+TEST(F4_append_or_snapshot_of_a_different_log_is_rejected)
 {
     struct raft_entry e = {11, 5, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"a", 0};
     struct raft_snapshot s = {11, 5, {.servers = servers, .n_servers = 3}, 1};
@@ -223,7 +223,8 @@ TEST(F4_append_or_snapshot_of_a_different_log_is_refused)
 
 /* Two leaders had term 5, because a disk was rolled back. _i: the commit index.
  */
-TEST(F4_append_that_overlaps_another_history_is_refused, .first = 10, .runs = 2)
+TEST(F4_append_that_overlaps_another_history_is_rejected, .first = 10,
+     .runs = 2)
 {
     struct raft_entry own = {11, 5, RAFT_ENTRY_COMMAND, 1, (uint8_t *)"a", 0};
     struct raft_entry other[] = {

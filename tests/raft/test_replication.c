@@ -1,5 +1,5 @@
 /*
- * test_replication.c - appends, refusals, commit, as one server sees them.
+ * test_replication.c - appends, rejections, commit, as one server sees them.
  * Conversations of several are in data/B*.txt.
  */
 #include "tests/raft/append.h"
@@ -70,7 +70,7 @@ static struct raft_progress progress_of(size_t i)
     return p;
 }
 
-static void refuse(raft_id from, raft_index prev, raft_index hint,
+static void reject(raft_id from, raft_index prev, raft_index hint,
                    raft_term hint_term)
 {
     ck_assert_int_eq(
@@ -276,7 +276,7 @@ static const struct {
     raft_index hint;
     raft_term hint_term;
     const char *why;
-} refusals[] = {
+} rejections[] = {
     {9, 5, 6, 3, "our log is short: our last entry"},
     {9, 2, 4, 2, "nothing above the leader's term can match"},
     {5, 2, 4, 2, "the whole term 3 is skipped"},
@@ -284,21 +284,21 @@ static const struct {
 };
 
 TEST(rejection_has_a_hint_where_logs_may_match,
-     .runs = sizeof(refusals) / sizeof(refusals[0]))
+     .runs = sizeof(rejections) / sizeof(rejections[0]))
 {
     const struct raft_message *m;
 
     (void)single_append(&s, 2, 3, 1, 1, "22233", 1);
     single_sync(&s);
-    (void)single_append(&s, 3, 5, refusals[_i].prev, refusals[_i].prev_term, "",
-                        1);
+    (void)single_append(&s, 3, 5, rejections[_i].prev, rejections[_i].prev_term,
+                        "", 1);
     single_sync(&s);
     m = single_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 3);
     ck_assert(m->reject);
-    ck_assert_uint_eq(m->log_index, refusals[_i].prev);
-    ck_assert_msg(m->reject_hint == refusals[_i].hint &&
-                      m->log_term == refusals[_i].hint_term,
-                  "%s", refusals[_i].why);
+    ck_assert_uint_eq(m->log_index, rejections[_i].prev);
+    ck_assert_msg(m->reject_hint == rejections[_i].hint &&
+                      m->log_term == rejections[_i].hint_term,
+                  "%s", rejections[_i].why);
 }
 
 /*
@@ -315,14 +315,14 @@ TEST(F4_reconnected_member_is_probed_again)
     last = propose("b");
     single_sync(&s);
     single_acknowledge(&s, 2, last);
-    refuse(2, last, last - 2, 2); /* an old one, for all we know */
+    reject(2, last, last - 2, 2); /* an old one, for all we know */
     ck_assert_uint_eq(progress_of(1).next_index, last + 1);
     raft_report_unreachable(s.raft, 2);
     raft_report_unreachable(s.raft, 2); /* by another connection */
     single_work(&s);
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 2)->log_index,
                       last);
-    refuse(2, last, last - 2, 2);
+    reject(2, last, last - 2, 2);
     m = single_expect_sent(&s, RAFT_APPEND_ENTRIES, 2);
     ck_assert_uint_eq(m->log_index, last - 2);
     ck_assert_uint_eq(m->n_entries, 2);
@@ -619,7 +619,7 @@ TEST(B5_outdated_responses_do_not_count)
     single_acknowledge(&s, 2, 4);
     single_acknowledge(&s, 2, 3); /* overtaken */
     ck_assert_uint_eq(progress_of(1).match_index, 4);
-    refuse(2, 3, 1, 1); /* late as well */
+    reject(2, 3, 1, 1); /* late as well */
     ck_assert_uint_eq(progress_of(1).next_index, 5);
     /* A response of an older term is ignored. */
     (void)single_step(
@@ -652,13 +652,13 @@ TEST(conflict_costs_a_round_trip_for_each_term)
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 3)->log_index,
                       7);
     /* 3 has 1 2222222: all of our term 3 is skipped. */
-    refuse(3, 7, 7, 2);
+    reject(3, 7, 7, 2);
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 3)->log_index,
                       4);
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 3)->n_entries,
                       4);
     /* 2 has 1 only. */
-    refuse(2, 7, 1, 1);
+    reject(2, 7, 1, 1);
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 2)->log_index,
                       1);
 }
@@ -676,7 +676,7 @@ TEST(B12_heartbeat_response_resumes_a_full_window, .setup = setup_small_window)
     ck_assert_uint_eq(single_count(&s, RAFT_APPEND_ENTRIES), 1);
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 2)->log_index,
                       6);
-    refuse(2, 6, 2, 2);
+    reject(2, 6, 2, 2);
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 2)->log_index,
                       2);
     single_acknowledge(&s, 2, 4);
@@ -690,7 +690,7 @@ TEST(B12_lost_probe_is_sent_again)
     single_sync(&s);
     (void)propose("y");
     single_sync(&s);
-    refuse(2, 3, 2, 2);
+    reject(2, 3, 2, 2);
     ck_assert_uint_eq(single_expect_sent(&s, RAFT_APPEND_ENTRIES, 2)->log_index,
                       2);
     single_tick(&s, 1);
@@ -711,9 +711,9 @@ TEST(follower_that_needs_compacted_entries_gets_no_appends)
     }
     single_sync(&s);
     cluster_compact(s.cluster, 1, 6);
-    refuse(3, 2, 1, 1); /* ignored: it has matched 2 */
+    reject(3, 2, 1, 1); /* ignored: it has matched 2 */
     ck_assert_uint_eq(progress_of(2).next_index, 3 + 5);
-    refuse(3, 7, 3, 2);
+    reject(3, 7, 3, 2);
     single_tick(&s, 3);
     respond_to_heartbeat(3);
     ck_assert_uint_eq(single_count(&s, RAFT_APPEND_ENTRIES), 0);

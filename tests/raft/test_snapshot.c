@@ -44,7 +44,7 @@ static const struct {
     const char *members;
     enum raft_status status;
     const char *why;
-} refused[] = {
+} rejected[] = {
     {3, 2, "1 2 3", RAFT_STALE_SNAPSHOT, "committed here already"},
     {1, 1, "1 2 3", RAFT_STALE_SNAPSHOT, "long since"},
     {5, 1, "1 2 3", RAFT_BAD_SNAPSHOT, "its leader sent us another there"},
@@ -58,15 +58,15 @@ static const struct {
 };
 
 TEST(D5_rejected_snapshot_changes_nothing,
-     .runs = sizeof(refused) / sizeof(refused[0]))
+     .runs = sizeof(rejected) / sizeof(rejected[0]))
 {
-    struct raft_snapshot bad = {refused[_i].index, refused[_i].term, {0}, 0};
+    struct raft_snapshot bad = {rejected[_i].index, rejected[_i].term, {0}, 0};
     struct raft_ready rd;
 
     follow(3);
-    cluster_parse_members(&bad.configuration, refused[_i].members);
-    ck_assert_msg(cluster_restore(s.raft, &bad) == refused[_i].status, "%s",
-                  refused[_i].why);
+    cluster_parse_members(&bad.configuration, rejected[_i].members);
+    ck_assert_msg(cluster_restore(s.raft, &bad) == rejected[_i].status, "%s",
+                  rejected[_i].why);
     raft_configuration_release(&bad.configuration);
     ck_assert(!raft_get_ready(s.raft, &rd));
     ck_assert_str_eq(single_terms(&s), "122222");
@@ -424,7 +424,7 @@ static struct raft_progress of_3(void)
 }
 
 /* Member 3 rejects the append, because its log is empty. */
-static void refuse_all(void)
+static void reject_all(void)
 {
     (void)single_step(&s, (struct raft_message){
                               .type = RAFT_APPEND_ENTRIES_RESPONSE,
@@ -459,7 +459,7 @@ TEST(member_is_listed_once_and_again_after_a_failure)
 {
     raft_index index = lead_with_a_cut_log();
 
-    refuse_all();
+    reject_all();
     single_work(&s);
     ck_assert_int_eq(of_3().state, RAFT_PROGRESS_SNAPSHOT);
     ck_assert_uint_eq(s.cluster->n_snapshots_requested, 1);
@@ -475,7 +475,7 @@ TEST(member_is_listed_once_and_again_after_a_failure)
 TEST(D8_heartbeats_continue_without_appends)
 {
     (void)lead_with_a_cut_log();
-    refuse_all();
+    reject_all();
     single_work(&s);
     single_tick(&s, 1);
     ck_assert_ptr_nonnull(single_sent(&s, RAFT_HEARTBEAT, 3));
@@ -493,7 +493,7 @@ TEST(D8_heartbeats_continue_without_appends)
 TEST(inactive_member_gets_no_snapshot)
 {
     (void)lead_with_a_cut_log();
-    refuse_all();
+    reject_all();
     single_work(&s);
     raft_snapshot_sent(s.raft, 3, 4, false);
     for (int i = 0; i < 40; i++) {
@@ -512,7 +512,7 @@ TEST(member_is_listed_again_if_a_sent_snapshot_has_not_arrived)
 {
     raft_index index = lead_with_a_cut_log();
 
-    refuse_all();
+    reject_all();
     single_work(&s);
     raft_snapshot_sent(s.raft, 3, index, true);
     single_work(&s);
@@ -531,7 +531,7 @@ TEST(replication_resumes_after_the_snapshot)
 {
     raft_index index = lead_with_a_cut_log();
 
-    refuse_all();
+    reject_all();
     single_work(&s);
     raft_snapshot_sent(s.raft, 3, index, true);
     single_work(&s);
@@ -544,7 +544,7 @@ TEST(acknowledgement_ends_the_need_for_a_snapshot)
 {
     raft_index index = lead_with_a_cut_log();
 
-    refuse_all();
+    reject_all();
     single_work(&s);
     single_acknowledge(&s, 3, index - 1); /* the next entry is compacted */
     ck_assert_int_eq(of_3().state, RAFT_PROGRESS_SNAPSHOT);
@@ -564,7 +564,7 @@ TEST(late_and_unknown_reports_change_nothing)
     raft_snapshot_sent(s.raft, 3, index, true); /* needs no snapshot */
     raft_snapshot_sent(s.raft, 77, index, true);
     ck_assert_int_eq(of_3().state, RAFT_PROGRESS_REPLICATE);
-    refuse_all();
+    reject_all();
     single_work(&s);
     raft_snapshot_sent(s.raft, 3, index + 100, true); /* of another log */
     ck_assert_int_eq(of_3().state, RAFT_PROGRESS_SNAPSHOT);
@@ -579,7 +579,7 @@ TEST(compaction_during_a_snapshot_requires_another)
 {
     raft_index index = lead_with_a_cut_log();
 
-    refuse_all();
+    reject_all();
     single_work(&s);
     raft_snapshot_sent(s.raft, 3, index - 1, true);
     single_work(&s);

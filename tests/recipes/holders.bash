@@ -7,7 +7,7 @@
 #     (the next holder writes)
 #     thaw_holder                       let the old holder go on until it ends
 #
-# Each test also runs its recipe without the fence, and expects the damage. That shows that
+# Each test also runs its recipe without the fence, and expects the corruption. That shows that
 # the chosen moment is one at which the fence matters.
 # shellcheck disable=SC2034,SC2154 # the variables are shared with lib.bash and the tests
 

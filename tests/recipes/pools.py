@@ -11,7 +11,7 @@ from psycopg.errors import RaiseException, SerializationFailure
 
 OLD, NEW = 1, 2
 POOL_SIZE = 10
-REFUSED = RaiseException, SerializationFailure
+REJECTED = RaiseException, SerializationFailure
 INSERT = "INSERT INTO reports VALUES ('row')"
 COUNT = "SELECT count(*) FROM reports"
 LEVELS = ["READ COMMITTED", "REPEATABLE READ", "SERIALIZABLE"]
@@ -93,7 +93,7 @@ def test_old_pool_cannot_overtake_a_waiting_claim(begin: Begin, level: str) -> N
     second = blocked(fence, begin(level), OLD)
     first.commit()
     claimed.result()
-    assert isinstance(second.exception(), REFUSED)
+    assert isinstance(second.exception(), REJECTED)
 
 
 @each_level
@@ -101,7 +101,7 @@ def test_old_snapshot_does_not_hide_a_claim(begin: Begin, level: str) -> None:
     old = begin(level)
     old.execute(COUNT)
     claim(NEW)
-    with pytest.raises(REFUSED):
+    with pytest.raises(REJECTED):
         fence(old, OLD)
 
 
@@ -117,7 +117,7 @@ def test_new_holder_that_misses_the_last_commit_cannot_write(begin: Begin, level
         assert new.execute(COUNT).fetchone() == (1,)
         new.execute(INSERT)
     else:
-        with pytest.raises(REFUSED):
+        with pytest.raises(REJECTED):
             fenced.result()
             new.execute(INSERT)
 
@@ -154,6 +154,6 @@ def test_ended_fence_or_another_lock_permits_no_write(begin: Begin, level: str, 
         connection.execute(INSERT)
 
 
-def test_null_token_is_refused(begin: Begin) -> None:
+def test_null_token_is_rejected(begin: Begin) -> None:
     with pytest.raises(RaiseException):
         fence(begin("READ COMMITTED"), None)

@@ -85,14 +85,14 @@ done
 
 # ---- autocommit ------------------------------------------------------------------
 create_tables ''
-refusal='is autocommit on?'
+rejection='is autocommit on?'
 url=postgresql://postgres@127.0.0.1:$PGPORT/postgres
 psycopg_autocommit=("$python"
     "$(changed "$examples/fence_postgres.py" 's/with database.transaction\(\)/if True/')" "$url" unfenced)
-check "psycopg: autocommit is an error" fails_with "$refusal" "${psycopg_autocommit[@]}"
-check "database/sql: statements outside the transaction are an error" fails_with "$refusal" \
+check "psycopg: autocommit is an error" fails_with "$rejection" "${psycopg_autocommit[@]}"
+check "database/sql: statements outside the transaction are an error" fails_with "$rejection" \
     go -C "$tools/go" run "$(changed "$examples/fence_postgres.go" 's/tx.Exec/db.Exec/')" "$url" unfenced
-check "JDBC: autocommit is an error" fails_with "$refusal" \
+check "JDBC: autocommit is an error" fails_with "$rejection" \
     java -XX:TieredStopAtLevel=1 -cp "$class_path" "$(changed "$examples/FencePostgres.java" /setAutoCommit/d)" \
     "jdbc:postgresql://127.0.0.1:$PGPORT/postgres?user=postgres" unfenced
 check "they have written nothing" prints_exactly '' rows

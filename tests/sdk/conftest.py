@@ -26,7 +26,7 @@ class Network:
                 proxy.reset()
 
     def cut(self):
-        self.set(refuses=True)
+        self.set(rejects=True)
 
     def drop_responses(self):
         self.set(reset=False, drops_responses=True)
@@ -37,7 +37,7 @@ class Network:
             proxy.forgotten = proxy.sockets.copy()
 
     def heal(self):
-        self.set(refuses=False, drops_responses=False, status=None)
+        self.set(rejects=False, drops_responses=False, status=None)
 
     def count(self, *names):
         """The number of requests with these names, or of all, that the proxies have read."""

@@ -157,8 +157,8 @@ class Proxy:
 
     def __init__(self, target, address=("127.0.0.1", 0)):
         self.target = target
-        self.refuses = False  # new connections are closed at once
-        self.n_refused = 0
+        self.rejects = False  # new connections are closed at once
+        self.n_rejected = 0
         self.drops_responses = False
         self.drops_metadata = False  # on new connections
         self.bytes_per_s = float("inf")  # of the responses on each connection
@@ -187,8 +187,8 @@ class Proxy:
             pair = {client, server}
             self.sockets |= pair
             try:
-                if self.refuses:
-                    self.n_refused += 1
+                if self.rejects:
+                    self.n_rejected += 1
                     return
                 if self.status:
                     respond_as_web_server(client, self.status, self.requests)

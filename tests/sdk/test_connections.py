@@ -51,9 +51,9 @@ def test_clients_go_on_when_the_quorum_returns(start, cluster):
 
 
 def wait_until_tokens_have_expired(cluster):
-    """Log in, and wait until that token is refused: all older ones are then, too."""
+    """Log in, and wait until that token is rejected: all older ones are then, too."""
 
-    def is_refused():
+    def is_rejected():
         try:
             cluster.post("kv/range", {"key": "aw=="}, token)
         except urllib.error.HTTPError as error:
@@ -61,7 +61,7 @@ def wait_until_tokens_have_expired(cluster):
         return False
 
     token = cluster.post("auth/authenticate", {"name": "root", "password": "root"})["token"]
-    until(is_refused)
+    until(is_rejected)
 
 
 def test_wait_and_view_outlast_their_login(start, new_cluster, network, tmp_path):
@@ -108,7 +108,7 @@ def test_users_by_certificate_and_by_password_over_tls(start, cluster):
 
 
 @pytest.mark.cluster(tls=True)
-def test_server_of_another_ca_is_refused(start, cluster, new_cluster):
+def test_server_of_another_ca_is_rejected(start, cluster, new_cluster):
     other_ca = new_cluster(tls=True, size=1).certificate("root")["PAWLCTL_CACERT"]
     environment = cluster.certificate("root") | {"PAWLCTL_CACERT": other_ca}
     assert start(environment=environment, timeout_s=2)("put k v").startswith("error")

@@ -5,7 +5,7 @@ from cluster import free_addresses, until
 
 
 @pytest.mark.cluster(size=1)
-def test_refused_write_with_a_shared_token_is_fenced(start):
+def test_rejected_write_with_a_shared_token_is_fenced(start):
     client = start()
     assert client("lock job shared").isdigit()
     assert client("fenced-put k v") == "error fenced"

@@ -23,7 +23,7 @@ def test_unresponsive_member_is_left_with_everything(start, cluster, network, ro
     proxy = network.proxies[cluster.members.index(own)]
     others = ",".join(m.endpoint for m in cluster.members if m is not own)
     network.cut()
-    proxy.refuses = False
+    proxy.rejects = False
     client, holder = start(timeout_s=TIMEOUT_S), start(endpoints=others)
     assert holder("lock gate ttl=3600").isdigit()
     assert client("view config/") == "ok"
@@ -35,7 +35,7 @@ def test_unresponsive_member_is_left_with_everything(start, cluster, network, ro
     assert client("fenced-put config/k before") == "ok"
     client.wait_for_view("config/k=before")
 
-    network.set(reset=False, refuses=False)
+    network.set(reset=False, rejects=False)
     own.pause()
     proxy.drop_packets()
     if first == "call":

@@ -1,4 +1,4 @@
-"""Locks and elections: who holds, who learns of a loss, and which writes are refused."""
+"""Locks and elections: who holds, who learns of a loss, and which writes are rejected."""
 
 import time
 
@@ -99,7 +99,7 @@ def test_break_is_noticed_with_its_reason(start, cluster):
     assert cluster.get("n") is None
 
 
-def test_server_refuses_the_write_of_a_holder_that_has_missed_its_break(start, cluster, network):
+def test_server_rejects_the_write_of_a_holder_that_has_missed_its_break(start, cluster, network):
     client = start(timeout_s=60)
     assert client("lock job ttl=3600").isdigit()
     assert client("fenced-put k before") == "ok"

@@ -43,7 +43,7 @@ def clients(setup, start_driver, cluster, network, stack, first):
         cluster.enable_users()
         network.set(reads_requests=True)
     network.cut()
-    network.proxies[first].refuses = False
+    network.proxies[first].rejects = False
     clients = {n: start_driver(n, endpoints(), environment=cluster.environment) for n in NAMES}
     lease = cluster.ctl("lease", "grant", "3600").split()[1]
     cluster.ctl("put", f"gate/{int(lease, 16):x}", "", f"--lease={lease}")
@@ -60,7 +60,7 @@ def clients(setup, start_driver, cluster, network, stack, first):
         assert client("view config/") == "ok"
         client.wait_for_view("")
     assert network.count("authenticate") == n_logins
-    network.set(reset=False, refuses=False)
+    network.set(reset=False, rejects=False)
     return clients
 
 

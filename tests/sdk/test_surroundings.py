@@ -119,7 +119,7 @@ def unresponsive_address(stack, host="127.0.0.1", connects=False):
 
 @pytest.mark.parametrize("host", ["pawl.test", "pawl_1"])
 def test_each_address_of_a_name_is_tried(start, cluster, stack, tmp_path, host):
-    """The first address refuses, and the second hangs. Resolvers prefer both to the third."""
+    """The first address rejects, and the second hangs. Resolvers prefer both to the third."""
     member = cluster.members[0]
     hung, port = unresponsive_address(stack, "127.0.0.3")
     working = free_addresses(1)[0][0]
@@ -143,13 +143,14 @@ def test_working_endpoint_among_many_unresponsive_ones_is_reached_in_time(start,
     check_lock_and_view(client, cluster)
 
 
-def test_lock_outlasts_a_short_refusal_beside_an_unresponsive_endpoint(start, network, stack):
+def test_lock_outlasts_a_short_rejection_beside_an_unresponsive_endpoint(start, network, stack):
     unresponsive = "{}:{}".format(*unresponsive_address(stack))
     client = start(endpoints=f"{network.endpoints},{unresponsive}", timeout_s=60)
     assert client("lock job ttl=9").isdigit()
     network.cut()
-    # One refusal may come before the search for a member, which includes the unresponsive endpoint.
-    until(lambda: all(proxy.n_refused >= 2 for proxy in network.proxies))
+    # One rejection may come before the search for a member, which includes the unresponsive
+    # endpoint.
+    until(lambda: all(proxy.n_rejected >= 2 for proxy in network.proxies))
     network.heal()
     time.sleep(9)  # the TTL passes; nothing must happen
     assert client("held") == "true"
@@ -258,7 +259,7 @@ def test_haproxy_of_the_guide_serves_members_with_mtls_and_rbac(start, cluster, 
     check_lock_and_view(client, cluster)
 
 
-def test_only_endpoint_that_leads_back_to_the_old_cluster_is_refused(
+def test_only_endpoint_that_leads_back_to_the_old_cluster_is_rejected(
     start, cluster, network, new_cluster
 ):
     old = new_cluster(size=1)

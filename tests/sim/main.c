@@ -177,7 +177,7 @@ static void show_core(const struct core_stats *f)
                  " entries applied, %" PRIu64 " messages, %" PRIu64
                  " events; %" PRIu64 " recovered with a quorum only, %" PRIu64
                  " with some links only\n",
-                 f->writes, f->reads, f->refused, f->given_up, f->applied,
+                 f->writes, f->reads, f->rejected, f->given_up, f->applied,
                  f->messages, f->events, f->quorum_only, f->some_links);
 }
 
@@ -208,7 +208,7 @@ static void show_node_requests(const struct cluster_stats *f)
         " forwards; %" PRIu64 " keys with %" PRIu64
         " operations checked, %" PRIu64 " undecided\n",
         f->writes, f->reads, f->lease_ops, f->expiries, f->lock_ops,
-        f->grants_of_locks, f->fenced, f->refused, f->unknown, f->applied,
+        f->grants_of_locks, f->fenced, f->rejected, f->unknown, f->applied,
         f->saves, f->compactions, f->messages, f->forwards, f->checked_keys,
         f->checked_ops, f->undecided);
     (void)printf("node: %" PRIu64 " transactions, %" PRIu64
@@ -239,8 +239,8 @@ static void show_node_locks(const struct cluster_stats *f)
                  " deleted a holder; %" PRIu64
                  " grants beside another holder, %" PRIu64
                  " commands refused for their mode, %" PRIu64 " by a guard\n",
-                 f->attacks, f->attacks_refused, f->locks_broken,
-                 f->joint_grants, f->modes_refused, f->guarded);
+                 f->attacks, f->attacks_rejected, f->locks_broken,
+                 f->joint_grants, f->modes_rejected, f->guarded);
     (void)printf(
         "libraries: %" PRIu64 " reports (%" PRIu64 " of breaks), %" PRIu64
         " keys listed, %" PRIu64 " grants and %" PRIu64
@@ -288,7 +288,7 @@ static void show_node_storage(const struct cluster_stats *f)
                  " with different entries damaged on several members, %" PRIu64
                  " with membership changes too, %" PRIu64
                  " with snapshots and a diverged state\n",
-                 f->lost_votes, f->damaged_runs, f->disjoint_runs,
+                 f->lost_votes, f->runs_with_corruption, f->disjoint_runs,
                  f->changed_too, f->snapshots_too);
     (void)printf("volumes: %" PRIu64 " runs filled them, %" PRIu64
                  " restarts on a full one, %" PRIu64
@@ -341,7 +341,7 @@ static void show_node_snapshots(const struct cluster_stats *f)
                  " installed, %" PRIu64 " found installed after a crash, "
                  "%" PRIu64 " logs replaced by a snapshot\n",
                  f->snapshots_asked, f->snapshot_copies, f->snapshots_sent,
-                 f->snapshots_refused, f->snapshots_resumed,
+                 f->snapshots_rejected, f->snapshots_resumed,
                  f->corrupted_chunks, f->installed, f->torn_installs,
                  f->restores);
 }

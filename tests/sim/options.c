@@ -317,7 +317,7 @@ static void draw_common(struct run_options *o, uint64_t seed)
     draw_clients(o, &g);
 }
 
-static bool has_damage(const struct run_options *o)
+static bool has_corruption(const struct run_options *o)
 {
     return o->bit_flips > 0 || o->misdirected > 0 || o->lost_writes > 0 ||
            o->disjoint > 0 || o->divergences > 0;
@@ -325,13 +325,14 @@ static bool has_damage(const struct run_options *o)
 
 /*
  * In some runs all timeouts are longer by one factor, while the machines stay
- * as fast. Runs with membership changes or damage are left out, because those
- * depend on fixed times. Members that are far apart always need longer
+ * as fast. Runs with membership changes or corruption are left out, because
+ * those depend on fixed times. Members that are far apart always need longer
  * timeouts.
  */
 static void draw_slowdown(struct run_options *o, struct rng *g)
 {
-    bool has_own_pace = o->change_every_us > 0 || o->wipes > 0 || has_damage(o);
+    bool has_own_pace =
+        o->change_every_us > 0 || o->wipes > 0 || has_corruption(o);
     uint64_t factor =
         has_own_pace || rng_below(g, 3) ? 1 : log_between(g, 2, 400);
     uint64_t for_distance = dial_draw(o);
@@ -374,10 +375,10 @@ uint64_t options_draw_boot_clock_us(uint64_t seed)
 }
 
 /*
- * Most runs have no damage, so any damage that a member reports in them is a
- * bug.
+ * Most runs have no corruption, so any corruption that a member reports in them
+ * is a bug.
  */
-static void draw_damage(struct run_options *o, struct rng *g)
+static void draw_corruption(struct run_options *o, struct rng *g)
 {
     if (rng_below(g, 3) > 0) {
         return;
@@ -387,7 +388,8 @@ static void draw_damage(struct run_options *o, struct rng *g)
     o->lost_writes = 3 * weight(g);
     o->disjoint = weight(g);
     o->divergences = weight(g);
-    if (rng_below(g, 4) == 0) { /* only this kind of damage, and much of it */
+    if (rng_below(g, 4) ==
+        0) { /* only this kind of corruption, and much of it */
         o->bit_flips = o->misdirected = o->lost_writes = o->divergences = 0;
         o->disjoint = 20;
     }
@@ -435,7 +437,7 @@ static void draw_limits(struct run_options *o)
     struct rng g;
 
     rng_init(&g, o->seed ^ 0x6c696d697473);
-    if (o->slowdown > 1 || has_damage(o) || rng_below(&g, 4) > 0) {
+    if (o->slowdown > 1 || has_corruption(o) || rng_below(&g, 4) > 0) {
         return;
     }
     o->has_limits = true;
@@ -534,11 +536,11 @@ void options_draw_cluster(struct run_options *o, uint64_t seed)
     o->ttl_max_s = (int64_t)between(&g, 1, 5);
     o->n_keys = (unsigned)between(&g, 1, 8);
     o->n_locks = (unsigned)between(&g, 1, 3);
-    draw_damage(o, &g);
+    draw_corruption(o, &g);
     o->wipes = rng_below(&g, 3) ? 0 : (unsigned)between(&g, 1, 8);
     draw_isolation_or_drift(o, &g);
     draw_stalls(o, &g);
-    if (has_damage(o) && rng_below(&g, 2)) {
+    if (has_corruption(o) && rng_below(&g, 2)) {
         o->change_every_us = 0;
         o->n_slots = o->n_nodes;
         o->wipes = 0;

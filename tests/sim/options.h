@@ -91,7 +91,7 @@ struct run_options {
     unsigned hangs, thin_links, freezes; /* see node/outages.h */
     unsigned disk_stall_elections;       /* as in server/node/node.h */
     unsigned bit_flips, misdirected, lost_writes, disjoint,
-        divergences;      /* damage */
+        divergences;      /* corruption */
     uint32_t start_crash; /* chance in a million that a start is interrupted */
     /*
      * The chance in a million that a fault hits a member soon after a response.

@@ -88,7 +88,7 @@ TEST(sample_has_every_kind_of_fault, .tags = "slow")
         {&sum.transfers, 50},      {&sum.isolating_transfers, 5},
         {&sum.elections, 100},     {&sum.targeted_faults, 20},
         {&sum.writes, 1000},       {&sum.reads, 1000},
-        {&sum.refused, 500},       {&sum.changes, 50},
+        {&sum.rejected, 500},      {&sum.changes, 50},
         {&sum.joint_changes, 10},  {&sum.retired, 5},
         {&sum.compactions, 50},    {&sum.snapshots, 20},
         {&sum.installs, 10},       {&sum.torn_installs, 1},
@@ -132,8 +132,8 @@ TEST(invariants_of_whole_nodes_hold_under_faults, .runs = 6, .tags = "search")
     }
 }
 
-/* Only runs in which data is damaged. */
-TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_damage, .tags = "slow")
+/* Only runs in which data is corrupt. */
+TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_corruption, .tags = "slow")
 {
     struct cluster_stats sum = {0};
     const struct wanted wanted[] = {
@@ -316,15 +316,15 @@ TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
         {&sum.locks_spec.expiries, 1},
         {&sum.locks_spec.replays, 1},
         {&sum.attacks, 50},
-        {&sum.attacks_refused, 3},
+        {&sum.attacks_rejected, 3},
         {&sum.locks_broken, 3},
         {&sum.joint_grants, 5},
-        {&sum.modes_refused, 3},
+        {&sum.modes_rejected, 3},
         {&sum.guarded, 3},
         {&sum.proclaims, 20},
         {&sum.late_proclaims, 3},
         {&sum.observed, 20},
-        {&sum.refused, 16},
+        {&sum.rejected, 16},
         {&sum.unknown, 16},
         {&sum.txns, 50},
         {&sum.txns_else, 10},
@@ -345,7 +345,7 @@ TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
         {&sum.checked_ops, 50},
         {&sum.snapshots_asked, 6},
         {&sum.snapshots_sent, 3},
-        {&sum.snapshots_refused, 1},
+        {&sum.snapshots_rejected, 1},
         {&sum.installed, 3},
         {&sum.restores, 3},
         {&sum.adds, 1},
@@ -441,7 +441,7 @@ TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
         {&sum.kept_grants, 3},
         {&sum.lost_grants, 1},
         {&sum.migrated_grants, 1},
-        {&sum.old_tokens_refused, 3},
+        {&sum.old_tokens_rejected, 3},
         {&sum.locks_spec.recoveries, 5},
         {&sum.unfinished_changes, 1},
         {&sum.added_with_old_flags, 1},

@@ -192,7 +192,7 @@ static void steps_with_log(const STATE *now, num i)
     }
 }
 
-/* A new member gets a used id, which add() must refuse, or the next one. */
+/* A new member gets a used id, which add() must reject, or the next one. */
 static void steps_of_cluster(const STATE *now, num k)
 {
     const struct spec_cluster *c = &now->is.clusters[k];

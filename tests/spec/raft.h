@@ -357,7 +357,7 @@ static inline bool change_voters(struct raft_spec *s, int i, struct voters next)
 /* ---- a log that loses its tail (server/recovery/README.md, rule 2) ------- */
 
 /*
- * A damaged disk leaves member i with another log: a part of its log, an
+ * A corrupt disk leaves member i with another log: a part of its log, an
  * earlier version of it, or a snapshot. The member restarts in a term, and
  * abstains. Leaders still count what it has acknowledged.
  */

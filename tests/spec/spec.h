@@ -13,13 +13,13 @@
 #include <stdint.h>
 
 /* The text of the guard that failed last, for error messages. */
-__attribute__((unused)) static const char *spec_refusal;
+__attribute__((unused)) static const char *spec_rejection;
 
 /* A guard: the action is not allowed unless the condition holds. */
 #define REQUIRE(condition)                                                     \
     do {                                                                       \
         if (!(condition)) {                                                    \
-            spec_refusal = #condition;                                         \
+            spec_rejection = #condition;                                       \
             return false;                                                      \
         }                                                                      \
     } while (0)

@@ -35,7 +35,7 @@ async function testLogin(page) {
     equal(await page.locator('main:visible, .problem').count(), 0);
     equal(await page.evaluate(() => document.activeElement.name), 'name');
   });
-  await test('a wrong password is refused', async () => {
+  await test('a wrong password is rejected', async () => {
     await signIn(page, 'app', 'wrong');
     await page.waitForSelector('[role=alert]:has-text("invalid user ID or password")');
   });

@@ -250,7 +250,7 @@ async function testWriting(page) {
   const press = name => page.click(`dialog button:text-is("${name}")`);
   const closed = () => page.waitForSelector('dialog', {state: 'detached'});
   const shows = value => page.waitForSelector(`.value:text-is("${value}")`);
-  const isRefused = async why => {
+  const isRejected = async why => {
     await page.waitForSelector(`dialog .failure:has-text("${why}")`);
     await press('Cancel');
     await closed();
@@ -266,7 +266,7 @@ async function testWriting(page) {
     await closed();
     await shows('ü');
     await create('second');
-    await isRefused('already exists');
+    await isRejected('already exists');
     equal((await stored()).value, encode('ü'));
   });
   await test('an edit keeps the lease of the key', async () => {
@@ -290,7 +290,7 @@ async function testWriting(page) {
       await put('édit', 'newer');
       await shows('newer');
       await press(action);
-      await isRefused('changed since you opened it');
+      await isRejected('changed since you opened it');
       equal((await stored()).value, encode('newer'));
     }
   });
@@ -338,7 +338,7 @@ async function testWriting(page) {
   await test('a key whose lease has ended is not restored without it', async () => {
     await revert((await call('pawl/history/changes', {key})).changes[0].revision);
     await press('Revert');
-    await isRefused('lease not found');
+    await isRejected('lease not found');
     equal(await stored(), undefined);
   });
   await test('a key that has changed meanwhile is not reverted', async () => {
@@ -347,7 +347,7 @@ async function testWriting(page) {
     await write('three');
     await shows('three');
     await press('Revert');
-    await isRefused('changed since you opened it');
+    await isRejected('changed since you opened it');
     equal((await stored()).value, encode('three'));
   });
   await test('Delete is red, and far from other buttons', async () => {

@@ -11,7 +11,7 @@
 #define OPEN_MS 500
 /*
  * How long the breaker of an unresponsive endpoint stays open. The other
- * members may refuse many attempts while they replace an unresponsive leader,
+ * members may reject many attempts while they replace an unresponsive leader,
  * and that must not make the unresponsive one the preferred endpoint again.
  */
 #define UNRESPONSIVE_MS 2000

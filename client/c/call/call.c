@@ -22,7 +22,7 @@
 
 #define CLOSE_SESSION_MS 500
 /*
- * The limit on concurrent attempts with retries_refusals, other than streams.
+ * The limit on concurrent attempts with retries_rejections, other than streams.
  * Thousands of waiters that start together would otherwise use up the client's
  * share of the server's memory, and delay renewals.
  */
@@ -47,7 +47,7 @@ struct call {
     /* Failed attempts of login, session and request together. */
     unsigned n_attempts;
     unsigned n_requests; /* retried attempts of the request itself */
-    unsigned token_refusals, session_refusals; /* for retry_may_replace() */
+    unsigned token_rejections, session_rejections; /* for retry_may_replace() */
     bool needs_session; /* check the session before the request */
     /* The sequence number of the request in the handle's session; "": none. */
     char sequence[24];
@@ -298,8 +298,8 @@ static bool is_transient(const struct call *c, const struct attempt *a,
 
 /*
  * Stores the outcome of the attempt as that of the call, until a later attempt
- * replaces it. If a server has refused the request, its error message is passed
- * on unchanged.
+ * replaces it. If a server has rejected the request, its error message is
+ * passed on unchanged.
  */
 static void record(struct call *c, enum step step, const struct attempt *a,
                    const struct retry_decision *v)
@@ -312,7 +312,8 @@ static void record(struct call *c, enum step step, const struct attempt *a,
     reply->status = v->status;
     reply->cause = step == STEP_REQUEST ? v->cause : CAUSE_NONE;
     reply->is_transient = v->status != PAWL_OK && is_transient(c, a, v);
-    reply->is_refusal = !v->maybe_applied && !retry_has_no_response(v->status);
+    reply->is_rejection =
+        !v->maybe_applied && !retry_has_no_response(v->status);
     reply->is_recorded = v->is_final;
     reply->has_failed_over = a->has_failed_over;
     reply->maybe_applied |= step == STEP_REQUEST && v->maybe_applied;
@@ -320,7 +321,7 @@ static void record(struct call *c, enum step step, const struct attempt *a,
     c->p->symptoms = symptoms_of(outcome_error(&a->outcome), text);
     if (v->status == PAWL_OK) {
         (void)pawl_succeed(c->p);
-    } else if (reply->is_refusal || is_decided_read) {
+    } else if (reply->is_rejection || is_decided_read) {
         (void)pawl_fail(c->p, v->status, "%s",
                         text[0] != '\0' ? text
                                         : grpc_code_name((int)a->outcome.code));
@@ -385,8 +386,8 @@ static bool back_off(struct call *c, enum step step, bool wait)
     if (step == STEP_REQUEST) {
         c->n_requests++;
     }
-    c->token_refusals = 0;
-    c->session_refusals = 0;
+    c->token_rejections = 0;
+    c->session_rejections = 0;
     if (remaining <= attempt_min_ms(c) || !has_attempts_left(c, step)) {
         return false;
     }
@@ -401,7 +402,7 @@ static bool back_off(struct call *c, enum step step, bool wait)
 }
 
 /*
- * Returns true if the request was refused because of its session, and may be
+ * Returns true if the request was rejected because of its session, and may be
  * retried in a new session. A new session has no record of the attempts in the
  * old one, so it could apply a write a second time. An idempotent request, such
  * as a release, may always be retried.
@@ -423,7 +424,7 @@ static bool replace_session(struct call *c, const struct retry_decision *v)
     if (c->reply.maybe_applied && c->request->retry != RETRY_IDEMPOTENT) {
         return false;
     }
-    return retry_may_replace(&c->session_refusals,
+    return retry_may_replace(&c->session_rejections,
                              clock_boot_ms() - s->requested_ms);
 }
 
@@ -433,9 +434,9 @@ static bool should_continue(struct call *c, enum step step,
 {
     bool has_stream_begun =
         c->step_request.is_stream && c->attempt.has_response;
-    bool is_token_refused = v->cause == CAUSE_TOKEN && !v->maybe_applied;
-    bool outlasts_refusal =
-        c->request->retries_refusals && c->reply.is_transient;
+    bool is_token_rejected = v->cause == CAUSE_TOKEN && !v->maybe_applied;
+    bool outlasts_rejection =
+        c->request->retries_rejections && c->reply.is_transient;
 
     if (c->request->no_retry || v->is_final || has_stream_begun) {
         return false;
@@ -443,14 +444,14 @@ static bool should_continue(struct call *c, enum step step,
     if (v->retry) {
         return back_off(c, step, v->wait);
     }
-    if (is_token_refused &&
-        login_again(c->p, c->n_tokens, &c->token_refusals)) {
+    if (is_token_rejected &&
+        login_again(c->p, c->n_tokens, &c->token_rejections)) {
         return true;
     }
-    if (outlasts_refusal) {
+    if (outlasts_rejection) {
         return back_off(c, step, true);
     }
-    if (is_token_refused) {
+    if (is_token_rejected) {
         return false;
     }
     switch (step) {
@@ -470,7 +471,7 @@ static bool should_continue(struct call *c, enum step step,
 /* Returns true if the request's attempts count towards THROTTLED_MAX. */
 static bool is_limited(const struct request *r)
 {
-    return r->retries_refusals && !r->is_stream;
+    return r->retries_rejections && !r->is_stream;
 }
 
 /* Must the call be parked before its next attempt? A login is costly for the
@@ -520,7 +521,8 @@ static void wake_parked(struct pawl *p)
 }
 
 /* Gives the reply its final status. If an attempt may have been applied, the
- * refusal of a later attempt does not prove that the write was not applied. */
+ * rejection of a later attempt does not prove that the write was not
+ * applied. */
 static void finalize_reply(struct pawl *p, const struct request *r,
                            struct reply *reply)
 {
@@ -534,7 +536,7 @@ static void finalize_reply(struct pawl *p, const struct request *r,
     } else if (reply->maybe_applied && !reply->is_recorded) {
         reply->status = pawl_fail(
             p, PAWL_MAYBE_APPLIED, "maybe applied: %s%s",
-            reply->is_refusal ? "a retry was rejected: " : "", p->error);
+            reply->is_rejection ? "a retry was rejected: " : "", p->error);
     } else if (reply->status == PAWL_UNAVAILABLE ||
                reply->status == PAWL_TIMEOUT) {
         (void)pawl_fail(p, reply->status, "not applied: %s", p->error);

@@ -22,7 +22,7 @@ enum sequence_use {
     SEQUENCE_NONE,
     SEQUENCE_IF_OPEN, /* only if the handle has a session already */
     /*
-     * Open a session if needed; no sequence number if the server refuses that.
+     * Open a session if needed; no sequence number if the server rejects that.
      */
     SEQUENCE_OPEN,
 };
@@ -58,10 +58,10 @@ struct request {
      * the remaining time. */
     bool may_block;
     /*
-     * The call is also retried after transient refusals, such as a full
+     * The call is also retried after transient rejections, such as a full
      * cluster.
      */
-    bool retries_refusals;
+    bool retries_rejections;
     /* The request opens a stream. The timeout applies until its first message,
      * and there is no further attempt after that. Heartbeats must follow. */
     bool is_stream;
@@ -117,7 +117,7 @@ struct reply {
     /* These fields describe the last attempt. */
     enum cause cause;
     bool is_transient; /* a later call may succeed */
-    bool is_refusal;   /* a server has processed the request and refused it */
+    bool is_rejection; /* a server has processed the request and rejected it */
     bool has_failed_over; /* it failed over from an unresponsive member */
 };
 

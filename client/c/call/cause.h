@@ -41,8 +41,8 @@ struct known_error {
  */
 struct known_error cause_find(enum status error);
 /*
- * Returns true for a refusal that stops once the cluster has capacity again, or
- * is no longer frozen.
+ * Returns true for a rejection that stops once the cluster has capacity again,
+ * or is no longer frozen.
  */
 bool cause_is_transient(enum status error);
 /*

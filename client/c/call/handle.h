@@ -130,7 +130,7 @@ uint64_t pawl_scaled_ms(const struct pawl *p, uint64_t ms);
  */
 bool pawl_record_header(struct pawl *p, struct pawl_header h);
 /*
- * Records that a server has served a request, with success or a refusal: the
+ * Records that a server has served a request, with success or a rejection: the
  * cluster is reachable.
  */
 void pawl_record_served(struct pawl *p);
@@ -155,11 +155,11 @@ void pawl_run_events(struct pawl *p, const bool *done, const int *cancel_fd);
 /* ---- login.c ------------------------------------------------------------- */
 
 /*
- * Drops the auth token that a server has refused; n_tokens is the value that
+ * Drops the auth token that a server has rejected; n_tokens is the value that
  * p->n_tokens had when the request was sent. Returns false if another login
  * would be useless: see retry_may_replace().
  */
-bool login_again(struct pawl *p, unsigned n_tokens, unsigned *refusals);
+bool login_again(struct pawl *p, unsigned n_tokens, unsigned *rejections);
 
 /* ---- liveness.c ---------------------------------------------------------- */
 

@@ -97,8 +97,8 @@ union step_message {
  * login, which stores the token in the handle. */
 bool login_step(struct pawl *p, union step_message *m, struct request *r);
 /*
- * To be called when a server has accepted or refused the login. Returns false
- * if it has refused the login.
+ * To be called when a server has accepted or rejected the login. Returns false
+ * if it has rejected the login.
  */
 bool login_step_done(struct pawl *p, const struct retry_decision *v);
 
@@ -108,7 +108,7 @@ bool login_step_done(struct pawl *p, const struct retry_decision *v);
  * gets that request, which stores its result in the handle. */
 bool session_step(struct pawl *p, union step_message *m, struct request *r);
 /*
- * To be called when a server has accepted or refused that request. Returns
+ * To be called when a server has accepted or rejected that request. Returns
  * false if the session needs another step.
  */
 bool session_step_done(struct pawl *p, enum pawl_status status);

@@ -184,7 +184,7 @@ static void send_health_check(struct liveness *s)
         GRPC__HEALTH__V1__HEALTH_CHECK_REQUEST__INIT;
 
     /*
-     * A member refuses an unknown service immediately. To report its real
+     * A member rejects an unknown service immediately. To report its real
      * health it may ask the leader, and would seem unresponsive during an
      * election.
      */

@@ -53,12 +53,12 @@ bool login_step_done(struct pawl *p, const struct retry_decision *v)
     return p->token != NULL;
 }
 
-bool login_again(struct pawl *p, unsigned n_tokens, unsigned *refusals)
+bool login_again(struct pawl *p, unsigned n_tokens, unsigned *rejections)
 {
     if (n_tokens != p->n_tokens) {
         return true; /* another call has logged in meanwhile */
     }
     set_token(p, NULL);
     return p->shared->user != NULL &&
-           retry_may_replace(refusals, clock_boot_ms() - p->login_ms);
+           retry_may_replace(rejections, clock_boot_ms() - p->login_ms);
 }

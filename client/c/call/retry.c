@@ -19,7 +19,7 @@
 #define LAST_READ_MIN_MS 20
 #define LAST_WRITE_MIN_MS 300
 #define NEW_MS 1000
-#define REFUSALS_MAX 2
+#define REJECTIONS_MAX 2
 
 static enum pawl_status status_of_code(enum grpc_code code)
 {
@@ -118,10 +118,10 @@ struct retry_decision retry_decide(enum retry_class class,
     return v;
 }
 
-bool retry_may_replace(unsigned *refusals, uint64_t age_ms)
+bool retry_may_replace(unsigned *rejections, uint64_t age_ms)
 {
-    *refusals = age_ms < NEW_MS ? *refusals + 1 : 0;
-    return *refusals < REFUSALS_MAX;
+    *rejections = age_ms < NEW_MS ? *rejections + 1 : 0;
+    return *rejections < REJECTIONS_MAX;
 }
 
 uint64_t retry_delay_ms(unsigned attempt, size_t n_endpoints, bool wait,

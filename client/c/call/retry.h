@@ -49,17 +49,17 @@ struct retry_decision {
 struct retry_decision retry_decide(enum retry_class class,
                                    const struct outcome *o);
 /*
- * Returns true if status means that no server has accepted or refused the
+ * Returns true if status means that no server has accepted or rejected the
  * request.
  */
 bool retry_has_no_response(enum pawl_status status);
 /*
- * A server has refused a token or a session that was requested age_ms ago.
+ * A server has rejected a token or a session that was requested age_ms ago.
  * Returns whether the caller should request a new one. It should not if two in
- * a row were refused while they were new. *refusals counts these refusals; the
- * caller resets it after any other failure.
+ * a row were rejected while they were new. *rejections counts these rejections;
+ * the caller resets it after any other failure.
  */
-bool retry_may_replace(unsigned *refusals, uint64_t age_ms);
+bool retry_may_replace(unsigned *rejections, uint64_t age_ms);
 /*
  * Returns the backoff before a retry; attempt is 1 for the first retry. The
  * backoff is 0 until each endpoint was tried once. Then it is a random time
@@ -73,7 +73,7 @@ uint64_t retry_renewal_delay_ms(uint64_t ttl_ms);
 /*
  * Returns the minimum time that an attempt needs. If less is left, the call
  * makes no further attempt. timeout_ms is the timeout of the whole call. A
- * member without a leader refuses a write 200 ms before its deadline, so an
+ * member without a leader rejects a write 200 ms before its deadline, so an
  * attempt with less time would turn "not applied" into "maybe applied".
  */
 uint64_t retry_attempt_min_ms(bool is_write, uint64_t timeout_ms);

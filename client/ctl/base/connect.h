@@ -37,7 +37,7 @@ void ctl_record_error(struct ctl_answer *a, const struct pawl *p);
  * errors of that status, and returns true. */
 bool ctl_record_if_no_leader(struct ctl_answer *a);
 /* Calls query for all endpoints of ctl->pawl at the same time, each in a
- * thread. A pawld refuses the requests unless it is in the cluster of
+ * thread. A pawld rejects the requests unless it is in the cluster of
  * ctl->pawl, if that is known. The names of the endpoints are borrowed from
  * ctl->pawl. */
 struct ctl_answers ctl_query_all(const struct ctl *ctl, uint64_t timeout_ms,

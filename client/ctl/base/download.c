@@ -120,7 +120,7 @@ static bool take(void *context, const ProtobufCMessage *message)
             return false;
         }
     }
-    /* The hash is written even if it is wrong. Without a hash, a damaged backup
+    /* The hash is written even if it is wrong. Without a hash, a corrupt backup
      * on standard output could be restored unnoticed. */
     if (!outfile_write(&s->file, m->blob.data, m->blob.len)) {
         return fail(s, PAWL_LIMIT_EXCEEDED, "cannot write the snapshot: %s",

@@ -17,7 +17,7 @@
  * be too large. */
 #define PAGE_KEYS 1000
 /* The API does not reveal the limits of a server. So a transaction starts with
- * these limits, and a limit is halved each time the server refuses it. */
+ * these limits, and a limit is halved each time the server rejects it. */
 #define TXN_KEYS_MAX 10000
 #define TXN_BYTES_MAX ((size_t)16 << 20)
 
@@ -255,7 +255,7 @@ static size_t step_bytes(const struct step *s)
     return s->key.size + s->value.size;
 }
 
-/* The largest step is written first. So if the server refuses a value for its
+/* The largest step is written first. So if the server rejects a value for its
  * size, no other key has been changed. */
 static void move_largest_to_front(struct plan *plan)
 {

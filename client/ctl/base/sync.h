@@ -49,7 +49,7 @@ struct ctl_sync_result {
  * back.
  *
  * The keys that differ are collected in memory, and written in one transaction.
- * If the server refuses that as too large (by default, above 127 keys or 1.5
+ * If the server rejects that as too large (by default, above 127 keys or 1.5
  * MiB), they are written in several. Unlike other calls, this one may then fail
  * after it has changed some keys; pawl_error() reports how many. It is safe to
  * retry the call. call_timeout_ms applies to each request.

@@ -322,7 +322,7 @@ static struct provision parse_provision(struct ctl *ctl, const char *argument)
     return p;
 }
 
-/* An empty prefix is refused, because it would permit all keys. */
+/* An empty prefix is rejected, because it would permit all keys. */
 static int check_provisions(struct ctl *ctl)
 {
     for (int i = 0; i < ctl->n; i++) {

@@ -121,7 +121,7 @@ static int read_file(struct ctl *ctl, const char *name)
 
 /* ---- reading a directory ------------------------------------------------- */
 
-/* Refuses a directory whose path has a symbolic link. Any part of the path may
+/* Rejects a directory whose path has a symbolic link. Any part of the path may
  * belong to a repository, where a commit can replace it by a link to secrets.
  * root is the real path of the directory. */
 static int check_path(struct ctl *ctl, const char *path, const char *root)
@@ -142,7 +142,7 @@ static int check_path(struct ctl *ctl, const char *path, const char *root)
     return CTL_OK;
 }
 
-/* Refuses a link that leads out of root, or into git's metadata, which may
+/* Rejects a link that leads out of root, or into git's metadata, which may
  * contain credentials. */
 static int check_link(struct ctl *ctl, const char *link, const char *root)
 {
@@ -428,7 +428,7 @@ static int read_export(struct ctl *ctl)
 
 /* ---- import -------------------------------------------------------------- */
 
-/* Refuses a prefix that ends within a word: "app" is a prefix of "apple/x" too.
+/* Rejects a prefix that ends within a word: "app" is a prefix of "apple/x" too.
  * Characters outside of ASCII count as letters. */
 static int check_separator(struct ctl *ctl, const char *prefix)
 {

@@ -7,7 +7,7 @@
 #include "client/ctl/base/ctl.h"
 
 /* ctl_check_range() is for a subcommand with the arguments KEY [END]. It
- * refuses more than one of END, --prefix and --from-key. */
+ * rejects more than one of END, --prefix and --from-key. */
 #define CTL_RANGE_EXPECTED "a key and an optional range end"
 int ctl_check_range(struct ctl *ctl);
 struct pawl_bytes ctl_range_end(const struct ctl *ctl); /* empty: none */

@@ -180,7 +180,7 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
         .delay_s = o->delay_s,
     };
     bool waits = !o->try_only && o->wait_ms != 0;
-    bool is_refused;
+    bool is_rejected;
     uint64_t limit_ms = (uint64_t)o->wait_ms + ctl_scaled_ms(ctl, RESPONSE_MS);
     enum pawl_status st;
 
@@ -192,15 +192,15 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
         pawl_set_call_timeout(ctl->pawl, (uint32_t)limit_ms);
     }
     st = request(ctl->pawl, name, value, &options, hold);
-    /* A full or frozen cluster may recover. Any other such refusal fails the
+    /* A full or frozen cluster may recover. Any other such rejection fails the
      * second call too. */
-    is_refused = st == PAWL_LIMIT_EXCEEDED || st == PAWL_REJECTED;
-    if (is_refused && waits && !o->quiet) {
+    is_rejected = st == PAWL_LIMIT_EXCEEDED || st == PAWL_REJECTED;
+    if (is_rejected && waits && !o->quiet) {
         fprintf(ctl->err, "Waiting for lock '%s': %s\n", name,
                 pawl_error(ctl->pawl));
         fflush(ctl->err);
     }
-    if ((st == PAWL_NOT_ACQUIRED || is_refused) && waits) {
+    if ((st == PAWL_NOT_ACQUIRED || is_rejected) && waits) {
         options.try_only = false;
         options.wait_ms = wait_left_ms(o, start_ms);
         st = request(ctl->pawl, name, value, &options, hold);

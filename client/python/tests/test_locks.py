@@ -194,7 +194,7 @@ def test_any_error_after_a_loss_is_followed_by_a_campaign(
     assert asyncio.run(main()) == 4
 
 
-def test_blocking_lead_refuses_an_async_function(client: pawl.Client, name: str) -> None:
+def test_blocking_lead_rejects_an_async_function(client: pawl.Client, name: str) -> None:
     async def work(lock: pawl.Lock) -> None:
         pass
 

@@ -66,7 +66,7 @@ def test_leader_survives_an_outage_and_resigns_at_sigterm(pawl_client: pawl.Clie
 def test_other_examples_run(pawl_client: pawl.Client) -> None:
     names: dict[str, Any] = {}
     exec(DISCOVERY + KEYS + TEST, names)
-    names["test_second_job_is_refused"](pawl_client)
+    names["test_second_job_is_rejected"](pawl_client)
 
 
 def test_licence_is_the_projects() -> None:

@@ -118,7 +118,7 @@ def put(client: pawl.aio.Client) -> Awaitable[int]:
         ([NO_LEADER, NO_SESSION, "ok"], 7, 2),
         (["drop", NO_SESSION], pawl.MaybeApplied, 1),
         ([(9, "NEW_BUSY", "not-applied"), "ok"], 7, 1),
-        ([(14, "NEW_REFUSAL", "not-applied")], pawl.NotApplied, 1),
+        ([(14, "NEW_REJECTION", "not-applied")], pawl.NotApplied, 1),
         ([DENIED], pawl.Denied, 1),
         (["drop", DENIED], pawl.MaybeApplied, 1),
         (["drop", FENCED], pawl.Fenced, 1),

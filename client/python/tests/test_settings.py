@@ -26,7 +26,7 @@ def test_endpoints_are_those_of_pawlctl() -> None:
 
 
 @pytest.mark.parametrize("text", ["::1", "a:0", "a:65536", "ftp://a", "a/b", "a,"])
-def test_bad_endpoint_is_refused(text: str) -> None:
+def test_bad_endpoint_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="invalid endpoint"):
         settings(PAWLCTL_ENDPOINTS=text)
 

@@ -31,7 +31,7 @@ static size_t load_be32(const uint8_t *b)
     return (size_t)b[0] << 24 | (size_t)b[1] << 16 | (size_t)b[2] << 8 | b[3];
 }
 
-bool sql_file_format_is_damaged(sqlite3 *db)
+bool sql_file_format_is_corrupt(sqlite3 *db)
 {
     sqlite3_file *file = NULL;
     uint8_t version = 0;
@@ -61,8 +61,8 @@ static int check_free_list(sqlite3 *db)
 }
 
 /*
- * Report damage only if the check fails twice, because the check also reports a
- * single failed read as corruption.
+ * Report corruption only if the check fails twice, because the check also
+ * reports a single failed read as corruption.
  */
 int sql_file_check_free_list(sqlite3 *db)
 {

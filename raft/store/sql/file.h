@@ -12,7 +12,7 @@
 
 /*
  * Run this on each connection that writes. SQLite returns SQLITE_FULL for any
- * page number above the limit, even one that comes from a damaged page. With
+ * page number above the limit, even one that comes from a corrupt page. With
  * the lower default limit of older versions, such as 3.40, a flipped bit would
  * look like a full disk. Without the limit, the write commits, and the next
  * checkpoint returns SQLITE_CORRUPT.
@@ -21,16 +21,16 @@
 
 /*
  * Returns true if the file's header has a format version that makes SQLite open
- * it read-only. pawl never writes such a version, so the file is damaged; its
+ * it read-only. pawl never writes such a version, so the file is corrupt; its
  * permissions are fine.
  */
-bool sql_file_format_is_damaged(sqlite3 *db);
+bool sql_file_format_is_corrupt(sqlite3 *db);
 
 /*
  * Check the freelist against the file's pointer map, which needs auto_vacuum.
  * SQLite trusts that list, so with one wrong bit in it a write would overwrite
  * a page that is in use. The time grows with the number of free pages. Returns
- * an SQLite result code, which is SQLITE_CORRUPT for damage.
+ * an SQLite result code, which is SQLITE_CORRUPT for corruption.
  */
 int sql_file_check_free_list(sqlite3 *db);
 

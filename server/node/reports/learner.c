@@ -1,12 +1,12 @@
 /*
  * learner.c - learners that have too little memory or disk space for the data.
  *
- * The cluster does not need a learner, so the limits of a learner never refuse
+ * The cluster does not need a learner, so the limits of a learner never reject
  * a write, and raise no alarm at other members (memory.c, space.c). If the data
  * outgrows a learner, that learner is not promoted, and its process exits.
  *
  * A learner with the same limits as the voters is not too small. When it is
- * full, the voters are full too and refuse further data, so the learner keeps
+ * full, the voters are full too and reject further data, so the learner keeps
  * running.
  */
 #include "server/node/reports/learner.h"

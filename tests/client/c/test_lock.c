@@ -391,7 +391,7 @@ TEST(keepalive_stops_during_a_renewal)
 
 /* ---- locks --------------------------------------------------------------- */
 
-static void refuse(struct fake *f, enum fake_method m, enum status st)
+static void reject(struct fake *f, enum fake_method m, enum status st)
 {
     fake_respond_with(f, m, FAKE_FAIL, status_code(st), status_text(st));
 }
@@ -474,20 +474,21 @@ static const enum status transient[] = {
     ST_NO_SPACE, ST_CORRUPT, ST_TOO_MANY_LEASES, ST_CLIENT_LIMIT_EXCEEDED,
     ST_RESPONSE_DROPPED};
 
-TEST(transient_refusal_ends_a_try_but_no_wait, .runs = ARRAY_LENGTH(transient))
+TEST(transient_rejection_ends_a_try_but_no_wait,
+     .runs = ARRAY_LENGTH(transient))
 {
-    refuse(&one, FAKE_GRANT, transient[_i]);
+    reject(&one, FAKE_GRANT, transient[_i]);
     ck_assert_int_ne(hold_once(&(struct pawl_lock_options){.try_only = true}),
                      PAWL_OK);
-    refuse(&one, FAKE_GRANT, transient[_i]);
-    refuse(&two, FAKE_ACQUIRE, transient[_i]);
+    reject(&one, FAKE_GRANT, transient[_i]);
+    reject(&two, FAKE_ACQUIRE, transient[_i]);
     ck_assert_int_eq(hold_once(NULL), PAWL_OK);
 }
 
 TEST(wait_ends_if_the_stream_of_grants_is_denied)
 {
     one.held_by_other = true;
-    refuse(&one, FAKE_SUBSCRIBE, ST_PERMISSION_DENIED);
+    reject(&one, FAKE_SUBSCRIBE, ST_PERMISSION_DENIED);
     ck_assert_int_eq(hold_once(&(struct pawl_lock_options){.wait_ms = -1}),
                      PAWL_DENIED);
 }
@@ -554,7 +555,7 @@ TEST(J2_wait_that_times_out_leaves_no_lease_or_is_maybe_applied)
     ck_assert_str_eq(pawl_error(p), "pawl: timed out waiting for the lock");
     ck_assert_uint_eq(fake_calls(&one, FAKE_ACQUIRE), 1);
     ck_assert_int_eq(one.revoked, one.leases[0]);
-    refuse(&one, FAKE_REVOKE, ST_PERMISSION_DENIED);
+    reject(&one, FAKE_REVOKE, ST_PERMISSION_DENIED);
     ck_assert_int_eq(hold_once(&o), PAWL_MAYBE_APPLIED);
 }
 
@@ -582,7 +583,7 @@ TEST(cancelled_wait_revokes_its_lease)
 
 TEST(lease_that_ended_in_the_queue_is_replaced)
 {
-    refuse(&one, FAKE_ACQUIRE, ST_LOCK_LOST);
+    reject(&one, FAKE_ACQUIRE, ST_LOCK_LOST);
     ck_assert_int_eq(hold_once(NULL), PAWL_OK);
     ck_assert_int_ne(one.leases[0], one.leases[1]);
 }
@@ -645,7 +646,7 @@ TEST(registration_ends_if_its_key_may_not_be_put_back)
 
     ck_assert_int_eq(pawl_register(p, pawl_text("a"), pawl_text("1"), 0, &r),
                      PAWL_OK);
-    refuse(&one, FAKE_TXN, ST_PERMISSION_DENIED);
+    reject(&one, FAKE_TXN, ST_PERMISSION_DENIED);
     wait_until(fake_calls(&one, FAKE_REVOKE) > 0, poll(NULL, 0, 1));
     pawl_registration_error(r, text, sizeof(text));
     ck_assert_str_eq(text, status_text(ST_PERMISSION_DENIED));

@@ -259,7 +259,7 @@ TEST(revocation_covers_all_renewals_and_prevents_more)
 }
 
 /* A new list would lack the earlier revocations. */
-TEST(damaged_revocation_list_is_not_replaced, .runs = 2)
+TEST(corrupt_revocation_list_is_not_replaced, .runs = 2)
 {
     ck_assert_int_eq(CERT(W("all"), W("n1")), CTL_OK);
     ck_assert_int_eq(truncate("ca.crl", _i == 0 ? 5 : 100), 0);

@@ -267,7 +267,7 @@ static const struct {
     enum grpc_code code;
     const char *text;
     int exit;
-} refusals[] = {
+} rejections[] = {
     {GRPC_INVALID_ARGUMENT, "etcdserver: key is not provided", CTL_FAILED},
     {GRPC_NOT_FOUND, "etcdserver: requested lease not found", CTL_NOT_FOUND},
     {GRPC_FAILED_PRECONDITION,
@@ -277,12 +277,12 @@ static const struct {
 };
 
 TEST(rejected_request_has_its_exit_code_and_reason,
-     .runs = ARRAY_LENGTH(refusals))
+     .runs = ARRAY_LENGTH(rejections))
 {
-    fake_respond_with(&fake, FAKE_PUT, FAKE_FAIL, refusals[_i].code,
-                      refusals[_i].text);
-    ck_assert_int_eq(RUN(W("put"), W("k"), W("v")), refusals[_i].exit);
-    ck_assert_ptr_nonnull(strstr(err, refusals[_i].text));
+    fake_respond_with(&fake, FAKE_PUT, FAKE_FAIL, rejections[_i].code,
+                      rejections[_i].text);
+    ck_assert_int_eq(RUN(W("put"), W("k"), W("v")), rejections[_i].exit);
+    ck_assert_ptr_nonnull(strstr(err, rejections[_i].text));
     ck_assert_int_eq(strncmp(err, "Error: ", 7), 0);
     ck_assert_str_eq(out, "");
 }

@@ -96,7 +96,7 @@ TEST(incomplete_stream_keeps_the_old_file, .runs = 2)
     assert_file("old", 3);
 }
 
-TEST(backup_larger_than_the_free_space_is_refused)
+TEST(backup_larger_than_the_free_space_is_rejected)
 {
     set_hash(&one);
     one.snapshot_surplus = UINT64_C(1) << 60;
@@ -154,7 +154,7 @@ TEST(canceled_backup_leaves_no_file)
     close(*o.cancel_fd);
 }
 
-/* Without the hash, the reader could take the damaged data for a backup. */
+/* Without the hash, the reader could take the corrupt data for a backup. */
 TEST(backup_with_a_wrong_hash_is_still_written_to_a_pipe)
 {
     char bytes[256];

@@ -15,7 +15,7 @@
 
 static const struct {
     const char *text;
-    int64_t ms; /* -1: refused */
+    int64_t ms; /* -1: rejected */
 } durations[] = {
     {"5", 5000},
     {"5s", 5000},

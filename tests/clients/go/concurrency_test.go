@@ -46,7 +46,7 @@ func number(r *clientv3.GetResponse) int {
 	return n
 }
 
-// The mutex decides at the client, so pawl cannot refuse the second case. See
+// The mutex decides at the client, so pawl cannot reject the second case. See
 // docs/lock-protocol.md.
 func TestMutexWaitsForASharedKeyUnlessItIsOfItsOwnLease(t *testing.T) {
 	ctx, c, p := withClient(t)

@@ -464,9 +464,9 @@ public class Client {
             kv.put(bytes("/app/a"), bytes("1")).get();
             equal(kv.get(bytes("/app/"), GetOption.builder().isPrefix(true).build())
                     .get().getCount(), 1L);
-            List<CompletableFuture<?>> refused = List.of(kv.put(bytes("other"), bytes("1")),
+            List<CompletableFuture<?>> rejected = List.of(kv.put(bytes("other"), bytes("1")),
                     kv.get(bytes("other")), app.getAuthClient().userList());
-            for (CompletableFuture<?> response : refused) {
+            for (CompletableFuture<?> response : rejected) {
                 try {
                     throw new AssertionError("permitted: " + response.get());
                 } catch (ExecutionException error) {

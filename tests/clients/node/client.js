@@ -213,7 +213,7 @@ fact('the owner of a lease that another client revokes is informed', async () =>
     assert(lease.revoked())
 })
 
-fact('a lock is refused while another client has it', async () => {
+fact('a lock is rejected while another client has it', async () => {
     const lock = await client.lock('lock').ttl(600).acquire()
     const other = connect()
     await assert.rejects(other.lock('lock').acquire(), EtcdLockFailedError)

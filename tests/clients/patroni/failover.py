@@ -84,7 +84,7 @@ def _():
     assert leader_key() == key
 
 
-@with_users("a key outside its namespace is refused")
+@with_users("a key outside its namespace is rejected")
 def _():
     with open(servers[0].config, encoding="utf-8") as file:
         store = get_dcs({**json.load(file), "ttl": TTL_S, "loop_wait": 1,

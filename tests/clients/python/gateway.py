@@ -68,7 +68,7 @@ def _():
     assert lease.ttl() == -1 and lease.refresh() == -1
 
 
-@fact("a lock is refused while another client has it, also after the leader's death")
+@fact("a lock is rejected while another client has it, also after the leader's death")
 def _():
     first, second = client.lock("lock", 600), client.lock("lock", 600)
     assert first.acquire() and first.is_acquired() and not second.acquire()
@@ -101,9 +101,9 @@ def _():
     app = connect(*ENDPOINTS[0], "app")
     app.put("/app/a", "1")
     assert app.get_prefix("/app/")[0][0] == b"1"
-    for refused in (lambda: app.put("other", "1"), lambda: app.get("other")):
+    for rejected in (lambda: app.put("other", "1"), lambda: app.get("other")):
         try:
-            refused()
+            rejected()
             assert False, "permitted"
         except exceptions.Etcd3Exception as error:
             assert "etcdserver: permission denied" in error.detail_text

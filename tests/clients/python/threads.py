@@ -317,9 +317,9 @@ def may_use_only_app(certificate, user):
     app = connect(certificate=certificate, user=user)
     app.put("/app/a", "1")
     assert [value for value, _ in app.get_prefix("/app/")] == [b"1"]
-    for refused in (lambda: app.put("other", "1"), lambda: app.get("other")):
+    for rejected in (lambda: app.put("other", "1"), lambda: app.get("other")):
         try:
-            refused()
+            rejected()
             assert False, "permitted"
         except grpc.RpcError as error:
             assert error.code() == grpc.StatusCode.PERMISSION_DENIED

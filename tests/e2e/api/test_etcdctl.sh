@@ -32,8 +32,8 @@ says() {
     check_equal "etcdctl $*" "$wanted" "$got"
 }
 
-# refuses WANTED ARGUMENT...: the command fails, with this last line of errors.
-refuses() {
+# rejects WANTED ARGUMENT...: the command fails, with this last line of errors.
+rejects() {
     local wanted=$1 got
     shift
     if etcd_ctl "$@" >"$dir/stdout" 2>"$dir/stderr" </dev/null; then
@@ -86,11 +86,11 @@ check_keys() { # PREFIX
     says "$(lines "$p/a" two "$p/c" three)" get "$p" --prefix
     says 2 del "$p" --prefix
     says "" get "$p" --prefix
-    refuses "Error: etcdserver: mvcc: required revision is a future revision" \
+    rejects "Error: etcdserver: mvcc: required revision is a future revision" \
         get "$p/a" --rev 1000000
-    refuses "Error: etcdserver: key is not provided" put "" value
-    refuses "Error: etcdserver: key not found" put --ignore-value "$p/nothing"
-    refuses "Error: etcdserver: requested lease not found" \
+    rejects "Error: etcdserver: key is not provided" put "" value
+    rejects "Error: etcdserver: key not found" put --ignore-value "$p/nothing"
+    rejects "Error: etcdserver: requested lease not found" \
         put "$p/a" value --lease=77
 }
 
@@ -170,9 +170,9 @@ check_leases() { # PREFIX
     says "" get "$p/l"
     says "found 0 leases" lease list
     says "lease $id already expired" lease timetolive "$id"
-    refuses "Error: failed to revoke lease (etcdserver: requested lease not found)" \
+    rejects "Error: failed to revoke lease (etcdserver: requested lease not found)" \
         lease revoke "$id"
-    refuses "Error: etcdserver: requested lease not found" lease keep-alive --once "$id"
+    rejects "Error: etcdserver: requested lease not found" lease keep-alive --once "$id"
 }
 
 # While etcdctl holds a lock, pawlctl cannot lead: exit status 75.
@@ -302,11 +302,11 @@ check_compaction() { # PREFIX
     says OK put "$p/a" two
     revision=$(json revision get "$p/a")
     says "compacted revision $revision" compaction "$revision" --physical
-    refuses "Error: etcdserver: mvcc: required revision has been compacted" \
+    rejects "Error: etcdserver: mvcc: required revision has been compacted" \
         compaction "$revision"
-    refuses "Error: etcdserver: mvcc: required revision is a future revision" \
+    rejects "Error: etcdserver: mvcc: required revision is a future revision" \
         compaction 1000000
-    refuses "Error: etcdserver: mvcc: required revision has been compacted" \
+    rejects "Error: etcdserver: mvcc: required revision has been compacted" \
         get "$p/a" --rev $((revision - 1))
     says "$(lines "$p/a" two)" get "$p/a" --rev "$revision"
     check_equal "the same hash at all members" 1 "$(etcd_ctl_all endpoint hashkv \
@@ -359,10 +359,10 @@ check_move_leader() {
             move-leader "$(id_at "$to")"
         until_true leads "$to"
         says OK put moved "to $to"
-        refuses "Error: no leader endpoint given at [$from]" \
+        rejects "Error: no leader endpoint given at [$from]" \
             move-leader "$(id_at "$from")"
         endpoint=$all
-        refuses "Error: etcdserver: bad leader transferee" move-leader 123
+        rejects "Error: etcdserver: bad leader transferee" move-leader 123
     done
 }
 
@@ -373,16 +373,16 @@ check_member_changes() {
         sed -n 's/^Member *\([0-9a-f]*\) added .*to cluster.*/\1/p')
     check_equal "member add" "unstarted, , http://127.0.0.1:1, , true" \
         "$(etcd_ctl member list | sed -n "s/^$id, //p")"
-    refuses "Error: etcdserver: can only promote a learner member which is \
+    rejects "Error: etcdserver: can only promote a learner member which is \
 in sync with leader" member promote "$id"
-    refuses "Error: etcdserver: Peer URLs already exists" \
+    rejects "Error: etcdserver: Peer URLs already exists" \
         member add n9 --peer-urls=http://127.0.0.1:1
     etcd_ctl member update "$id" --peer-urls=http://127.0.0.1:2 >/dev/null
     check_equal "member update" "unstarted, , http://127.0.0.1:2, , true" \
         "$(etcd_ctl member list | sed -n "s/^$id, //p")"
     etcd_ctl member remove "$id" >/dev/null
     check "member remove" prints_no_line "^$id" etcd_ctl member list
-    refuses "Error: etcdserver: member not found" member remove "$id"
+    rejects "Error: etcdserver: member not found" member remove "$id"
 }
 
 # ---- copies and progress -------------------------------------------------------
@@ -441,9 +441,9 @@ check_permissions() {
 may_use_only_app() {
     says OK put /app/a 1
     says "$(lines /app/a 1)" get /app/ --prefix
-    refuses "Error: etcdserver: permission denied" put other 1
-    refuses "Error: etcdserver: permission denied" get "" --prefix
-    refuses "Error: etcdserver: permission denied" user list
+    rejects "Error: etcdserver: permission denied" put other 1
+    rejects "Error: etcdserver: permission denied" get "" --prefix
+    rejects "Error: etcdserver: permission denied" user list
 }
 
 # ---- failures ------------------------------------------------------------------

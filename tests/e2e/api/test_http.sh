@@ -35,18 +35,18 @@ start --cors http://one.test,https://two.test:8443/ \
 
 for origin in http://other.test null https://one.test http://one.tes \
     http://one.test.other.test http://127.0.0.1:1; do
-    check "origin $origin is refused" put_gets 403 -H "Origin: $origin"
+    check "origin $origin is rejected" put_gets 403 -H "Origin: $origin"
 done
 check "it may not read the response" allows ""
 check "metadata does not replace the origin" put_gets 403 \
     -H 'Origin: http://other.test' -H 'Grpc-Metadata-Origin: http://one.test'
 for host in other.test localhost.other.test:80 '[::2]:80' ''; do
-    check "host '$host' is refused" put_gets 421 -H "Host: $host"
+    check "host '$host' is rejected" put_gets 421 -H "Host: $host"
 done
 check "metadata does not replace the host" put_gets 421 \
     -H 'Host: other.test' -H 'Grpc-Metadata-Host: localhost'
 gets 200 "$url/v3/kv/range" -d '{"key":"YQ=="}'
-check "refused requests have written nothing" grep -q '"revision":"1"' "$dir/body"
+check "rejected requests have written nothing" grep -q '"revision":"1"' "$dir/body"
 
 for origin in http://one.test https://two.test:8443; do
     check "origin $origin is served" put_gets 200 -H "Origin: $origin"
@@ -62,7 +62,7 @@ check "the origin of a member is served" gets 200 "$named/version" -H "Origin: $
 check "with TLS, the same host in clear text is another origin" \
     gets 403 "$secure/version" -H "Origin: ${secure/https/http}"
 long=$(printf '%06000d' 0)
-check "a very long origin is refused" \
+check "a very long origin is rejected" \
     gets 403 "$secure/version" -H "Host: $long" -H "Origin: https://$long"
 check "with TLS the web UI works at any name" \
     gets 200 "$secure/version" -H 'Host: other.test' -H 'Origin: https://other.test'
@@ -97,14 +97,14 @@ check "a program is served by any host name" put_gets 200 -H 'Host: third.test'
 check "a probe is served by any host name" gets 200 "$url/readyz" -H 'Host: third.test'
 for origin in http://other.test null http://localhost:1 "http://10.0.0.1:$port" \
     "http://localhost.other.test:$port"; do
-    check "a page at $origin is refused" from_page 403 "$origin" "127.0.0.1:$port"
+    check "a page at $origin is rejected" from_page 403 "$origin" "127.0.0.1:$port"
 done
 check "so is its preflight" gets 403 "$url/v3/kv/put" -X OPTIONS -H 'Origin: http://other.test'
 check "so is its WebSocket" gets 403 "$url/v3/watch" -H 'Origin: http://other.test' \
     -H 'Connection: Upgrade' -H 'Upgrade: websocket'
 for host in other.test 127.0.0.1.other.test localhost.other.test; do
     for protocol in http https; do
-        check "DNS rebinding of $protocol://$host is refused" \
+        check "DNS rebinding of $protocol://$host is rejected" \
             from_page 403 "$protocol://$host:$port" "$host:$port"
     done
 done

@@ -364,7 +364,7 @@ TEST(J1_break_ends_one_grant_however_often_it_is_retried)
     ck_assert_ptr_nonnull(strstr(pawl_error(p), ": a b"));
 }
 
-/* A resource that refused all but the highest token would refuse the first. */
+/* A resource that rejected all but the highest token would reject the first. */
 TEST(holder_token_is_that_of_the_oldest_holder)
 {
     const struct pawl_lock_options o = {.permits = 2, .try_only = true};

@@ -86,7 +86,7 @@ static bool is_fenced(const struct answer *a)
                    strlen(status_text(ST_FENCED))) == 0;
 }
 
-/* Write the token to g/NAME. Returns true if the store refused the write. */
+/* Write the token to g/NAME. Returns true if the store rejected the write. */
 static bool write_fenced(struct locker *l, size_t lock, const struct fence *f)
 {
     char key[64], value[32];

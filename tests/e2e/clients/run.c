@@ -56,7 +56,7 @@ enum outcome outcome_of(const struct answer *a)
         strcmp(a->text, status_text(ST_NO_LEADER)) == 0 ||
         strcmp(a->text, status_text(ST_NOT_CAUGHT_UP)) == 0 ||
         strcmp(a->text, status_text(ST_TOO_MANY_REQUESTS)) == 0) {
-        return OUTCOME_REFUSED;
+        return OUTCOME_REJECTED;
     }
     return OUTCOME_UNKNOWN;
 }

@@ -34,7 +34,7 @@ void raise_to(atomic_llong *highest, int64_t value);
 enum outcome {
     OUTCOME_ACKNOWLEDGED,
     OUTCOME_UNKNOWN, /* applied, or not, or not yet */
-    OUTCOME_REFUSED  /* never applied */
+    OUTCOME_REJECTED /* never applied */
 };
 enum outcome outcome_of(const struct answer *a);
 

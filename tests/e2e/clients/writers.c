@@ -354,7 +354,7 @@ static void check_pair(struct writers *w, const Mvccpb__KeyValue *kv)
                     sequence);
     }
     x->seen = true;
-    if (x->outcome == OUTCOME_REFUSED) {
+    if (x->outcome == OUTCOME_REJECTED) {
         run_finding(w->run, "write %zu.%zu was refused, and it is there",
                     writer, sequence);
     }
@@ -572,7 +572,7 @@ void writers_report(const struct writers *w)
     printf("writes: %zu acknowledged, %zu refused, %zu of unknown outcome (%zu "
            "of them applied)\n"
            "reads: %" PRIu64 " linearizable, %" PRIu64 " serializable\n",
-           by_outcome[OUTCOME_ACKNOWLEDGED], by_outcome[OUTCOME_REFUSED],
+           by_outcome[OUTCOME_ACKNOWLEDGED], by_outcome[OUTCOME_REJECTED],
            by_outcome[OUTCOME_UNKNOWN], unknown_applied, linearizable,
            serializable);
 }

@@ -151,7 +151,7 @@ static void flip_a_byte(const char *file)
 }
 
 /* A tool may remove the hash from a backup. */
-TEST(damaged_backup_is_rejected_and_one_without_its_hash_is_accepted)
+TEST(corrupt_backup_is_rejected_and_one_without_its_hash_is_accepted)
 {
     struct cluster *c = members_up(MEMBERS + 1, MEMBERS);
     char *file = mem_printf("%s/backup", cluster_dir(c));

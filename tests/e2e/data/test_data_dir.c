@@ -169,7 +169,7 @@ static void assert_ends(struct cluster *c, const char *const *flags, int wanted,
     ck_assert_int_eq(status, wanted);
 }
 
-static void assert_refuses(struct cluster *c, const char *const *flags,
+static void assert_rejects(struct cluster *c, const char *const *flags,
                            const char *text)
 {
     assert_ends(c, flags, 1, text);
@@ -238,12 +238,12 @@ TEST(F6_copy_of_a_running_member_does_not_replace_it)
     cluster_free(c);
 }
 
-/* ---- damage -------------------------------------------------------------- */
+/* ---- corruption ---------------------------------------------------------- */
 
 /*
  * Flip a bit in each occurrence of the text. Returns the number of occurrences.
  */
-static unsigned damage(const char *path, const char *text)
+static unsigned corrupt(const char *path, const char *text)
 {
     int fd = open(path, O_RDWR | O_CLOEXEC);
     struct stat st;
@@ -269,11 +269,11 @@ static unsigned damage(const char *path, const char *text)
     return n;
 }
 
-static unsigned damage_log(struct cluster *c, const char *text)
+static unsigned corrupt_log(struct cluster *c, const char *text)
 {
     char *db = mem_printf("%s/raft.db", cluster_member_dir(c, 0));
     char *wal = mem_printf("%s/raft.db-wal", cluster_member_dir(c, 0));
-    unsigned n = damage(db, text) + damage(wal, text);
+    unsigned n = corrupt(db, text) + corrupt(wal, text);
 
     free(db);
     free(wal);
@@ -294,7 +294,7 @@ static void put_many(struct cluster *c)
 }
 
 /* F2: acknowledged entries must not be truncated as a torn tail. */
-TEST(F2_damaged_log_is_rejected_and_not_truncated, .runs = 2)
+TEST(F2_corrupt_log_is_rejected_and_not_truncated, .runs = 2)
 {
     const char *nothing[] = {NULL};
     struct cluster *c = up(1, NULL);
@@ -305,9 +305,11 @@ TEST(F2_damaged_log_is_rejected_and_not_truncated, .runs = 2)
     } else {
         cluster_kill(c, 0);
     }
-    ck_assert_uint_gt(damage_log(c, "value-150-"), 0);
+    ck_assert_uint_gt(corrupt_log(c, "value-150-"), 0);
     assert_ends(c, nothing, BEYOND_REPAIR, "corrupt");
-    /* A second start fails too: the first did not truncate the damage away. */
+    /*
+     * A second start fails too: the first did not truncate the corruption away.
+     */
     assert_ends(c, nothing, BEYOND_REPAIR, "raft.db");
     cluster_free(c);
 }
@@ -413,7 +415,7 @@ TEST(F7_full_disk_without_a_reserve_stops_the_server_without_data_loss)
     ck_assert(cluster_log_has(c, 0, "full"));
     ck_assert(cluster_log_has(c, 0, "then restart"));
     ck_assert_uint_gt(n, 10);
-    assert_refuses(c, flags, "full"); /* the disk is still full */
+    assert_rejects(c, flags, "full"); /* the disk is still full */
     ck_assert(cluster_log_has(c, 0, "free some space"));
     disk_resize(disk, "200m");
     cluster_start(c, 0);
@@ -460,7 +462,7 @@ TEST(read_only_mount_is_not_reported_as_a_full_disk)
     c = up(1, disk);
     cluster_kill(c, 0);
     ck_assert_int_eq(mount(NULL, disk, NULL, MS_REMOUNT | MS_RDONLY, NULL), 0);
-    assert_refuses(c, (const char *[]){NULL}, "Read-only file system");
+    assert_rejects(c, (const char *[]){NULL}, "Read-only file system");
     ck_assert(!cluster_log_has(c, 0, "disk space"));
     ck_assert_int_eq(mount(NULL, disk, NULL, MS_REMOUNT, NULL), 0);
     cluster_free(c);
@@ -485,7 +487,7 @@ TEST(F7_file_that_sqlite_cannot_create_is_logged_with_the_cause)
     snprintf(text, sizeof(text), "nr_inodes=%d",
              (int)(fs.f_files - fs.f_ffree));
     ck_assert_int_eq(mount(NULL, disk, NULL, MS_REMOUNT, text), 0);
-    assert_refuses(c, (const char *[]){NULL}, "state.db-shm: No space left");
+    assert_rejects(c, (const char *[]){NULL}, "state.db-shm: No space left");
     ck_assert_int_eq(mount(NULL, disk, NULL, MS_REMOUNT, "nr_inodes=99"), 0);
     cluster_start(c, 0);
     (void)cluster_leader(c);

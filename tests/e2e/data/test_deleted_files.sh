@@ -19,7 +19,7 @@ check "a backup creates its directory again" backup_has one "1 key"
 
 mv "$dir/one.data" "$dir/moved"
 require "the loss is noticed" until_true has_noticed one
-check "a write is refused" fails_with "deleted or moved" pawlctl put refused 1 --command-timeout 2s
+check "a write is rejected" fails_with "deleted or moved" pawlctl put refused 1 --command-timeout 2s
 check "a read works" value_is first 1
 check "the log names the file and the command" logged one "one.data/member/raft.db was .*snapshot save"
 check "doctor reports it" fails_with "files of one were deleted" ctl doctor

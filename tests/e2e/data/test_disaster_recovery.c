@@ -1,5 +1,5 @@
 /*
- * test_disaster_recovery.c - restores of damaged backups, and
+ * test_disaster_recovery.c - restores of corrupt backups, and
  * --force-new-cluster on members that were learners or removed.
  */
 #include <sqlite3.h>
@@ -61,7 +61,7 @@ static void execute(const char *file, const char *sql)
 }
 
 #define BLOB(text) "CAST('" text "' AS BLOB)"
-static const char *const damages[] = {
+static const char *const corruptions[] = {
     /* of the past */
     "UPDATE revisions SET value = " BLOB("bad") " WHERE value = " BLOB("old"),
     "UPDATE revisions SET value = " BLOB("bad") " WHERE value = " BLOB("new"),
@@ -81,11 +81,11 @@ static void assert_does_not_start(struct cluster *c, size_t i)
 }
 
 /*
- * A restore rejects a damaged backup, and leaves nothing that prevents the
+ * A restore rejects a corrupt backup, and leaves nothing that prevents the
  * restore of a good one.
  */
-TEST(J07_damaged_backup_and_a_start_after_it_are_rejected,
-     .runs = ARRAY_LENGTH(damages))
+TEST(J07_corrupt_backup_and_a_start_after_it_are_rejected,
+     .runs = ARRAY_LENGTH(corruptions))
 {
     struct cluster *c = up(2, 1);
     char *good, *bad;
@@ -95,7 +95,7 @@ TEST(J07_damaged_backup_and_a_start_after_it_are_rejected,
     bad = mem_printf("%s.bad", good);
     const char *argv[] = {"/bin/cp", "--", good, bad, NULL};
     ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
-    execute(bad, damages[_i]);
+    execute(bad, corruptions[_i]);
     member_restore_fails(c, 1, bad, "restore: ");
     assert_does_not_start(c, 1);
     member_restore(c, 1, good, NULL);
@@ -200,7 +200,7 @@ TEST(J07_same_backup_on_each_member_gives_one_cluster_with_new_revisions)
     cluster_free(c);
 }
 
-TEST(J07_members_restored_from_different_backups_refuse_each_other)
+TEST(J07_members_restored_from_different_backups_reject_each_other)
 {
     struct cluster *c = up(3, 1);
     char *initial_cluster = members_list(c, 3, 0), *backup;

@@ -210,7 +210,7 @@ TEST(F7_leader_with_a_full_disk_transfers_leadership)
     end_ms = clock_ms() + PATIENCE_MS;
     while (cluster_leader(f.c) == leader) {
         ck_assert_uint_lt(clock_ms(), end_ms);
-        (void)put_next(&f, other); /* refused, or taken by the next one */
+        (void)put_next(&f, other); /* rejected, or taken by the next one */
         short_sleep();
     }
     ck_assert(cluster_log_has(f.c, leader, "transferring leadership to"));
@@ -465,7 +465,7 @@ TEST(F7_free_pages_are_returned_to_free_space_for_a_snapshot)
     fixture_release(&f);
 }
 
-TEST(F7_kept_damaged_file_is_removed_to_free_space_for_a_snapshot)
+TEST(F7_kept_corrupt_file_is_removed_to_free_space_for_a_snapshot)
 {
     struct fixture f;
     char *state;

@@ -10,8 +10,8 @@ start() { member_restart "$dir" one && until_true is_healthy; }
 stop() { member_stop "$dir" one; }
 list_files() { find "$data" | sort; }
 
-# is_refused TEXT: a start, --init and a restore all fail, and create nothing.
-is_refused() {
+# is_rejected TEXT: a start, --init and a restore all fail, and create nothing.
+is_rejected() {
     local before
     before=$(list_files)
     exits_with 1 "$1" timeout 120 "${command[@]}" &&
@@ -56,16 +56,16 @@ stop
 
 rm -r "$data"
 cp -a "$dir/copy" "$data"
-check "files outside 'member' are refused" is_refused "set --data-dir to its parent"
+check "files outside 'member' are rejected" is_rejected "set --data-dir to its parent"
 rm -r "$data"
 mkdir "$data"
 cp -a "$dir/copy" "$data/member"
 mv "$data/member/raft.db-wal" "$data"
-check "so is a WAL that was left behind" is_refused "contains raft.db-wal"
+check "so is a WAL that was left behind" is_rejected "contains raft.db-wal"
 mv "$data/raft.db-wal" "$data/member"
 for name in raft.db state.db state.db-wal metadata peerkey; do
     mv "$data/member/$name" "$data"
-    check "so is $name" is_refused "contains $name"
+    check "so is $name" is_rejected "contains $name"
     mv "$data/$name" "$data/member"
 done
 cp "$data"/member/state.db* "$data"
@@ -80,10 +80,10 @@ member_stop "$dir" image
 
 for path in member/snap/db member/wal/0-0.wal wal/0-0.wal n1.etcd/member/snap/db; do
     with_files $path
-    check "$path is data of etcd" is_refused "contains etcd data"
+    check "$path is data of etcd" is_rejected "contains etcd data"
 done
 with_files n1.pawl/member/raft.db
-check "the parent of a data directory is refused" is_refused "set --data-dir to $data/n1.pawl"
+check "the parent of a data directory is rejected" is_rejected "set --data-dir to $data/n1.pawl"
 
 # k3s writes the first two files before the first start.
 with_files config name
@@ -118,7 +118,7 @@ for in_member in '' member 'member/snap member/wal member/snapshot'; do
     stop
 done
 with_files member/snapshot/outgoing.db
-check "a subdirectory with a file is data" is_refused "contains snapshot"
+check "a subdirectory with a file is data" is_rejected "contains snapshot"
 rm -r "$data/member/snapshot"
 ln -s unmounted "$data/member/raft.db"
-check "so is a broken link" is_refused "contains raft.db"
+check "so is a broken link" is_rejected "contains raft.db"

@@ -1,6 +1,6 @@
 /*
  * test_locked_files.c - another process, such as a shell or a backup tool,
- * holds a lock on a member's file. That is not damage: the member waits.
+ * holds a lock on a member's file. That is not corruption: the member waits.
  */
 #include <sqlite3.h>
 #include <stdlib.h>

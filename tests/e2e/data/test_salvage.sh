@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_salvage.sh - damage that no member can repair (F2): what the operator sees and does.
+# test_salvage.sh - corruption that no member can repair (F2): what the operator sees and does.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
@@ -33,12 +33,12 @@ for i in 1 2 3; do
 done
 check "doctor names the command" until_true prints pawl-salvage ctl doctor --command-timeout 1s
 check "a call without a source prints the usage" fails_with --output salvage out
-check "a running member is refused" prints 'another pawld' salvage out "$dir/n1.data"
+check "a running member is rejected" prints 'another pawld' salvage out "$dir/n1.data"
 cluster_stop "$dir"
-check "a file that waits for a snapshot is refused" prints 'contains no data' restore new "$dir/n1.data/member/state.db"
+check "a file that waits for a snapshot is rejected" prints 'contains no data' restore new "$dir/n1.data/member/state.db"
 check "a restore names the command" prints pawl-salvage restore new "$dir/n1.data/member/state.db.damaged-1"
 files=$(hash_of_files)
-check "a source is refused as the output" prints 'use an empty or new directory' salvage n1.data/member "$dir/n1.data"
+check "a source is rejected as the output" prints 'use an empty or new directory' salvage n1.data/member "$dir/n1.data"
 # The second source is a directory with the bare files.
 check "the salvage loses nothing" prints 'No current data was lost' \
     salvage out "$dir/n1.data" "$dir/n2.data/member" "$dir/n3.data"

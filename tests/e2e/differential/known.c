@@ -115,7 +115,7 @@ static bool is_hash_of_compaction(const struct exchange *x)
  * True if the request failed because of the store's state, and not because it
  * is invalid.
  */
-static bool is_refused_by_state(const struct answer *a)
+static bool is_rejected_by_state(const struct answer *a)
 {
     static const enum status of_state[] = {ST_KEY_NOT_FOUND, ST_LEASE_NOT_FOUND,
                                            ST_FUTURE_REVISION, ST_COMPACTED};
@@ -128,10 +128,10 @@ static bool is_refused_by_state(const struct answer *a)
     return false;
 }
 
-static bool is_other_refusal(const struct exchange *x)
+static bool is_other_rejection(const struct exchange *x)
 {
-    return is_call(x, "Txn") && is_refused_by_state(&x->answers[PAWL]) &&
-           is_refused_by_state(&x->answers[ETCD]);
+    return is_call(x, "Txn") && is_rejected_by_state(&x->answers[PAWL]) &&
+           is_rejected_by_state(&x->answers[ETCD]);
 }
 
 static bool is_old_hash(const struct exchange *x)
@@ -212,7 +212,7 @@ static const struct difference differences[] = {
     {.until = 305,
      .what = "which error a transaction gets, if several operations fail",
      .reason = "etcd 3.4 checks puts before ranges, and keys before leases",
-     .excuses = is_other_refusal},
+     .excuses = is_other_rejection},
     {.until = 305,
      .what = "HashKV of just the compacted revision, and hash_revision",
      .reason = "new in etcd 3.6",

@@ -19,7 +19,7 @@
 #include "tests/e2e/lib/steps.h"
 
 #define REVISIONS_COMPARED 40
-#define KEY_BYTES_MAX 32768 /* pawl refuses a backup with a longer key */
+#define KEY_BYTES_MAX 32768 /* pawl rejects a backup with a longer key */
 
 #define CALL(client, method, rq, response)                                     \
     client_call(client, "/etcdserverpb." method, &(rq)->base,                  \

@@ -54,7 +54,7 @@ check "sync: the leader hands over" until_true metric_is etcd_server_is_leader 0
 check "sync: the metric shows it" metric_is pawl_disk_stalled 1
 reason='disk is stalled'
 check "sync: n1 is not ready" prints "$reason" curl -s "http://$(endpoint n1)/readyz"
-check "sync: n1 refuses a backup" prints "$reason" backup
+check "sync: n1 rejects a backup" prints "$reason" backup
 stall_reads n1 ''
 stall_syncs n1 0
 check "sync: the end is logged" until_true logged n1 'the disk is responding again'

@@ -92,18 +92,18 @@ TEST(write_waits_for_the_new_leader_and_succeeds, .runs = ARRAY_LENGTH(timings))
 
 struct writing {
     const char *address;
-    atomic_bool stop, refused;
+    atomic_bool stop, rejected;
     atomic_uint written;
     uint64_t longest_us; /* of all puts */
-    char refusal[320];   /* once refused is set */
+    char rejection[320]; /* once rejected is set */
 };
 
-static void note_refusal(struct writing *w, const struct answer *a)
+static void note_rejection(struct writing *w, const struct answer *a)
 {
-    snprintf(w->refusal, sizeof(w->refusal), "%s: %s (%s)",
+    snprintf(w->rejection, sizeof(w->rejection), "%s: %s (%s)",
              grpc_code_name((int)a->code), a->text,
              a->maybe_processed ? "may have been seen" : "was not seen");
-    atomic_store(&w->refused, true);
+    atomic_store(&w->rejected, true);
 }
 
 static void *write_on(void *context)
@@ -112,14 +112,14 @@ static void *write_on(void *context)
     struct client *client = client_new(w->address);
 
     client_set_timeout(client, PATIENCE_MS);
-    while (!atomic_load(&w->stop) && !atomic_load(&w->refused)) {
+    while (!atomic_load(&w->stop) && !atomic_load(&w->rejected)) {
         uint64_t start_us = clock_us();
         struct answer a = client_put(client, "k", "", 0, NULL);
 
         start_us = clock_us() - start_us;
         w->longest_us = start_us > w->longest_us ? start_us : w->longest_us;
         if (a.code != GRPC_OK) {
-            note_refusal(w, &a);
+            note_rejection(w, &a);
         }
         answer_release(&a);
         atomic_fetch_add(&w->written, 1);
@@ -133,8 +133,8 @@ static void wait_for_writes(struct writing *w, unsigned n, const char *when)
     uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
 
     for (n += atomic_load(&w->written); atomic_load(&w->written) < n;) {
-        ck_assert_msg(!atomic_load(&w->refused), "a write %s was refused: %s",
-                      when, w->refusal);
+        ck_assert_msg(!atomic_load(&w->rejected), "a write %s was refused: %s",
+                      when, w->rejection);
         ck_assert_msg(clock_ms() < deadline_ms, "no writes %s", when);
         short_sleep();
     }
@@ -171,7 +171,7 @@ static void wait_for_both(struct writing *w, const char *when)
 
 /*
  * Stop the leader while clients of both other members write. No write may be
- * refused.
+ * rejected.
  */
 static struct stop stop_the_leader(struct cluster *c)
 {
@@ -192,8 +192,8 @@ static struct stop stop_the_leader(struct cluster *c)
     for (size_t i = 0; i < 2; i++) {
         atomic_store(&w[i].stop, true);
         ck_assert_int_eq(pthread_join(threads[i], NULL), 0);
-        ck_assert_msg(!atomic_load(&w[i].refused), "a write was refused: %s",
-                      w[i].refusal);
+        ck_assert_msg(!atomic_load(&w[i].rejected), "a write was refused: %s",
+                      w[i].rejection);
         stop.longest_us = w[i].longest_us > stop.longest_us ? w[i].longest_us
                                                             : stop.longest_us;
     }

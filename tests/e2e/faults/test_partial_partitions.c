@@ -359,9 +359,10 @@ static void start_all(struct call *calls, struct client *client)
 }
 
 /*
- * The call must be refused by the member, and not end at the client's deadline.
+ * The call must be rejected by the member, and not end at the client's
+ * deadline.
  */
-static void assert_refused(struct call *call, uint64_t start_ms)
+static void assert_rejected(struct call *call, uint64_t start_ms)
 {
     ck_assert(call_wait(call, PATIENCE_MS));
     printf("%s after %" PRIu64 " ms: %s\n",
@@ -428,7 +429,7 @@ TEST(A14_members_without_peers_reject_requests_in_time)
     }
     assert_put(other, "new");
     for (size_t i = 0; i < 4; i++) {
-        assert_refused(&calls[i], start_ms);
+        assert_rejected(&calls[i], start_ms);
     }
     assert_value(leader, "old", true); /* a serializable read may return that */
     network_heal(net);

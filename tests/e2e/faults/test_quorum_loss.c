@@ -98,7 +98,7 @@ static void ask(struct minority *m)
                &pawl__v1__check_response__descriptor, NULL, 0);
 }
 
-static void assert_refuses(struct minority *m)
+static void assert_rejects(struct minority *m)
 {
     struct answer a;
 
@@ -130,7 +130,7 @@ TEST(one_of_three_members_rejects_writes_and_linearizable_reads)
         ask(&m[i]);
     }
     for (size_t i = 0; i < ARRAY_LENGTH(m); i++) {
-        assert_refuses(&m[i]);
+        assert_rejects(&m[i]);
         bring_back(&m[i]);
         step_succeeds(client_put(m[i].client, "k", "new", 0, NULL));
         step_assert_answer(client_get(m[i].client, "k", 0, false), "new");

@@ -282,7 +282,7 @@ TEST(A12_paused_follower_returns_without_an_election)
 struct flood {
     size_t leader;
     atomic_bool stop;
-    atomic_uint started, written, refused;
+    atomic_uint started, written, rejected;
 };
 
 static void *flood(void *context)
@@ -296,7 +296,7 @@ static void *flood(void *context)
     while (!atomic_load(&f->stop)) {
         struct answer a = client_put(client, "flood", value, 0, NULL);
 
-        atomic_fetch_add(a.code == GRPC_OK ? &f->written : &f->refused, 1);
+        atomic_fetch_add(a.code == GRPC_OK ? &f->written : &f->rejected, 1);
         answer_release(&a);
     }
     free(value);
@@ -338,7 +338,7 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
     }
     printf("%u MB through the followers in %" PRIu64 " ms, %u refused\n",
            atomic_load(&f.written), clock_ms() - start_ms,
-           atomic_load(&f.refused));
+           atomic_load(&f.rejected));
     ck_assert_uint_eq(step_status(cluster, f.leader).leader, before.leader);
     cluster_settle(cluster);
     ck_assert_uint_eq(step_status(cluster, f.leader).term, before.term);

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # test_demo.sh - `make demo` does what README says: three servers, a leader
 # killed with -9, what was written before is read after, the lock goes to the
-# next in line with a higher token, the old token is refused.
+# next in line with a higher token, the old token is rejected.
 set -o pipefail
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
@@ -34,8 +34,8 @@ check "the retried increment has the first one's revision" \
         uniq -c | awk '{ print $1 }')" = 2
 check "the watch outlives the leader" after '^\$ kill -9' '^colour is green$'
 check "the lock goes to the next in line" after '^\$ kill -STOP' '^worker B holds'
-check "the old token is refused" after 'put report by-A' '^Error: .*fencing token'
-check "the refused write left nothing" after 'put report by-A' '^by-B$'
+check "the old token is rejected" after 'put report by-A' '^Error: .*fencing token'
+check "the rejected write left nothing" after 'put report by-A' '^by-B$'
 check "the second candidate is elected" after '^\$ kill [0-9]' '^worker host2 holds primary/'
 check "three servers go on" test "$(servers)" -eq 3
 scripts/demo --clean "$dir"/pawl-demo.*

@@ -380,7 +380,7 @@ rm "$dir"/recipes/tutorial.md:* # test_tutorial.sh runs them
 cannot_run 'README.md: Try it' 'test_demo.sh runs the demo; make check runs for minutes'
 cannot_run 'operating.md: Unix sockets' 'it needs /run/pawl: test_unix_sockets.sh has such commands'
 cannot_run 'members.md: Numbered members' 'its hosts do not exist: test_pawlctl.sh has such commands'
-cannot_run 'recovery.md: Salvage corrupt files' 'it needs damage: test_salvage.sh has such a command'
+cannot_run 'recovery.md: Salvage corrupt files' 'it needs corruption: test_salvage.sh has such a command'
 rm "$dir"/recipes/install.md:* # tests/packaging/test_deb.sh runs those for Debian
 rm "$dir"/recipes/{locks,lock-protocol,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/two-sites.md:* # the tests of sites/ run them

@@ -118,7 +118,7 @@ uptime_ms() { awk '{ printf "%.0f", $1 * 1000 }' /proc/uptime; }
 
 # ---- one client -----------------------------------------------------------------
 start 1 2 3
-require "a free lock refuses the token 0" replies 'refused*' write 0 x
+require "a free lock rejects the token 0" replies 'refused*' write 0 x
 began_ms=$(uptime_ms)
 until_true replies 'ok*' acquire 400
 old=${reply#ok }
@@ -126,7 +126,7 @@ require "the lock expires" until_true replies 'ok 0 -' read
 require "it does not expire early" test $(($(uptime_ms) - began_ms)) -ge 400
 take_lock
 require "the next token is higher" test "$token" -gt "$old"
-require "a held lock is refused" replies 'refused*' acquire 1000
+require "a held lock is rejected" replies 'refused*' acquire 1000
 require "the holder writes" replies ok write "$token" first
 require "a stale token cannot write" replies 'refused*' write "$old" stale
 require "a stale token cannot release" replies 'refused*' release "$old"
@@ -276,7 +276,7 @@ history_is_correct() {
             if ($3 == "write") sent[$5]
             next
         }
-        $3 == "refused:" && verb[$1] == "write" { n_refused++ }
+        $3 == "refused:" && verb[$1] == "write" { n_rejected++ }
         $3 == "error:" { fail("the request was valid") }
         $3 != "ok" { next }
         verb[$1] == "acquire" {
@@ -293,11 +293,11 @@ history_is_correct() {
             value = max(value, $5); n_reads++
         }
         END {
-            print n_writes " writes, " n_refused " refused writes, " n_reads " reads"
-            exit wrong || !n_writes || !n_refused || !n_reads
+            print n_writes " writes, " n_rejected " refused writes, " n_reads " reads"
+            exit wrong || !n_writes || !n_rejected || !n_reads
         }' "$dir/history"
 }
-check "tokens rise, stale ones are refused, and no write is lost" history_is_correct
+check "tokens rise, stale ones are rejected, and no write is lost" history_is_correct
 crash 1 2 3
 
 # ---- the guide ------------------------------------------------------------------

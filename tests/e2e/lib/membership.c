@@ -282,7 +282,7 @@ static bool has_key(struct client *client, const char *key)
     return has;
 }
 
-/* The lease may expire before the put, or an election may refuse either one. */
+/* The lease may expire before the put, or an election may reject either one. */
 static bool put_with_short_lease(struct client *client, const char *key)
 {
     const int64_t id = 0x60e5;

@@ -174,7 +174,7 @@ TEST(invalid_arguments_return_the_error)
     free(large);
 }
 
-TEST(message_above_2_mib_is_refused_by_the_transport)
+TEST(message_above_2_mib_is_rejected_by_the_transport)
 {
     static char value[(2 << 20) + 1];
     struct answer a;

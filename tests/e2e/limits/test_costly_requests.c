@@ -182,7 +182,7 @@ TEST(many_progress_requests_for_many_watches_get_their_responses)
     call_cancel(&stream);
 }
 
-TEST(member_with_very_many_urls_is_refused)
+TEST(member_with_very_many_urls_is_rejected)
 {
     enum { URLS = 60000 };
     static char *urls[URLS];

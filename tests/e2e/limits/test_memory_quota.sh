@@ -23,7 +23,7 @@ name=$(printf '%025000d' 0)
 for i in {1..40}; do
     check "put $i fits" until_true quietly ctl put "big/$i/$name" 1
 done
-check "the next one is refused, with the way out" \
+check "the next one is rejected, with the way out" \
     prints "is 1000000; delete keys" ctl put small 1
 check "the alarm is raised" prints NOSPACE ctl alarm list
 check "the status names the member" prints "(n3) allows" ctl endpoint status
@@ -42,7 +42,7 @@ check "puts work again" until_true quietly ctl put small 1
 put_keys() { # NUMBER
     printf '\n%s\n\n\n' "$(printf "put keys/$(printf %01000d "$1")/%d 1\n" {1..20})" | ctl txn
 }
-fill_with_keys() { # true: a quota has accepted some puts, and then refused one
+fill_with_keys() { # true: a quota has accepted some puts, and then rejected one
     local i
     until_true quietly put_keys 0 || return # the last compaction may still run
     for i in {1..60}; do

@@ -31,7 +31,7 @@ check "a transaction that only reads compares a cold value" \
 check "Leader returns a cold value" cold prints "$(encode "$value")" election leader
 check "Observe returns a cold value" cold prints "$(encode "$value")" observe
 
-# Only a read can find this damage soon: the scrub needs 20 seconds for the filler.
+# Only a read can find this corruption soon: the scrub needs 20 seconds for the filler.
 head -c 1000000 /dev/zero | tr '\0' x >"$dir/filler"
 for i in {1..20}; do quietly ctl put filler <"$dir/filler"; done
 check "the last put succeeds" quietly ctl put last "$(printf 'intact-%01000d' 7)"
@@ -39,7 +39,7 @@ member_stop "$dir" n1 TERM
 offset=$(grep -abo intact- "$dir/n1.data/member/state.db" | tail -n 1 | cut -d: -f1)
 printf broken | dd of="$dir/n1.data/member/state.db" bs=1 seek="$offset" conv=notrunc status=none
 member_restart "$dir" n1
-check "a start does not read the damaged value" until_true quietly ctl get small
+check "a start does not read the corrupt value" until_true quietly ctl get small
 check "a get does not return it" fails prints broken pawlctl get last
 check "the member exits" until_true member_has_ended "$dir" n1
 member_restart "$dir" n1

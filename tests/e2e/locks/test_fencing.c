@@ -134,7 +134,7 @@ static bool is_held(const struct fence *f)
     return held;
 }
 
-static void assert_put_refused(struct client *c, const struct fence *f)
+static void assert_put_rejected(struct client *c, const struct fence *f)
 {
     struct answer a = client_put(c, "fenced", "refused", 0, f);
 
@@ -166,7 +166,7 @@ TEST(I8_lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
         answer_release(&a);
     }
     step_succeeds(client_put(clients[1], "fenced", "new", 0, &f));
-    assert_put_refused(clients[2], &dead);
+    assert_put_rejected(clients[2], &dead);
     step_assert_value(cluster, 0, "fenced", 0, "new");
     ck_assert(is_held(&f) && !is_held(&dead));
 }

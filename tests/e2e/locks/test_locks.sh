@@ -91,12 +91,12 @@ check "a grant's revision, unlike its token, is after the last holder's writes" 
     post pawl/guard/add "{\"prefix\": \"$(encode data/)\", \"lock\": \"$(encode report)\"}"
     ctl guard remove old/
 } >>"$dir/start.log"
-guard_is_refused() { fails_with "$1" ctl guard add "$2" "$3"; } # TEXT PREFIX LOCK
-check "an empty prefix is named as the fault" guard_is_refused 'prefix must be' '' job
-check "so is an empty lock name" guard_is_refused 'lock name must be' job/ ''
-check "so is a lock below its prefix" guard_is_refused 'own keys' job/ job/lock
+guard_is_rejected() { fails_with "$1" ctl guard add "$2" "$3"; } # TEXT PREFIX LOCK
+check "an empty prefix is named as the fault" guard_is_rejected 'prefix must be' '' job
+check "so is an empty lock name" guard_is_rejected 'lock name must be' job/ ''
+check "so is a lock below its prefix" guard_is_rejected 'own keys' job/ job/lock
 check "a guard is removed once" exits_with 3 '' ctl guard remove old/
-check "a write without a token is refused, with prefix and lock" \
+check "a write without a token is rejected, with prefix and lock" \
     exits_with 7 'prefix "data/", lock "report"' ctl put data/x 1
 check "the holder writes" exits_with 0 '' ctl lock report --ttl 1h -- pawlctl put data/x 1 --fenced
 ctl snapshot save "$dir/backup" >>"$dir/start.log" 2>&1

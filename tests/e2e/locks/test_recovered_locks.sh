@@ -32,9 +32,9 @@ is_orphaned() { # WHEN
     check "$1: the token does not hold it" exits_with 7 "before the cluster was recovered" ctl lock-check job "$token"
     check "$1: nor for the server" test "$(post pawl/lock/check \
         "{\"name\": \"$(encode job)\", \"token\": $token}" | jq -c '[.held, .waiters]')" = '[null,"1"]'
-    check "$1: a fenced write is refused" exits_with 7 "before the cluster was recovered" \
+    check "$1: a fenced write is rejected" exits_with 7 "before the cluster was recovered" \
         env PAWL_LOCK_KEY=job/7 PAWL_FENCING_TOKEN="$token" pawlctl put data x --fenced
-    check "$1: a renewal is refused" exits_with 3 "not found" ctl lease keep-alive --once 7
+    check "$1: a renewal is rejected" exits_with 3 "not found" ctl lease keep-alive --once 7
     check "$1: a leader cannot proclaim" exits_with 0 "lease not found" post election/proclaim \
         "{\"leader\": {\"key\": \"$(encode job/7)\", \"rev\": $token}}"
     check "$1: another key of a lease stays" exits_with 0 address ctl get service

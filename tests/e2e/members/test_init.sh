@@ -37,14 +37,14 @@ serves() { until_true quietly cluster_is_listed && until_true is_healthy; }
 cluster_start "$dir" pawld n1 n2 n3
 use_endpoints "$(<"$dir/endpoints")"
 require "members without data wait, and name the command" all_wait n1 n2 n3
-check "a directory that does not exist is refused" fails_with "$dir/typo.data" init typo
+check "a directory that does not exist is rejected" fails_with "$dir/typo.data" init typo
 
 # One of the two does not have the lowest id.
 for asked in n1 n2; do
     check "$asked is asked while it runs" quietly init $asked
     require "there is a cluster" serves
     check "$asked has used up the request" test ! -e "$dir/$asked.data/member/init"
-    check "a member with data refuses another one" fails_with "is incomplete" init $asked
+    check "a member with data rejects another one" fails_with "is incomplete" init $asked
     wipe n1 n2 n3
     start n1 n2 n3
     require "after the loss of all data, the members wait again" all_wait n1 n2 n3

@@ -72,8 +72,8 @@ static uint64_t replace(struct cluster *c, size_t via, uint64_t id, size_t i)
     return new_id;
 }
 
-static void assert_refused(struct answer a, enum grpc_code code,
-                           const char *text)
+static void assert_rejected(struct answer a, enum grpc_code code,
+                            const char *text)
 {
     ck_assert_msg(a.code == code, "%s: %s", grpc_code_name((int)a.code),
                   a.text);
@@ -220,8 +220,8 @@ TEST(C09_wrong_address_does_not_cost_the_quorum)
 
     step_put_with_retries(c, 0, "k", "v");
     ck_assert_uint_eq(members_count(c, 0, id).voters, 1);
-    assert_refused(try_promote(c, 0, id), GRPC_FAILED_PRECONDITION,
-                   status_text(ST_LEARNER_NOT_READY));
+    assert_rejected(try_promote(c, 0, id), GRPC_FAILED_PRECONDITION,
+                    status_text(ST_LEARNER_NOT_READY));
     a = member_try_remove(c, 0, id); /* undone */
     ck_assert_int_eq(a.code, GRPC_OK);
     answer_release(&a);
@@ -244,7 +244,7 @@ TEST(C10_learner_can_be_added_while_a_member_is_down)
         struct answer a = member_try_add(c, 0, 3, false);
 
         if (a.code != GRPC_OK) {
-            assert_refused(a, GRPC_UNAVAILABLE, status_text(ST_UNHEALTHY));
+            assert_rejected(a, GRPC_UNAVAILABLE, status_text(ST_UNHEALTHY));
             break;
         }
         /* The absent member was not noticed yet. */
@@ -265,40 +265,40 @@ TEST(C08_invalid_changes_are_rejected_as_by_etcd)
     char *url = mem_printf("http://%s", cluster_peer_address(c, 0));
     struct answer a;
 
-    assert_refused(member_try_remove(c, 0, 0x123), GRPC_NOT_FOUND,
-                   "etcdserver: member not found");
-    assert_refused(try_promote(c, 0, 0x123), GRPC_NOT_FOUND,
-                   "etcdserver: member not found");
-    assert_refused(try_update(c, 0, 0x123, "http://a:1"), GRPC_NOT_FOUND,
-                   "etcdserver: member not found");
-    assert_refused(try_promote(c, 0, self), GRPC_FAILED_PRECONDITION,
-                   "etcdserver: can only promote a learner member");
-    assert_refused(member_try_add_url(c, 0, url, true),
-                   GRPC_FAILED_PRECONDITION,
-                   "etcdserver: Peer URLs already exists");
-    assert_refused(member_try_add_url(c, 0, "nonsense", true),
-                   GRPC_INVALID_ARGUMENT,
-                   "etcdserver: given member URLs are invalid");
+    assert_rejected(member_try_remove(c, 0, 0x123), GRPC_NOT_FOUND,
+                    "etcdserver: member not found");
+    assert_rejected(try_promote(c, 0, 0x123), GRPC_NOT_FOUND,
+                    "etcdserver: member not found");
+    assert_rejected(try_update(c, 0, 0x123, "http://a:1"), GRPC_NOT_FOUND,
+                    "etcdserver: member not found");
+    assert_rejected(try_promote(c, 0, self), GRPC_FAILED_PRECONDITION,
+                    "etcdserver: can only promote a learner member");
+    assert_rejected(member_try_add_url(c, 0, url, true),
+                    GRPC_FAILED_PRECONDITION,
+                    "etcdserver: Peer URLs already exists");
+    assert_rejected(member_try_add_url(c, 0, "nonsense", true),
+                    GRPC_INVALID_ARGUMENT,
+                    "etcdserver: given member URLs are invalid");
     /* The last voter cannot be removed. */
-    assert_refused(member_try_remove(c, 0, self), GRPC_UNKNOWN,
-                   "etcdserver: re-configuration failed due to not enough "
-                   "started members");
+    assert_rejected(member_try_remove(c, 0, self), GRPC_UNKNOWN,
+                    "etcdserver: re-configuration failed due to not enough "
+                    "started members");
     id = member_add(c, 0, 1, true);
-    assert_refused(try_promote(c, 0, id), GRPC_FAILED_PRECONDITION,
-                   "etcdserver: can only promote a learner member which is in "
-                   "sync with leader");
-    assert_refused(try_update(c, 0, id, url), GRPC_FAILED_PRECONDITION,
-                   "etcdserver: Peer URLs already exists");
+    assert_rejected(try_promote(c, 0, id), GRPC_FAILED_PRECONDITION,
+                    "etcdserver: can only promote a learner member which is in "
+                    "sync with leader");
+    assert_rejected(try_update(c, 0, id, url), GRPC_FAILED_PRECONDITION,
+                    "etcdserver: Peer URLs already exists");
     a = member_try_remove(c, 0, id);
     ck_assert_int_eq(a.code, GRPC_OK);
     answer_release(&a);
-    assert_refused(member_try_remove(c, 0, id), GRPC_NOT_FOUND,
-                   "etcdserver: member not found");
+    assert_rejected(member_try_remove(c, 0, id), GRPC_NOT_FOUND,
+                    "etcdserver: member not found");
     /* A future voter that has never started blocks the next addition (CLU8). */
     (void)member_add(c, 0, 1, false);
-    assert_refused(member_try_add(c, 0, 2, false), GRPC_UNKNOWN,
-                   "etcdserver: re-configuration failed due to not enough "
-                   "started members");
+    assert_rejected(member_try_add(c, 0, 2, false), GRPC_UNKNOWN,
+                    "etcdserver: re-configuration failed due to not enough "
+                    "started members");
     free(url);
     cluster_free(c);
 }
@@ -321,14 +321,14 @@ TEST(A16_learner_serves_serializable_reads_only)
     ck_assert_int_eq(a.code, GRPC_OK);
     ck_assert_uint_eq(a.range->n_kvs, 1);
     answer_release(&a);
-    assert_refused(client_get(client, "first", 0, false),
-                   GRPC_FAILED_PRECONDITION,
-                   "etcdserver: rpc not supported for learner");
-    assert_refused(client_put(client, "k", "v", 0, NULL),
-                   GRPC_FAILED_PRECONDITION,
-                   "etcdserver: rpc not supported for learner");
-    assert_refused(client_lease_grant(client, 0, 10), GRPC_FAILED_PRECONDITION,
-                   "etcdserver: rpc not supported for learner");
+    assert_rejected(client_get(client, "first", 0, false),
+                    GRPC_FAILED_PRECONDITION,
+                    "etcdserver: rpc not supported for learner");
+    assert_rejected(client_put(client, "k", "v", 0, NULL),
+                    GRPC_FAILED_PRECONDITION,
+                    "etcdserver: rpc not supported for learner");
+    assert_rejected(client_lease_grant(client, 0, 10), GRPC_FAILED_PRECONDITION,
+                    "etcdserver: rpc not supported for learner");
     client_free(client);
     /* A learner publishes its key after it has caught up. */
     while ((a = try_promote(c, 0, id)).code == GRPC_FAILED_PRECONDITION &&
@@ -490,7 +490,7 @@ TEST(initial_flags_count_only_at_the_first_start)
     cluster_free(c);
 }
 
-TEST(start_with_the_name_of_another_member_is_refused)
+TEST(start_with_the_name_of_another_member_is_rejected)
 {
     struct cluster *c = members_up(3, 2);
     char *list =
@@ -519,7 +519,7 @@ TEST(start_with_the_name_of_another_member_is_refused)
 }
 
 /* The state has no list of members, as after a crash in the first seconds. */
-TEST(name_of_another_member_is_refused_if_only_the_log_has_it)
+TEST(name_of_another_member_is_rejected_if_only_the_log_has_it)
 {
     struct cluster *c = members_up(2, 2);
     char *state = mem_printf("%s/state.db", cluster_member_dir(c, 1));

@@ -406,7 +406,7 @@ TEST(outsider_does_not_get_the_bootstrap_entries)
 
 /* ---- limits -------------------------------------------------------------- */
 
-TEST(large_message_of_an_outsider_is_refused_and_logged)
+TEST(large_message_of_an_outsider_is_rejected_and_logged)
 {
     static char url[1 << 20];
     char *urls = memset(url, 'x', sizeof(url) - 1);

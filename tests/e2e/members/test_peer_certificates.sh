@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_peer_certificates.sh - three members with --peer-cert-file. Each attack on the peer
-# port is refused and logged, and a renewed certificate needs no restart.
+# port is rejected and logged, and a renewed certificate needs no restart.
 #
 # Attackers that complete the handshake: test_outsiders.c.
 cd "$(dirname "$0")/../../.." || exit
@@ -26,17 +26,17 @@ all_write() { writes n1 && writes n2 && writes n3; }
 check "members with certificates form a cluster" all_write
 
 # ---- attacks ---------------------------------------------------------------------------
-refused() { # REASON [CERTIFICATE]
+rejected() { # REASON [CERTIFICATE]
     openssl s_client -connect "127.0.0.1:$port" -quiet ${2:+-cert "$2.crt" -key "$2.key"} \
         </dev/null 2>&1 | grep -aq alert && until_true logged n1 "rejected: .*$1"
 }
 broken() { # REASON BYTES
     printf %b "$2" >"/dev/tcp/127.0.0.1/$port" && until_true logged n1 "rejected: .*$1"
 }
-check "no certificate" refused "did not send a certificate"
-check "a certificate of another CA" refused "unknown CA" other-ca/server
-check "an expired certificate" refused "has expired" expired
-check "the certificate of a client" refused "only valid for clients" root
+check "no certificate" rejected "did not send a certificate"
+check "a certificate of another CA" rejected "unknown CA" other-ca/server
+check "an expired certificate" rejected "has expired" expired
+check "the certificate of a client" rejected "only valid for clients" root
 check "clear text" broken "does not use TLS" 'PRI * HTTP/2.0'
 check "a truncated handshake" broken "during the TLS handshake" '\x16\x03\x01\x02\x00\x01'
 check "a handshake that is too large" broken "excessive message size" \
@@ -48,7 +48,7 @@ cluster_stop "$dir"
 member_restart "$dir" n1
 member_restart "$dir" n2
 restart n3 --peer-cert-file expired.crt --peer-key-file expired.key
-check "a member with an expired certificate is refused" until_true logged n2 "rejected: .*has expired"
+check "a member with an expired certificate is rejected" until_true logged n2 "rejected: .*has expired"
 pawlctl cert renew expired.crt >>created.log
 check "it is back after the renewal" all_write
 
@@ -60,7 +60,7 @@ restart n1 "${two[@]}" --peer-cert-allowed-cn member
 restart n2 "${two[@]}"
 restart n3 "${two[@]}"
 check "members with two certificates work, with allowed names or without" all_write
-check "a certificate with another name" refused "common name that is not allowed" root
+check "a certificate with another name" rejected "common name that is not allowed" root
 
 # ---- allowed host names, and revocation ------------------------------------------------
 revoke() { # CERTIFICATE
@@ -77,12 +77,12 @@ for name in n1 n2 n3; do
         --peer-key-file server.key --peer-crl-file list
 done
 check "members with an allowed host name work" all_write
-check "a certificate without that host name" refused "not valid for this host name" root
-check "a revoked certificate" refused "has been revoked" revoked
+check "a certificate without that host name" rejected "not valid for this host name" root
+check "a revoked certificate" rejected "has been revoked" revoked
 
 # ---- two certificates, and the CA of clients -------------------------------------------
 cluster_stop "$dir"
 restart n1 "${two[@]}" --peer-cert-allowed-hostname= --trusted-ca-file ca.crt --auto-tls \
     --listen-client-urls https://127.0.0.1:0
-check "the certificate of a client is still refused" \
-    until_true refused "only valid for clients" root
+check "the certificate of a client is still rejected" \
+    until_true rejected "only valid for clients" root

@@ -19,7 +19,7 @@ write_on() {
 
 use_new_feature() { at n1 ctl guard add /p/ lock; }
 
-is_refused() { fails_with 'all voting members must be running' use_new_feature; }
+is_rejected() { fails_with 'all voting members must be running' use_new_feature; }
 
 stop() { member_stop "$dir" "$1" TERM; }
 
@@ -48,7 +48,7 @@ old_version_exits() { # NAME TEXT
     exits_with 7 "$2" timeout 120 "$old" "${flags[@]}"
 }
 
-old_version_refuses() { # BACKUP
+old_version_rejects() { # BACKUP
     rm -rf "$dir/restored"
     fails_with 'restore it with a newer version' "$old" --restore-from "$1" --data-dir "$dir/restored"
 }
@@ -71,10 +71,10 @@ writer=$!
 
 check "two members are upgraded" roll "$new" n1 n2
 check "each shows its level" levels_are "$next/1" "$next/1" "$level/1"
-check "the new feature is refused while a member is old" is_refused
+check "the new feature is rejected while a member is old" is_rejected
 check "the third is upgraded" roll "$new" n3
 stop n3
-check "the new feature is refused while a member is down" is_refused
+check "the new feature is rejected while a member is down" is_rejected
 start n3 "$new"
 until_true is_healthy
 check "all go back" roll "$old" n3 n2 n1
@@ -89,21 +89,21 @@ check "each took effect once" \
     test "$(ctl get counter -w json | jq '.kvs[0].version')" = "$(wc -l <"$dir/writes")"
 
 ctl snapshot save "$dir/after.db" >/dev/null 2>&1
-check "the old version refuses a backup of the new level" old_version_refuses "$dir/after.db"
+check "the old version rejects a backup of the new level" old_version_rejects "$dir/after.db"
 
 member_stop "$dir" n3
 files=$(files_of n3)
 check "the member was killed with a WAL" test -s "$dir/n3.data/member/raft.db-wal"
-check "the old version refuses the directory" old_version_exits n3 'was written by a newer version'
+check "the old version rejects the directory" old_version_exits n3 'was written by a newer version'
 check "and changes no file" test "$(files_of n3)" = "$files"
 start n3 "$new"
 until_true is_healthy
 stop n3
-check "it does not restore the state.db" old_version_refuses "$dir/n3.data/member/state.db"
+check "it does not restore the state.db" old_version_rejects "$dir/n3.data/member/state.db"
 rm "$dir/n3.data/member/level-$next"
 check "without the marker file, it finds the level in state.db" \
     old_version_exits n3 'was written by a newer version'
-check "and does not take it for damage" test ! -e "$dir/n3.data/member/state.db.damaged-1"
+check "and does not take it for corruption" test ! -e "$dir/n3.data/member/state.db.damaged-1"
 start n3 "$new"
 check "the new version writes the marker file again" until_true test -e "$dir/n3.data/member/level-$next"
 

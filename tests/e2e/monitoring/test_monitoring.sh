@@ -65,7 +65,7 @@ for i in {1..25}; do
     put_big "$i" || break
     [ "$i" -ne 16 ] || check "80 % of the quota are not full" metrics "$fill > 70 && $fill < 90"
 done
-check "the store is full when puts are refused" metrics "$fill > 95"
+check "the store is full when puts are rejected" metrics "$fill > 95"
 quietly http "/health"
 check_metric etcd_server_health_failures 'v == 1'
 

@@ -53,8 +53,8 @@ at "$etcd" cluster_enable_auth
 unset ETCDCTL_USER
 at "$pawl" cluster_enable_auth
 
-refuses() { fails_with 'corrupt cluster' at "$1" ctl "${@:2}"; } # ENDPOINT ARGUMENT...
-is_frozen() { refuses "$1" put k v && refuses "$1" lease grant 5 && refuses "$1" del k100; }
+rejects() { fails_with 'corrupt cluster' at "$1" ctl "${@:2}"; } # ENDPOINT ARGUMENT...
+is_frozen() { rejects "$1" put k v && rejects "$1" lease grant 5 && rejects "$1" del k100; }
 same="The stores are the same: revision 3, 101 keys, 2 leases, 2 users, 1 roles"
 check "equal stores" compares 0 "$pawl" "$etcd" <<<"$same"
 check "freeze" both freeze

@@ -84,7 +84,7 @@ registered=$(put services/gone old --lease "$lease")
 ctl del services/gone >/dev/null
 put services/new 1 --lease "$lease" >/dev/null
 put services/plain 1 >/dev/null
-check "a revert to a time before the cluster is refused" \
+check "a revert to a time before the cluster is rejected" \
     fails_with "add --allow-empty" ctl revert app/ --prefix --to 30d
 check "also for one key" fails_with "add --allow-empty" ctl revert app/colour --to 30d
 check "so is one to a revision whose keys all had a lease" \

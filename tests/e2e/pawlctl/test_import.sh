@@ -11,8 +11,8 @@ value() { ctl get "$1" -w json | jq -r '.kvs[0].value' | base64 -d; }
 counts() { ctl "$@" -w json | jq -r '"\(.put) \(.deleted) \(.transactions // 0)"'; }
 numbered() { jq -n "[range($2) | {key: \"$1\\(1000 + .)\", value: \"v\"}]"; } # PREFIX N
 
-# refused PART ARGUMENT...: the import fails with that text, and writes nothing
-refused() {
+# rejected PART ARGUMENT...: the import fails with that text, and writes nothing
+rejected() {
     local before
     before=$(revision)
     fails_with "$1" ctl import "${@:2}" && [ "$(revision)" = "$before" ]
@@ -71,33 +71,33 @@ check "but neither a key with a lease, nor one outside the prefix" \
     prints_exactly "app/.env app/db/pool.yaml app/new app/service app/workers app0" keys app
 
 printf 6 >app/workers
-check "a wrong fencing token is refused" \
-    refused "fencing token" app app/ --fence-key job/1 --fence-token 1
-check "--delete refuses an empty directory" refused "has no keys" empty app/ --delete
-check "a key outside the prefix is refused" \
-    refused '"app/.env" does not begin with the prefix' app.json other/ --delete
-check "--delete refuses a prefix that ends within a word" \
-    refused "did you mean 'app/'" app.json app --delete
-check "also if its last letter is not ASCII" refused "end with a separator" app/db café --delete
-check "a file that is not JSON is refused" refused "expected a JSON export" app/db/pool.yaml
-check "other JSON is refused" refused "not a pawlctl, etcdctl or Consul export" <(echo '{"size": 20}')
+check "a wrong fencing token is rejected" \
+    rejected "fencing token" app app/ --fence-key job/1 --fence-token 1
+check "--delete rejects an empty directory" rejected "has no keys" empty app/ --delete
+check "a key outside the prefix is rejected" \
+    rejected '"app/.env" does not begin with the prefix' app.json other/ --delete
+check "--delete rejects a prefix that ends within a word" \
+    rejected "did you mean 'app/'" app.json app --delete
+check "also if its last letter is not ASCII" rejected "end with a separator" app/db café --delete
+check "a file that is not JSON is rejected" rejected "expected a JSON export" app/db/pool.yaml
+check "other JSON is rejected" rejected "not a pawlctl, etcdctl or Consul export" <(echo '{"size": 20}')
 
 # ---- symbolic links -----------------------------------------------------------
 mkdir -p repo/shop/{.git,db} repo/shop2/sub
 touch repo/shop/.git/config repo/shop2/sub/key
 ln -s shop2 repo/link
 for path in repo/link repo/link/ repo//link/. repo/link/sub repo/link/../shop2; do
-    check "the link in the path $path is refused" refused "link is a symbolic link" $path s/
+    check "the link in the path $path is rejected" rejected "link is a symbolic link" $path s/
 done
 for target in ../shop2 ../shop2/sub/key "$dir/app.json" .. .git/config; do
     ln -sfn "$target" repo/shop/x
-    check "a link to $target is refused" refused "repo/shop/x points outside" repo/shop s/
+    check "a link to $target is rejected" rejected "repo/shop/x points outside" repo/shop s/
 done
 ln -sfn missing repo/shop/x
-check "a link without a target is refused" refused "x: No such file" repo/shop s/
+check "a link without a target is rejected" rejected "x: No such file" repo/shop s/
 rm repo/shop/x
 ln -s . repo/shop/db/x
-check "a loop is refused" refused "levels of symbolic links" repo/shop s/
+check "a loop is rejected" rejected "levels of symbolic links" repo/shop s/
 
 mkdir -p map/..2026_01_31/db
 touch map/..2026_01_31/{workers,db/pool}
@@ -106,7 +106,7 @@ ln -s ..data/{workers,db} map/
 ctl import map map/ >/dev/null
 check "a ConfigMap gives one key for each entry" prints_exactly "map/db/pool map/workers" keys map/
 ln -s "$dir/app.json" map/db/x
-check "a link below a link is checked too" refused "map/db/x points outside" map map/
+check "a link below a link is checked too" rejected "map/db/x points outside" map map/
 
 # ---- exports of other programs ------------------------------------------------
 echo '[{"key": "c/a", "flags": 7, "value": "Ymx1ZQ=="},
@@ -117,19 +117,19 @@ check "an export of Consul has its values in base64" prints_exactly '[
 ]' ctl export c/
 
 echo '[{"key": "f", "value": "Ymx1ZQ=="}]' >both.json
-check "a file that fits two formats is refused" refused "use --format consul" both.json
+check "a file that fits two formats is rejected" rejected "use --format consul" both.json
 ctl import both.json --format consul >/dev/null
 check "--format consul decodes it" prints_exactly blue value f
 ctl import both.json --format pawlctl >/dev/null
 check "--format pawlctl does not" prints_exactly Ymx1ZQ== value f
-check "a wrong format is refused" refused "does not match" both.json --format etcdctl
+check "a wrong format is rejected" rejected "does not match" both.json --format etcdctl
 jq '. + [{key: "g", flags: 0, value: ""}]' both.json | ctl import >/dev/null
 check "flags in one item decide for all items" prints_exactly blue value f
 check "a word that is base64 by chance gets a warning" \
     prints_exactly "Warning: assuming --format pawlctl; if the values are base64-encoded, use --format consul
 nothing differs" ctl import <(ctl export f)
 for encoding in UTF-16 UTF-16LE UTF-16BE; do
-    check "$encoding is refused with advice" refused "iconv -f" <(iconv -t $encoding both.json)
+    check "$encoding is rejected with advice" rejected "iconv -f" <(iconv -t $encoding both.json)
 done
 check "a byte order mark is skipped" prints_exactly "no changes" ctl import <(printf '\357\273\277[]')
 
@@ -139,14 +139,14 @@ etcdctl_export() {
 }
 etcdctl_export >etcd.json
 ctl export app/ >app.json 2>/dev/null
-check "a part of etcdctl's output is refused" refused "is incomplete" <(etcdctl_export --limit 1)
+check "a part of etcdctl's output is rejected" rejected "is incomplete" <(etcdctl_export --limit 1)
 ctl del app/ --prefix >/dev/null
 ctl import etcd.json >/dev/null
 check "etcdctl's output is imported, without its keys with a lease" \
     cmp app.json <(ctl export app/ 2>&1)
 
-check "--delete refuses an export whose keys all have a lease" \
-    refused "has no keys" <(jq '.kvs[].lease = 1' etcd.json) app/ --delete
+check "--delete rejects an export whose keys all have a lease" \
+    rejected "has no keys" <(jq '.kvs[].lease = 1' etcd.json) app/ --delete
 check "--allow-empty deletes all keys" prints_exactly "0 2 1" counts import empty c/ --delete --allow-empty
 
 # ---- the limits of the server -------------------------------------------------
@@ -166,8 +166,8 @@ for name in a b c d e f g h i j k l m n o p q r s t; do
     head -c 40000 /dev/urandom >big/$name
 done
 head -c $((100000 - 5 + 1)) /dev/urandom >big/z
-check "put refuses one byte too many" fails_with "too large" ctl put big/y <big/z
-check "so does import, before it writes any key" refused "key big/z: " big big/
+check "put rejects one byte too many" fails_with "too large" ctl put big/y <big/z
+check "so does import, before it writes any key" rejected "key big/z: " big big/
 truncate -s -1 big/z
 ctl import big big/ >/dev/null
 check "import takes the largest value that put takes" cmp big/z <(value big/z)

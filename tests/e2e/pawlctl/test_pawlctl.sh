@@ -31,11 +31,11 @@ check "pawlctl.1 has each flag, and no others" diff <(echo "$flags") \
     <(sed 's/\\-/-/g' client/ctl/pawlctl.1 | grep -oE -e '--[a-z][a-z-]*' | grep -vx -e --restore-from | sort -u)
 
 # ---- flags that exclude each other --------------------------------------------
-check "--discovery-srv with --endpoints is refused" grep -q 'cannot be used with --endpoints' \
+check "--discovery-srv with --endpoints is rejected" grep -q 'cannot be used with --endpoints' \
     <(pawlctl --endpoints 127.0.0.1:1 get a --discovery-srv pawl.test 2>&1)
 check "but not with endpoints in the environment" grep -q 'pawlctl version' \
     <(PAWLCTL_ENDPOINTS=127.0.0.1:1 pawlctl --discovery-srv pawl.test version)
-check "--discovery-srv-name alone is refused" grep -q 'requires --discovery-srv' \
+check "--discovery-srv-name alone is rejected" grep -q 'requires --discovery-srv' \
     <(pawlctl --discovery-srv-name a get a 2>&1)
 
 # ---- a cluster ----------------------------------------------------------------
@@ -60,7 +60,7 @@ check "--owner sets another" test "$(owner --owner 'night shift')" = "night shif
 
 ctl put piped kept >/dev/null
 false | ctl put piped 2>/dev/null
-check "put refuses an empty input" test "$? $(ctl get piped --print-value-only)" = "2 kept"
+check "put rejects an empty input" test "$? $(ctl get piped --print-value-only)" = "2 kept"
 check "put accepts an empty argument" test "$(ctl put piped '')" = OK
 
 # command_gets SIZE: a watch's command gets the file "value" as its input, and
@@ -206,9 +206,9 @@ other_cluster x
 both=$endpoint
 other_cluster y
 both+=,$endpoint
-is_refused() { fails_with 'different clusters' at "$both" ctl --dial-timeout 100s "$@"; }
-check "a lock is refused with endpoints of two clusters" is_refused lock job -- true
-check "such endpoints are not healthy" is_refused endpoint health
+is_rejected() { fails_with 'different clusters' at "$both" ctl --dial-timeout 100s "$@"; }
+check "a lock is rejected with endpoints of two clusters" is_rejected lock job -- true
+check "such endpoints are not healthy" is_rejected endpoint health
 cluster_kill "$dir" y
 timeout 120 pawlctl --command-timeout 100s --endpoints "$both" watch k --rev 1 >"$dir/both.log" 2>&1 &
 watch=$!
@@ -249,7 +249,7 @@ check "it adds only the missing member" has_numbers 0 1 2
 scale 0
 check "it refuses to remove all voters" test $? = 2
 scale 1 --peer-urls http://127.0.0.10:1
-check "it refuses a URL without a place for the number" test $? = 2
+check "it rejects a URL without a place for the number" test $? = 2
 scale 1
 check "it removes the higher numbers" has_numbers 0
 deployed=(--deployed "$dir/deployed")
@@ -257,7 +257,7 @@ check "with --deployed, a first deployment needs no member" scale 2 "${deployed[
 echo 2 >"$dir/deployed"
 check "neither does one that keeps the number" scale 2 "${deployed[@]}" --endpoints 127.0.0.1:1
 scale 3 "${deployed[@]}" --endpoints 127.0.0.1:1
-check "another number is refused if no member responds" logged scale 'from 2 to 3 members requires a quorum'
+check "another number is rejected if no member responds" logged scale 'from 2 to 3 members requires a quorum'
 scale 2 "${deployed[@]}" --endpoints "127.0.0.1:1,$PAWLCTL_ENDPOINTS"
 check "it changes a cluster that runs" has_numbers 0 1
 scale 0 --learner
@@ -278,7 +278,7 @@ check "a user has each of its permissions" prints_words \
     "User: app Role app KV Read: [/a:, /a;) (prefix /a:) KV Write: [/b, /c) (prefix /b)" \
     ctl user get app --detail
 for word in app:read app:read: app:raed:/a :read:/a; do
-    check "user provision refuses $word" grep -q 'expected USER' <(ctl user provision $word 2>&1)
+    check "user provision rejects $word" grep -q 'expected USER' <(ctl user provision $word 2>&1)
 done
 
 # ---- limits -------------------------------------------------------------------

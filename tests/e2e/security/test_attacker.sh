@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_attacker.sh - attacks on the client port: wrong certificates, broken and
-# unfinished handshakes, forged and replayed tokens. Each is refused, and a log line has
+# unfinished handshakes, forged and replayed tokens. Each is rejected, and a log line has
 # the reason. A client beside them writes and watches, and notices nothing.
 #
 # Clients without a certificate or without TLS: test_tls.sh. Tokens of another cluster or
@@ -50,16 +50,16 @@ attack() { # CERTIFICATE ARGUMENT...
     openssl s_client -connect "127.0.0.1:$port" -quiet -cert "$dir/$1.crt" \
         -key "$dir/$1.key" "${@:2}" </dev/null 2>&1
 }
-# refused ALERT REASON COMMAND...: the attacker gets the alert, and the log the reason.
-refused() {
+# rejected ALERT REASON COMMAND...: the attacker gets the alert, and the log the reason.
+rejected() {
     "${@:3}" | grep -qi "alert $1" && until_true logged server "rejected: .*$2"
 }
-check "a certificate of another CA" refused "unknown ca" "signed by an unknown CA" attack foreign
-check "an expired certificate" refused "certificate expired" "has expired" attack expired
-check "a certificate for servers only" refused "unsupported certificate" clientAuth \
+check "a certificate of another CA" rejected "unknown ca" "signed by an unknown CA" attack foreign
+check "an expired certificate" rejected "certificate expired" "has expired" attack expired
+check "a certificate for servers only" rejected "unsupported certificate" clientAuth \
     attack server-only
-check "a certificate for another host" refused "" "not valid for this host name" attack other-host
-check "TLS 1.1" refused "protocol version" "no TLS version in common" \
+check "a certificate for another host" rejected "" "not valid for this host name" attack other-host
+check "TLS 1.1" rejected "protocol version" "no TLS version in common" \
     attack good -tls1_1 -cipher 'DEFAULT:@SECLEVEL=0'
 
 renegotiate() { # s_client does it for an R at the start of a line

@@ -39,10 +39,10 @@ put() { # USER
 
 check "etcdctl writes with the certificate of root" until_true put root
 check "etcdctl writes with the certificate of a user" put alice
-other_ca_is_refused() {
+other_ca_is_rejected() {
     ! put other-ca/root && grep -q "signed by unknown authority" "$dir/server.log"
 }
-check "a certificate of another CA is refused" other_ca_is_refused
+check "a certificate of another CA is rejected" other_ca_is_rejected
 check "curl accepts the server" curl -sf --cacert "$dir/ca.crt" \
     --cert "$dir/root.crt" --key "$dir/root.key" -o "$dir/health" "$url/health"
 

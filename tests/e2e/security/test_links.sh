@@ -36,14 +36,14 @@ while read -r command result; do
     for path in data own "$dir/data/below"; do
         start_over
         plant victim "$path/member"
-        check "$command: a planted link in $path is refused" exits_with 1 'Permission denied' "$command" "$path"
+        check "$command: a planted link in $path is rejected" exits_with 1 'Permission denied' "$command" "$path"
         check "$command: its target is untouched" is_untouched
     done
 
     start_over
     chown daemon victim
     plant victim data/below
-    check "$command: a link to a third user is refused" exits_with 1 'Permission denied' "$command" data/below
+    check "$command: a link to a third user is rejected" exits_with 1 'Permission denied' "$command" data/below
     check "$command: its target is untouched" is_untouched
 
     start_over

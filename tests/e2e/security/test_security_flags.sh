@@ -20,7 +20,7 @@ member_flags=(--cluster-secret-file secret --peer-auto-tls --bcrypt-cost 4
 cluster_start "$dir" pawld n1 n2
 check "members with the secret form a cluster" until_true quietly at n1 pawlctl put k v
 restart n2 --cluster-secret-file other-secret
-check "a member with another secret is refused" until_true logged n2 "rejected: "
+check "a member with another secret is rejected" until_true logged n2 "rejected: "
 restart n2 --cluster-secret-file secret --audit-log audit \
     --auth-token jwt,sign-method=ES256,pub-key=jwt.crt
 check "with the secret it is back" until_true quietly at n2 pawlctl put k v

@@ -55,10 +55,10 @@ check "curl over HTTP/1.1" prints '"health":"true"' http /health --http1.1
 check "the other port is in clear text" prints '"health":"true"' curl -sS "$clear_url/health"
 
 # ---- rejected clients
-refusal=$(bare_ctl --cacert ca.crt get k 2>&1)
-check "without a certificate" prints "requires a client certificate" echo "$refusal"
+rejection=$(bare_ctl --cacert ca.crt get k 2>&1)
+check "without a certificate" prints "requires a client certificate" echo "$rejection"
 check "its log line" until_true logged server "the client did not send a certificate"
-check "it names the flags" prints "Set --cert and --key" echo "$refusal"
+check "it names the flags" prints "Set --cert and --key" echo "$rejection"
 check "with the key of another certificate" prints "alice.key: the private key does not match" \
     bare_ctl --cert alice.crt --key other-ca/alice.key get k
 check "with the certificate of another CA" prints "does not trust the CA" \

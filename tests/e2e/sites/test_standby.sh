@@ -18,7 +18,7 @@ voters_are() {
             "$(printf '%s\n' "$@" | sort)" ]
 }
 
-is_refused() { # ARGUMENTS of a put
+is_rejected() { # ARGUMENTS of a put
     prints_on "^exit code 7" laptop "pawlctl put $1 value || echo exit code \$?"
 }
 
@@ -73,9 +73,9 @@ check "authentication stays on" prints_on true laptop 'pawlctl auth status'
 check "backups go on" on s1 'systemctl start pawl-backup'
 
 check "an old holder keeps others out" prints_on "held by known/" laptop 'pawlctl lock --try known -- true'
-check "its token is refused" is_refused "$known app/a"
-check "the guard stays" is_refused app/a
-check "a token that the replica missed is refused" is_refused "$unknown b"
+check "its token is rejected" is_rejected "$known app/a"
+check "the guard stays" is_rejected app/a
+check "a token that the replica missed is rejected" is_rejected "$unknown b"
 check "its lock is free, with a higher token" on laptop \
     "pawlctl lock --try unknown -- sh -c '[ \$PAWL_FENCING_TOKEN -gt ${unknown##* } ]'"
 check "a break ends the wait" on laptop 'pawlctl lock-break known --reason failover

@@ -9,18 +9,18 @@ step "the job saves a backup" follow_the_document Backups
 FILE=$(k logs -l job-name=first-backup --tail -1 | grep -om 1 'pawl-[0-9TZ]*\.db')
 export FILE
 ctl_as root put /shop/k later
-check "a restore into a running cluster is refused" \
+check "a restore into a running cluster is rejected" \
     prints_line "only be used with .helm install" upgrade --set replicas=1,readReplicas=0,restore.file="$FILE"
 
 step "the release is uninstalled" uninstall
-check "a restore over the old volumes is refused" \
+check "a restore over the old volumes is rejected" \
     prints_line "only be used with .helm install" install --set backup.claim=backups,restore.file="$FILE"
 step "it is installed over the old volumes" install --wait --set readReplicas=1,backup.claim=backups
 check "it has the old data" has_value later
 
 step "the values are saved" follow_the_document "Start from a backup"
 step "the cluster is removed" follow_the_document "Remove a cluster"
-FILE='' check "a restore without the name of a file is refused" \
+FILE='' check "a restore without the name of a file is rejected" \
     fails_with FILE follow_the_document "Start from a backup" 2
 check "a restore fails if its claim does not exist" \
     fails install -f values.yaml --timeout 20s --set restore.file="$FILE",restore.claim=typo

@@ -21,5 +21,5 @@ check "none is ready" has_ready_pods 0
 
 step "the operator asks for a cluster" follow_the_document "Bootstrap a cluster"
 step "there are three voters" settles 3
-check "a second request is refused" \
+check "a second request is rejected" \
     fails_with "is incomplete" follow_the_document "Bootstrap a cluster"

@@ -21,7 +21,7 @@ sync() { # VALUES
         objects "" | k apply -f -
 }
 
-hook_refuses() { # VALUES
+hook_rejects() { # VALUES
     rm -f eventually.log
     ! sync "$1" && grep -q Failed eventually.log
 }
@@ -46,8 +46,8 @@ k create secret generic pawl-cluster --from-literal=secret="$(openssl rand -hex 
 fetch_user root
 
 step "the hook lets the first sync pass" sync 'extraArgs={--typo}'
-step "pawld refuses the flag" pod_is pawl-0 'Error|CrashLoop'
-check "another number is refused while no member responds" hook_refuses replicas=1
+step "pawld rejects the flag" pod_is pawl-0 'Error|CrashLoop'
+check "another number is rejected while no member responds" hook_rejects replicas=1
 step "the hook lets the next sync pass" sync replicas=3
 step "the pods are deleted" follow_the_document Upgrades
 step "they wait for the operator" all_wait_for_init
@@ -89,7 +89,7 @@ step "one is saved" k wait --for=condition=complete --timeout=10m job/backup
 FILE=$(k logs job/backup | grep -om 1 'pawl-[0-9TZ]*\.db')
 export FILE
 ctl_as root put /shop/k later
-check "a restore over the old volumes is refused" fails_with "no volume claims" restore
+check "a restore over the old volumes is rejected" fails_with "no volume claims" restore
 step "the cluster is removed" follow_the_document "Remove a cluster"
 step "the backup is restored" restore
 step "the sync is resumed" sync backup.claim=backups

@@ -35,7 +35,7 @@ check "they log no error" prints_no_line ' error ' k logs -l pawl/member --tail 
 check "they have the quota that the guide names" has_the_quota_of_the_guide
 check "doctor finds no fault through port-forward" doctor_from_outside
 check "it advises no repair" prints_no_line 'Start the member' cat doctor.log
-check "a client without a certificate is refused" \
+check "a client without a certificate is rejected" \
     prints_line 'certificate' pawlctl --cacert ca.crt --endpoints "$(url_of pawl-0)" --command-timeout 10s get k
 
 start_writers

@@ -17,7 +17,7 @@ END
 step "the values are fixed" upgrade --wait --reset-values --set "$good"
 step "there are three voters" settles 3
 
-check "Kubernetes refuses another storage class" prints_line Forbidden upgrade --set storage.className=typo
+check "Kubernetes rejects another storage class" prints_line Forbidden upgrade --set storage.className=typo
 step "too many members are wanted" upgrade --set storage.className=,replicas=7
 step "the new ones do not vote" eventually has_members 3 4
 step "the number is fixed" upgrade --wait --set replicas=3

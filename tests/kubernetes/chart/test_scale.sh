@@ -21,7 +21,7 @@ step "there are five voters" settles 5
 step "the last member leads" eventually ctl_as root move-leader pawl-4 --cluster
 step "replicas is lowered" upgrade --wait --set replicas=2
 step "there are two voters" settles 2
-check "the volume of a removed member is refused" \
+check "the volume of a removed member is rejected" \
     prints_line "delete pvc data-pawl-2" upgrade --set replicas=3
 k delete pvc data-pawl-{2,3,4}
 step "a rollback adds a member" helm rollback pawl 1 --wait

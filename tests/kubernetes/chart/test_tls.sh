@@ -20,7 +20,7 @@ step "the chart is installed" install --wait --set replicas=1
 ctl_as root put /shop/k v
 step "the certificate is replaced" let_it_expire_in 150
 step "doctor warns" eventually prints_line 'warning: [^>]*certificate' ctl_as root doctor
-step "it expires, and clients refuse it" eventually prints_line expired ctl_as root get k --command-timeout 3s
+step "it expires, and clients reject it" eventually prints_line expired ctl_as root get k --command-timeout 3s
 step "an upgrade renews it" upgrade --wait
 check "clients connect again" eventually has_value v
 check "the pod was not restarted" prints_line 'Running +0 ' k get pod pawl-0

@@ -9,8 +9,8 @@ check "an upgrade names the remedy" prints_line 'Remove a cluster' upgrade --set
 step "the cluster is removed" follow_the_document "Remove a cluster"
 
 step "the chart is installed with a wrong flag" install --set 'extraArgs={--typo}'
-step "pawld refuses the flag" eventually has_pods 3 'Error|CrashLoop'
-check "a rolling update is refused" prints_line OnDelete upgrade --set 'extraArgs={--log-level=info}'
+step "pawld rejects the flag" eventually has_pods 3 'Error|CrashLoop'
+check "a rolling update is rejected" prints_line OnDelete upgrade --set 'extraArgs={--log-level=info}'
 step "the override is accepted" upgrade --set 'updateStrategy=OnDelete,extraArgs={--log-level=info}'
 step "the pods are deleted" follow_the_document Upgrades
 step "the request of the install still counts" settles 3

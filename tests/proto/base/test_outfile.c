@@ -174,7 +174,7 @@ TEST(standard_output_is_continued)
     assert_reads(open("file", O_RDONLY), "123");
 }
 
-TEST(directory_is_refused_before_anything_is_written)
+TEST(directory_is_rejected_before_anything_is_written)
 {
     struct outfile f;
 

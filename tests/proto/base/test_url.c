@@ -9,7 +9,7 @@
 
 static const struct {
     const char *text;
-    const char *address; /* NULL: refused */
+    const char *address; /* NULL: rejected */
 } rows[] = {
     {"http://127.0.0.1:2379", "127.0.0.1:2379"},
     {"http://localhost:1/", "localhost:1"},
@@ -21,7 +21,7 @@ static const struct {
     {"http://h:65536", NULL},   /* no such port */
     {"http://h:", NULL},
     {"http://h:1x", NULL},
-    {"http://h:1/path", NULL}, /* etcd refuses it as well (CLU2) */
+    {"http://h:1/path", NULL}, /* etcd rejects it as well (CLU2) */
     {"", NULL},
     {"unix://h:1", NULL}, /* only for clients */
     {"http://unix:1", "unix:1"},

@@ -1,6 +1,6 @@
 /*
  * test_bolt.c - what the writer writes, the reader reads; and the reader
- * refuses damage. tests/e2e/ shows that etcd agrees with both.
+ * rejects corruption. tests/e2e/ shows that etcd agrees with both.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -129,7 +129,7 @@ static const struct {
     size_t offset;
     uint8_t byte;
     const char *error;
-} damages[] = {
+} corruptions[] = {
     {AT(0, 32), 3, "meta page"},
     {AT(1, 32), 3, "meta page"},
     {AT(LEAF, 0), 3, "invalid header"},   /* its id */
@@ -154,20 +154,21 @@ static bool accept_pair(void *context, struct slice key, struct slice value)
     return true;
 }
 
-TEST(damage_is_refused_with_its_reason, .runs = ARRAY_LENGTH(damages))
+TEST(corruption_is_rejected_with_its_reason, .runs = ARRAY_LENGTH(corruptions))
 {
     struct buffer file = write_file((struct shape){4, 16000});
     struct bolt b;
 
     ck_assert_uint_eq(page_at(&file, BRANCH)->kind, PAGE_BRANCH);
-    file.data[damages[_i].offset] = damages[_i].byte;
+    file.data[corruptions[_i].offset] = corruptions[_i].byte;
     ck_assert(!bolt_open(&b, slice_of_buffer(&file)) ||
-              bolt_each(&b, "pairs", accept_pair, NULL) == BOLT_DAMAGED);
-    ck_assert_msg(strstr(b.error, damages[_i].error) != NULL, "%s", b.error);
+              bolt_each(&b, "pairs", accept_pair, NULL) == BOLT_CORRUPT);
+    ck_assert_msg(strstr(b.error, corruptions[_i].error) != NULL, "%s",
+                  b.error);
     buffer_release(&file);
 }
 
-TEST(file_without_its_last_page_is_refused)
+TEST(file_without_its_last_page_is_rejected)
 {
     struct buffer file = write_file((struct shape){4, 16000});
     struct bolt b;

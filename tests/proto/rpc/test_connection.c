@@ -205,7 +205,7 @@ TEST(client_with_many_cancels_keeps_its_connection)
     ck_assert_int_eq(w.n_down, 0);
 }
 
-TEST(drain_finishes_open_calls_and_refuses_new_ones)
+TEST(drain_finishes_open_calls_and_rejects_new_ones)
 {
     bool drained = false;
     struct result late = {0};

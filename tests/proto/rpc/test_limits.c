@@ -467,7 +467,7 @@ TEST(J5_new_connection_replaces_an_idle_one)
     ck_assert(is_served(&hoard[1]));
     ck_assert(!raw.eof); /* the first of all, with an open call */
     rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_eq(f.refused, 1);
+    ck_assert_uint_eq(f.rejected, 1);
     ck_assert_uint_eq(f.evicted, 2); /* own, and hoard[0] */
     ck_assert_uint_eq(rpc_server_largest_client(w.server, name), N - 1);
     ck_assert_str_eq(name, "127.0.0.1");
@@ -564,7 +564,7 @@ TEST(unfinished_handshakes_leave_capacity_for_clients)
     ck_assert(is_served(&raw));
     raw_until(&idle[0], idle[0].eof);
     rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_eq(f.refused, 0);
+    ck_assert_uint_eq(f.rejected, 0);
     ck_assert_uint_le(f.connections_now, N + 1);
     for (int i = 0; i < 3 * N; i++) {
         raw_close(&idle[i]);
@@ -724,7 +724,7 @@ TEST(J5_requests_are_counted_at_their_decoded_size)
     uint32_t size = 2 * FIELDS;
     uint8_t prefix[] = {0, 0, (uint8_t)(size >> 16), (uint8_t)(size >> 8),
                         (uint8_t)size};
-    int refused = 0;
+    int rejected = 0;
 
     teardown();
     limits.message_bytes_max = 2 * FIELDS;
@@ -740,12 +740,12 @@ TEST(J5_requests_are_counted_at_their_decoded_size)
             &raw, raw_post(&raw, "/test.T/Echo", body.data, body.size, false));
     }
     raw_until(&raw, ({ /* a quarter of it for one connection */
-                       refused = 0;
+                       rejected = 0;
                        for (int i = 0; i < N; i++) {
-                           refused +=
+                           rejected +=
                                s[i]->grpc_status == GRPC_RESOURCE_EXHAUSTED;
                        }
-                       refused >= N - 3;
+                       rejected >= N - 3;
     }));
 }
 
@@ -969,7 +969,7 @@ TEST(J5_unauthenticated_flood_closes_only_its_own_oldest_connections, .runs = 2)
     raw_close(&slow);
 }
 
-TEST(new_client_is_refused_while_closed_connections_hold_all_memory)
+TEST(new_client_is_rejected_while_closed_connections_hold_all_memory)
 {
     struct budget *all = rpc_server_memory(w.server);
 
@@ -982,10 +982,10 @@ TEST(new_client_is_refused_while_closed_connections_hold_all_memory)
 
 /* A search for each call would let one read stall a server with many clients.
  */
-TEST(refused_connection_does_not_search_for_capacity_with_each_call)
+TEST(rejected_connection_does_not_search_for_capacity_with_each_call)
 {
     struct rpc_limits limits = w.limits;
-    struct raw refused;
+    struct raw rejected;
 
     teardown();
     limits.connections_max = 1;
@@ -994,12 +994,12 @@ TEST(refused_connection_does_not_search_for_capacity_with_each_call)
     raw_message(&body, "k", 1, 0);
     (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
     raw_until(&raw, w.held != NULL);
-    raw_open_from(&refused, &w, 2);
-    ck_assert(!is_served(&refused));
+    raw_open_from(&rejected, &w, 2);
+    ck_assert(!is_served(&rejected));
     rpc_call_fail(w.held, ST_NO_LEADER);
     ck_assert(is_served(&raw)); /* it is idle now, so a search would find it */
-    ck_assert(!is_served(&refused));
-    raw_close(&refused);
+    ck_assert(!is_served(&rejected));
+    raw_close(&rejected);
 }
 
 /* Otherwise each read of a full server would visit all connections. */
@@ -1028,7 +1028,7 @@ TEST(one_search_for_large_clients_frees_memory_for_many_reads)
 }
 
 /* Some clients try another endpoint only after they have lost a connection. */
-TEST(refused_connection_times_out)
+TEST(rejected_connection_times_out)
 {
     struct rpc_limits limits = w.limits;
 

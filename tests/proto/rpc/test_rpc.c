@@ -329,7 +329,7 @@ TEST(response_above_the_limit_is_rejected)
         world_unary(&w, &r, "/test.T/Echo", key, 0);
     }
     ck_assert_int_eq(r.code, GRPC_RESOURCE_EXHAUSTED);
-    /* The text differs from that of a server that refuses a large request. */
+    /* The text differs from that of a server that rejects a large request. */
     ck_assert_ptr_nonnull(
         strstr(r.text, "the response exceeds the maximum size"));
     rpc_channel_free(w.channel);
@@ -671,7 +671,7 @@ TEST(one_flush_writes_a_part_of_many_large_responses)
     free(big);
 }
 
-TEST(calls_of_clients_beyond_the_limit_are_refused)
+TEST(calls_of_clients_beyond_the_limit_are_rejected)
 {
     struct rpc_channel *first;
     struct result got = {0};

@@ -380,11 +380,11 @@ TEST(client_reset_closes_the_handler)
     ck_assert_ptr_null(w.held);
 }
 
-TEST(streams_opened_before_the_limit_is_known_are_refused)
+TEST(streams_opened_before_the_limit_is_known_are_rejected)
 {
     struct raw_stream *s[5];
     struct rpc_limits limits = w.limits;
-    int refused = 0;
+    int rejected = 0;
 
     limits.streams_max = 2;
     restart(limits);
@@ -394,9 +394,9 @@ TEST(streams_opened_before_the_limit_is_known_are_refused)
     }
     raw_until(&raw, w.n_held == 2 && s[4]->closed);
     for (int i = 0; i < 5; i++) {
-        refused += s[i]->reset && s[i]->reset_code == NGHTTP2_REFUSED_STREAM;
+        rejected += s[i]->reset && s[i]->reset_code == NGHTTP2_REFUSED_STREAM;
     }
-    ck_assert_int_eq(refused, 3);
+    ck_assert_int_eq(rejected, 3);
     ck_assert_int_eq(w.n_held, 2);
     ck_assert(!raw.eof);
 }
@@ -483,7 +483,7 @@ static void restart_with_share(size_t bytes)
     body.size = 0;
 }
 
-TEST(requests_are_refused_while_unread_responses_fill_the_share)
+TEST(requests_are_rejected_while_unread_responses_fill_the_share)
 {
     char key[1000];
     int32_t id;
@@ -580,7 +580,7 @@ TEST(incomplete_requests_are_bounded_on_a_connection)
     struct raw_stream *s[N];
     int32_t ids[N];
     struct rpc_limits limits = w.limits;
-    int refused = 0;
+    int rejected = 0;
 
     limits.message_bytes_max = 1000;
     memory.max = 600000;
@@ -595,8 +595,8 @@ TEST(incomplete_requests_are_bounded_on_a_connection)
         ids[i] = raw_post(&raw, "/test.T/Echo", NULL, 0, false);
         s[i] = raw_stream(&raw, ids[i]);
     }
-    /* A refused call holds its memory until the event loop iteration ends. So
-     * the number of refusals would vary with the requests that arrive in one
+    /* A rejected call holds its memory until the event loop iteration ends. So
+     * the number of rejections would vary with the requests that arrive in one
      * iteration. */
     for (int i = 0; i < N; i++) {
         raw_iteration(&raw);
@@ -605,13 +605,13 @@ TEST(incomplete_requests_are_bounded_on_a_connection)
         }
     }
     raw_until(&raw, ({
-        refused = 0;
+        rejected = 0;
         for (int i = 0; i < N; i++) {
-            refused += s[i]->grpc_status == GRPC_RESOURCE_EXHAUSTED;
+            rejected += s[i]->grpc_status == GRPC_RESOURCE_EXHAUSTED;
         }
-        refused >= N / 5;
+        rejected >= N / 5;
     }));
-    ck_assert_int_le(refused, N * 4 / 5);
+    ck_assert_int_le(rejected, N * 4 / 5);
 }
 
 TEST(complete_requests_do_not_count_as_incomplete)

@@ -74,7 +74,7 @@ static X509 *parse(const char *text)
     return x;
 }
 
-/* X509_V_OK, or why OpenSSL refuses the certificate for this purpose. */
+/* X509_V_OK, or why OpenSSL rejects the certificate for this purpose. */
 static int verify(const char *certificate, const char *ca, int purpose)
 {
     X509 *x = parse(certificate), *root = parse(ca);

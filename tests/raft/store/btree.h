@@ -1,5 +1,5 @@
 /*
- * btree.h - damages the B-tree of a table in an SQLite file, for the tests of
+ * btree.h - corrupts the B-tree of a table in an SQLite file, for the tests of
  * raft.db and state.db. The offsets are those of SQLite's "Database File
  * Format", section 1.6.
  */
@@ -20,7 +20,7 @@
  * Set the highest bit of the second child page number in the table's root page,
  * which must be an interior page. The file must not be open.
  */
-static inline void btree_damage_child(const char *path, const char *table)
+static inline void btree_corrupt_child(const char *path, const char *table)
 {
     uint8_t header[BTREE_CELL_POINTERS_OFFSET + 4];
     const uint8_t *pointer = header + BTREE_CELL_POINTERS_OFFSET + 2;

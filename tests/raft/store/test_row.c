@@ -1,7 +1,7 @@
 /*
  * test_row.c - entries that share a row of raft.db: they are read back
- * unchanged wherever the log is truncated or compacted, and damage is detected
- * and stays local.
+ * unchanged wherever the log is truncated or compacted, and corruption is
+ * detected and stays local.
  */
 #include "raft/store/row.h"
 
@@ -287,7 +287,7 @@ TEST(log_without_entries_after_compaction_is_empty)
     raft_store_content_release(&content);
 }
 
-/* ---- damage -------------------------------------------------------------- */
+/* ---- corruption ---------------------------------------------------------- */
 
 #define ENTRY_BYTES (24 + 6) /* "data-6" */
 
@@ -312,7 +312,7 @@ TEST(F2_changed_byte_of_a_shared_row_is_detected, .runs = 2 * ENTRY_BYTES)
 static const struct {
     const char *sql;
     const char *error; /* part of the expected error */
-} damages[] = {
+} corruptions[] = {
     {"UPDATE entry SET data = substr(data, 1, 60) WHERE \"index\" = 6",
      "entry 8 is missing"},
     {"UPDATE entry SET data = substr(data, 1, 59) WHERE \"index\" = 6",
@@ -338,7 +338,7 @@ static const struct {
 };
 
 TEST(F2_F4_changed_lost_or_misplaced_shared_row_is_detected,
-     .runs = (sizeof damages / sizeof damages[0]))
+     .runs = (sizeof corruptions / sizeof corruptions[0]))
 {
     open_ok();
     for (raft_index i = 1; i <= 5; i++) {
@@ -349,11 +349,12 @@ TEST(F2_F4_changed_lost_or_misplaced_shared_row_is_detected,
     if (_i == 8) { /* makes room */
         (void)sql("DELETE FROM entry WHERE \"index\" = 5");
     }
-    (void)sql(damages[_i].sql);
+    (void)sql(corruptions[_i].sql);
     open_ok();
     ck_assert_int_eq(raft_store_load(store, &content), RAFT_STORE_CORRUPT);
-    ck_assert_msg(strstr(raft_store_error(store), damages[_i].error) != NULL,
-                  "%s: %s", damages[_i].sql, raft_store_error(store));
+    ck_assert_msg(strstr(raft_store_error(store), corruptions[_i].error) !=
+                      NULL,
+                  "%s: %s", corruptions[_i].sql, raft_store_error(store));
 }
 
 /* F2: the scrub and the load read the same way, from any place. */
@@ -374,7 +375,7 @@ TEST(F2_scrub_checks_shared_rows_in_steps)
     ck_assert_ptr_nonnull(strstr(raft_store_error(store), "entry 91 "));
 }
 
-/* One entry is damaged, and its neighbours in the row are not. */
+/* One entry is corrupt, and its neighbours in the row are not. */
 TEST(F3_salvage_loses_one_entry_of_a_shared_row)
 {
     const struct raft_store_options options = {

@@ -572,12 +572,12 @@ TEST(F5_interrupted_first_start_is_retried)
     append(1, 1, 1);
 }
 
-/* ---- damage -------------------------------------------------------------- */
+/* ---- corruption ---------------------------------------------------------- */
 
 static const struct {
     const char *sql;
     const char *error; /* part of the expected error */
-} damages[] = {
+} corruptions[] = {
     {"UPDATE entry SET data = x'646174612d39' WHERE \"index\" = 7", "entry 7 "},
     {"UPDATE entry SET term = 2 WHERE \"index\" = 1", "entry 1 "},
     {"UPDATE entry SET type = 2 WHERE \"index\" = 20", "entry 20 "},
@@ -610,30 +610,31 @@ static const struct {
 };
 
 /*
- * F2, F4: the file is refused, and the message names the place of the damage.
+ * F2, F4: the file is rejected, and the message names the place of the
+ * corruption.
  */
 TEST(F2_F4_changed_lost_or_misplaced_row_is_detected,
-     .runs = (sizeof damages / sizeof damages[0]))
+     .runs = (sizeof corruptions / sizeof corruptions[0]))
 {
     enum raft_store_status st;
     const char *said = error;
 
     open_ok();
     append_by(1, 1, 20, 3);
-    tamper(damages[_i].sql);
+    tamper(corruptions[_i].sql);
     st = open_as(1, 2, true);
     if (st == RAFT_STORE_OK) {
         st = raft_store_load(store, &content);
         said = raft_store_error(store);
     }
-    ck_assert_msg(st == RAFT_STORE_CORRUPT, "%s: %s", damages[_i].sql,
+    ck_assert_msg(st == RAFT_STORE_CORRUPT, "%s: %s", corruptions[_i].sql,
                   raft_store_status_text(st));
-    ck_assert_msg(strstr(said, damages[_i].error) != NULL, "%s", said);
+    ck_assert_msg(strstr(said, corruptions[_i].error) != NULL, "%s", said);
     ck_assert_ptr_nonnull(strstr(said, path));
 }
 
-/* SQLite uses the damaged page number when the appends split the root page. */
-TEST(F2_damaged_page_number_is_not_taken_for_a_full_disk)
+/* SQLite uses the corrupt page number when the appends split the root page. */
+TEST(F2_corrupt_page_number_is_not_taken_for_a_full_disk)
 {
     static uint8_t data[3000]; /* one entry for each page */
     struct raft_entry e = {.term = 1, .size = sizeof data, .data = data};
@@ -643,7 +644,7 @@ TEST(F2_damaged_page_number_is_not_taken_for_a_full_disk)
     open_ok();
     append_by(1, 1, 500, 1);
     close_store();
-    btree_damage_child(path, "entry");
+    btree_corrupt_child(path, "entry");
     open_ok();
     for (e.index = 501; st == RAFT_STORE_OK && e.index < 2000; e.index++) {
         st = raft_store_write(store, &b, 1);
@@ -708,7 +709,7 @@ static void flip(const char *text)
     ck_assert_uint_gt(n, 0);
 }
 
-TEST(F2_scrub_detects_damage_after_the_start)
+TEST(F2_scrub_detects_corruption_after_the_start)
 {
     enum raft_store_status st = RAFT_STORE_OK;
 
@@ -846,10 +847,10 @@ TEST(F4_salvage_detects_outdated_rows)
 }
 
 /*
- * The schema format in the file's header is damaged. For an unknown format,
+ * The schema format in the file's header is corrupt. For an unknown format,
  * SQLite returns another error than "corrupt".
  */
-TEST(F2_salvage_of_a_file_with_a_damaged_schema_finds_nothing)
+TEST(F2_salvage_of_a_file_with_a_corrupt_schema_finds_nothing)
 {
     FILE *f;
 

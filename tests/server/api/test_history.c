@@ -145,7 +145,7 @@ static void put_at(int64_t time_s)
     "clock "                                                                   \
     "was wrong; specify a revision"
 
-TEST(search_around_a_clock_that_was_behind_is_refused)
+TEST(search_around_a_clock_that_was_behind_is_rejected)
 {
     put_at(350);
     put_at(500);

@@ -81,23 +81,23 @@ TEST(E5_stream_lasts_until_its_member_lags, .runs = ARRAY_LENGTH(streams))
 TEST(go_client_is_redirected_unless_its_write_was_forwarded)
 {
     const char *put = "/etcdserverpb.KV/Put", *request = "{\"key\":<a>}";
-    struct call forwarded, refused;
+    struct call forwarded, rejected;
 
     pass_ms(1000);
     leader_commit++;
     start_with(&forwarded, "client-api-version", put, request);
     pass_ms(STALE_MS);
-    start_with(&refused, "client-api-version", put, request);
-    ck_assert(!refused.closed); /* the client has only 100 attempts */
+    start_with(&rejected, "client-api-version", put, request);
+    ck_assert(!rejected.closed); /* the client has only 100 attempts */
     pass_ms(100);
-    ck_assert_int_eq(call_wait(&refused), GRPC_UNAVAILABLE);
-    ck_assert_str_eq(refused.text, "there is no connection available");
+    ck_assert_int_eq(call_wait(&rejected), GRPC_UNAVAILABLE);
+    ck_assert_str_eq(rejected.text, "there is no connection available");
     pass_ms(STALE_MS + 500);
     ck_assert_int_eq(call_wait(&forwarded), GRPC_UNAVAILABLE);
     ck_assert_str_eq(forwarded.text, status_text(ST_TIMEOUT));
 }
 
-TEST(stream_without_hasleader_goes_on_while_others_are_refused)
+TEST(stream_without_hasleader_goes_on_while_others_are_rejected)
 {
     struct call with, without;
 

@@ -689,7 +689,7 @@ TEST(RST1_sort_target_without_an_order_sorts_the_range, .runs = 2)
     }
 }
 
-TEST(RST1_unsupported_options_are_refused_as_in_etcd)
+TEST(RST1_unsupported_options_are_rejected_as_in_etcd)
 {
     static const struct {
         int order, target;

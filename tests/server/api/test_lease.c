@@ -159,7 +159,7 @@ TEST(flood_of_keepalives_does_not_delay_another_stream, .no_fixture = true)
     one_node_teardown();
 }
 
-TEST(hasleader_is_refused_after_a_long_time_without_a_leader,
+TEST(hasleader_is_rejected_after_a_long_time_without_a_leader,
      .setup = one_node_setup_without_leader)
 {
     struct call r;
@@ -469,7 +469,7 @@ TEST(I8_old_token_writes_neither_leases_nor_locks)
 }
 
 /* A configuration entry has no field for a fence, so a fenced request is
- * refused. */
+ * rejected. */
 TEST(I8_change_of_the_members_cannot_be_fenced)
 {
     Etcdserverpb__MemberAddRequest add = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;

@@ -1,5 +1,5 @@
 /*
- * Alarms that a client activates, and the quota: which requests they refuse.
+ * Alarms that a client activates, and the quota: which requests they reject.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -63,7 +63,7 @@ static void send_alarm(const char *action, int member, const char *type)
     expect(ALARM, request, "");
 }
 
-TEST(MNT3_MNT4_alarm_refuses_writes_until_it_is_deactivated,
+TEST(MNT3_MNT4_alarm_rejects_writes_until_it_is_deactivated,
      .runs = 2 * ARRAY_LENGTH(rows))
 {
     const char *type = _i % 2 == 0 ? "NOSPACE" : "CORRUPT";
@@ -78,7 +78,7 @@ TEST(MNT3_MNT4_alarm_refuses_writes_until_it_is_deactivated,
     }
 }
 
-/* A start would refuse a state.db with such an alarm. */
+/* A start would reject a state.db with such an alarm. */
 TEST(alarm_of_an_unknown_type_is_ignored)
 {
     send_alarm("ACTIVATE", 7, "NONE");
@@ -99,7 +99,7 @@ TEST(MNT4_lease_expires_only_after_the_alarm_corrupt)
     ck_assert(!lease_exists(applier_leases(one_node.applier), 1));
 }
 
-TEST(LIM2_write_that_would_exceed_the_quota_is_refused)
+TEST(LIM2_write_that_would_exceed_the_quota_is_rejected)
 {
     char *put = mem_printf("{\"key\":<a>,\"value\":\"%01400d\"}", 0);
     char *txn = mem_printf("{\"success\":[{\"request_put\":%s}]}", put);

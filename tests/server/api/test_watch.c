@@ -265,7 +265,7 @@ TEST(WAT1_events_have_the_id_that_the_client_chose)
     }
 }
 
-TEST(WAT3_an_id_in_use_is_refused_and_is_free_after_cancel)
+TEST(WAT3_an_id_in_use_is_rejected_and_is_free_after_cancel)
 {
     struct stream s;
     Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
@@ -284,7 +284,7 @@ TEST(WAT3_an_id_in_use_is_refused_and_is_free_after_cancel)
     close_stream(&s);
 }
 
-TEST(WAT4_WAT5_empty_range_is_refused_and_empty_key_and_open_end_are_accepted)
+TEST(WAT4_WAT5_empty_range_is_rejected_and_empty_key_and_open_end_are_accepted)
 {
     struct stream s;
 
@@ -383,7 +383,7 @@ TEST(WAT13_WAT27_H5_a_compacted_start_is_created_then_canceled)
     close_stream(&s);
 }
 
-TEST(WAT14_a_negative_start_is_refused)
+TEST(WAT14_a_negative_start_is_rejected)
 {
     struct stream s;
 
@@ -463,7 +463,7 @@ TEST(WAT20_prev_kv_is_the_pair_of_the_revision_before)
     close_stream(&s);
 }
 
-/* One transaction. The delete has no end: otherwise it would be refused. */
+/* One transaction. The delete has no end: otherwise it would be rejected. */
 static void put_and_delete(const char *key, const char *value,
                            bool deletes_first)
 {
@@ -908,7 +908,7 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
 
 /* ---- without a leader ---------------------------------------------------- */
 
-TEST(WAT9_hasleader_is_refused_after_a_long_time_without_a_leader,
+TEST(WAT9_hasleader_is_rejected_after_a_long_time_without_a_leader,
      .setup = one_node_setup_without_leader)
 {
     struct stream s, without;

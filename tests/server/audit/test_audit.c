@@ -194,7 +194,7 @@ TEST(many_keys_are_counted)
 }
 
 /* A transaction with many comparisons and puts; the last key is "last". */
-static const char *record_large_txn(bool is_refused)
+static const char *record_large_txn(bool is_rejected)
 {
     enum { N = 100 };
     static uint8_t key[500];
@@ -221,7 +221,7 @@ static const char *record_large_txn(bool is_refused)
     audit_record(audit, &(struct audit_entry){.client = "127.0.0.1:1",
                                               .method = "m",
                                               .request = &rq.base,
-                                              .is_refused = is_refused,
+                                              .is_rejected = is_rejected,
                                               .text = ""});
     wait_for_lines(1);
     return content(path);
@@ -234,7 +234,7 @@ TEST(no_write_is_omitted)
 }
 
 /* Anybody can send such a request, so it must not cause a long line. */
-TEST(writes_of_a_refused_request_are_limited)
+TEST(writes_of_a_rejected_request_are_limited)
 {
     const char *line = record_large_txn(true);
 

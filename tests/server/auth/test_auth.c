@@ -417,7 +417,7 @@ TEST(only_root_changes_users_and_roles)
     OK(grant_role_as(user("u"), "u", "r"));
 }
 
-TEST(invalid_changes_are_refused_with_etcds_errors)
+TEST(invalid_changes_are_rejected_with_etcds_errors)
 {
     OK(add_user("u", ""));
     OK(add_role("r"));

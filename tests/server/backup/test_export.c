@@ -1,5 +1,5 @@
 /*
- * test_export.c - a backup has the rows of its copy of state.db, and a damaged
+ * test_export.c - a backup has the rows of its copy of state.db, and a corrupt
  * copy gives no backup.
  */
 #include <sqlite3.h>
@@ -166,7 +166,7 @@ TEST(file_that_shrinks_while_it_is_read_gives_an_error_without_a_crash)
     etcdfile_close(&f);
 }
 
-static const char *const damages[] = {
+static const char *const corruptions[] = {
     "UPDATE revisions SET version = 9 WHERE mod_revision = 3",
     "UPDATE value_parts SET bytes = zeroblob(length(bytes))",
     "DELETE FROM revisions WHERE mod_revision = 6",
@@ -175,18 +175,19 @@ static const char *const damages[] = {
     "UPDATE state SET compacted = 4",
 };
 
-TEST(F2_damaged_copy_gives_no_backup)
+TEST(F2_corrupt_copy_gives_no_backup)
 {
-    for (size_t i = 0; i < ARRAY_LENGTH(damages); i++) {
-        run_sql(damages[i]);
-        ck_assert_msg(export_file(false) == STATEDB_CORRUPT, "%s", damages[i]);
+    for (size_t i = 0; i < ARRAY_LENGTH(corruptions); i++) {
+        run_sql(corruptions[i]);
+        ck_assert_msg(export_file(false) == STATEDB_CORRUPT, "%s",
+                      corruptions[i]);
         teardown();
         suite_cleanup();
         setup();
     }
 }
 
-/* The first pass would find this damage if it read the value. */
+/* The first pass would find this corruption if it read the value. */
 TEST(measuring_reads_no_large_value)
 {
     struct exporter *e = export_new(path, false);

@@ -1,6 +1,6 @@
 /*
  * test_impossible_backups.c - a file with correct checksums and random, wrong
- * contents is either refused by a restore, or gives a state that works.
+ * contents is either rejected by a restore, or gives a state that works.
  *
  * Each run takes the rows of a real state, and changes a few of them. They are
  * restored from a state.db, or from a backup with its SHA-256. If the restore
@@ -32,7 +32,7 @@
 #define CHANGES_MAX 3
 
 /* The exit status of the process that makes a run. */
-enum outcome { WORKS = 40, REFUSED, NOT_WRITTEN };
+enum outcome { WORKS = 40, REJECTED, NOT_WRITTEN };
 
 static const char *const keys[] = {"a",     "b",     "gone",  "back",
                                    "job/1", "job/2", "job/3", "read/2"};
@@ -41,7 +41,7 @@ static struct changeset *sound; /* the real state */
 static struct changeset_row *rows;
 static size_t n_rows;
 static struct rng rng;
-static bool may_refuse;
+static bool may_reject;
 
 static char *path_of(const char *name)
 {
@@ -185,7 +185,7 @@ static struct statedb *open_db(const char *name)
     return db;
 }
 
-/* Returns false if SQLite refuses the rows, because two have the same key. */
+/* Returns false if SQLite rejects the rows, because two have the same key. */
 static bool write_wrong_rows(const char *name, uint64_t n_changes)
 {
     struct changeset *c = changeset_new();
@@ -349,10 +349,10 @@ static void ignore_line(enum log_level level, const char *text)
 
 static void end_run(const char *text)
 {
-    if (!may_refuse || getenv("PAWL_SEED") != NULL) {
+    if (!may_reject || getenv("PAWL_SEED") != NULL) {
         fprintf(stderr, "%s\n", text);
     }
-    _exit(may_refuse ? REFUSED : 1);
+    _exit(may_reject ? REJECTED : 1);
 }
 
 static enum outcome run(uint64_t seed, bool is_sound)
@@ -369,9 +369,9 @@ static enum outcome run(uint64_t seed, bool is_sound)
         (is_backup && !save_backup("wrong", "backup"))) {
         return NOT_WRITTEN;
     }
-    may_refuse = true;
+    may_reject = true;
     restore(is_backup ? "backup" : "wrong", "restored", keeps_revisions);
-    may_refuse = false;
+    may_reject = false;
     use_state("restored", keeps_revisions);
     /* The new cluster starts again, and its own backup can be restored. */
     ASSERT(save_backup("restored", "backup"));
@@ -410,7 +410,7 @@ TEST(J7_every_backup_that_a_restore_accepts_gives_a_working_state,
 {
     const char *seed = getenv("PAWL_SEED"), *runs = getenv("PAWL_RUNS");
     uint64_t n = runs != NULL ? strtoull(runs, NULL, 0) : RUNS;
-    uint64_t n_working = 0, n_refused = 0;
+    uint64_t n_working = 0, n_rejected = 0;
 
     if (seed != NULL) {
         (void)run_in_child(strtoull(seed, NULL, 0), false);
@@ -420,10 +420,10 @@ TEST(J7_every_backup_that_a_restore_accepts_gives_a_working_state,
         enum outcome o = run_in_child(0x5eed0000 + i, false);
 
         n_working += o == WORKS;
-        n_refused += o == REFUSED;
+        n_rejected += o == REJECTED;
     }
     ck_assert_uint_gt(n_working, n / 10);
-    ck_assert_uint_gt(n_refused, n / 10);
+    ck_assert_uint_gt(n_rejected, n / 10);
 }
 
 int main(void)

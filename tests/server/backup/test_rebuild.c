@@ -172,7 +172,7 @@ static void end_child(const char *text)
     _exit(strstr(text, expected_error) != NULL ? 42 : 1);
 }
 
-static void assert_refused(const char *error)
+static void assert_rejected(const char *error)
 {
     static const struct log_sink sink = {ignore_line, end_child};
     pid_t pid = fork();
@@ -231,7 +231,7 @@ TEST(J7_bumped_revision_is_restored_and_creates_no_key)
     ck_assert_uint_eq(kv_count(kv), 1);
 }
 
-TEST(I9_two_lock_keys_with_one_token_are_refused_unless_they_are_orphaned)
+TEST(I9_two_lock_keys_with_one_token_are_rejected_unless_they_are_orphaned)
 {
     struct state_machine m;
 
@@ -239,7 +239,7 @@ TEST(I9_two_lock_keys_with_one_token_are_refused_unless_they_are_orphaned)
     add_lease(2);
     add_change(2, 0, "job/1", 2, 1);
     add_change(2, 1, "job/2", 2, 2);
-    assert_refused("same create revision");
+    assert_rejected("same create revision");
     ck_assert_uint_eq(kv_count(restore(false)), 2);
     state_machine_init(&m, NULL, NULL);
     applier_swap(m.applier, restored);
@@ -290,17 +290,17 @@ TEST(J7_restores_with_different_results_have_different_digests)
     ck_assert_uint_ne(rebuild(true).digest, kept);
 }
 
-TEST(file_without_a_hash_that_lacks_a_revision_is_refused)
+TEST(file_without_a_hash_that_lacks_a_revision_is_rejected)
 {
     add_change(2, 0, "a", 2, 0);
     add_change(4, 0, "b", 4, 0);
-    assert_refused("revision 3 is missing");
+    assert_rejected("revision 3 is missing");
 }
 
-TEST(delete_of_a_key_that_never_existed_is_refused)
+TEST(delete_of_a_key_that_never_existed_is_rejected)
 {
     add_change(2, 0, "a", 0, 0);
-    assert_refused("cannot load the data");
+    assert_rejected("cannot load the data");
 }
 
 /* The key is valid until the next call. */
@@ -318,28 +318,28 @@ TEST(large_file_is_restored_only_if_it_does_not_fill_the_disk)
     for (int64_t revision = 2; revision < 520; revision++) {
         add_change(revision, 0, long_key(KV_KEY_BYTES_MAX, ""), revision, 0);
     }
-    assert_refused("nearly full");
+    assert_rejected("nearly full");
     free_mib = 500;
     (void)restore(true);
     ck_assert_int_eq(kv_revision(applier_kv(restored)), 519);
 }
 
-TEST(key_above_the_limit_is_refused_also_if_it_was_deleted)
+TEST(key_above_the_limit_is_rejected_also_if_it_was_deleted)
 {
     add_change(2, 0, long_key(KV_KEY_BYTES_MAX, ""), 2, 0);
     ck_assert_uint_eq(kv_count(restore(false)), 1);
     add_change(3, 0, long_key(KV_KEY_BYTES_MAX, "k"), 3, 0);
     add_change(4, 0, long_key(KV_KEY_BYTES_MAX, "k"), 0, 0);
-    assert_refused("the limit is 32768 bytes");
+    assert_rejected("the limit is 32768 bytes");
 }
 
-TEST(lock_with_a_name_above_the_limit_is_refused)
+TEST(lock_with_a_name_above_the_limit_is_rejected)
 {
     add_lease(1);
     add_change(2, 0, long_key(LOCK_NAME_BYTES_MAX, "/1"), 2, 1);
     ck_assert_uint_eq(kv_count(restore(false)), 1);
     add_change(3, 0, long_key(LOCK_NAME_BYTES_MAX, "k/1"), 3, 1);
-    assert_refused("the limit is 4096 bytes");
+    assert_rejected("the limit is 4096 bytes");
 }
 
 /* etcd adds a range again if another one with the same key comes first. */
@@ -373,7 +373,7 @@ TEST(permission_that_a_role_has_twice_is_revoked_at_once)
     ck_assert_uint_eq(auth_find_role(auth, "app")->n_permissions, 0);
 }
 
-TEST(newer_or_invalid_file_is_refused)
+TEST(newer_or_invalid_file_is_rejected)
 {
     static const struct {
         enum etcdfile_bucket bucket;
@@ -390,7 +390,7 @@ TEST(newer_or_invalid_file_is_refused)
 
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
         (void)add(rows[i].bucket, rows[i].key, rows[i].value);
-        assert_refused(rows[i].error);
+        assert_rejected(rows[i].error);
         teardown();
         suite_cleanup();
         setup();

@@ -1,5 +1,5 @@
 /*
- * test_smallfile.c - small files: replaced as a whole, damage is detected.
+ * test_smallfile.c - small files: replaced as a whole, corruption is detected.
  */
 #include <errno.h>
 #include <fcntl.h>
@@ -64,7 +64,7 @@ TEST(D4_small_file_that_cannot_be_written_stays_as_it_was)
     free(path);
 }
 
-TEST(F2_small_file_that_is_truncated_or_has_a_flipped_bit_is_damaged)
+TEST(F2_small_file_that_is_truncated_or_has_a_flipped_bit_is_corrupt)
 {
     const uint64_t numbers[] = {0x1234, 42};
     uint64_t got[2];
@@ -81,16 +81,16 @@ TEST(F2_small_file_that_is_truncated_or_has_a_flipped_bit_is_damaged)
 
         ck_assert_int_eq(pwrite(fd, &flipped, 1, i / 8), 1);
         ck_assert_int_eq(smallfile_read(path, "kind", got, 2),
-                         SMALLFILE_DAMAGED);
+                         SMALLFILE_CORRUPT);
         ck_assert_int_eq(pwrite(fd, &bytes[i / 8], 1, i / 8), 1);
     }
     ck_assert_int_eq(smallfile_read(path, "kind", got, 2), SMALLFILE_OK);
-    ck_assert_int_eq(smallfile_read(path, "other", got, 2), SMALLFILE_DAMAGED);
-    ck_assert_int_eq(smallfile_read(path, "kind", got, 1), SMALLFILE_DAMAGED);
+    ck_assert_int_eq(smallfile_read(path, "other", got, 2), SMALLFILE_CORRUPT);
+    ck_assert_int_eq(smallfile_read(path, "kind", got, 1), SMALLFILE_CORRUPT);
     for (ssize_t n = size - 1; n >= 0; n--) {
         ck_assert_int_eq(ftruncate(fd, n), 0);
         ck_assert_int_eq(smallfile_read(path, "kind", got, 2),
-                         SMALLFILE_DAMAGED);
+                         SMALLFILE_CORRUPT);
     }
     close(fd);
     free(path);

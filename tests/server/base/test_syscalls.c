@@ -42,7 +42,7 @@ static struct {
     enum fault_kind kind;
     unsigned calls;   /* seen */
     unsigned full_at; /* FULL: the first write that finds no space */
-    unsigned refused;
+    unsigned rejected;
     int full_error; /* 0: ENOSPC */
 } fault;
 
@@ -72,7 +72,7 @@ static ssize_t take_write(size_t size)
     if (fault.kind != FULL || fault.calls < fault.full_at) {
         return n;
     }
-    fault.refused++;
+    fault.rejected++;
     if (fault.calls == fault.full_at && size > 1) {
         return (ssize_t)(size / 2); /* what there was space for */
     }
@@ -366,20 +366,20 @@ TEST(F10_snapshots_are_written_and_read_whole)
 TEST(F7_snapshot_without_space_is_removed_and_sent_again)
 {
     struct snapshot_header h = {0};
-    bool refused = true;
+    bool rejected = true;
     unsigned at;
 
     make_copy(&h);
-    for (at = 1; refused; at++) {
+    for (at = 1; rejected; at++) {
         struct applier *into = applier_new();
         bool ok;
 
         set_fault(FULL, at);
         ok = receive(&h, UINT64_MAX) && adopt(&h, into);
-        refused = fault.refused > 0;
+        rejected = fault.rejected > 0;
         set_fault(FINE, 0);
         applier_free(into);
-        ck_assert_msg(ok || refused, "%s", error);
+        ck_assert_msg(ok || rejected, "%s", error);
         if (!ok) {
             ck_assert_uint_gt(strlen(error), 20);
             snapshot_receive_drop(incoming_path);
@@ -435,10 +435,10 @@ TEST(F7_install_without_space_keeps_the_old_state)
 {
     struct snapshot_header h = {0};
     unsigned n_kept = 0, at;
-    bool refused = true;
+    bool rejected = true;
 
     make_copy(&h);
-    for (at = 1; refused; at++) {
+    for (at = 1; rejected; at++) {
         struct state_machine old;
         struct statedb *db = open_db(state_path, RECEIVER);
         enum statedb_status st;
@@ -453,9 +453,9 @@ TEST(F7_install_without_space_keeps_the_old_state)
         assert_adopts(&h);
         set_fault(FULL, at);
         st = statedb_install(db, incoming_path);
-        refused = fault.refused > 0;
+        rejected = fault.rejected > 0;
         set_fault(FINE, 0);
-        ck_assert(st == STATEDB_OK || refused);
+        ck_assert(st == STATEDB_OK || rejected);
         if (st != STATEDB_OK && !statedb_is_lost(db)) {
             n_kept++;
             state_machine_put(&old, "k", "on", 0);
@@ -564,13 +564,13 @@ TEST(F7_quota_that_is_exceeded_is_a_full_disk)
     static uint8_t data[30000];
     struct statedb *db;
     struct raft_store *log;
-    bool refused[2] = {true, true};
+    bool rejected[2] = {true, true};
 
     sqlitehooks_install();
     db = make_source();
     ck_assert_int_eq(raft_store_open(&options, &log, error, sizeof(error)),
                      RAFT_STORE_OK);
-    for (unsigned at = 1; refused[0] || refused[1]; at++) {
+    for (unsigned at = 1; rejected[0] || rejected[1]; at++) {
         const struct raft_entry e = {at,           1,    RAFT_ENTRY_COMMAND,
                                      sizeof(data), data, 0};
         const struct raft_store_batch b = {.entries = &e, .n_entries = 1};
@@ -582,17 +582,18 @@ TEST(F7_quota_that_is_exceeded_is_a_full_disk)
         c = applier_take_changes(m.applier);
         exceed_quota_at(at);
         st = raft_store_write(log, &b, 1);
-        refused[0] = fault.refused > 0;
-        ck_assert_msg(st == (refused[0] ? RAFT_STORE_FULL : RAFT_STORE_OK),
+        rejected[0] = fault.rejected > 0;
+        ck_assert_msg(st == (rejected[0] ? RAFT_STORE_FULL : RAFT_STORE_OK),
                       "%s", raft_store_error(log));
         exceed_quota_at(at);
         state_st = statedb_write(db, &c, 1);
-        refused[1] = fault.refused > 0;
-        ck_assert_msg(state_st == (refused[1] ? STATEDB_FULL : STATEDB_OK),
+        rejected[1] = fault.rejected > 0;
+        ck_assert_msg(state_st == (rejected[1] ? STATEDB_FULL : STATEDB_OK),
                       "%s", statedb_error(db));
         set_fault(FINE, 0);
-        ck_assert(!refused[0] || raft_store_write(log, &b, 1) == RAFT_STORE_OK);
-        ck_assert(!refused[1] || statedb_write(db, &c, 1) == STATEDB_OK);
+        ck_assert(!rejected[0] ||
+                  raft_store_write(log, &b, 1) == RAFT_STORE_OK);
+        ck_assert(!rejected[1] || statedb_write(db, &c, 1) == STATEDB_OK);
         changeset_free(c);
     }
     raft_store_close(log);

@@ -1,5 +1,5 @@
 /*
- * test_compact.c - compaction: old revisions are refused and later ones return
+ * test_compact.c - compaction: old revisions are rejected and later ones return
  * the same as before, in whatever steps the removal is done, also across a
  * restart.
  */
@@ -119,7 +119,7 @@ static struct buffer read_at(struct state_machine *machine, int64_t revision,
 }
 
 /* From its compacted revision on, m returns the same as all; lower ones are
- * refused. */
+ * rejected. */
 static void compare(void)
 {
     int64_t compacted = kv_compacted(state_machine_kv(&m));
@@ -251,7 +251,7 @@ TEST(CMP3_delete_at_the_compacted_revision_is_kept)
     ck_assert_int_eq(state_machine_compact(&m, 4), ST_OK);
     finish();
     ck_assert_int_eq(count_rows(), 2);
-    restart(); /* a delete without its put is not damage */
+    restart(); /* a delete without its put is not corruption */
     put("b", "2");
     ck_assert_int_eq(state_machine_compact(&m, 5), ST_OK);
     finish();

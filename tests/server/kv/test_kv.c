@@ -299,7 +299,7 @@ TEST(REV4_write_without_a_change_has_no_revision)
     ck_assert_uint_eq(n, 0);
 }
 
-TEST(REV7_a_refused_put_changes_nothing)
+TEST(REV7_a_rejected_put_changes_nothing)
 {
     Etcdserverpb__PutRequest rq = put_request("a", "");
 
@@ -410,7 +410,7 @@ TEST(RNG4_range_with_its_end_before_its_start_is_empty)
     ck_assert_int_eq(erase("c", "b"), 0);
 }
 
-TEST(RNG5_an_empty_key_is_refused)
+TEST(RNG5_an_empty_key_is_rejected)
 {
     range_request rq = request("", "z");
 
@@ -419,7 +419,7 @@ TEST(RNG5_an_empty_key_is_refused)
     ck_assert_int_eq(range_status(&rq), ST_EMPTY_KEY);
 }
 
-TEST(RNG6_future_revision_is_refused)
+TEST(RNG6_future_revision_is_rejected)
 {
     range_request rq = request("a", "");
 
@@ -693,7 +693,7 @@ TEST(RNG12_versions_sort_as_numbers)
     ck_assert_str_eq(sorted(SORT(VERSION), ORDER(ASCEND), 0), "c d b a");
 }
 
-TEST(RNG13_undefined_sort_is_refused)
+TEST(RNG13_undefined_sort_is_rejected)
 {
     static const int bad[] = {-1, 3, 5, 1000};
 
@@ -871,7 +871,7 @@ TEST(DEL3_deletes_name_the_lease_to_detach)
 
 /* ---- other tests --------------------------------------------------------- */
 
-TEST(invalid_rows_are_refused_at_load)
+TEST(invalid_rows_are_rejected_at_load)
 {
     struct kv_change c = {.mod_revision = 5,
                           .sub = 1,

@@ -275,8 +275,8 @@ static void check_response(txn *t, const char *wanted)
     ck_assert_str_eq(text, wanted);
 }
 
-/* The transaction must be refused, and change nothing. */
-static void check_refused(txn *t, enum status wanted)
+/* The transaction must be rejected, and change nothing. */
+static void check_rejected(txn *t, enum status wanted)
 {
     int64_t before = state_machine_revision(&m);
 
@@ -353,8 +353,8 @@ TEST(TXN2_both_lists_are_checked)
         ST_EMPTY_KEY);
     ck_assert_int_eq(check(new_txn(WHEN(), DO(new_op(0)), DO())),
                      ST_KEY_NOT_FOUND);
-    check_refused(new_txn(WHEN(), DO(put("a", "1"), new_op(0)), DO()),
-                  ST_KEY_NOT_FOUND);
+    check_rejected(new_txn(WHEN(), DO(put("a", "1"), new_op(0)), DO()),
+                   ST_KEY_NOT_FOUND);
 }
 
 TEST(TXN3_a_key_is_written_once_in_a_list)
@@ -512,7 +512,7 @@ TEST(TXN10_comparison_with_the_last_change_of_many_keys)
     ck_assert(hold(WHEN(in_range(number(MOD, "k4", EQUAL, 0), "k6"))));
 }
 
-TEST(comparison_that_visits_too_many_keys_is_refused)
+TEST(comparison_that_visits_too_many_keys_is_rejected)
 {
     txn *unequal = new_txn(WHEN(in_range(value("k", NOT_EQUAL, "x"), "l")),
                            DO(put("a", "1")), DO());
@@ -526,14 +526,14 @@ TEST(comparison_that_visits_too_many_keys_is_refused)
         snprintf(key, sizeof(key), "k%05d", i);
         state_machine_put(&m, key, "", 0);
     }
-    check_refused(unequal, ST_COMPARE_TOO_LARGE);
+    check_rejected(unequal, ST_COMPARE_TOO_LARGE);
     ck_assert_int_eq(apply(unchanged), ST_OK);
     ck_assert_uint_eq(m.out.txn.n_compared, 1 + TXN_COMPARED_KEYS_MAX / 64);
-    check_refused(written_once, ST_COMPARE_TOO_LARGE);
+    check_rejected(written_once, ST_COMPARE_TOO_LARGE);
     state_machine_put(&m, "k00001", "x", 0); /* found soon */
     ck_assert_int_eq(apply(written_once), ST_OK);
     /* A comparison of values counts its whole range. */
-    check_refused(unequal, ST_COMPARE_TOO_LARGE);
+    check_rejected(unequal, ST_COMPARE_TOO_LARGE);
 }
 
 TEST(cost_counts_compared_and_deleted_keys_and_copied_values)
@@ -574,18 +574,18 @@ TEST(TXN11_comparison_has_the_stored_value_as_its_left_operand)
     ck_assert(hold(WHEN(c)));
 }
 
-/* ---- reasons to refuse --------------------------------------------------- */
+/* ---- reasons to reject --------------------------------------------------- */
 
 TEST(TXN12_future_revision_fails_the_whole_transaction)
 {
     state_machine_put(&m, "a", "1", 0);
-    check_refused(
+    check_rejected(
         new_txn(WHEN(), DO(put("a", "2"), get_range("a", NULL, 3)), DO()),
         ST_FUTURE_REVISION);
-    check_refused(new_txn(WHEN(),
-                          DO(put("a", "2"), in(get_range("a", NULL, 3), NULL)),
-                          DO()),
-                  ST_FUTURE_REVISION);
+    check_rejected(new_txn(WHEN(),
+                           DO(put("a", "2"), in(get_range("a", NULL, 3), NULL)),
+                           DO()),
+                   ST_FUTURE_REVISION);
     check_response(
         new_txn(WHEN(), DO(put("a", "2")), DO(get_range("a", NULL, 3))),
         "yes; put@3 a=1 @3");
@@ -599,10 +599,10 @@ TEST(TXN12_compacted_revision_fails_the_whole_transaction)
         state_machine_put(&m, "a", "1", 0);
     }
     ck_assert_int_eq(kv_compact(kv, 3), ST_OK);
-    check_refused(
+    check_rejected(
         new_txn(WHEN(), DO(put("a", "2"), get_range("a", NULL, 2)), DO()),
         ST_COMPACTED);
-    check_refused(
+    check_rejected(
         new_txn(WHEN(), DO(put("a", "2"), get_range("a", NULL, -1)), DO()),
         ST_COMPACTED);
 }
@@ -610,11 +610,11 @@ TEST(TXN12_compacted_revision_fails_the_whole_transaction)
 TEST(TXN13_the_chosen_puts_are_checked_before_anything_changes)
 {
     state_machine_put(&m, "a", "1", 0);
-    check_refused(
+    check_rejected(
         new_txn(WHEN(), DO(put("b", "2"), put_on_lease("c", 7)), DO()),
         ST_LEASE_NOT_FOUND);
-    check_refused(new_txn(WHEN(), DO(put("b", "2"), put_again("c")), DO()),
-                  ST_KEY_NOT_FOUND);
+    check_rejected(new_txn(WHEN(), DO(put("b", "2"), put_again("c")), DO()),
+                   ST_KEY_NOT_FOUND);
     check_response(
         new_txn(WHEN(), DO(put_again("a")), DO(put_on_lease("c", 7))),
         "yes; put@3 a=1 @3");
@@ -846,10 +846,10 @@ TEST(limit_of_values_counts_both_lists_but_not_the_largest_value)
         ops[i] = put_again(key_of(i));
     }
     ck_assert_int_eq(apply(new_txn(WHEN(), ops, DO())), ST_OK);
-    check_refused(new_txn(WHEN(value(key_of(0), EQUAL, "")), ops, DO()),
-                  ST_VALUES_TOO_LARGE);
+    check_rejected(new_txn(WHEN(value(key_of(0), EQUAL, "")), ops, DO()),
+                   ST_VALUES_TOO_LARGE);
     ops[N] = in(NULL, put_again(key_of(N))); /* not executed */
-    check_refused(new_txn(WHEN(), ops, DO()), ST_VALUES_TOO_LARGE);
+    check_rejected(new_txn(WHEN(), ops, DO()), ST_VALUES_TOO_LARGE);
 }
 
 int main(void)

@@ -70,7 +70,7 @@ TEST(ELE3_campaign_with_the_same_lease_keeps_the_place_and_sets_the_value)
     ck_assert(has_value("job/5", "newest"));
 }
 
-TEST(campaign_above_the_request_limit_is_refused)
+TEST(campaign_above_the_request_limit_is_rejected)
 {
     one_node.service->config.request_bytes_max = strlen("job") + 4;
     start_campaign(&a, "job", 0, "host1");
@@ -195,7 +195,7 @@ TEST(locks_and_elections_exclude_each_other)
 
 /* ---- Proclaim, Resign ---------------------------------------------------- */
 
-TEST(ELE4_proclaim_is_refused_unless_the_key_is_the_leaders)
+TEST(ELE4_proclaim_is_rejected_unless_the_key_is_the_leaders)
 {
     struct call old;
 

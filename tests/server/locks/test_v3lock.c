@@ -106,7 +106,7 @@ TEST(LCK6_lease_0_gets_a_60_s_lease_that_only_the_client_renews)
     ck_assert_uint_eq(queued("job"), 0);
 }
 
-TEST(LCK6_unknown_lease_is_refused_with_code_unknown)
+TEST(LCK6_unknown_lease_is_rejected_with_code_unknown)
 {
     start_lock(&a, "job", 7);
     ck_assert_int_eq(call_wait(&a), GRPC_UNKNOWN);

@@ -141,7 +141,7 @@ TEST(empty_transaction_is_written_only_when_no_batch_waits)
 static const struct {
     unsigned kinds;
     int code;
-} refusals[] = {
+} rejections[] = {
     {FAULT_WRITE, SQLITE_IOERR_WRITE},
     {FAULT_SYNC, SQLITE_IOERR_FSYNC},
     {FAULT_SYNC, SQLITE_FULL},  /* what was synced is not known */
@@ -150,11 +150,12 @@ static const struct {
 
 /* The core has the entry in memory, so the process must end to forget it. */
 TEST(B9_failed_append_is_not_reported_and_ends_the_process, .exit_status = 1,
-     .runs = ARRAY_LENGTH(refusals))
+     .runs = ARRAY_LENGTH(rejections))
 {
     append(1);
-    fault = (struct fault){
-        .kinds = refusals[_i].kinds, .code = refusals[_i].code, .always = true};
+    fault = (struct fault){.kinds = rejections[_i].kinds,
+                           .code = rejections[_i].code,
+                           .always = true};
     suite_cleanup(); /* names only: the files are open */
     append(2); /* returns only if the batch is reported; then the exit status is
                   0 */
@@ -184,7 +185,7 @@ static unsigned n_frames(void)
 #define MARKER_FRAMES 2
 
 /*
- * F2: an idle log writes one empty transaction, so that damage can be
+ * F2: an idle log writes one empty transaction, so that corruption can be
  * distinguished from an interrupted write.
  */
 TEST(F2_last_write_is_followed_by_an_empty_write)
@@ -215,16 +216,16 @@ TEST(F2_last_write_is_followed_by_an_empty_write_at_shutdown)
     expect_log(1);
 }
 
-static void on_damage(void *context)
+static void on_corruption(void *context)
 {
     ck_assert_ptr_eq(context, &store);
     exit(7);
 }
 
-/* F2: on_damage is called before the process ends. */
-TEST(F2_append_that_finds_damage_reports_it, .exit_status = 7)
+/* F2: on_corruption is called before the process ends. */
+TEST(F2_append_that_finds_corruption_reports_it, .exit_status = 7)
 {
-    logthread_set_on_damage(thread, on_damage, &store);
+    logthread_set_on_corruption(thread, on_corruption, &store);
     append(1);
     fault = (struct fault){
         .kinds = FAULT_WRITE, .code = SQLITE_CORRUPT, .always = true};
@@ -232,10 +233,10 @@ TEST(F2_append_that_finds_damage_reports_it, .exit_status = 7)
     append(2);
 }
 
-/* F1: a disk error is not damage. */
-TEST(F1_rejected_append_does_not_count_as_damage, .exit_status = 1)
+/* F1: a disk error is not corruption. */
+TEST(F1_rejected_append_does_not_count_as_corruption, .exit_status = 1)
 {
-    logthread_set_on_damage(thread, on_damage, &store);
+    logthread_set_on_corruption(thread, on_corruption, &store);
     append(1);
     fault = (struct fault){
         .kinds = FAULT_WRITE, .code = SQLITE_IOERR_WRITE, .always = true};

@@ -62,7 +62,7 @@ TEST(A2_write_that_is_torn_at_any_byte_leaves_the_previous_record, .first = 1,
         ck_assert_mem_eq(&found, &history[_i - 1], sizeof(found));
         before[at] = after[at];
     }
-    expect(SMALLFILE_DAMAGED, &history[_i - 1]);
+    expect(SMALLFILE_CORRUPT, &history[_i - 1]);
     store(&history[_i], after);
 }
 

@@ -202,7 +202,7 @@ static int run_follower(const struct raft_message *m,
 /*
  * The next start must find the old content, with or without the whole new
  * write. If half of the WAL's header was written, it cannot decide, and treats
- * the log as damaged; then this function returns false.
+ * the log as corrupt; then this function returns false.
  */
 static bool check_disk(raft_term before, raft_term term, raft_index last)
 {
@@ -236,7 +236,7 @@ static const struct {
     unsigned kind;
     int code;
     raft_term before; /* the term that it was in */
-} refusals[] = {
+} rejections[] = {
     {FAULT_WRITE, SQLITE_IOERR_WRITE, 1},
     {FAULT_SYNC, SQLITE_IOERR_FSYNC, 1},
     {FAULT_WRITE, SQLITE_IOERR_WRITE, 2},
@@ -244,20 +244,20 @@ static const struct {
 };
 
 /* Fail each disk call for this message in turn, and all calls after it. */
-static void refuse_each_call(const struct raft_message *m, raft_index last,
+static void reject_each_call(const struct raft_message *m, raft_index last,
                              int i)
 {
-    raft_term before = refusals[i].before;
+    raft_term before = rejections[i].before;
     unsigned unknown = 0;
     long after = 0;
     size_t said;
     int status;
 
     for (;; after++) {
-        const struct fault planned = {.kinds = refusals[i].kind,
+        const struct fault planned = {.kinds = rejections[i].kind,
                                       .after = after,
                                       .always = true,
-                                      .code = refusals[i].code};
+                                      .code = rejections[i].code};
 
         ck_assert_int_lt(after, CALLS_MAX);
         suite_cleanup();
@@ -277,7 +277,7 @@ static void refuse_each_call(const struct raft_message *m, raft_index last,
     ck_assert(check_disk(before, m->term, last));
 }
 
-TEST(B09_failed_append_is_never_acknowledged, .runs = ARRAY_LENGTH(refusals))
+TEST(B09_failed_append_is_never_acknowledged, .runs = ARRAY_LENGTH(rejections))
 {
     const struct raft_entry e = {.index = 2,
                                  .term = 2,
@@ -294,10 +294,11 @@ TEST(B09_failed_append_is_never_acknowledged, .runs = ARRAY_LENGTH(refusals))
                                    .n_entries = 1,
                                    .entries = &e};
 
-    refuse_each_call(&m, 2, _i);
+    reject_each_call(&m, 2, _i);
 }
 
-TEST(A01_vote_that_was_not_stored_is_never_sent, .runs = ARRAY_LENGTH(refusals))
+TEST(A01_vote_that_was_not_stored_is_never_sent,
+     .runs = ARRAY_LENGTH(rejections))
 {
     const struct raft_message m = {.type = RAFT_REQUEST_VOTE,
                                    .from = LEADER,
@@ -306,7 +307,7 @@ TEST(A01_vote_that_was_not_stored_is_never_sent, .runs = ARRAY_LENGTH(refusals))
                                    .log_index = 1,
                                    .log_term = 1};
 
-    refuse_each_call(&m, 1, _i);
+    reject_each_call(&m, 1, _i);
 }
 
 int main(void)

@@ -98,7 +98,8 @@ TEST(hash_that_is_not_bcrypt_matches_no_password)
 /* ---- many logins --------------------------------------------------------- */
 
 /*
- * Record the login's place in the order of completion, or -1 if it was refused.
+ * Record the login's place in the order of completion, or -1 if it was
+ * rejected.
  */
 static void note_place(void *context, const char *result)
 {
@@ -151,7 +152,7 @@ static void try_passwords(size_t flood, int *places)
 TEST(login_does_not_wait_behind_a_flood_of_password_guesses)
 {
     for (size_t flood = 0; flood < ARRAY_LENGTH(floods); flood++) {
-        int places[N_TRIES], place, n_refused = 0;
+        int places[N_TRIES], place, n_rejected = 0;
 
         n_done = 0;
         try_passwords(flood, places);
@@ -159,9 +160,9 @@ TEST(login_does_not_wait_behind_a_flood_of_password_guesses)
         wait_for(2);
         ck_assert_msg(place == 2, "%s: place %d", floods[flood].why, place);
         for (int i = 0; i < N_TRIES; i++) {
-            n_refused += places[i] == -1; /* after it had waited */
+            n_rejected += places[i] == -1; /* after it had waited */
         }
-        ck_assert_int_eq(n_refused, 1);
+        ck_assert_int_eq(n_rejected, 1);
         wait_for(41); /* the one that ran first, and those that waited */
     }
 }

@@ -433,7 +433,7 @@ TEST(tokens_of_other_programs_are_read)
     jwt_key_free(k);
 }
 
-TEST(invalid_options_are_refused)
+TEST(invalid_options_are_rejected)
 {
     static const char *const options[] = {
         "",

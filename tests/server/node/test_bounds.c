@@ -29,7 +29,7 @@ static void teardown(void)
     three_nodes_ram_bytes = 0;
 }
 
-/* Returns how many of the puts were applied; the others must be refused. */
+/* Returns how many of the puts were applied; the others must be rejected. */
 static int64_t put_many_at(raft_id at)
 {
     static char value[VALUE_BYTES + 1];
@@ -83,7 +83,7 @@ TEST(F8_follower_with_a_stalled_state_stops_acknowledging)
  * The followers commit without the stalled leader, and their clients do not
  * wait for the leader.
  */
-TEST(F8_leader_with_a_stalled_file_refuses_forwarded_writes, .runs = 2)
+TEST(F8_leader_with_a_stalled_file_rejects_forwarded_writes, .runs = 2)
 {
     int64_t n_applied;
 

@@ -87,7 +87,7 @@ static enum status promote(void)
     return out.st;
 }
 
-TEST(F7_memory_quota_of_a_learner_refuses_no_write)
+TEST(F7_memory_quota_of_a_learner_rejects_no_write)
 {
     set_quota(learner, 1);
     ck_assert_int_eq(shortage(), NODE_LACKS_MEMORY);

@@ -458,7 +458,7 @@ TEST(lease_granted_again_outlives_the_expiry_of_the_old_one)
 
 /* At each tick the log has a grant with the id of the lease that is not applied
  * yet. */
-TEST(I10_refused_grants_do_not_keep_a_lease_alive)
+TEST(I10_rejected_grants_do_not_keep_a_lease_alive)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_write grant;

@@ -44,7 +44,7 @@ static enum status use_new_feature(raft_id at)
         GUARD_COMMAND(.prefix = text_bytes("p"), .lock = text_bytes("l")));
 }
 
-TEST(J9_new_feature_is_refused_while_a_member_is_old)
+TEST(J9_new_feature_is_rejected_while_a_member_is_old)
 {
     restart(other, false);
     ck_assert_int_eq(use_new_feature(leader), ST_CLUSTER_NOT_UPGRADED);
@@ -66,7 +66,7 @@ TEST(J9_only_the_first_use_needs_all_members)
     ck_assert_int_eq(use_new_feature(follower), ST_OK);
 }
 
-TEST(J9_old_or_unreachable_learner_does_not_refuse_a_new_feature)
+TEST(J9_old_or_unreachable_learner_does_not_reject_a_new_feature)
 {
     three_nodes_make_learner(w, other);
     restart(other, false);
@@ -101,7 +101,7 @@ TEST(J9_member_that_was_rolled_back_stops_before_the_new_entry)
 }
 
 /* A later version may know the field. If it is invalid there, that version
- * would refuse a command that this one has applied. */
+ * would reject a command that this one has applied. */
 TEST(J9_unknown_field_of_a_client_does_not_reach_the_log)
 {
     /* One operation, which puts the key "k". Each of the three messages ends

@@ -111,7 +111,7 @@ TEST(change_that_cannot_cost_the_quorum_waits_for_no_barrier)
 
 /* The bits of _i choose the failure, the member that gets the request, and the
  * member to remove. */
-TEST(removal_is_refused_if_another_voter_has_just_failed, .runs = 8)
+TEST(removal_is_rejected_if_another_voter_has_just_failed, .runs = 8)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader = three_nodes_elect(w);
@@ -197,9 +197,9 @@ TEST(C9_voter_is_not_added_if_another_voter_has_just_failed)
     three_nodes_free(w);
 }
 
-/* A barrier of a refused request must not delay the removal that fixes the
+/* A barrier of a rejected request must not delay the removal that fixes the
  * cluster forever. */
-TEST(dead_voter_is_removed_after_a_refused_removal)
+TEST(dead_voter_is_removed_after_a_rejected_removal)
 {
     struct three_nodes *w = three_nodes_new();
     raft_id leader = three_nodes_elect(w);
@@ -244,7 +244,7 @@ TEST(member_that_has_not_responded_yet_is_not_replaced)
     three_nodes_free(w);
 }
 
-TEST(follower_returns_the_leaders_reason_to_refuse_a_change)
+TEST(follower_returns_the_leaders_reason_to_reject_a_change)
 {
     Pawl__Command__V1__MemberChange change =
         PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;

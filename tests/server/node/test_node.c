@@ -298,7 +298,7 @@ TEST(unsent_write_ends_before_the_client_timeout)
 }
 
 /* A follower does not forward it either: the message could end the stream. */
-TEST(write_above_the_size_of_an_entry_is_refused, .first = 1,
+TEST(write_above_the_size_of_an_entry_is_rejected, .first = 1,
      .runs = THREE_NODES)
 {
     struct three_nodes *w = three_nodes_new();

@@ -107,7 +107,7 @@ TEST(entry_that_takes_long_to_apply_is_counted_once)
     three_nodes_free(w);
 }
 
-TEST(write_refused_for_space_is_not_a_failed_proposal)
+TEST(write_rejected_for_space_is_not_a_failed_proposal)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_write write;

@@ -100,8 +100,8 @@ static void put_many(struct three_nodes *w, int n)
     three_nodes_pass_ms(w, 2500); /* state.db has it all */
 }
 
-/* The write is refused, so that its client can try another member at once. */
-static void assert_write_is_refused(struct three_nodes *w, raft_id at)
+/* The write is rejected, so that its client can try another member at once. */
+static void assert_write_is_rejected(struct three_nodes *w, raft_id at)
 {
     struct fake_write put;
 
@@ -130,7 +130,7 @@ static void assert_own_write_is_accepted(struct three_nodes *w, raft_id at)
     arena_release(&own.arena);
 }
 
-TEST(leader_refuses_writes_of_a_member_that_needs_a_snapshot)
+TEST(leader_rejects_writes_of_a_member_that_needs_a_snapshot)
 {
     struct three_nodes *w;
 
@@ -142,7 +142,7 @@ TEST(leader_refuses_writes_of_a_member_that_needs_a_snapshot)
     put_many(w, 50);
     three_nodes_isolate(w, 3, false);
     three_nodes_pass_ms(w, 1000);
-    assert_write_is_refused(w, 3);
+    assert_write_is_rejected(w, 3);
     assert_own_write_is_accepted(w, 3);
     three_nodes_free(w);
     three_nodes_has_snapshots = false;
@@ -167,7 +167,7 @@ TEST(F6_bootstrap_entry_is_compacted_only_after_an_election)
     three_nodes_log_keep_entries = 5000;
 }
 
-TEST(member_refuses_requests_while_its_disk_hangs)
+TEST(member_rejects_requests_while_its_disk_hangs)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_read read;
@@ -178,7 +178,7 @@ TEST(member_refuses_requests_while_its_disk_hangs)
     three_nodes_block_apply(w, slow);
     ck_assert_int_eq(three_nodes_put_at(w, leader), ST_OK);
     three_nodes_pass_ms(w, 5100);
-    assert_write_is_refused(w, slow);
+    assert_write_is_rejected(w, slow);
     assert_own_write_is_accepted(w, slow);
     three_nodes_start_read(w, slow, &read);
     three_nodes_settle(w);
@@ -389,12 +389,12 @@ TEST(D1_log_of_entries_without_changes_is_compacted)
     w = three_nodes_new();
     three_nodes_elect(w);
     for (int i = 0; i < 100; i++) {
-        struct fake_write refused;
+        struct fake_write rejected;
 
-        /* Every grant except the first one is refused. */
-        three_nodes_start_grant(w, 1, &refused, 7, 10);
+        /* Every grant except the first one is rejected. */
+        three_nodes_start_grant(w, 1, &rejected, 7, 10);
         three_nodes_pass_ms(w, 50);
-        ck_assert_int_eq(refused.done, 1);
+        ck_assert_int_eq(rejected.done, 1);
     }
     three_nodes_pass_ms(w, 2000);
     for (size_t i = 0; i < THREE_NODES; i++) {

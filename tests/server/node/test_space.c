@@ -29,13 +29,13 @@ TEST(F7_leader_with_a_full_disk_transfers_leadership_to_a_member_with_space)
     set_full(w, leader, true);
     for (int i = 0; i < 100 && three_nodes_leader_of(w, 1) == leader; i++) {
         three_nodes_pass_ms(w, 50);
-        /* Until the transfer, the leader refuses puts. */
+        /* Until the transfer, the leader rejects puts. */
         if (three_nodes_leader_of(w, 1) == leader) {
             ck_assert_int_eq(three_nodes_put_at(w, leader), ST_NO_SPACE);
         }
     }
     ck_assert_uint_eq(three_nodes_leader_of(w, 1), other);
-    /* Two of the three disks are full, so every member refuses writes that need
+    /* Two of the three disks are full, so every member rejects writes that need
      * more space. */
     for (raft_id at = 1; at <= THREE_NODES; at++) {
         ck_assert_int_eq(three_nodes_put_at(w, at), ST_NO_SPACE);

@@ -127,7 +127,7 @@ TEST(reserve_is_given_in_mib)
     options_release(&o);
 }
 
-/* Each of these command lines is refused. */
+/* Each of these command lines is rejected. */
 static const char *const bad[][6] = {
     {"--no-such-flag", "x", NULL},
     {"stray", NULL},
@@ -170,7 +170,7 @@ static const char *const bad[][6] = {
     {"--bump-revision=5", NULL},
 };
 
-TEST(bad_flags_are_refused, .runs = (ARRAY_LENGTH(bad)))
+TEST(bad_flags_are_rejected, .runs = (ARRAY_LENGTH(bad)))
 {
     struct options o;
 
@@ -209,7 +209,7 @@ TEST(flags_set_how_long_history_is_kept)
 {
     static const struct {
         const char *mode, *retention;
-        uint64_t keep_ms; /* UINT64_MAX: refused */
+        uint64_t keep_ms; /* UINT64_MAX: rejected */
         int64_t keep_revisions;
     } rows[] = {
         {"periodic", "0", 0, 0},
@@ -361,7 +361,7 @@ TEST(zero_has_the_same_meaning_as_in_etcd)
     options_release(&o);
 }
 
-TEST(a_time_without_a_unit_is_refused)
+TEST(a_time_without_a_unit_is_rejected)
 {
     struct options o;
 
@@ -492,7 +492,7 @@ static const char *const protecting[][2] = {
     {"--discovery-token=abc", NULL},
 };
 
-TEST(incomplete_or_unsupported_security_flag_is_refused,
+TEST(incomplete_or_unsupported_security_flag_is_rejected,
      .runs = ARRAY_LENGTH(protecting))
 {
     struct options o;
@@ -704,7 +704,7 @@ static const char *const bad_files[] = {
     "- name\n",
 };
 
-TEST(a_bad_configuration_file_is_refused, .runs = ARRAY_LENGTH(bad_files))
+TEST(a_bad_configuration_file_is_rejected, .runs = ARRAY_LENGTH(bad_files))
 {
     struct options o;
 

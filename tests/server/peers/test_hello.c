@@ -25,10 +25,10 @@ static char other_url[48];
 /* The calls and messages that member 2 has received. */
 static unsigned n_calls, n_messages;
 /* Member 2 rejects calls with this status, unless it is ST_OK. */
-static enum status other_refuses;
+static enum status other_rejects;
 /* The stream that member 2 has accepted last. */
 static struct rpc_call *their_stream;
-static enum peers_refusal refused;
+static enum peers_rejection rejected;
 
 /* ---- the other ----------------------------------------------------------- */
 
@@ -45,8 +45,8 @@ static void on_batch(struct rpc_call *c, const ProtobufCMessage *m)
     n_messages += (unsigned)batch->n_messages;
     hello.cluster = CLUSTER;
     hello.from = 2;
-    if (other_refuses != ST_OK) {
-        rpc_call_fail_with(c, other_refuses, "a text for people");
+    if (other_rejects != ST_OK) {
+        rpc_call_fail_with(c, other_rejects, "a text for people");
     } else {
         rpc_call_send(c, &hello.base);
         their_stream = c;
@@ -67,10 +67,10 @@ static const struct rpc_method methods[] = {{
 
 /* ---- the member ---------------------------------------------------------- */
 
-static void on_refused(void *context, enum peers_refusal why)
+static void on_rejected(void *context, enum peers_rejection why)
 {
     (void)context;
-    refused = why;
+    rejected = why;
 }
 
 static void start_node(const struct raft_start *start)
@@ -103,7 +103,7 @@ static void setup(void)
     struct peers_config pc = {.cluster_id = CLUSTER,
                               .self = 1,
                               .reconnect_ms = 10,
-                              .on_refused = on_refused};
+                              .on_rejected = on_rejected};
 
     fake_node_init(&me, 1);
     fake_node_add_loop(&me);
@@ -116,8 +116,8 @@ static void setup(void)
     me.peers = peers_new(me.loop, &pc);
     peers_serve(me.peers, me.server);
     n_calls = n_messages = 0;
-    other_refuses = ST_OK;
-    refused = 0;
+    other_rejects = ST_OK;
+    rejected = 0;
 }
 
 static void teardown(void)
@@ -143,9 +143,9 @@ static void turn(void)
 TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal)
 {
     build_node(1);
-    other_refuses = ST_MEMBER_REMOVED;
-    until(refused != 0);
-    ck_assert_int_eq(refused, PEERS_REMOVED);
+    other_rejects = ST_MEMBER_REMOVED;
+    until(rejected != 0);
+    ck_assert_int_eq(rejected, PEERS_REMOVED);
     ck_assert_uint_eq(n_messages, 0);
 }
 
@@ -217,12 +217,12 @@ TEST(F6_address_is_named_only_for_a_member_with_a_key)
 TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
 {
     build_node(0);
-    other_refuses = ST_MEMBER_REMOVED;
-    until(refused == PEERS_REMOVED);
+    other_rejects = ST_MEMBER_REMOVED;
+    until(rejected == PEERS_REMOVED);
 }
 
 /* An open stream is not opened again: the other member ends it if it has a
- * refusal to report. */
+ * rejection to report. */
 TEST(connected_member_gets_no_second_connection)
 {
     uint64_t end_ms;
@@ -234,7 +234,7 @@ TEST(connected_member_gets_no_second_connection)
         turn();
     }
     ck_assert_uint_eq(n_calls, RAFT_STREAMS);
-    ck_assert_int_eq(refused, 0);
+    ck_assert_int_eq(rejected, 0);
 }
 
 static void hear_leader(void)
@@ -506,9 +506,9 @@ TEST(connected_member_is_not_tried_at_another_address)
     struct caller x;
 
     build_node(1);
-    other_refuses = ST_NOT_A_MEMBER;
+    other_rejects = ST_NOT_A_MEMBER;
     until(n_calls == 1);
-    other_refuses = ST_OK;
+    other_rejects = ST_OK;
     until(n_calls == 1 + RAFT_STREAMS && peers_is_linked(me.peers, 2));
     n_calls = 0;
     call(&x, 2, CLUSTER);

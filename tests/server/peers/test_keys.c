@@ -267,7 +267,7 @@ TEST(short_secret_is_rejected)
 
 /* ---- key files ----------------------------------------------------------- */
 
-static void damage(const struct side *s, const char *name)
+static void corrupt(const struct side *s, const char *name)
 {
     char path[100];
     int fd;
@@ -289,14 +289,14 @@ TEST(one_intact_key_file_is_enough)
     ck_assert(!first.is_saved);
     ck_assert_int_eq(peer_key_save(&first, s.dir), 0);
     for (int i = 0; i < 2; i++) {
-        damage(&s, i == 0 ? "peerkey" : "peerkey.copy");
+        corrupt(&s, i == 0 ? "peerkey" : "peerkey.copy");
         ck_assert_int_eq(peer_key_load(&again, s.dir), 0);
         ck_assert_mem_eq(again.hash, first.hash, sizeof(first.hash));
         ck_assert(!again.is_saved);
         ck_assert_int_eq(peer_key_save(&again, s.dir), 0); /* repaired */
     }
-    damage(&s, "peerkey");
-    damage(&s, "peerkey.copy");
+    corrupt(&s, "peerkey");
+    corrupt(&s, "peerkey.copy");
     ck_assert_int_eq(peer_key_load(&again, s.dir), 0);
     ck_assert_mem_ne(again.hash, first.hash, sizeof(first.hash));
     side_release(&s);

@@ -219,7 +219,7 @@ static void teardown(void)
 
 /* ---- tests --------------------------------------------------------------- */
 
-TEST(B15_write_is_sent_later_if_the_leader_refuses_the_connection)
+TEST(B15_write_is_sent_later_if_the_leader_rejects_the_connection)
 {
     leader_is_gone();
     hear_of_leader();
@@ -499,7 +499,7 @@ static bool is_accepted(uint64_t caller, struct rpc_channel **channel,
 
 /* A second process was started on a copy of the member's data directory. The
  * two processes could vote twice in one term. */
-TEST(F6_second_process_of_a_member_is_refused_until_the_first_is_gone)
+TEST(F6_second_process_of_a_member_is_rejected_until_the_first_is_gone)
 {
     struct rpc_channel *first, *second;
     struct rpc_server *servers[2];
@@ -537,7 +537,7 @@ static ProtobufCBinaryData encode(const struct raft_message *m)
 
 /* Such a term comes from a member that an attacker controls, or that has faulty
  * memory. */
-TEST(A19_impossible_term_of_a_member_is_refused_and_logged_once)
+TEST(A19_impossible_term_of_a_member_is_rejected_and_logged_once)
 {
     const struct log_sink sink = {.write = count_impossible};
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;

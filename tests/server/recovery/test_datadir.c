@@ -20,7 +20,7 @@
 #include "server/base/files.h"
 #include "server/join/bootstrap.h"
 #include "server/recovery/claim.h"
-#include "tests/server/damaged_dir.h"
+#include "tests/server/corrupt_dir.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
@@ -44,7 +44,7 @@ static void write_metadata(raft_term term, raft_id voted_for)
 
 static void remove_here(const char *name)
 {
-    char *path = damaged_dir_path(name);
+    char *path = corrupt_dir_path(name);
 
     ck_assert_int_eq(files_remove(path), 0);
     free(path);
@@ -52,7 +52,7 @@ static void remove_here(const char *name)
 
 static void rename_here(const char *from, const char *to)
 {
-    char *a = damaged_dir_path(from), *b = damaged_dir_path(to);
+    char *a = corrupt_dir_path(from), *b = corrupt_dir_path(to);
 
     ck_assert_int_eq(rename(a, b), 0);
     free(a);
@@ -64,8 +64,8 @@ static void assert_log(raft_index last, raft_term term)
     ck_assert_uint_eq(dir.log.first_prev_index, 0);
     ck_assert_uint_eq(dir.log.n_entries, last);
     ck_assert_uint_eq(dir.log.hard_state.term, term);
-    for (raft_index i = 1; i <= last && i <= DAMAGED_DIR_ENTRIES; i++) {
-        struct raft_entry e = damaged_dir_entry(i);
+    for (raft_index i = 1; i <= last && i <= CORRUPT_DIR_ENTRIES; i++) {
+        struct raft_entry e = corrupt_dir_entry(i);
 
         ck_assert_uint_eq(dir.log.entries[i - 1].size, e.size);
         ck_assert_mem_eq(dir.log.entries[i - 1].data, e.data, e.size);
@@ -74,7 +74,7 @@ static void assert_log(raft_index last, raft_term term)
 
 static enum datadir_status repair(void)
 {
-    return damaged_dir_repair(&dir, 1);
+    return corrupt_dir_repair(&dir, 1);
 }
 
 /* Would a core that starts from this directory abstain from elections? */
@@ -86,7 +86,7 @@ static bool abstains(void)
     bool result;
 
     raft_options_defaults(&config);
-    config.id = DAMAGED_DIR_SELF;
+    config.id = CORRUPT_DIR_SELF;
     r = raft_new(&config, &start);
     result = raft_abstains(r);
     raft_free(r);
@@ -97,7 +97,7 @@ static bool abstains(void)
 static char *prepare_force(void)
 {
     struct member self = {
-        .id = DAMAGED_DIR_SELF, .name = (char *)"m1", .peer_key = {1}};
+        .id = CORRUPT_DIR_SELF, .name = (char *)"m1", .peer_key = {1}};
 
     return force_prepare(&dir, self);
 }
@@ -109,9 +109,9 @@ static void finish_force(void)
     ck_assert_pstr_eq(force_new_cluster_finish(suite_directory(),
                                                &(struct bootstrap_marker){0}),
                       NULL);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert_uint_ne(dir.cluster_id, DAMAGED_DIR_CLUSTER);
-    ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert_uint_ne(dir.cluster_id, CORRUPT_DIR_CLUSTER);
+    ck_assert_uint_eq(dir.member_id, CORRUPT_DIR_SELF);
 }
 
 static void force(void)
@@ -129,14 +129,14 @@ static void assert_force_fails(const char *text)
     free(error);
 }
 
-/* ---- undamaged directories ----------------------------------------------- */
+/* ---- intact directories -------------------------------------------------- */
 
 TEST(first_start_creates_the_log_and_the_next_start_loads_it)
 {
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     assert_log(1, 1);
     datadir_release(&dir);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert(dir.has_log && dir.has_state);
     assert_log(1, 1);
 }
@@ -147,7 +147,7 @@ TEST(first_start_creates_the_log_and_the_next_start_loads_it)
  */
 TEST(F6_unreadable_directory_is_not_treated_as_empty)
 {
-    char *path = damaged_dir_path("loop");
+    char *path = corrupt_dir_path("loop");
 
     ck_assert_int_eq(symlink("loop", path), 0);
     ck_assert_int_eq(datadir_scan(&dir, path, NULL), DATADIR_FAILED);
@@ -161,38 +161,38 @@ TEST(F6_unreadable_directory_is_not_treated_as_empty)
  */
 static void start_as_another_and_repair(void)
 {
-    struct datadir_config config = damaged_dir_config();
+    struct datadir_config config = corrupt_dir_config();
 
     config.initial_member_id = 2;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
-    ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
-    ck_assert_uint_eq(dir.cluster_id, DAMAGED_DIR_CLUSTER);
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_CORRUPT);
+    ck_assert_uint_eq(dir.member_id, CORRUPT_DIR_SELF);
+    ck_assert_uint_eq(dir.cluster_id, CORRUPT_DIR_CLUSTER);
     ck_assert_int_eq(repair(), DATADIR_OK);
-    ck_assert_uint_eq(raft_store_member_id(dir.store), DAMAGED_DIR_SELF);
+    ck_assert_uint_eq(raft_store_member_id(dir.store), CORRUPT_DIR_SELF);
 }
 
-TEST(F2_ids_come_from_metadata_if_both_databases_are_damaged)
+TEST(F2_ids_come_from_metadata_if_both_databases_are_corrupt)
 {
     char *path;
 
-    damaged_dir_make();
+    corrupt_dir_make();
     write_metadata(2, 0);
-    damaged_dir_sql("DELETE FROM meta");
-    path = damaged_dir_path("state.db");
+    corrupt_dir_sql("DELETE FROM meta");
+    path = corrupt_dir_path("state.db");
     ck_assert_int_eq(files_replace(path, "rot", 3), 0);
     free(path);
     start_as_another_and_repair();
 }
 
 /* The file belongs to another user, or the disk fails for a moment. */
-TEST(unreadable_metadata_is_not_reported_as_damaged)
+TEST(unreadable_metadata_is_not_reported_as_corrupt)
 {
-    char *path = damaged_dir_path("metadata");
+    char *path = corrupt_dir_path("metadata");
 
-    damaged_dir_make();
+    corrupt_dir_make();
     remove_here("metadata");
     ck_assert_int_eq(symlink("metadata", path), 0);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, strerror(ELOOP)));
     ck_assert_ptr_null(strstr(dir.error, "corrupt"));
     free(path);
@@ -202,7 +202,7 @@ TEST(unreadable_metadata_is_not_reported_as_damaged)
 
 static void make_file(const char *name)
 {
-    char *path = damaged_dir_path(name);
+    char *path = corrupt_dir_path(name);
 
     ck_assert_int_eq(files_replace(path, "", 0), 0);
     free(path);
@@ -223,12 +223,12 @@ TEST(F6_directory_that_is_not_empty_gets_no_new_member)
     for (size_t i = 0; i < ARRAY_LENGTH(leftovers); i++) {
         make_file(leftovers[i]);
         make_file("reserve");
-        ck_assert_msg(damaged_dir_start(&dir) == DATADIR_FAILED, "%s",
+        ck_assert_msg(corrupt_dir_start(&dir) == DATADIR_FAILED, "%s",
                       leftovers[i]);
         ck_assert_msg(strstr(dir.error, suite_directory()) != NULL &&
                           strstr(dir.error, leftovers[i]) != NULL,
                       "%s: %s", leftovers[i], dir.error);
-        ck_assert(!damaged_dir_exists("raft.db"));
+        ck_assert(!corrupt_dir_exists("raft.db"));
         datadir_release(&dir);
         suite_cleanup();
     }
@@ -238,38 +238,38 @@ TEST(F6_directory_that_is_not_empty_gets_no_new_member)
 TEST(F6_marker_for_etcd_shows_that_a_member_has_lost_its_data)
 {
     claim_mark(suite_directory());
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_FAILED);
     ck_assert_msg(strstr(dir.error, "is incomplete") != NULL, "%s", dir.error);
 }
 
 static const char *const files_of_etcd[] = {"snap/db", "wal/0-0.wal"};
 
-static void check_refusal_of_etcd(const char *name)
+static void check_rejection_of_etcd(const char *name)
 {
-    char *parent = damaged_dir_path(name);
+    char *parent = corrupt_dir_path(name);
 
     *strrchr(parent, '/') = '\0';
     ck_assert_int_eq(files_make_directory(parent), 0);
     free(parent);
     make_file(name);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, "contains etcd data"));
     ck_assert_ptr_nonnull(strstr(dir.error, "pawld --restore-from"));
     ck_assert_ptr_null(strstr(dir.error, "empty"));
     datadir_release(&dir);
 }
 
-TEST(data_of_etcd_is_refused_and_named, .runs = ARRAY_LENGTH(files_of_etcd))
+TEST(data_of_etcd_is_rejected_and_named, .runs = ARRAY_LENGTH(files_of_etcd))
 {
-    check_refusal_of_etcd(files_of_etcd[_i]);
+    check_rejection_of_etcd(files_of_etcd[_i]);
 }
 
 /* A runbook for etcd has restored a snapshot into the directory. */
-TEST(data_of_etcd_is_refused_beside_a_member,
+TEST(data_of_etcd_is_rejected_beside_a_member,
      .runs = ARRAY_LENGTH(files_of_etcd))
 {
-    damaged_dir_make();
-    check_refusal_of_etcd(files_of_etcd[_i]);
+    corrupt_dir_make();
+    check_rejection_of_etcd(files_of_etcd[_i]);
 }
 
 static void write_step(enum bootstrap_step step)
@@ -282,7 +282,7 @@ TEST(F6_key_of_a_forced_member_gets_no_new_log)
 {
     write_step(BOOTSTRAP_FORCED);
     make_file("peerkey");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, "contains peerkey"));
 }
 
@@ -301,7 +301,7 @@ TEST(interrupted_first_start_is_retried)
         for (size_t k = 0; k < 4 && states[i][k] != NULL; k++) {
             make_file(states[i][k]);
         }
-        ck_assert_msg(damaged_dir_start(&dir) == DATADIR_OK, "%s", dir.error);
+        ck_assert_msg(corrupt_dir_start(&dir) == DATADIR_OK, "%s", dir.error);
         assert_log(1, 1);
         datadir_release(&dir);
         suite_cleanup();
@@ -312,36 +312,36 @@ TEST(interrupted_first_start_is_retried)
 
 TEST(F11_state_that_was_marked_as_diverged_is_set_aside)
 {
-    damaged_dir_make();
+    corrupt_dir_make();
     markers_write(suite_directory(), MARKER_DIVERGED, NULL);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert(damaged_dir_exists("state.db.damaged-1"));
-    ck_assert(!damaged_dir_exists("diverged"));
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(!corrupt_dir_exists("diverged"));
     datadir_release(&dir);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert(!damaged_dir_exists("state.db.damaged-2"));
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert(!corrupt_dir_exists("state.db.damaged-2"));
 }
 
 TEST(F2_state_that_is_not_a_database_is_set_aside)
 {
     char *path;
 
-    damaged_dir_make();
-    path = damaged_dir_path("state.db");
+    corrupt_dir_make();
+    path = corrupt_dir_path("state.db");
     ck_assert_int_eq(files_replace(path, "rot", 3), 0);
     free(path);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert(damaged_dir_exists("state.db.damaged-1"));
-    assert_log(DAMAGED_DIR_ENTRIES, 2);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    assert_log(CORRUPT_DIR_ENTRIES, 2);
 }
 
 TEST(F2_state_without_its_row_for_the_log_is_set_aside)
 {
-    damaged_dir_make();
-    damaged_dir_sql_in("state.db", "DELETE FROM raft");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert(damaged_dir_exists("state.db.damaged-1"));
-    assert_log(DAMAGED_DIR_ENTRIES, 2);
+    corrupt_dir_make();
+    corrupt_dir_sql_in("state.db", "DELETE FROM raft");
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    assert_log(CORRUPT_DIR_ENTRIES, 2);
 }
 
 /* ---- outdated logs ------------------------------------------------------- */
@@ -351,33 +351,33 @@ TEST(F4_log_that_lost_a_vote_restarts_in_the_next_term)
     static const raft_term terms[] = {2, 7}; /* the log has term 2, vote 3 */
 
     for (size_t i = 0; i < ARRAY_LENGTH(terms); i++) {
-        damaged_dir_make();
+        corrupt_dir_make();
         write_metadata(terms[i], 2);
-        ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
+        ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
         ck_assert_int_eq(repair(), DATADIR_OK);
-        assert_log(DAMAGED_DIR_ENTRIES, terms[i] + 1);
+        assert_log(CORRUPT_DIR_ENTRIES, terms[i] + 1);
         ck_assert(abstains());
         datadir_release(&dir);
         suite_cleanup();
     }
 }
 
-static void restart_and_repair(const char *damage, raft_index first_offered)
+static void restart_and_repair(const char *corruption, raft_index first_offered)
 {
     datadir_release(&dir);
-    damaged_dir_sql(damage);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
-    ck_assert_int_eq(damaged_dir_repair(&dir, first_offered), DATADIR_OK);
+    corrupt_dir_sql(corruption);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
+    ck_assert_int_eq(corrupt_dir_repair(&dir, first_offered), DATADIR_OK);
 }
 
-TEST(F3_abstention_survives_restarts_and_further_damage)
+TEST(F3_abstention_survives_restarts_and_further_corruption)
 {
-    damaged_dir_make();
+    corrupt_dir_make();
     restart_and_repair("DELETE FROM entry WHERE \"index\" = 7", 8);
     assert_log(6, 3);
     datadir_release(&dir);
     remove_here("metadata");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert(abstains());
     restart_and_repair("DELETE FROM entry", 1);
     assert_log(6, 3);
@@ -389,15 +389,15 @@ TEST(F3_abstention_survives_restarts_and_further_damage)
 
 TEST(F4_member_without_either_copy_of_its_term_does_not_start)
 {
-    damaged_dir_make();
+    corrupt_dir_make();
     remove_here("metadata");
-    damaged_dir_sql("DELETE FROM state");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
+    corrupt_dir_sql("DELETE FROM state");
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_BEYOND_REPAIR);
     ck_assert_ptr_nonnull(strstr(dir.error, "has no record of its votes"));
     datadir_release(&dir);
     remove_here("raft.db");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
-    ck_assert(!damaged_dir_exists("raft.db"));
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_BEYOND_REPAIR);
+    ck_assert(!corrupt_dir_exists("raft.db"));
 }
 
 static enum raft_election_role role_after(struct raft *r, unsigned n_ticks)
@@ -414,13 +414,13 @@ static enum raft_election_role role_after(struct raft *r, unsigned n_ticks)
     return raft_role(r);
 }
 
-TEST(F4_missing_or_damaged_metadata_is_written_again)
+TEST(F4_missing_or_corrupt_metadata_is_written_again)
 {
     struct metadata m;
 
-    damaged_dir_make();
+    corrupt_dir_make();
     make_file("metadata");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_int_eq(metadata_read(suite_directory(), &m), SMALLFILE_OK);
     ck_assert_uint_eq(m.term, 2);
     ck_assert_uint_eq(m.voted_for, 3);
@@ -429,13 +429,13 @@ TEST(F4_missing_or_damaged_metadata_is_written_again)
 /* The record that survives may not be the one with the member's last vote. */
 TEST(F4_one_of_two_metadata_records_does_not_replace_a_lost_log, .runs = 2)
 {
-    char *path = damaged_dir_path("metadata");
+    char *path = corrupt_dir_path("metadata");
 
-    damaged_dir_make();
+    corrupt_dir_make();
     ck_assert_int_eq(files_overwrite(path, 4096 * (size_t)_i, "x", 1), 0);
     free(path);
     remove_here("raft.db");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_BEYOND_REPAIR);
     ck_assert_ptr_nonnull(strstr(dir.error, "has no record of its votes"));
 }
 
@@ -443,11 +443,11 @@ TEST(F2_state_without_its_log_is_not_treated_as_a_first_start)
 {
     char *path;
 
-    damaged_dir_make();
-    path = damaged_dir_path("raft.db");
+    corrupt_dir_make();
+    path = corrupt_dir_path("raft.db");
     ck_assert_int_eq(files_remove(path), 0);
     free(path);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
     ck_assert_int_eq(repair(), DATADIR_OK);
     ck_assert_uint_eq(dir.log.n_entries, 0);
     ck_assert_uint_eq(dir.log.hard_state.term, 3);
@@ -458,24 +458,24 @@ TEST(F2_state_without_its_log_is_not_treated_as_a_first_start)
  * a member that has never voted. */
 TEST(F4_lost_log_stays_lost_if_its_repair_is_interrupted)
 {
-    damaged_dir_make();
+    corrupt_dir_make();
     remove_here("raft.db");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
     datadir_release(&dir);
     remove_here("metadata");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_BEYOND_REPAIR);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_BEYOND_REPAIR);
     ck_assert_ptr_nonnull(strstr(dir.error, "has no record of its votes"));
 }
 
-TEST(F2_damaged_sole_member_does_not_start)
+TEST(F2_corrupt_sole_member_does_not_start)
 {
-    struct datadir_config config = damaged_dir_config();
+    struct datadir_config config = corrupt_dir_config();
 
     config.n_initial_members = 1;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
     datadir_release(&dir);
-    damaged_dir_sql("UPDATE state SET term = 7");
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
+    corrupt_dir_sql("UPDATE state SET term = 7");
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_CORRUPT);
     ck_assert_int_eq(repair(), DATADIR_BEYOND_REPAIR);
     ck_assert_ptr_nonnull(strstr(dir.error, "no other member"));
     ck_assert_ptr_nonnull(strstr(dir.error, "restore a backup"));
@@ -484,22 +484,22 @@ TEST(F2_damaged_sole_member_does_not_start)
 /*
  * The disk fails the n-th read. The start fails, but must not begin a repair.
  */
-TEST(F2_F10_failed_read_does_not_count_as_damage)
+TEST(F2_F10_failed_read_does_not_count_as_corruption)
 {
     enum datadir_status st = DATADIR_FAILED;
 
-    damaged_dir_make();
+    corrupt_dir_make();
     faulty_vfs_install();
     for (long n = 0; st != DATADIR_OK; n++) {
-        const struct datadir_config config = damaged_dir_config();
+        const struct datadir_config config = corrupt_dir_config();
 
         fault = (struct fault){
             .kinds = FAULT_READ, .after = n, .code = SQLITE_IOERR_READ};
         dir = (struct datadir){0};
         st = datadir_scan(&dir, suite_directory(), FAULTY_VFS);
         st = st == DATADIR_OK ? datadir_load(&dir, &config) : st;
-        ck_assert_int_ne(st, DATADIR_DAMAGED);
-        ck_assert(!damaged_dir_exists("state.db.damaged-1"));
+        ck_assert_int_ne(st, DATADIR_CORRUPT);
+        ck_assert(!corrupt_dir_exists("state.db.damaged-1"));
         ck_assert_msg(n < 1000, "%s", dir.error);
         fault = (struct fault){.after = -1};
         datadir_release(&dir);
@@ -512,16 +512,16 @@ TEST(F2_F10_failed_read_does_not_count_as_damage)
  */
 TEST(F2_F10_failed_read_does_not_change_the_member_id_of_a_lost_log)
 {
-    struct datadir_config config = damaged_dir_config();
+    struct datadir_config config = corrupt_dir_config();
     enum datadir_status st = DATADIR_FAILED;
 
     config.initial_member_id = 2;
     faulty_vfs_install();
-    for (long n = 0; st != DATADIR_DAMAGED; n++) {
+    for (long n = 0; st != DATADIR_CORRUPT; n++) {
         char *path;
 
-        damaged_dir_make();
-        path = damaged_dir_path("raft.db");
+        corrupt_dir_make();
+        path = corrupt_dir_path("raft.db");
         ck_assert_int_eq(files_remove(path), 0);
         free(path);
         fault = (struct fault){
@@ -530,21 +530,20 @@ TEST(F2_F10_failed_read_does_not_change_the_member_id_of_a_lost_log)
         st = st == DATADIR_OK ? datadir_load(&dir, &config) : st;
         fault = (struct fault){.after = -1};
         datadir_release(&dir);
-        ck_assert_int_eq(damaged_dir_start_with(&dir, &config),
-                         DATADIR_DAMAGED);
-        ck_assert_uint_eq(dir.member_id, DAMAGED_DIR_SELF);
+        ck_assert_int_eq(corrupt_dir_start_with(&dir, &config),
+                         DATADIR_CORRUPT);
+        ck_assert_uint_eq(dir.member_id, CORRUPT_DIR_SELF);
         ck_assert_int_lt(n, 1000);
         datadir_release(&dir);
         suite_cleanup();
     }
 }
 
-/* ---- damage that only a write meets ---------------------------------------
- */
+/* ---- corruption that only a write meets ---------------------------------- */
 
 static enum raft_store_status append_next(raft_index i)
 {
-    struct raft_entry e = damaged_dir_entry(2);
+    struct raft_entry e = corrupt_dir_entry(2);
     const struct raft_store_batch b = {.entries = &e, .n_entries = 1};
 
     e.index = i;
@@ -558,63 +557,63 @@ static enum raft_store_status append_next(raft_index i)
  */
 static void write_log_anew(size_t n_initial_members)
 {
-    struct datadir_config config = damaged_dir_config();
+    struct datadir_config config = corrupt_dir_config();
 
     config.n_initial_members = n_initial_members;
-    damaged_dir_break_page("raft.db", "entry");
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
-    ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), RAFT_STORE_CORRUPT);
+    corrupt_dir_break_page("raft.db", "entry");
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
+    ck_assert_int_eq(append_next(CORRUPT_DIR_ENTRIES + 1), RAFT_STORE_CORRUPT);
     markers_write(suite_directory(), MARKER_REWRITE_LOG, NULL);
     datadir_release(&dir);
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
-    ck_assert_int_eq(damaged_dir_repair(&dir, DAMAGED_DIR_ENTRIES + 1),
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_CORRUPT);
+    ck_assert_int_eq(corrupt_dir_repair(&dir, CORRUPT_DIR_ENTRIES + 1),
                      DATADIR_OK);
-    assert_log(DAMAGED_DIR_ENTRIES, 2);
+    assert_log(CORRUPT_DIR_ENTRIES, 2);
     ck_assert(!abstains());
-    ck_assert(damaged_dir_exists("raft.db.damaged-1"));
-    ck_assert(!damaged_dir_exists("raft.db.rewrite"));
-    ck_assert_int_eq(append_next(DAMAGED_DIR_ENTRIES + 1), RAFT_STORE_OK);
+    ck_assert(corrupt_dir_exists("raft.db.damaged-1"));
+    ck_assert(!corrupt_dir_exists("raft.db.rewrite"));
+    ck_assert_int_eq(append_next(CORRUPT_DIR_ENTRIES + 1), RAFT_STORE_OK);
     datadir_release(&dir);
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
-    ck_assert_uint_eq(dir.log.n_entries, DAMAGED_DIR_ENTRIES + 1);
-    ck_assert(!damaged_dir_exists("raft.db.damaged-2"));
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
+    ck_assert_uint_eq(dir.log.n_entries, CORRUPT_DIR_ENTRIES + 1);
+    ck_assert(!corrupt_dir_exists("raft.db.damaged-2"));
 }
 
 TEST(F2_log_that_cannot_be_written_goes_into_a_new_file)
 {
-    damaged_dir_make();
+    corrupt_dir_make();
     write_log_anew(3);
 }
 
 TEST(F2_sole_member_rewrites_an_unwritable_log_without_peers)
 {
-    damaged_dir_make();
+    corrupt_dir_make();
     write_log_anew(1);
 }
 
 /* F4: the log is also outdated, which its valid content does not reveal. */
 TEST(F4_unwritable_log_that_is_also_outdated_is_repaired)
 {
-    damaged_dir_make();
+    corrupt_dir_make();
     write_metadata(7, 2);
     markers_write(suite_directory(), MARKER_REWRITE_LOG, NULL);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
 
     ck_assert_int_eq(repair(), DATADIR_OK);
-    assert_log(DAMAGED_DIR_ENTRIES, 8);
+    assert_log(CORRUPT_DIR_ENTRIES, 8);
     ck_assert(abstains());
 }
 
 TEST(F2_unwritable_log_does_not_prevent_force_new_cluster)
 {
-    struct datadir_config config = damaged_dir_config();
+    struct datadir_config config = corrupt_dir_config();
 
-    damaged_dir_make();
-    damaged_dir_break_page("raft.db", "entry");
+    corrupt_dir_make();
+    corrupt_dir_break_page("raft.db", "entry");
     config.force = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
     force();
-    assert_log(DAMAGED_DIR_ENTRIES + 2, 3);
+    assert_log(CORRUPT_DIR_ENTRIES + 2, 3);
 }
 
 /* ---- the same in state.db -------------------------------------------------
@@ -640,28 +639,28 @@ static enum statedb_status put_into(struct statedb *db)
 
 static void make_state(void)
 {
-    damaged_dir_make();
+    corrupt_dir_make();
     state_machine_init(&machine, NULL, NULL);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     for (int i = 0; i < 5; i++) {
         ck_assert_int_eq(put_into(dir.statedb), STATEDB_OK);
     }
     datadir_release(&dir);
 }
 
-TEST(F4_state_of_another_history_than_the_log_is_refused)
+TEST(F4_state_of_another_history_than_the_log_is_rejected)
 {
     struct changeset *c;
 
     make_state();
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     state_machine_put(&machine, "key", "other", 0);
     c = applier_take_changes(machine.applier);
     ck_assert_int_eq(statedb_write(dir.statedb, &c, 1), STATEDB_OK);
     changeset_free(c);
     state_machine_release(&machine);
     datadir_release(&dir);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, "diverged at entry 6"));
 }
 
@@ -669,17 +668,17 @@ TEST(database_of_another_format_needs_another_version, .runs = 2)
 {
     make_state();
     state_machine_release(&machine);
-    damaged_dir_sql_in(_i == 0 ? "raft.db" : "state.db",
+    corrupt_dir_sql_in(_i == 0 ? "raft.db" : "state.db",
                        "PRAGMA user_version = 1000");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_TOO_NEW);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_TOO_NEW);
 }
 
-/* Make a state with five puts, and a damaged page that fails the sixth. */
+/* Make a state with five puts, and a corrupt page that fails the sixth. */
 static void make_unwritable_state(void)
 {
     make_state();
-    damaged_dir_break_page("state.db", "revisions");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    corrupt_dir_break_page("state.db", "revisions");
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_int_eq(put_into(dir.statedb), STATEDB_CORRUPT);
     markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
     datadir_release(&dir);
@@ -688,10 +687,10 @@ static void make_unwritable_state(void)
 TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
 {
     make_unwritable_state();
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 5);
-    ck_assert(damaged_dir_exists("state.db.damaged-1"));
-    ck_assert(!damaged_dir_exists("state.db.rewrite"));
+    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(!corrupt_dir_exists("state.db.rewrite"));
     state_machine_release(&machine);
     state_machine_init(&machine, NULL, NULL);
     for (int i = 0; i < 5; i++) {
@@ -701,9 +700,9 @@ TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
     ck_assert_int_eq(put_into(dir.statedb), STATEDB_OK);
     state_machine_release(&machine);
     datadir_release(&dir);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 6);
-    ck_assert(!damaged_dir_exists("state.db.damaged-2"));
+    ck_assert(!corrupt_dir_exists("state.db.damaged-2"));
 }
 
 /* The last pages of the file then have this value, which a start skips. */
@@ -713,7 +712,7 @@ static void put_large_value(void)
     struct changeset *c;
 
     memset(value, 'x', sizeof(value) - 1);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     state_machine_put(&machine, "long", value, 0);
     c = applier_take_changes(machine.applier);
     c->checksum = dir.log.entries[applier_index(machine.applier) - 1].checksum;
@@ -726,13 +725,13 @@ TEST(F2_state_whose_free_list_has_a_used_page_goes_into_a_new_file)
 {
     make_state();
     state_machine_release(&machine);
-    damaged_dir_free_pages("state.db");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert(!damaged_dir_exists("state.db.damaged-1"));
+    corrupt_dir_free_pages("state.db");
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert(!corrupt_dir_exists("state.db.damaged-1"));
     datadir_release(&dir);
-    damaged_dir_break_free_list("state.db", "revisions");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert(damaged_dir_exists("state.db.damaged-1"));
+    corrupt_dir_break_free_list("state.db", "revisions");
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
     ck_assert_uint_eq(applier_index(dir.applier), 5);
     ck_assert_int_eq(statedb_scrub(dir.statedb, 100), STATEDB_OK);
 }
@@ -741,16 +740,16 @@ TEST(F2_scrub_finds_a_used_page_in_the_free_list)
 {
     make_state();
     state_machine_release(&machine);
-    damaged_dir_free_pages("state.db");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    corrupt_dir_free_pages("state.db");
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_int_eq(statedb_scrub(dir.statedb, 100), STATEDB_OK);
-    damaged_dir_break_free_list("state.db", "revisions");
+    corrupt_dir_break_free_list("state.db", "revisions");
     ck_assert_int_eq(statedb_scrub(dir.statedb, 100), STATEDB_CORRUPT);
 }
 
 TEST(F2_state_whose_header_counts_too_few_pages_is_never_written)
 {
-    char *path = damaged_dir_path("state.db");
+    char *path = corrupt_dir_path("state.db");
     uint8_t count; /* the lowest byte of the number of pages */
     int fd;
 
@@ -762,8 +761,8 @@ TEST(F2_state_whose_header_counts_too_few_pages_is_never_written)
     count--;
     ck_assert_int_eq(pwrite(fd, &count, 1, 31), 1);
     close(fd);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert(damaged_dir_exists("state.db.damaged-1"));
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
     free(path);
 }
 
@@ -771,33 +770,33 @@ TEST(D4_new_file_of_the_state_takes_its_place_after_a_crash)
 {
     make_unwritable_state();
     state_machine_release(&machine);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     datadir_release(&dir);
     /* The old file is quarantined, and the new one is not in place yet. */
     rename_here("state.db", "state.db.repaired");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 5);
-    ck_assert(!damaged_dir_exists("state.db.repaired"));
+    ck_assert(!corrupt_dir_exists("state.db.repaired"));
 }
 
 TEST(F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside)
 {
     make_state();
     state_machine_release(&machine);
-    damaged_dir_sql_in("state.db", "UPDATE revisions SET value = x'00' "
+    corrupt_dir_sql_in("state.db", "UPDATE revisions SET value = x'00' "
                                    "WHERE mod_revision = 3");
     markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
-    ck_assert(damaged_dir_exists("state.db.damaged-1"));
-    ck_assert(!damaged_dir_exists("state.db.rewrite"));
+    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(!corrupt_dir_exists("state.db.rewrite"));
 }
 
-TEST(F2_state_whose_damage_survives_a_rewrite_is_set_aside)
+TEST(F2_state_whose_corruption_survives_a_rewrite_is_set_aside)
 {
     make_state();
     state_machine_release(&machine);
-    damaged_dir_sql_in(
+    corrupt_dir_sql_in(
         "state.db",
         "PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = "
         "replace(sql, 'index INTEGER NOT NULL', 'index INTEGER') WHERE name = "
@@ -808,7 +807,7 @@ TEST(F2_state_whose_damage_survives_a_rewrite_is_set_aside)
         "replace(sql, 'index INTEGER', 'index INTEGER NOT NULL') WHERE name = "
         "'raft'");
     markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
 }
 
@@ -816,9 +815,9 @@ TEST(F2_state_whose_damage_survives_a_rewrite_is_set_aside)
 
 static void repair_log(void)
 {
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_DAMAGED);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
     ck_assert_int_eq(repair(), DATADIR_OK);
-    assert_log(DAMAGED_DIR_ENTRIES, 2);
+    assert_log(CORRUPT_DIR_ENTRIES, 2);
     ck_assert_uint_eq(dir.log.hard_state.voted_for, 3);
     ck_assert(!abstains());
     datadir_release(&dir);
@@ -826,38 +825,38 @@ static void repair_log(void)
 
 TEST(F2_log_whose_free_list_has_a_used_page_goes_into_a_new_file)
 {
-    damaged_dir_make();
-    damaged_dir_free_pages("raft.db");
-    damaged_dir_break_free_list("raft.db", "entry");
+    corrupt_dir_make();
+    corrupt_dir_free_pages("raft.db");
+    corrupt_dir_break_free_list("raft.db", "entry");
     repair_log();
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
 }
 
-#define SPOIL_7 "UPDATE entry SET data = x'00' WHERE \"index\" = 7"
+#define CORRUPT_7 "UPDATE entry SET data = x'00' WHERE \"index\" = 7"
 /*
  * In a repaired log this row has all entries, because they were written at
  * once.
  */
-#define SPOIL_LAST                                                             \
+#define CORRUPT_LAST                                                           \
     "UPDATE entry SET data = x'00'"                                            \
     " WHERE \"index\" = (SELECT max(\"index\") FROM entry)"
 
-TEST(F2_damaged_log_is_kept_beside_the_repaired_one)
+TEST(F2_corrupt_log_is_kept_beside_the_repaired_one)
 {
     for (int i = 1; i <= 2; i++) { /* the second time under the next number */
         char *name = mem_printf("raft.db.damaged-%d", i);
 
         if (i == 1) {
-            damaged_dir_make();
+            corrupt_dir_make();
         }
-        damaged_dir_sql(SPOIL_LAST);
+        corrupt_dir_sql(CORRUPT_LAST);
         repair_log();
-        ck_assert(damaged_dir_exists(name));
-        ck_assert(!damaged_dir_exists("raft.db.repairing"));
-        ck_assert(!damaged_dir_exists("raft.db.repaired"));
+        ck_assert(corrupt_dir_exists(name));
+        ck_assert(!corrupt_dir_exists("raft.db.repairing"));
+        ck_assert(!corrupt_dir_exists("raft.db.repaired"));
         free(name);
-        ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-        assert_log(DAMAGED_DIR_ENTRIES, 2);
+        ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+        assert_log(CORRUPT_DIR_ENTRIES, 2);
         datadir_release(&dir);
     }
 }
@@ -865,22 +864,22 @@ TEST(F2_damaged_log_is_kept_beside_the_repaired_one)
 /* After a repair, the files are rolled back to each of its steps. */
 TEST(D4_repair_interrupted_between_two_renames_is_finished)
 {
-    damaged_dir_make();
-    damaged_dir_sql(SPOIL_7);
+    corrupt_dir_make();
+    corrupt_dir_sql(CORRUPT_7);
     repair_log();
     /* The old file is quarantined, and the new one is not in place yet. */
     rename_here("raft.db", "raft.db.repaired");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    assert_log(DAMAGED_DIR_ENTRIES, 2);
-    ck_assert(!damaged_dir_exists("raft.db.repaired"));
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    assert_log(CORRUPT_DIR_ENTRIES, 2);
+    ck_assert(!corrupt_dir_exists("raft.db.repaired"));
     datadir_release(&dir);
-    /* The same, and the damaged file's WAL is still there. */
+    /* The same, and the corrupt file's WAL is still there. */
     rename_here("raft.db", "raft.db.repaired");
     rename_here("raft.db-wal", "raft.db.other-wal");
     rename_here("raft.db.damaged-1-wal", "raft.db-wal");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    assert_log(DAMAGED_DIR_ENTRIES, 2);
-    ck_assert(damaged_dir_exists("raft.db.damaged-1-wal"));
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    assert_log(CORRUPT_DIR_ENTRIES, 2);
+    ck_assert(corrupt_dir_exists("raft.db.damaged-1-wal"));
 }
 
 TEST(D4_repair_interrupted_before_the_renames_begins_again)
@@ -889,15 +888,15 @@ TEST(D4_repair_interrupted_before_the_renames_begins_again)
                                             "raft.db.repaired"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(leftovers); i++) {
-        char *path = damaged_dir_path(leftovers[i]);
+        char *path = corrupt_dir_path(leftovers[i]);
         char *wal = mem_printf("%s-wal", path);
 
-        damaged_dir_make();
-        damaged_dir_sql(SPOIL_7);
+        corrupt_dir_make();
+        corrupt_dir_sql(CORRUPT_7);
         ck_assert_int_eq(files_replace(path, "half", 4), 0);
         ck_assert_int_eq(files_replace(wal, "half", 4), 0);
         repair_log();
-        ck_assert(!damaged_dir_exists(leftovers[i]));
+        ck_assert(!corrupt_dir_exists(leftovers[i]));
         free(path);
         free(wal);
         suite_cleanup();
@@ -918,15 +917,15 @@ TEST(D4_leftover_files_of_a_repair_are_removed_at_the_next_start)
     make_state();
     state_machine_release(&machine);
     for (size_t i = 0; i < ARRAY_LENGTH(leftovers); i++) {
-        char *path = damaged_dir_path(leftovers[i]);
+        char *path = corrupt_dir_path(leftovers[i]);
 
         ck_assert_int_eq(files_replace(path, "half", 4), 0);
         free(path);
     }
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 5);
     for (size_t i = 0; i < ARRAY_LENGTH(leftovers); i++) {
-        ck_assert_msg(!damaged_dir_exists(leftovers[i]), "%s", leftovers[i]);
+        ck_assert_msg(!corrupt_dir_exists(leftovers[i]), "%s", leftovers[i]);
     }
 }
 
@@ -934,17 +933,17 @@ TEST(D4_leftover_files_of_a_repair_are_removed_at_the_next_start)
 
 TEST(force_ends_abstention_and_replaces_metadata)
 {
-    struct datadir_config config = damaged_dir_config();
+    struct datadir_config config = corrupt_dir_config();
 
-    damaged_dir_make();
+    corrupt_dir_make();
     restart_and_repair("DELETE FROM state", 1);
     datadir_release(&dir);
     write_metadata(40, 2); /* it would make this log look outdated */
     config.force = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
     force();
-    assert_log(DAMAGED_DIR_ENTRIES + 2, 41);
-    ck_assert_uint_eq(dir.log.hard_state.commit, DAMAGED_DIR_ENTRIES + 2);
+    assert_log(CORRUPT_DIR_ENTRIES + 2, 41);
+    ck_assert_uint_eq(dir.log.hard_state.commit, CORRUPT_DIR_ENTRIES + 2);
     ck_assert(!abstains());
     ck_assert_uint_eq(dir.metadata.term, 41);
 }
@@ -955,20 +954,20 @@ TEST(force_ends_abstention_and_replaces_metadata)
  */
 static void install_state(raft_index index)
 {
-    const struct raft_entry bootstrap = damaged_dir_entry(1);
-    char *path = damaged_dir_path("state.db"), error[DATADIR_ERROR_BYTES];
+    const struct raft_entry bootstrap = corrupt_dir_entry(1);
+    char *path = corrupt_dir_path("state.db"), error[DATADIR_ERROR_BYTES];
 
-    damaged_dir_make();
+    corrupt_dir_make();
     state_machine_init(&machine, NULL, NULL);
     machine.term = 3;
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     for (raft_index i = 1; i <= index; i++) {
         ck_assert_int_eq(put_into(dir.statedb), STATEDB_OK);
     }
     datadir_release(&dir);
     state_machine_release(&machine);
     ck_assert_int_eq(
-        statedb_adopt(path, DAMAGED_DIR_SELF, index,
+        statedb_adopt(path, CORRUPT_DIR_SELF, index,
                       (struct slice){bootstrap.data, bootstrap.size}, error,
                       sizeof(error)),
         STATEDB_OK);
@@ -981,20 +980,20 @@ static void install_state(raft_index index)
  */
 TEST(J08_forced_member_is_sole_voter_even_if_its_state_does_not_match_its_log)
 {
-    static const raft_index states[] = {DAMAGED_DIR_ENTRIES + 5,
-                                        DAMAGED_DIR_ENTRIES + 1, 15};
-    struct datadir_config config = damaged_dir_config();
+    static const raft_index states[] = {CORRUPT_DIR_ENTRIES + 5,
+                                        CORRUPT_DIR_ENTRIES + 1, 15};
+    struct datadir_config config = corrupt_dir_config();
     struct raft_options rc;
 
     config.force = true;
     raft_options_defaults(&rc);
-    rc.id = DAMAGED_DIR_SELF;
+    rc.id = CORRUPT_DIR_SELF;
     for (size_t i = 0; i < ARRAY_LENGTH(states); i++) {
         struct raft_start start;
         struct raft *r;
 
         install_state(states[i]);
-        ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
+        ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
         force();
         ck_assert_uint_eq(applier_index(dir.applier), states[i]);
         start = datadir_start(&dir);
@@ -1008,17 +1007,17 @@ TEST(J08_forced_member_is_sole_voter_even_if_its_state_does_not_match_its_log)
 }
 
 /*
- * The operator has declared the other members gone, so a damaged log must not
+ * The operator has declared the other members gone, so a corrupt log must not
  * wait for them.
  */
-TEST(F2_damaged_log_of_a_forced_member_is_beyond_repair)
+TEST(F2_corrupt_log_of_a_forced_member_is_beyond_repair)
 {
-    struct datadir_config config = damaged_dir_config();
+    struct datadir_config config = corrupt_dir_config();
 
-    damaged_dir_make();
-    damaged_dir_sql(SPOIL_7);
+    corrupt_dir_make();
+    corrupt_dir_sql(CORRUPT_7);
     config.force = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_DAMAGED);
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_CORRUPT);
     ck_assert_int_eq(repair(), DATADIR_BEYOND_REPAIR);
     ck_assert_ptr_nonnull(strstr(dir.error, "pawl-salvage"));
 }
@@ -1029,21 +1028,21 @@ TEST(F2_damaged_log_of_a_forced_member_is_beyond_repair)
  */
 TEST(J08_force_does_not_change_a_log_that_it_cannot_continue)
 {
-    struct datadir_config config = damaged_dir_config();
+    struct datadir_config config = corrupt_dir_config();
     size_t left;
 
-    damaged_dir_make();
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    corrupt_dir_make();
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_int_eq(
         raft_store_compact(dir.store, 5, &dir.log.configuration, 100, &left),
         RAFT_STORE_OK);
     datadir_release(&dir);
     config.force = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config),
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config),
                      DATADIR_BEYOND_REPAIR);
     datadir_release(&dir);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
-    ck_assert_uint_eq(dir.log.n_entries, DAMAGED_DIR_ENTRIES - 5);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert_uint_eq(dir.log.n_entries, CORRUPT_DIR_ENTRIES - 5);
 }
 
 /*
@@ -1055,26 +1054,26 @@ TEST(J08_member_whose_log_removes_it_is_not_forced)
 {
     struct raft_server others[] = {{2, RAFT_VOTER}, {3, RAFT_VOTER}};
     const struct raft_configuration c = {.servers = others, .n_servers = 2};
-    struct datadir_config config = damaged_dir_config();
+    struct datadir_config config = corrupt_dir_config();
     struct raft_entry e = {
-        DAMAGED_DIR_ENTRIES + 1, 2, RAFT_ENTRY_CONFIG, 0, NULL, 0};
+        CORRUPT_DIR_ENTRIES + 1, 2, RAFT_ENTRY_CONFIG, 0, NULL, 0};
     const struct raft_store_batch batch = {.entries = &e, .n_entries = 1};
     uint8_t *data = raft_configuration_encode(&c, &e.size);
 
     e.data = data;
-    damaged_dir_make();
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    corrupt_dir_make();
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_int_eq(raft_store_write(dir.store, &batch, 1), RAFT_STORE_OK);
     datadir_release(&dir);
     raft_mem_free(data);
     config.force = true;
-    ck_assert_int_eq(damaged_dir_start_with(&dir, &config), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
     assert_force_fails("--restore-from");
 }
 
 TEST(force_needs_entries)
 {
-    char *path = damaged_dir_path("raft.db");
+    char *path = corrupt_dir_path("raft.db");
     const struct raft_store_options ids = {
         .path = path, .cluster_id = 1, .member_id = 1};
     struct raft_store_content log = {0};
@@ -1082,7 +1081,7 @@ TEST(force_needs_entries)
     ck_assert_ptr_null(bootstrap_create_log(ids, &log, &(struct bootstrap){0}));
     raft_store_content_release(&log);
     free(path);
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     assert_force_fails("contains no data");
 }
 
@@ -1092,7 +1091,7 @@ static void remove_files_of_member(void)
                                         "state.db"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        char *path = damaged_dir_path(names[i]);
+        char *path = corrupt_dir_path(names[i]);
 
         ck_assert_int_eq(files_remove(path), 0);
         free(path);
@@ -1115,7 +1114,7 @@ static void restore(void)
         .initial_members = &self, .n_initial_members = 1, .member_id = 9};
 
     o.data_dir = o.member_dir = mem_strdup(suite_directory());
-    o.restore_from = damaged_dir_path(".backup.db");
+    o.restore_from = corrupt_dir_path(".backup.db");
     restore_backup(&o);
     free(o.data_dir);
     free(o.restore_from);
@@ -1132,14 +1131,14 @@ TEST(revision_of_the_clock_has_14_digits_in_2088)
  * A restore is incomplete until its last step, whatever the earlier steps have
  * done.
  */
-TEST(interrupted_restore_is_refused_until_it_is_retried)
+TEST(interrupted_restore_is_rejected_until_it_is_retried)
 {
     struct restored_cluster r = {0};
 
     make_backup();
     restore();
     rename_here("state.db", "restoring.db");
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_FAILED);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_FAILED);
     ck_assert_ptr_nonnull(strstr(dir.error, "--restore-from"));
     ck_assert_ptr_nonnull(strstr(dir.error, "restoring.db"));
     datadir_release(&dir);
@@ -1158,18 +1157,18 @@ TEST(partly_written_marker_files_are_removed_at_the_start)
     static const char *const names[] = {"raft.db.rewrite.new",
                                         "state.db.rewrite.new", "diverged.new"};
 
-    damaged_dir_make();
+    corrupt_dir_make();
     for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        char *path = damaged_dir_path(names[i]);
+        char *path = corrupt_dir_path(names[i]);
         FILE *f = fopen(path, "w");
 
         ck_assert_ptr_nonnull(f);
         ck_assert_int_eq(fclose(f), 0);
         free(path);
     }
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
-        ck_assert(!damaged_dir_exists(names[i]));
+        ck_assert(!corrupt_dir_exists(names[i]));
     }
 }
 

@@ -6,7 +6,7 @@
 #include "server/recovery/scrub.h"
 
 #include "server/state/changeset.h"
-#include "tests/server/damaged_dir.h"
+#include "tests/server/corrupt_dir.h"
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
@@ -22,7 +22,7 @@ static struct scrub scrub;
 
 static void start(void)
 {
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     scrub = (struct scrub){.member_dir = suite_directory()};
     scrub_resume(&scrub, dir.statedb);
     log_thread = logthread_new(base, dir.store, NULL, NULL);
@@ -53,15 +53,15 @@ static void setup(void)
     struct changeset *c;
 
     base = event_base_new();
-    damaged_dir_make();
-    ck_assert_int_eq(damaged_dir_start(&dir), DATADIR_OK);
+    corrupt_dir_make();
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     state_machine_init(&m, NULL, NULL);
     for (int i = 0; i < 1750; i++) {
         state_machine_put(&m, "key", "value", 0);
     }
     c = applier_take_changes(m.applier);
     /* The state must be at an entry of the short log. */
-    c->index = DAMAGED_DIR_ENTRIES;
+    c->index = CORRUPT_DIR_ENTRIES;
     c->term = dir.log.entries[c->index - 1].term;
     c->checksum = dir.log.entries[c->index - 1].checksum;
     ck_assert_int_eq(statedb_write(dir.statedb, &c, 1), STATEDB_OK);
@@ -128,7 +128,7 @@ TEST(short_pass_writes_no_file)
     for (int i = 0; i < 20 * STEPS_PER_PASS; i++) {
         test_clock_advance(1000);
         step();
-        ck_assert(!damaged_dir_exists("scrub"));
+        ck_assert(!corrupt_dir_exists("scrub"));
     }
 }
 

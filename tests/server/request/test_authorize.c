@@ -1,7 +1,7 @@
 /*
  * test_authorize.c - one decision for every form of a request. Each row is a
  * way to read or write what a user may not, or the permitted form beside it.
- * Each method must have a row that is refused.
+ * Each method must have a row that is rejected.
  */
 #include <stdio.h>
 #include <string.h>
@@ -254,7 +254,7 @@ static const struct row {
      DENIED},
 };
 
-/* A refusal of an etcd lock or watch has a text before it. */
+/* A rejection of an etcd lock or watch has a text before it. */
 static void expect(const struct row *row, const struct call *x)
 {
     if (row->error != NULL) {
@@ -496,7 +496,7 @@ TEST(certificate_names_the_user_of_a_request_without_token,
     }
 }
 
-TEST(J4_refusal_names_the_token_only_to_a_reader_of_the_lock)
+TEST(J4_rejection_names_the_token_only_to_a_reader_of_the_lock)
 {
     static const char *const fence[] = {"pawl-fence-key-bin", "a/1",
                                         "pawl-fence-token", "1"};

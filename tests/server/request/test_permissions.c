@@ -234,7 +234,7 @@ TEST(waiter_leaves_the_queue_with_its_permission)
 
 /* ---- writes -------------------------------------------------------------- */
 
-TEST(write_after_the_revocation_in_the_log_is_refused)
+TEST(write_after_the_revocation_in_the_log_is_rejected)
 {
     static struct call x;
     struct fake_write revocation;
@@ -251,8 +251,8 @@ TEST(write_after_the_revocation_in_the_log_is_refused)
 }
 
 /*
- * The log decides the outcome: a client must not get a refusal for a write that
- * is applied later.
+ * The log decides the outcome: a client must not get a rejection for a write
+ * that is applied later.
  */
 TEST(write_in_the_log_is_not_ended_by_a_revocation_before_it)
 {
@@ -380,16 +380,16 @@ TEST(failed_renewal_of_a_login_is_retried, .setup = setup_follower)
 }
 
 /* The leader has confirmed to anna that she is root now. */
-TEST(request_is_refused_only_after_a_read_index, .setup = setup_follower)
+TEST(request_is_rejected_only_after_a_read_index, .setup = setup_follower)
 {
-    static struct call permitted, refused;
+    static struct call permitted, rejected;
 
-    users_start(&refused, "/etcdserverpb.KV/Range", "anna", "{\"key\":<b>}");
+    users_start(&rejected, "/etcdserverpb.KV/Range", "anna", "{\"key\":<b>}");
     one_node_until(one_node.read_index != 0);
-    ck_assert(!refused.closed);
+    ck_assert(!rejected.closed);
     one_node_receive_read_index(last_index);
-    one_node_until(refused.closed);
-    ck_assert_ptr_eq(strstr(refused.text, DENIED), refused.text);
+    one_node_until(rejected.closed);
+    ck_assert_ptr_eq(strstr(rejected.text, DENIED), rejected.text);
 
     users_start(&permitted, "/etcdserverpb.KV/Range", "anna", "{\"key\":<b>}");
     one_node_until(one_node.read_index != 0);
@@ -445,7 +445,7 @@ static const struct request local_requests[] = {
 };
 
 /* The request waits until the next entry is applied. */
-static void expect_refused_after(const struct request *rq, const char *entry)
+static void expect_rejected_after(const struct request *rq, const char *entry)
 {
     static struct call x;
 
@@ -464,7 +464,7 @@ static void expect_refused_after(const struct request *rq, const char *entry)
 TEST(J4_lagging_member_forwards_no_member_change, .runs = ARRAY_LENGTH(changes),
      .setup = setup_follower_without_auth)
 {
-    expect_refused_after(&changes[_i], ENABLE);
+    expect_rejected_after(&changes[_i], ENABLE);
 }
 
 TEST(J4_new_member_authorizes_after_a_read_index,
@@ -474,7 +474,7 @@ TEST(J4_new_member_authorizes_after_a_read_index,
 
     one_node.self.client_urls = urls; /* the state does not have them yet */
     one_node.self.n_client_urls = 1;
-    expect_refused_after(&local_requests[_i], ENABLE);
+    expect_rejected_after(&local_requests[_i], ENABLE);
 }
 
 TEST(J4_restarted_member_waits_for_the_change_in_its_log,
@@ -482,14 +482,14 @@ TEST(J4_restarted_member_waits_for_the_change_in_its_log,
 {
     receive_entry(ENABLE, false);
     one_node_restart_service();
-    expect_refused_after(&local_requests[_i], PUT);
+    expect_rejected_after(&local_requests[_i], PUT);
 }
 
 TEST(member_that_lost_entries_authorizes_after_a_read_index,
      .runs = ARRAY_LENGTH(local_requests), .setup = setup_follower_without_auth)
 {
     one_node.node->abstain_term = 99;
-    expect_refused_after(&local_requests[_i], ENABLE);
+    expect_rejected_after(&local_requests[_i], ENABLE);
 }
 
 TEST(restart_without_quorum_serves_reads_unless_permissions_change, .runs = 2,

@@ -30,7 +30,7 @@ TEST(writes_that_wait_for_a_leader_have_a_size_limit,
     /* FIT writes of 1 MB fit in a sixteenth of the memory. */
     enum { N = 70, FIT = 67 };
     struct call r[N];
-    int refused = 0;
+    int rejected = 0;
 
     for (int i = 0; i < N; i++) {
         start_put(&r[i], 1000000);
@@ -40,10 +40,10 @@ TEST(writes_that_wait_for_a_leader_have_a_size_limit,
             ck_assert_ptr_eq(
                 strstr(r[i].text, "etcdserver: too many requests: 67"),
                 r[i].text);
-            refused++;
+            rejected++;
         }
     }
-    ck_assert_int_eq(refused, N - FIT);
+    ck_assert_int_eq(rejected, N - FIT);
     one_node_pass_ms(8000);
     for (int i = 0; i < N; i++) {
         one_node_until(r[i].closed);
@@ -56,7 +56,7 @@ TEST(writes_that_wait_for_a_leader_have_a_size_limit,
 }
 
 /* flood() sends this many large writes on one connection while the disk hangs.
- * The last one is refused. */
+ * The last one is rejected. */
 #define FLOOD 68
 
 static void flood(struct call *r)
@@ -213,7 +213,7 @@ static void expect_errors(enum status of_put, enum status of_watch)
 }
 
 /* After these errors, etcd's Go client goes to another member. */
-TEST(joining_member_refuses_writes_as_a_learner_and_watches_as_unavailable,
+TEST(joining_member_rejects_writes_as_a_learner_and_watches_as_unavailable,
      .no_fixture = true)
 {
     faulty_vfs_install();
@@ -222,7 +222,7 @@ TEST(joining_member_refuses_writes_as_a_learner_and_watches_as_unavailable,
     one_node_teardown();
 }
 
-TEST(WAT9_only_a_permanent_learner_refuses_watches_as_a_learner, .runs = 2)
+TEST(WAT9_only_a_permanent_learner_rejects_watches_as_a_learner, .runs = 2)
 {
     struct member *own = (struct member *)service_own_member(one_node.service);
 

@@ -215,7 +215,7 @@ static bool has_key(const char *key)
                   &(struct kv_change){0});
 }
 
-TEST(request_for_a_lock_refuses_a_sequence)
+TEST(request_for_a_lock_rejects_a_sequence)
 {
     static const char *const methods[] = {LOCK "Acquire", "/v3lockpb.Lock/Lock",
                                           "/v3electionpb.Election/Campaign"};
@@ -323,7 +323,7 @@ TEST(failed_comparison_is_not_reported_as_applied)
     free(huge_failure);
 }
 
-/* ---- refusals ------------------------------------------------------------ */
+/* ---- rejections ---------------------------------------------------------- */
 
 TEST(J1_later_write_stops_an_earlier_one_in_its_slot_only)
 {
@@ -350,7 +350,7 @@ TEST(write_to_a_frozen_cluster_is_not_applied)
     ck_assert_int_eq(x.outcome, RPC_OUTCOME_FAILED);
 }
 
-TEST(sequence_of_another_request_is_refused)
+TEST(sequence_of_another_request_is_rejected)
 {
     struct call x;
 
@@ -365,7 +365,7 @@ TEST(sequence_of_another_request_is_refused)
     ck_assert_str_eq(x.text, status_text(ST_REUSED_SEQUENCE));
 }
 
-TEST(J2_ended_session_is_refused_even_if_its_id_returns)
+TEST(J2_ended_session_is_rejected_even_if_its_id_returns)
 {
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
     users_apply("{\"lease_revoke\":{\"id\":77}}");
@@ -377,7 +377,7 @@ TEST(J2_ended_session_is_refused_even_if_its_id_returns)
 
 /* After a recovery, a lease may have the same id and the same index as one of
  * the old cluster. Only the cluster id differs. */
-TEST(J2_session_of_another_cluster_is_refused)
+TEST(J2_session_of_another_cluster_is_rejected)
 {
     one_node.service->config.cluster_id = 0x9e3779b97f4a7c15;
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_SESSION_ENDED);
@@ -396,7 +396,7 @@ static const char *const malformed[][2] = {
     {"1000000000000004d.9", "1"},
 };
 
-TEST(malformed_metadata_are_refused)
+TEST(malformed_metadata_are_rejected)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(malformed); i++) {
         snprintf(session, sizeof(session), "%s", malformed[i][0]);
@@ -405,7 +405,7 @@ TEST(malformed_metadata_are_refused)
     }
 }
 
-TEST(method_that_would_ignore_a_sequence_refuses_it)
+TEST(method_that_would_ignore_a_sequence_rejects_it)
 {
     ck_assert_status(
         send_with("1", "/etcdserverpb.Auth/RoleAdd", "{\"name\":\"x\"}"),
@@ -593,7 +593,7 @@ TEST(J2_state_db_has_the_last_write_of_each_slot_until_the_lease_ends)
     ck_assert_int_eq(revision(), 12);
 
     ck_assert_status(send_with("2", LEASE "LeaseRevoke", "{\"ID\":77}"), ST_OK);
-    applier_free(load_state()); /* a slot without its lease would be refused */
+    applier_free(load_state()); /* a slot without its lease would be rejected */
 }
 
 int main(void)

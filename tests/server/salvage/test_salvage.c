@@ -1,11 +1,11 @@
 /*
- * test_salvage.c - damage in the files of all members (F2). A backup has
+ * test_salvage.c - corruption in the files of all members (F2). A backup has
  * exactly the data of the model at the reported entry, except for the keys that
  * the report names. Without a backup, the intact keys are exported.
  *
  * The members have applied different numbers of entries, and their files have
  * different part ids. The last writes are only in the logs. SEED and TRIALS in
- * the environment choose the random damage.
+ * the environment choose the random corruption.
  */
 #include <endian.h>
 #include <errno.h>
@@ -394,7 +394,7 @@ static void make_cluster(struct shape s)
 
 static const struct shape one = {.n_members = 1}, three = {3, .lag = 10};
 
-static void undo_damage(size_t n_members)
+static void undo_corruption(size_t n_members)
 {
     for (size_t id = 1; id <= n_members; id++) {
         copy_directory(TEXT("intact%zu", id), TEXT("%zu", id));
@@ -704,12 +704,12 @@ static size_t assert_unproven(const char *members)
     return n_missing;
 }
 
-/* ---- damaged rows -------------------------------------------------------- */
+/* ---- corrupt rows -------------------------------------------------------- */
 
 #define ROW(key, version)                                                      \
     " WHERE key = CAST('" key "' AS BLOB) AND version = " #version
-#define SPOIL_SMALL "UPDATE revisions SET value = x'00'"
-#define SPOIL_LARGE(row)                                                       \
+#define CORRUPT_SMALL "UPDATE revisions SET value = x'00'"
+#define CORRUPT_LARGE(row)                                                     \
     "UPDATE value_parts SET bytes = x'00' WHERE id = (SELECT first_part FROM " \
     "revisions" row ")"
 
@@ -719,14 +719,14 @@ static const struct {
     enum { COMPLETE, LOSS, UNPROVEN } outcome;
     size_t n_keys_lost;
     const char *line;
-} damages[] = {
-    {SPOIL_LARGE(ROW(LONG_KEY, 1)), COMPLETE, 0, ""},
-    {SPOIL_LARGE(ROW("replaced", 1)), COMPLETE, 0, ""},
+} corruptions[] = {
+    {CORRUPT_LARGE(ROW(LONG_KEY, 1)), COMPLETE, 0, ""},
+    {CORRUPT_LARGE(ROW("replaced", 1)), COMPLETE, 0, ""},
     {"UPDATE state SET member_id = 'none'", COMPLETE, 0, ""},
-    {SPOIL_LARGE(ROW(LONG_KEY, 2)), LOSS, 1, "the key \"" LONG_KEY "\"\n"},
-    {SPOIL_LARGE(ROW("stays", 1)), LOSS, 1, "lost: any later writes"},
-    {SPOIL_SMALL ROW("short", 1), UNPROVEN, 0, ""},
-    {SPOIL_SMALL ROW("short", 2), UNPROVEN, 1, ""},
+    {CORRUPT_LARGE(ROW(LONG_KEY, 2)), LOSS, 1, "the key \"" LONG_KEY "\"\n"},
+    {CORRUPT_LARGE(ROW("stays", 1)), LOSS, 1, "lost: any later writes"},
+    {CORRUPT_SMALL ROW("short", 1), UNPROVEN, 0, ""},
+    {CORRUPT_SMALL ROW("short", 2), UNPROVEN, 1, ""},
     {"UPDATE revisions SET checksum = 0" ROW(LONG_KEY, 2), UNPROVEN, 1,
      "the key \"" LONG_KEY "\"\n"},
     {"DELETE FROM revisions" ROW("short", 2), UNPROVEN, 1, ""},
@@ -740,32 +740,32 @@ static const struct {
 };
 
 TEST(F2_single_member_gets_a_backup_only_with_a_proof,
-     .runs = ARRAY_LENGTH(damages))
+     .runs = ARRAY_LENGTH(corruptions))
 {
     size_t n_lost = 0;
 
     make_cluster(one);
-    (void)sql("1/state.db", damages[_i].sql);
-    if (damages[_i].outcome == COMPLETE) {
+    (void)sql("1/state.db", corruptions[_i].sql);
+    if (corruptions[_i].outcome == COMPLETE) {
         assert_complete("1");
-    } else if (damages[_i].outcome == LOSS) {
-        n_lost = assert_loss("1", damages[_i].line);
+    } else if (corruptions[_i].outcome == LOSS) {
+        n_lost = assert_loss("1", corruptions[_i].line);
     } else {
         n_lost = assert_unproven("1");
     }
-    ck_assert_uint_eq(n_lost, damages[_i].n_keys_lost);
-    REQUIRE(logged(damages[_i].line), damages[_i].line);
+    ck_assert_uint_eq(n_lost, corruptions[_i].n_keys_lost);
+    REQUIRE(logged(corruptions[_i].line), corruptions[_i].line);
 }
 
 TEST(F2_row_comes_from_another_member)
 {
     make_cluster((struct shape){3, .lag = 0});
-    for (size_t i = 0; i < ARRAY_LENGTH(damages); i++) {
-        bool is_of_checks = strstr(damages[i].sql, "FROM checks") != NULL;
+    for (size_t i = 0; i < ARRAY_LENGTH(corruptions); i++) {
+        bool is_of_checks = strstr(corruptions[i].sql, "FROM checks") != NULL;
 
-        undo_damage(3);
+        undo_corruption(3);
         write_log(1, entries, n_entries - 35, n_entries, true);
-        (void)sql("1/state.db", damages[i].sql);
+        (void)sql("1/state.db", corruptions[i].sql);
         /* Member 3 cannot prove its rows alone either. */
         (void)sql("3/state.db",
                   is_of_checks ? "DELETE FROM members" : "DELETE FROM checks");
@@ -779,7 +779,7 @@ TEST(F2_lost_value_comes_from_the_log)
     make_cluster(three);
     write_state(1, n_entries, false);
     write_log(1, entries, n_entries - 35, n_entries, true);
-    (void)sql("1/state.db", SPOIL_LARGE(ROW("replaced", 2)));
+    (void)sql("1/state.db", CORRUPT_LARGE(ROW("replaced", 2)));
     assert_complete("123");
 }
 
@@ -791,7 +791,7 @@ TEST(F2_lost_value_of_a_lock_stops_the_replay)
     write_state(1, n_entries, false);
     put("later", 1, 0);
     write_log(1, entries, n_entries - 35, n_entries, true);
-    (void)sql("1/state.db", SPOIL_LARGE(ROW("job/7", 1)));
+    (void)sql("1/state.db", CORRUPT_LARGE(ROW("job/7", 1)));
     ck_assert_uint_eq(assert_loss("1", "lost: any later writes"), 1);
 }
 
@@ -803,7 +803,7 @@ TEST(F2_old_file_does_not_replace_a_newer_one, .runs = 3)
     make_cluster(one);
     write_state(1, n_entries - 60, false);
     copy_file("1/state.db", "1/state.db.damaged-1");
-    undo_damage(1);
+    undo_corruption(1);
     if (_i == 2) {
         files_remove_unsynced("1/state.db");
     } else {
@@ -814,7 +814,7 @@ TEST(F2_old_file_does_not_replace_a_newer_one, .runs = 3)
     (void)assert_unproven("1");
 }
 
-/* ---- damaged pages ------------------------------------------------------- */
+/* ---- corrupt pages ------------------------------------------------------- */
 
 static void overwrite_randomly(const char *path, size_t at, size_t size)
 {
@@ -850,7 +850,7 @@ static void lose_page(size_t member, size_t page)
 
 /* Page 1 has the header and the schema, and page 2 the pointer map. The rows of
  * the interior pages of value_parts are only pointers. */
-TEST(F2_damage_outside_the_rows_loses_nothing, .runs = 3)
+TEST(F2_corruption_outside_the_rows_loses_nothing, .runs = 3)
 {
     make_cluster((struct shape){1, .has_free_pages = true});
     lose_page(1, _i < 2 ? (size_t)_i + 1 : root_of("value_parts"));
@@ -966,7 +966,7 @@ static void erase_all_but_one_free_page(void)
     buffer_release(&b);
 }
 
-/* SQLite does not erase the rows, and the damage makes the salvage look for
+/* SQLite does not erase the rows, and the corruption makes the salvage look for
  * pages that no tree leads to. In the second run the pointer map is lost. */
 TEST(F2_free_pages_bring_back_no_deleted_key, .runs = 2)
 {
@@ -1045,7 +1045,7 @@ TEST(F2_false_cell_takes_no_more_memory_than_its_chain, .runs = 2)
 }
 
 /* One of the three views of the file is intact. */
-TEST(F2_damage_in_the_wal_of_the_state_loses_nothing, .runs = 3)
+TEST(F2_corruption_in_the_wal_of_the_state_loses_nothing, .runs = 3)
 {
     struct wal_survey wal;
     int fd;
@@ -1088,7 +1088,7 @@ TEST(F2_three_members_that_each_lost_another_table_lose_nothing)
         size_t a = i % n, b = i / n % n, c = i / n / n;
 
         if (a != b && b != c && a != c) {
-            undo_damage(3);
+            undo_corruption(3);
             lose_page(1, roots[a]);
             lose_page(2, roots[b]);
             lose_page(3, roots[c]);
@@ -1164,7 +1164,7 @@ TEST(F2_log_without_its_wal_may_have_lost_writes, .runs = 3)
 }
 
 /* A start takes this for an incomplete write. */
-TEST(F2_damage_in_the_last_write_of_the_log_is_reported)
+TEST(F2_corruption_in_the_last_write_of_the_log_is_reported)
 {
     int fd;
 
@@ -1236,7 +1236,7 @@ static struct raft_entry *other_history(size_t place)
     return list;
 }
 
-TEST(F2_entry_of_a_former_leader_does_not_replace_a_damaged_one)
+TEST(F2_entry_of_a_former_leader_does_not_replace_a_corrupt_one)
 {
     struct raft_entry *former;
 
@@ -1443,7 +1443,7 @@ TEST(F2_log_of_another_history_is_not_complete)
     assert_ends_at("1", applied);
 }
 
-/* pawld has set the damaged file aside, and has created an empty one. */
+/* pawld has set the corrupt file aside, and has created an empty one. */
 TEST(F2_whole_log_continues_an_empty_state)
 {
     struct statedb *db;
@@ -1480,7 +1480,7 @@ TEST(F2_salvage_does_not_turn_off_copy_on_write_for_its_sources)
     REQUIRE(!logged("copy-on-write"), "the source");
 }
 
-TEST(F2_files_of_another_cluster_are_refused)
+TEST(F2_files_of_another_cluster_are_rejected)
 {
     make_cluster(three);
     ck_assert_int_eq(
@@ -1490,7 +1490,7 @@ TEST(F2_files_of_another_cluster_are_refused)
     REQUIRE(logged("2/state.db belongs to a different cluster"), "the reason");
 }
 
-/* ---- what the damage has left, according to SQLite ----------------------- */
+/* ---- what the corruption has left, according to SQLite ------------------- */
 
 static const char *const small_tables[] = {
     "state",  "raft",    "checks", "revmeta", "leases",       "lease_times",
@@ -1544,7 +1544,7 @@ static void read_contents(const char *directory, struct contents *c)
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
 }
 
-/* For each member, before and after the damage. */
+/* For each member, before and after the corruption. */
 static struct contents before[3], after[3];
 
 static bool is_readable(int64_t revision, size_t n_members)
@@ -1558,7 +1558,7 @@ static bool is_readable(int64_t revision, size_t n_members)
     return false;
 }
 
-/* SQLite cannot reach the rows below a damaged page. But a small value is
+/* SQLite cannot reach the rows below a corrupt page. But a small value is
  * easily found in the bytes of the files, and its row is around it. */
 static bool is_untouched(const struct kv_change *put, const struct buffer *was,
                          const struct buffer *is)
@@ -1614,7 +1614,7 @@ static void check_intact_keys(enum salvage_status st, size_t n_members,
     applier_free(a);
 }
 
-/* ---- random damage ------------------------------------------------------- */
+/* ---- random corruption --------------------------------------------------- */
 
 static void one_bit(const char *directory)
 {
@@ -1651,11 +1651,11 @@ static void root_page(const char *directory)
 }
 
 /*
- * Damage one of the last frames of a WAL, or truncate or remove it. It is never
- * truncated between two frames: no file would show that the log has lost a
- * write, if its state has not applied it.
+ * Corrupt one of the last frames of a WAL, or truncate or remove it. It is
+ * never truncated between two frames: no file would show that the log has lost
+ * a write, if its state has not applied it.
  */
-static void damage_wal(const char *path, size_t n_last)
+static void corrupt_wal(const char *path, size_t n_last)
 {
     int fd = open(path, O_RDONLY);
     size_t end = 32 + (size_t)disk_survey_wal(fd).n_frames * FRAME_BYTES;
@@ -1685,17 +1685,17 @@ static void damage_wal(const char *path, size_t n_last)
 
 static void tail_of_log(const char *directory)
 {
-    damage_wal(TEXT("%s/raft.db-wal", directory), 4);
+    corrupt_wal(TEXT("%s/raft.db-wal", directory), 4);
 }
 
 static void wal_of_log(const char *directory)
 {
-    damage_wal(TEXT("%s/raft.db-wal", directory), 1000);
+    corrupt_wal(TEXT("%s/raft.db-wal", directory), 1000);
 }
 
 static void wal_of_state(const char *directory)
 {
-    damage_wal(TEXT("%s/state.db-wal", directory), 1000);
+    corrupt_wal(TEXT("%s/state.db-wal", directory), 1000);
 }
 
 static void file_of_log(const char *directory)
@@ -1759,10 +1759,10 @@ static void begin_trial(unsigned trial, struct shape s)
             read_contents(TEXT("%zu", id), &before[id - 1]);
         }
     }
-    undo_damage(s.n_members);
+    undo_corruption(s.n_members);
 }
 
-static void damage_each(size_t n_members, void (*apply)(const char *directory))
+static void corrupt_each(size_t n_members, void (*apply)(const char *directory))
 {
     for (size_t id = 1; id <= n_members; id++) {
         apply(TEXT("%zu", id));
@@ -1770,7 +1770,7 @@ static void damage_each(size_t n_members, void (*apply)(const char *directory))
     }
 }
 
-TEST(F2_random_damage_gives_a_true_report_and_all_intact_keys,
+TEST(F2_random_corruption_gives_a_true_report_and_all_intact_keys,
      .runs = 2 * ARRAY_LENGTH(kinds), .tags = "search")
 {
     size_t n = _i % 2 == 0 ? 1 : 3, kind = (size_t)_i / 2;
@@ -1783,7 +1783,7 @@ TEST(F2_random_damage_gives_a_true_report_and_all_intact_keys,
         enum salvage_status st;
 
         begin_trial(i, (struct shape){n, .lag = 10, has_crashed});
-        damage_each(n, kinds[kind].apply);
+        corrupt_each(n, kinds[kind].apply);
         st = salvage(n == 1 ? "1" : "123", true);
         REQUIRE(st == SALVAGE_OK || st == SALVAGE_UNVERIFIED, kinds[kind].name);
         if (st == SALVAGE_OK) {
@@ -1802,39 +1802,39 @@ TEST(F2_random_damage_gives_a_true_report_and_all_intact_keys,
  * table. The small tables change with nearly each entry. So if the members have
  * stopped at different entries, one of them must still have all of these.
  */
-static bool are_damages_different(bool has_lag)
+static bool are_corruptions_different(bool has_lag)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(small_tables) + REVISIONS_MAX; i++) {
         bool is_table = i < ARRAY_LENGTH(small_tables);
-        size_t revision = i - ARRAY_LENGTH(small_tables), n_damaged = 0;
+        size_t revision = i - ARRAY_LENGTH(small_tables), n_corrupt = 0;
 
         for (size_t m = 0; m < 3; m++) {
-            bool is_damaged = is_table
+            bool is_corrupt = is_table
                                   ? before[m].tables[i] != after[m].tables[i]
                                   : before[m].revisions[revision] !=
                                         after[m].revisions[revision];
 
-            if (is_damaged && is_table && has_lag && m == 1) {
+            if (is_corrupt && is_table && has_lag && m == 1) {
                 return false;
             }
-            n_damaged += is_damaged;
+            n_corrupt += is_corrupt;
         }
-        if (n_damaged > 1) {
+        if (n_corrupt > 1) {
             return false;
         }
     }
     return true;
 }
 
-TEST(F2_three_members_with_different_damaged_pages_lose_nothing, .runs = 2,
+TEST(F2_three_members_with_different_corrupt_pages_lose_nothing, .runs = 2,
      .tags = "search")
 {
     for (unsigned i = 0; i < setting("TRIALS", 10); i++) {
         begin_trial(i, (struct shape){3, .lag = _i == 0 ? 0 : 10});
         do {
-            undo_damage(3);
-            damage_each(3, one_page);
-        } while (!are_damages_different(_i != 0));
+            undo_corruption(3);
+            corrupt_each(3, one_page);
+        } while (!are_corruptions_different(_i != 0));
         assert_complete("123");
     }
 }

@@ -159,7 +159,7 @@ static void make_copy(const struct raft_entry *bootstrap)
 
 static unsigned n_unsound;
 
-static void on_state_damaged(void *context, const char *why)
+static void on_state_corrupt(void *context, const char *why)
 {
     (void)context;
     (void)why;
@@ -172,7 +172,7 @@ static struct snapshots *new_snapshots(void)
                                       .cluster_id = CLUSTER,
                                       .self = RECEIVER,
                                       .bytes_per_second = 1 << 20,
-                                      .on_state_damaged = on_state_damaged};
+                                      .on_state_corrupt = on_state_corrupt};
     struct snapshots_parts parts = {me.loop, me.peers, me.node, me.statedb,
                                     me.statethread};
 
@@ -278,7 +278,7 @@ static void send_header(void)
     }
 }
 
-/* A stream is refused until the timer has freed the previous transfer. */
+/* A stream is rejected until the timer has freed the previous transfer. */
 static void send_header_until_accepted(void)
 {
     wait_until((send_header(), !closed), poll(NULL, 0, 1));
@@ -349,7 +349,7 @@ TEST(snapshot_may_have_compressed_and_plain_chunks)
     ck_assert_uint_eq(applier_digest(me.applier), applier_digest(m.applier));
 }
 
-TEST(compressed_chunk_that_is_truncated_or_too_large_is_refused, .runs = 2)
+TEST(compressed_chunk_that_is_truncated_or_too_large_is_rejected, .runs = 2)
 {
     send_header();
     send_compressed(0, SNAPSHOT_CHUNK_BYTES + (_i == 0), _i == 1);
@@ -385,7 +385,7 @@ static void send_bad(int kind)
     uint64_t good = snapshot_checksum(0, bytes, CHUNK);
 
     switch (kind) {
-    case 0: /* damaged on the way */
+    case 0: /* corrupt on the way */
         send_chunk(0, CHUNK, good ^ 1);
         break;
     case 1: /* a gap */
@@ -420,7 +420,7 @@ TEST(D5_a_bad_chunk_ends_the_stream_and_leaves_the_state, .runs = 5)
 }
 
 /* Every chunk's checksum is right, but the whole is not what was announced. */
-TEST(requests_are_refused_only_while_a_snapshot_is_received)
+TEST(requests_are_rejected_only_while_a_snapshot_is_received)
 {
     ck_assert(!node_cannot_apply(me.node));
     send_header();
@@ -674,7 +674,7 @@ TEST(F7_received_snapshot_leaves_free_space)
  * Otherwise a leader without a free descriptor would set an intact state.db
  * aside.
  */
-TEST(F2_unreadable_copy_does_not_count_as_damage)
+TEST(F2_unreadable_copy_does_not_count_as_corruption)
 {
     char outgoing[340];
 
@@ -705,7 +705,7 @@ int fsync(int fd)
     return -1;
 }
 
-TEST(F1_copy_whose_sync_has_failed_does_not_count_as_damage)
+TEST(F1_copy_whose_sync_has_failed_does_not_count_as_corruption)
 {
     syncs_fail = true;
     while (n_failed_syncs < 2 && n_unsound == 0) {
@@ -717,7 +717,7 @@ TEST(F1_copy_whose_sync_has_failed_does_not_count_as_damage)
 }
 
 /* A receiver checks neither the pages nor the old values again. */
-TEST(F2_copy_of_a_damaged_file_is_reported_and_not_sent)
+TEST(F2_copy_of_a_corrupt_file_is_reported_and_not_sent)
 {
     char *path = mem_printf("%s/state.db", member_dir);
     struct snapshots_stats f = {0};
@@ -794,21 +794,21 @@ TEST(F2_member_does_not_get_the_unverified_copy_of_a_backup)
     snapshot_copy_release(verified);
 }
 
-TEST(F2_damage_that_a_backup_finds_is_reported_once)
+TEST(F2_corruption_that_a_backup_finds_is_reported_once)
 {
     struct copy *c;
 
     node_flush_state(me.node);
     c = acquire_copy(1, COPY_FOR_BACKUPS);
-    snapshot_copy_report_damage(c, "a row is invalid");
-    snapshot_copy_report_damage(c, "a row is invalid");
+    snapshot_copy_report_corruption(c, "a row is invalid");
+    snapshot_copy_report_corruption(c, "a row is invalid");
     snapshot_copy_release(c);
     ck_assert_uint_eq(n_unsound, 1);
 }
 
 /* Otherwise the requesting member would wait forever, although other members
  * have a state. */
-TEST(F7_member_without_space_for_a_copy_refuses_a_snapshot_request)
+TEST(F7_member_without_space_for_a_copy_rejects_a_snapshot_request)
 {
     copies_meet_the_end = true;
     wait_until(snapshots_send_requested(snapshots, SENDER, 1), turn());

@@ -231,10 +231,10 @@ TEST(G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal)
     snapshot_header_release(&h);
 }
 
-/* Otherwise a leader whose own file is damaged would send it forever. */
-TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
+/* Otherwise a leader whose own file is corrupt would send it forever. */
+TEST(F2_sender_finds_corruption_that_a_receiver_would_reject)
 {
-    static const char *const damage[] = {
+    static const char *const corruption[] = {
         "UPDATE leases SET ttl = ttl + 1",
         ("UPDATE members SET name = 'x' "
          "WHERE id = (SELECT max(id) FROM members)"),
@@ -250,14 +250,14 @@ TEST(F2_sender_finds_damage_that_a_receiver_would_reject)
     ck_assert_msg(statedb_verify_file(copy_path, error, sizeof(error)) ==
                       STATEDB_OK,
                   "%s", error);
-    for (size_t i = 0; i < ARRAY_LENGTH(damage); i++) {
+    for (size_t i = 0; i < ARRAY_LENGTH(corruption); i++) {
         sqlite3 *db;
 
         ck_assert_int_eq(sqlite3_open(copy_path, &db), SQLITE_OK);
         ck_assert_int_eq(sqlite3_exec(db, "PRAGMA journal_mode = DELETE; BEGIN",
                                       NULL, NULL, NULL),
                          SQLITE_OK);
-        ck_assert_int_eq(sqlite3_exec(db, damage[i], NULL, NULL, NULL),
+        ck_assert_int_eq(sqlite3_exec(db, corruption[i], NULL, NULL, NULL),
                          SQLITE_OK);
         ck_assert_int_eq(sqlite3_changes(db), 1);
         ck_assert_int_eq(sqlite3_exec(db, "COMMIT", NULL, NULL, NULL),
@@ -391,8 +391,8 @@ static void claim_another_hash(struct snapshot_header *h)
 }
 
 /*
- * The header then matches the damaged file, so only a check of the content
- * finds the damage.
+ * The header then matches the corrupt file, so only a check of the content
+ * finds the corruption.
  */
 static void describe_anew(struct snapshot_header *h)
 {
@@ -423,7 +423,7 @@ static void lose_a_lease(struct snapshot_header *h)
     describe_anew(h);
 }
 
-static void damage_a_page(struct snapshot_header *h)
+static void corrupt_a_page(struct snapshot_header *h)
 {
     static const uint8_t zeros[2048];
     int fd = open(copy_path, O_RDWR);
@@ -434,21 +434,21 @@ static void damage_a_page(struct snapshot_header *h)
     describe_anew(h);
 }
 
-static void (*const damages[])(struct snapshot_header *h) = {
+static void (*const corruptions[])(struct snapshot_header *h) = {
     flip_a_byte,         cut_it_short,          make_it_longer,
     claim_another_index, claim_another_term,    claim_other_members,
     lose_a_lease,        be_of_another_cluster, be_of_a_newer_version,
-    damage_a_page,       claim_another_hash,
+    corrupt_a_page,      claim_another_hash,
 };
 
 TEST(D5_file_that_differs_from_its_header_is_rejected,
-     .runs = ARRAY_LENGTH(damages))
+     .runs = ARRAY_LENGTH(corruptions))
 {
     struct snapshot_header h = {0};
     struct applier *into = applier_new();
 
     make_copy(&h);
-    damages[_i](&h);
+    corruptions[_i](&h);
     ck_assert_msg(!adopt(&h, into), "damage %d was not seen", _i);
     ck_assert_str_ne(error, "");
     applier_free(into);
@@ -491,7 +491,7 @@ TEST(D8_interrupted_transfer_is_resumed_with_the_same_copy_only)
     ck_assert(snapshot_receive_write(fd, 0, bytes, sizeof(bytes), true, error,
                                      sizeof(error)));
     close(fd);
-    /* D3: a damaged header counts as missing. */
+    /* D3: a corrupt header counts as missing. */
     ck_assert_int_eq(truncate(header_path, size_of(header_path) - 1), 0);
     fd = receive(&h, &offset);
     close(fd);

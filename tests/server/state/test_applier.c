@@ -1,5 +1,5 @@
 /*
- * test_applier.c - the same entries give the same state (H1, H3), a refused
+ * test_applier.c - the same entries give the same state (H1, H3), a rejected
  * command changes nothing (H2), no input crashes the applier (H4), and an
  * expiry counts only in the term that proposed it (I1).
  */
@@ -67,7 +67,7 @@ TEST(put_and_delete_return_their_results)
 
 /* ---- leases -------------------------------------------------------------- */
 
-TEST(LEA1_LEA2_valid_grant_returns_id_and_ttl_and_invalid_grant_is_refused)
+TEST(LEA1_LEA2_valid_grant_returns_id_and_ttl_and_invalid_grant_is_rejected)
 {
     ck_assert_int_eq(state_machine_grant(&m, -5, 30), ST_OK);
     ck_assert_int_eq(m.out.lease_grant.id, -5);
@@ -190,7 +190,7 @@ TEST(I2_checkpoint_records_the_ends_of_leases_that_exist)
 
 /* ---- all or nothing ------------------------------------------------------ */
 
-TEST(H2_a_refused_command_leaves_no_trace)
+TEST(H2_a_rejected_command_leaves_no_trace)
 {
     uint64_t digest;
     size_t bytes;
@@ -309,10 +309,10 @@ TEST(another_order_gives_another_digest)
 /* ---- invalid commands ---------------------------------------------------- */
 
 /*
- * Both state machines must refuse the bytes in the same way, and stay
+ * Both state machines must reject the bytes in the same way, and stay
  * unchanged.
  */
-static void refused(struct state_machine *other, const void *data, size_t size)
+static void rejected(struct state_machine *other, const void *data, size_t size)
 {
     uint64_t digest = applier_digest(m.applier);
     uint64_t index = applier_index(m.applier);
@@ -335,10 +335,10 @@ TEST(H4_malformed_command_changes_nothing)
     struct state_machine other;
 
     state_machine_init(&other, NULL, NULL);
-    refused(&other, NULL, 0);
-    refused(&other, unknown, sizeof(unknown));
-    refused(&other, broken, sizeof(broken));
-    refused(&other, varint, sizeof(varint));
+    rejected(&other, NULL, 0);
+    rejected(&other, unknown, sizeof(unknown));
+    rejected(&other, broken, sizeof(broken));
+    rejected(&other, varint, sizeof(varint));
     state_machine_release(&other);
 }
 

@@ -1,5 +1,5 @@
 /*
- * Guarded prefixes: which guards can be added, and which writes they refuse.
+ * Guarded prefixes: which guards can be added, and which writes they reject.
  */
 #include <stdio.h>
 
@@ -7,7 +7,7 @@
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
-#define REFUSED "pawl: the key is below a guarded prefix: write refused: "
+#define REJECTED "pawl: the key is below a guarded prefix: write refused: "
 
 static struct state_machine m;
 
@@ -46,8 +46,8 @@ static enum status put_or_else(const char *key, const char *other)
 TEST(I8_only_a_holder_of_its_lock_writes_below_a_prefix)
 {
     ck_assert_int_eq(state_machine_put(&m, "d/x", "", 0), ST_GUARDED);
-    ck_assert_str_eq(m.out.text, REFUSED "prefix \"d/\", lock \"l\", the "
-                                         "holder's token is 2");
+    ck_assert_str_eq(m.out.text, REJECTED "prefix \"d/\", lock \"l\", the "
+                                          "holder's token is 2");
     use_token_of_l();
     ck_assert_int_eq(state_machine_put(&m, "d/x", "", 0), ST_OK);
     ck_assert_int_eq(state_machine_put(&m, "f/x", "", 0), ST_GUARDED);
@@ -56,12 +56,12 @@ TEST(I8_only_a_holder_of_its_lock_writes_below_a_prefix)
     m.fence_key = NULL;
     ck_assert_int_eq(state_machine_put(&m, "d/", "", 0), ST_GUARDED);
     ck_assert_str_eq(m.out.text,
-                     REFUSED "prefix \"d/\", lock \"l\", the lock is free");
+                     REJECTED "prefix \"d/\", lock \"l\", the lock is free");
     ck_assert_int_eq(state_machine_guard(&m, "d/", NULL), ST_OK);
     ck_assert_int_eq(state_machine_put(&m, "d/", "", 0), ST_OK);
 }
 
-TEST(I8_delete_that_only_overlaps_a_prefix_is_refused)
+TEST(I8_delete_that_only_overlaps_a_prefix_is_rejected)
 {
     static const struct {
         const char *key, *end;

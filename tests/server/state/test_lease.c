@@ -77,7 +77,7 @@ TEST(keys_and_ids_are_listed_in_parts)
     ck_assert_int_eq(ids[0], 4);
 }
 
-TEST(LEA1_an_id_in_use_is_refused)
+TEST(LEA1_an_id_in_use_is_rejected)
 {
     grant(5, 10);
     ck_assert_int_eq(lease_grant(ls, 5, 20, 1), ST_LEASE_EXIST);
@@ -88,7 +88,7 @@ TEST(LEA1_an_id_in_use_is_refused)
     ck_assert_int_eq(lease_ttl_s(ls, 5), 20);
 }
 
-TEST(I6_extreme_ids_and_ttls_are_accepted_clamped_or_refused)
+TEST(I6_extreme_ids_and_ttls_are_accepted_clamped_or_rejected)
 {
     ck_assert_int_eq(lease_grant(ls, 0, 10, 1), ST_LEASE_NOT_FOUND);
     ck_assert_int_eq(lease_grant(ls, 1, LEASE_TTL_MAX_S + 1, 1),

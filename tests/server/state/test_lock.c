@@ -218,7 +218,7 @@ TEST(try_takes_a_free_lock_and_leaves_a_held_one)
     ck_assert(m.out.lock_acquire.acquired);
 }
 
-TEST(I10_acquire_is_refused_if_its_key_has_another_lease_or_no_lease)
+TEST(I10_acquire_is_rejected_if_its_key_has_another_lease_or_no_lease)
 {
     static const int64_t leases[] = {0, 2};
 
@@ -759,7 +759,7 @@ TEST(I9_orphaned_leases_keep_their_places_for_their_full_ttl)
     }
 }
 
-TEST(I9_orphaned_leases_and_their_tokens_are_refused)
+TEST(I9_orphaned_leases_and_their_tokens_are_rejected)
 {
     recover_with_holder_and_waiter();
     ck_assert_int_eq(state_machine_put(&m, "service", "", 3),
@@ -782,7 +782,7 @@ TEST(I9_orphaned_leases_and_their_tokens_are_refused)
     ck_assert(acquire("job", 4));
 }
 
-TEST(I8_a_write_under_an_old_token_is_refused)
+TEST(I8_a_write_under_an_old_token_is_rejected)
 {
     state_machine_grant(&m, 1, 10);
     state_machine_grant(&m, 2, 10);
@@ -807,7 +807,7 @@ TEST(I8_a_write_under_an_old_token_is_refused)
     ck_assert_int_eq(state_machine_put(&m, "data", "second", 0), ST_OK);
 }
 
-TEST(I8_I9_an_old_token_of_the_same_key_is_refused)
+TEST(I8_I9_an_old_token_of_the_same_key_is_rejected)
 {
     state_machine_grant(&m, 1, 10);
     acquire("job", 1);

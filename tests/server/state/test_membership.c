@@ -184,7 +184,7 @@ TEST(C08_learner_that_lags_is_not_promoted)
     ck_assert_int_eq(check_id(KIND(PROMOTE), 3), ST_MEMBER_NOT_FOUND);
 }
 
-TEST(C08_promotion_is_refused_if_the_quorum_needs_an_inactive_voter)
+TEST(C08_promotion_is_rejected_if_the_quorum_needs_an_inactive_voter)
 {
     (void)join(true, true);
     (void)join(true, false);
@@ -373,7 +373,7 @@ TEST(ids_differ_by_time_and_urls_and_not_by_their_order)
                       membership_new_id(urls, 2, "u", 5));
 }
 
-TEST(empty_invalid_or_duplicate_peer_urls_are_refused)
+TEST(empty_invalid_or_duplicate_peer_urls_are_rejected)
 {
     char *bad[] = {urls[0], (char *)(uintptr_t) "ftp://a:1"};
     char *twice[] = {urls[0], urls[0]};

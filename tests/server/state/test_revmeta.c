@@ -217,7 +217,7 @@ static void check_searches(const struct wrong_clock *w, int64_t compacted)
     }
 }
 
-TEST(search_by_time_is_right_or_refused_and_works_after_the_clock_is_fixed,
+TEST(search_by_time_is_right_or_rejected_and_works_after_the_clock_is_fixed,
      .runs = ARRAY_LENGTH(wrong_clocks))
 {
     const struct wrong_clock *w = &wrong_clocks[_i];

@@ -588,7 +588,7 @@ static void compact_and_remove(void)
     }
 }
 
-TEST(CMP2_read_is_refused_if_its_revision_is_compacted_meanwhile)
+TEST(CMP2_read_is_rejected_if_its_revision_is_compacted_meanwhile)
 {
     struct caller c;
     int64_t revision = put_many("old", "new");
@@ -705,7 +705,7 @@ TEST(D06_read_after_two_snapshots_uses_the_newest_state)
     ck_assert_uint_eq(thread.n_jobs, 1);
 }
 
-/* ---- damage -------------------------------------------------------------- */
+/* ---- corruption ---------------------------------------------------------- */
 
 static void sql(const char *text)
 {
@@ -716,7 +716,7 @@ static void sql(const char *text)
     sqlite3_close(shell);
 }
 
-TEST(F02_a_damaged_value_ends_the_process, .exit_status = 1)
+TEST(F02_a_corrupt_value_ends_the_process, .exit_status = 1)
 {
     struct caller c;
 

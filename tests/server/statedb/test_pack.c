@@ -376,14 +376,14 @@ TEST(F7_step_that_finds_no_space_can_be_retried)
     restart_and_compare();
 }
 
-TEST(F2_packing_gives_a_damaged_row_no_new_checksum, .runs = 2)
+TEST(F2_packing_gives_a_corrupt_row_no_new_checksum, .runs = 2)
 {
-    static const char *const damage[] = {
+    static const char *const corruption[] = {
         "UPDATE revisions SET version = 9 WHERE mod_revision = 3",
         "UPDATE value_parts SET bytes = zeroblob(length(bytes)) WHERE id = 5"};
 
     make_sparse(2000);
-    sqlite3_close(run_outside(damage[_i]));
+    sqlite3_close(run_outside(corruption[_i]));
     ck_assert_int_eq(pack(STATEDB_PACK), STATEDB_CORRUPT);
     ck_assert(!file_has(1));
 }

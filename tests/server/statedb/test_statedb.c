@@ -475,7 +475,7 @@ static void copy_as_after_a_crash(const char *suffix, const char *to)
     free(to_path);
 }
 
-TEST(F2_damage_in_a_checkpointed_wal_does_not_change_the_file)
+TEST(F2_corruption_in_a_checkpointed_wal_does_not_change_the_file)
 {
     char *copy = mem_printf("%s/crashed.db", suite_directory());
     struct statedb *db = open_db();
@@ -717,7 +717,7 @@ TEST(users_and_roles_are_loaded)
 
 /* ---- whose file it is ---------------------------------------------------- */
 
-TEST(another_members_file_is_refused)
+TEST(another_members_file_is_rejected)
 {
     struct statedb *db = open_db();
 
@@ -736,7 +736,7 @@ TEST(another_members_file_is_refused)
     statedb_close(db);
 }
 
-TEST(a_newer_schema_is_refused)
+TEST(a_newer_schema_is_rejected)
 {
     struct statedb *db = open_db();
 
@@ -775,7 +775,7 @@ TEST(foreign_file_is_left_unchanged)
 
 TEST(F4_F11_changed_lost_or_added_row_is_detected)
 {
-    static const char *const damage[] = {
+    static const char *const corruption[] = {
         "DELETE FROM leases",
         "DELETE FROM revisions WHERE mod_revision = 2",
         "UPDATE state SET revision = 2",
@@ -813,7 +813,7 @@ TEST(F4_F11_changed_lost_or_added_row_is_detected)
         "UPDATE state SET cluster_id = 'fedcba9876543211'",
     };
 
-    for (size_t i = 0; i < ARRAY_LENGTH(damage); i++) {
+    for (size_t i = 0; i < ARRAY_LENGTH(corruption); i++) {
         struct statedb *db = open_db();
         struct state_machine loaded;
 
@@ -830,7 +830,7 @@ TEST(F4_F11_changed_lost_or_added_row_is_detected)
         state_machine_add_user(&m, "u", "a");
         ck_assert_int_eq(write_all(db), STATEDB_OK);
         statedb_close(db);
-        sql(damage[i]);
+        sql(corruption[i]);
         state_machine_init(&loaded, NULL, NULL);
         if (open_with(NULL, &db) == STATEDB_OK) {
             ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_CORRUPT);
@@ -846,12 +846,12 @@ TEST(F4_F11_changed_lost_or_added_row_is_detected)
 }
 
 /*
- * This damage must not look like a foreign or an unowned file. The start would
- * then be refused permanently, instead of setting the file aside.
+ * This corruption must not look like a foreign or an unowned file. The start
+ * would then be rejected permanently, instead of setting the file aside.
  */
-TEST(F2_damage_is_not_taken_for_another_members_file)
+TEST(F2_corruption_is_not_taken_for_another_members_file)
 {
-    static const char *const damage[] = {
+    static const char *const corruption[] = {
         "UPDATE state SET cluster_id = '', member_id = ''",
         "UPDATE state SET member_id = '000000000000000q'",
         "UPDATE state SET cluster_id = '00000000000000000'",
@@ -859,15 +859,15 @@ TEST(F2_damage_is_not_taken_for_another_members_file)
     };
     struct statedb *db;
 
-    for (size_t i = 0; i < ARRAY_LENGTH(damage); i++) {
+    for (size_t i = 0; i < ARRAY_LENGTH(corruption); i++) {
         statedb_close(open_db());
-        sql(damage[i]);
+        sql(corruption[i]);
         ck_assert_int_eq(open_with(NULL, &db), STATEDB_CORRUPT);
         remove_files();
     }
 }
 
-TEST(F2_file_header_with_a_later_sqlite_format_counts_as_damage)
+TEST(F2_file_header_with_a_later_sqlite_format_counts_as_corruption)
 {
     struct statedb *db;
     FILE *f;
@@ -883,7 +883,7 @@ TEST(F2_file_header_with_a_later_sqlite_format_counts_as_damage)
     }
 }
 
-TEST(F2_F10_a_read_that_fails_is_not_taken_for_damage)
+TEST(F2_F10_a_read_that_fails_is_not_taken_for_corruption)
 {
     struct statedb *db = open_db();
     enum statedb_status st = STATEDB_IO;
@@ -1071,7 +1071,7 @@ static bool try_full(unsigned kind, long n, int code, const char *value)
     return failed;
 }
 
-TEST(F7_a_full_disk_refuses_a_write_that_can_be_retried)
+TEST(F7_a_full_disk_rejects_a_write_that_can_be_retried)
 {
     char *value = mem_alloc(68000001, 1);
     long n = 0;
@@ -1092,8 +1092,8 @@ TEST(F7_a_full_disk_refuses_a_write_that_can_be_retried)
     free(value);
 }
 
-/* F7: if the process ends after the refused write, the file is unchanged. */
-TEST(F7_write_refused_by_a_full_disk_is_not_in_the_file)
+/* F7: if the process ends after the rejected write, the file is unchanged. */
+TEST(F7_write_rejected_by_a_full_disk_is_not_in_the_file)
 {
     bool failed = true;
 
@@ -1222,7 +1222,7 @@ TEST(checksum_stays_correct_when_rows_are_deleted)
 }
 
 /* F2: a value of the past is read when it is asked for, long after the load. */
-TEST(F2_damaged_old_value_is_not_served)
+TEST(F2_corrupt_old_value_is_not_served)
 {
     struct statedb *db = open_db();
     struct arena arena;
@@ -1288,7 +1288,7 @@ TEST(a_scrub_reads_little_at_a_time)
     statedb_close(db);
 }
 
-TEST(F2_scrub_finds_a_damaged_row)
+TEST(F2_scrub_finds_a_corrupt_row)
 {
     struct statedb *db = open_db();
     enum statedb_status st = STATEDB_OK;
@@ -1456,7 +1456,7 @@ TEST(compaction_removes_the_parts_of_old_values_only)
 static const struct {
     const char *sql;
     bool is_of_old_value, is_found_at_start;
-} large_value_damages[] = {
+} large_value_corruptions[] = {
     {"UPDATE value_parts SET bytes = zeroblob(652) WHERE id = 2", true, false},
     {"DELETE FROM value_parts WHERE id = 3", true, false},
     {"UPDATE revisions SET version = 9 WHERE mod_revision = 2", true, true},
@@ -1470,30 +1470,30 @@ static const struct {
     {"UPDATE value_parts SET id = 7 WHERE id = 6", false, false},
 };
 
-TEST(F2_damaged_large_value_is_found_before_it_is_used)
+TEST(F2_corrupt_large_value_is_found_before_it_is_used)
 {
     char *copy = mem_printf("%s.new", path);
 
-    for (size_t i = 0; i < ARRAY_LENGTH(large_value_damages); i++) {
+    for (size_t i = 0; i < ARRAY_LENGTH(large_value_corruptions); i++) {
         Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT;
         struct statedb *db = open_db();
 
         put_large("a", 1500);
         put_large("a", 1501);
         ck_assert_int_eq(write_all(db), STATEDB_OK);
-        sql(large_value_damages[i].sql);
+        sql(large_value_corruptions[i].sql);
         state_machine_release(&m);
         state_machine_init(&m, NULL, NULL);
         ck_assert_int_eq(statedb_load(db, m.applier),
-                         large_value_damages[i].is_found_at_start
+                         large_value_corruptions[i].is_found_at_start
                              ? STATEDB_CORRUPT
                              : STATEDB_OK);
         ck_assert_int_eq(
             statedb_fetch(db, STATEDB_FOR_READS, 2, 0, &m.arena, &pair),
-            !large_value_damages[i].is_of_old_value);
+            !large_value_corruptions[i].is_of_old_value);
         ck_assert_int_eq(
             statedb_fetch(db, STATEDB_FOR_ENTRIES, 3, 0, &m.arena, &pair),
-            large_value_damages[i].is_of_old_value);
+            large_value_corruptions[i].is_of_old_value);
         ck_assert_int_eq(statedb_scrub(db, 7), STATEDB_CORRUPT);
         ck_assert_int_eq(statedb_rewrite(db, copy), STATEDB_CORRUPT);
         statedb_close(db);
@@ -1512,15 +1512,15 @@ static enum statedb_status write_rows(struct statedb *db)
     return write_all(db);
 }
 
-/* SQLite uses the damaged page number when the writes split the root page. */
-TEST(F2_damaged_page_number_is_not_taken_for_a_full_disk)
+/* SQLite uses the corrupt page number when the writes split the root page. */
+TEST(F2_corrupt_page_number_is_not_taken_for_a_full_disk)
 {
     struct statedb *db = open_db();
     enum statedb_status st = write_rows(db);
 
     ck_assert_int_eq(st, STATEDB_OK);
     statedb_close(db);
-    btree_damage_child(path, "revisions");
+    btree_corrupt_child(path, "revisions");
     db = open_db();
     for (int i = 0; st == STATEDB_OK && i < 1000; i++) {
         st = write_rows(db);
@@ -1532,7 +1532,7 @@ TEST(F2_damaged_page_number_is_not_taken_for_a_full_disk)
 /* ---- failures ------------------------------------------------------------ */
 
 /* The duplicate row is written alone, and as the first of many. */
-TEST(G7_duplicate_row_is_refused)
+TEST(G7_duplicate_row_is_rejected)
 {
     struct statedb *db = open_db();
     struct state_machine loaded;

@@ -176,8 +176,8 @@ TEST(removals_are_written_after_the_compaction_itself)
 
 /* ---- a full disk, and a lock of another process -------------------------- */
 
-/* A write is refused, and the next one is not. */
-static void retry_refused_write(unsigned kinds, int code)
+/* A write is rejected, and the next one is not. */
+static void retry_rejected_write(unsigned kinds, int code)
 {
     struct statedb *db = open_db();
     struct statethread *t = statethread_new(base, db, on_persisted, NULL);
@@ -195,7 +195,7 @@ static void retry_refused_write(unsigned kinds, int code)
     ck_assert_uint_eq(stored(), applier_index(m.applier));
 }
 
-static void stop_while_refused(unsigned kinds, int code)
+static void stop_while_rejected(unsigned kinds, int code)
 {
     struct statedb *db = open_db();
     struct statethread *t = statethread_new(base, db, on_persisted, NULL);
@@ -221,41 +221,41 @@ static void stop_while_refused(unsigned kinds, int code)
 
 TEST(F7_state_thread_waits_for_space)
 {
-    retry_refused_write(FAULT_WRITE, SQLITE_FULL);
+    retry_rejected_write(FAULT_WRITE, SQLITE_FULL);
 }
 
 TEST(F7_state_thread_stops_on_a_full_disk)
 {
-    stop_while_refused(FAULT_WRITE, SQLITE_FULL);
+    stop_while_rejected(FAULT_WRITE, SQLITE_FULL);
 }
 
 static const int locks[] = {SQLITE_BUSY, SQLITE_BUSY_RECOVERY, SQLITE_PROTOCOL};
 
 TEST(state_thread_waits_for_a_lock, .runs = ARRAY_LENGTH(locks))
 {
-    retry_refused_write(FAULT_LOCK, locks[_i]);
+    retry_rejected_write(FAULT_LOCK, locks[_i]);
 }
 
 TEST(state_thread_stops_while_the_file_is_locked, .runs = ARRAY_LENGTH(locks))
 {
-    stop_while_refused(FAULT_LOCK, locks[_i]);
+    stop_while_rejected(FAULT_LOCK, locks[_i]);
 }
 
-/* ---- damage -------------------------------------------------------------- */
+/* ---- corruption ---------------------------------------------------------- */
 
-static void on_damage(void *context)
+static void on_corruption(void *context)
 {
     ck_assert_ptr_eq(context, &persisted);
     exit(7);
 }
 
-/* F2: a write that finds damage reports it before the process ends. */
-TEST(F2_state_thread_reports_damage, .exit_status = 7)
+/* F2: a write that finds corruption reports it before the process ends. */
+TEST(F2_state_thread_reports_corruption, .exit_status = 7)
 {
     struct statethread *t =
         statethread_new(base, open_db(), on_persisted, NULL);
 
-    statethread_set_on_damage(t, on_damage, &persisted);
+    statethread_set_on_corruption(t, on_corruption, &persisted);
     fault = (struct fault){
         .kinds = FAULT_WRITE, .code = SQLITE_CORRUPT, .always = true};
     suite_cleanup(); /* names only: the files are open */

@@ -35,7 +35,7 @@ struct client {
     bool is_full;
     struct budget memory;
     size_t others; /* bytes in it that are not the hub's */
-    unsigned n_refused;
+    unsigned n_rejected;
 };
 
 struct subject {
@@ -102,14 +102,14 @@ static bool has_space(void *context, struct hub_stream *s, size_t size)
     return !((struct client *)s)->is_full;
 }
 
-static void on_refused(void *context, struct watcher *w, size_t bytes)
+static void on_rejected(void *context, struct watcher *w, size_t bytes)
 {
     struct client *c = (struct client *)w->stream;
 
     (void)context;
     (void)bytes;
     ck_assert_uint_eq(w->stream->charged, 0);
-    c->n_refused++;
+    c->n_rejected++;
 }
 
 /* Let other calls of the client hold all of its memory except for `bytes`. */
@@ -337,7 +337,7 @@ static void new_hub(struct node *node,
         .context = context,
         .has_space = has_space,
         .send = send,
-        .on_refused = on_refused,
+        .on_rejected = on_rejected,
         .on_compacted = on_compacted,
     };
 
@@ -644,9 +644,9 @@ TEST(H5_batch_above_the_share_is_dropped_and_read_again_later)
     write_history(100);
     set_space(&clients[0], 100);
     watch_all(&clients[0], &subjects[0], 5);
-    one_node_until(clients[0].n_refused > 0);
+    one_node_until(clients[0].n_rejected > 0);
     one_node_pass_ms(200);
-    ck_assert_uint_eq(clients[0].n_refused, 1); /* it does not spin */
+    ck_assert_uint_eq(clients[0].n_rejected, 1); /* it does not spin */
     ck_assert_uint_eq(subjects[0].n, 0);
     settle();
 }
@@ -813,7 +813,7 @@ TEST(events_with_many_large_values_are_not_built_at_once)
     node_listen(one_node.node, record_changes, NULL);
 }
 
-/* gRPC clients refuse a message above 4 MiB, and do so again when they resume.
+/* gRPC clients reject a message above 4 MiB, and do so again when they resume.
  */
 static void check_size_of_events(void *n, struct watcher *w,
                                  const struct event_batch *batch)

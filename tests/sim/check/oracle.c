@@ -493,7 +493,7 @@ void oracle_answer(struct oracle *o, uint64_t operation, uint64_t revision)
     }
 }
 
-void oracle_refuse(struct oracle *o, uint64_t operation)
+void oracle_reject(struct oracle *o, uint64_t operation)
 {
     struct operation *op = &o->operations[operation];
 

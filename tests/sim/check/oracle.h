@@ -150,6 +150,6 @@ uint64_t oracle_begin(struct oracle *o, bool is_write);
 /* The operation received a response with this revision. */
 void oracle_answer(struct oracle *o, uint64_t operation, uint64_t revision);
 /* The response was that the write has not taken effect and never will. */
-void oracle_refuse(struct oracle *o, uint64_t operation);
+void oracle_reject(struct oracle *o, uint64_t operation);
 
 #endif

@@ -221,7 +221,7 @@ static const enum status results[] = {
 };
 
 /* The errors of a request that was never proposed to a leader. */
-static const enum status refusals[] = {
+static const enum status rejections[] = {
     ST_NO_LEADER,     ST_TOO_MANY_REQUESTS,         ST_STOPPED,
     ST_NOT_CAUGHT_UP, ST_NOT_SUPPORTED_FOR_LEARNER, ST_OVERLOADED,
     ST_NO_SPACE,
@@ -256,7 +256,7 @@ static struct op_answer error_answer(const struct op *op,
         return a;
     }
     /* A pending lock request may fail long after the acquire was applied. */
-    a.not_applied = is_one_of(refusals, ARRAY_LENGTH(refusals), client_call,
+    a.not_applied = is_one_of(rejections, ARRAY_LENGTH(rejections), client_call,
                               text, &a.status) &&
                     op->kind != OP_ACQUIRE;
     a.unknown = !a.not_applied;
@@ -522,7 +522,7 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
     struct op_answer a = {0};
     struct arena arena;
 
-    if (p->damaged.diverged) {
+    if (p->corruption.diverged) {
         return a; /* the response is not delivered */
     }
     if (code != GRPC_OK) {

@@ -66,10 +66,10 @@ void elections_record(struct cluster *c, const struct model_outcome *m,
                       bool is_attack)
 {
     c->stats.attacks += is_attack;
-    c->stats.attacks_refused += m->status == ST_LOCK_LEASE_IMMUTABLE ||
-                                m->status == ST_DUPLICATE_LOCK_KEY;
-    c->stats.modes_refused += m->status == ST_LOCK_MODE_MISMATCH ||
-                              m->status == ST_SHARED_LOCK_READ_ONLY;
+    c->stats.attacks_rejected += m->status == ST_LOCK_LEASE_IMMUTABLE ||
+                                 m->status == ST_DUPLICATE_LOCK_KEY;
+    c->stats.modes_rejected += m->status == ST_LOCK_MODE_MISMATCH ||
+                               m->status == ST_SHARED_LOCK_READ_ONLY;
     c->stats.guarded += m->status == ST_GUARDED;
     end_hold_periods(c, is_attack);
     for (size_t i = 0; i < c->model.n_locks; i++) {
@@ -154,7 +154,7 @@ void elections_check_member(struct process *p)
 {
     raft_index index = applier_index(p->applier);
 
-    if (p->damaged.diverged || !applier_is_settled(p->applier) ||
+    if (p->corruption.diverged || !applier_is_settled(p->applier) ||
         index > p->cluster->model.index || index == p->locks_checked) {
         return;
     }

@@ -283,7 +283,7 @@ void engine_request(struct process *p, uint64_t number)
     process_wake(p);
 }
 
-void engine_refuse(struct cluster *c, uint64_t number)
+void engine_reject(struct cluster *c, uint64_t number)
 {
     inbox_end(&c->engines.streams[number]->inbox);
 }

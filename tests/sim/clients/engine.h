@@ -40,11 +40,11 @@ enum key_state engine_key_state(const struct engine *e, int64_t token);
 /* EVENT_SUBSCRIPTION: a message arrives, or a timer of the client fires. */
 void engine_wake(struct cluster *c, const struct event *e);
 /*
- * EVENT_SUBSCRIBE_REQUEST reaches a member, or is refused because no process
+ * EVENT_SUBSCRIBE_REQUEST reaches a member, or is rejected because no process
  * runs. It opens a stream, or cancels one that its client has abandoned.
  */
 void engine_request(struct process *p, uint64_t number);
-void engine_refuse(struct cluster *c, uint64_t number);
+void engine_reject(struct cluster *c, uint64_t number);
 
 /* Does every engine have a stream that has reported everything? */
 bool engines_are_complete(const struct cluster *c);

@@ -53,7 +53,7 @@ uint8_t *inbox_add(struct inbox *in, const struct process *p, size_t size)
 {
     struct inbox_message *m = add(in, size, raft_mem_alloc(size + 1, 1));
 
-    m->has_diverged = p->damaged.diverged;
+    m->has_diverged = p->corruption.diverged;
     m->is_within_entry = !applier_is_settled(p->applier);
     m->behind_us = staleness_behind_us(p);
     return m->data;

@@ -96,7 +96,7 @@ static void check_outcome(const struct request *rq, enum status st,
     const struct model_outcome *m;
 
     observe_node(p);
-    if (p->damaged.diverged) {
+    if (p->corruption.diverged) {
         return; /* the response would not be delivered */
     }
     if (c->oracle.failed || index > c->model.index) {
@@ -340,7 +340,7 @@ static struct op_answer check_range(struct process *p, const struct op *op,
     uint64_t hash = 0, expected = 0;
     size_t n;
 
-    if (c->oracle.failed || p->damaged.diverged) {
+    if (c->oracle.failed || p->corruption.diverged) {
         return a;
     }
     for (size_t i = 0; i < rs->n_kvs; i++) {

@@ -352,7 +352,7 @@ static void change_guard(struct cluster *c, unsigned k)
     begin(c, op);
 }
 
-/* A write that a guard may refuse: without a token, or with one of any lock. */
+/* A write that a guard may reject: without a token, or with one of any lock. */
 static void attack_guard(struct cluster *c, unsigned k)
 {
     const struct session *s = &c->sessions[k];
@@ -885,7 +885,7 @@ static void take_lock(struct cluster *c, const struct op *op)
 static bool has_one_diverged(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_slots; i++) {
-        if (c->processes[i].damaged.diverged) {
+        if (c->processes[i].corruption.diverged) {
             return true;
         }
     }
@@ -927,8 +927,8 @@ static void take_keepalive(struct cluster *c, const struct op *op)
     }
 }
 
-/* The token of op was refused. A report may have brought a new one since. */
-static void take_refusal(struct session *s, const struct op *op)
+/* The token of op was rejected. A report may have brought a new one since. */
+static void take_rejection(struct session *s, const struct op *op)
 {
     if (s->token == op->token) {
         s->holds = false;
@@ -968,7 +968,7 @@ static void conclude(struct cluster *c, struct op *op)
     case OP_TXN:
     case OP_PROCLAIM:
         if (a->status == ST_FENCED || a->status == ST_ELECTION_NOT_LEADER) {
-            take_refusal(s, op);
+            take_rejection(s, op);
             c->stats.fenced += a->status == ST_FENCED;
         } else if (a->status == ST_LEASE_NOT_FOUND && !op->attacks_queue) {
             forget_lease(s);
@@ -1079,20 +1079,20 @@ static void finish(struct cluster *c, struct op *op, const struct op_answer *a)
     end(c, op, OP_DONE);
 }
 
-static void try_again(struct cluster *c, struct op *op, bool refused)
+static void try_again(struct cluster *c, struct op *op, bool rejected)
 {
     struct session *s = session_of(c, op);
     bool is_retryable = kinds[op->kind].is_retryable || op->session != 0;
 
     s->hint = cluster_draw_slot(c)->slot;
-    if (op->tries < TRIES_MAX && (refused || is_retryable)) {
+    if (op->tries < TRIES_MAX && (rejected || is_retryable)) {
         start_attempt(c, (uint64_t)(op - c->ops));
         return;
     }
-    c->stats.refused += refused;
-    c->stats.unknown += !refused;
+    c->stats.rejected += rejected;
+    c->stats.unknown += !rejected;
     /* An earlier attempt may still be in the network. */
-    end(c, op, refused && !is_retryable ? OP_REFUSED : OP_UNKNOWN);
+    end(c, op, rejected && !is_retryable ? OP_REJECTED : OP_UNKNOWN);
 }
 
 void session_answer(struct cluster *c, uint64_t attempt)

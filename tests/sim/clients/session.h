@@ -56,9 +56,9 @@ bool op_is_write(enum op_kind kind);
 
 enum op_end {
     OP_OPEN,
-    OP_DONE,    /* a response came; see status */
-    OP_UNKNOWN, /* the client gave up */
-    OP_REFUSED, /* certainly not applied, and the client gave up */
+    OP_DONE,     /* a response came; see status */
+    OP_UNKNOWN,  /* the client gave up */
+    OP_REJECTED, /* certainly not applied, and the client gave up */
 };
 
 /* A member's response. */
@@ -128,7 +128,7 @@ struct op {
 struct attempt {
     uint64_t op;
     raft_index committed; /* 0: not (yet) */
-    bool refused;         /* the member reported that it will never commit */
+    bool rejected;        /* the member reported that it will never commit */
     bool
         is_reported_not_applied; /* it may be committed, but must not succeed */
     struct op_answer answer;

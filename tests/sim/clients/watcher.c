@@ -373,7 +373,7 @@ static void observe(struct watcher *w, struct process *p)
 static void open_stream(struct watcher *w, struct process *p)
 {
     w->state = WATCHER_OPEN;
-    w->member_has_diverged = p->damaged.diverged;
+    w->member_has_diverged = p->corruption.diverged;
     stream_metadata_draw(w->cluster, &w->metadata);
     w->inbox.messages_max = (size_t)cluster_between(w->cluster, 1, 20);
     w->client_call =
@@ -419,7 +419,7 @@ void watcher_request(struct process *p, uint64_t number)
     process_wake(p);
 }
 
-void watcher_refuse(struct cluster *c, uint64_t number)
+void watcher_reject(struct cluster *c, uint64_t number)
 {
     struct watcher *w = &c->watchers[number];
 

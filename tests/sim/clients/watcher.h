@@ -39,10 +39,10 @@ void watchers_release(struct cluster *c);
 /* EVENT_WATCH: a message arrives, or the client's next action is due. */
 void watcher_wake(struct cluster *c, const struct event *e);
 /*
- * EVENT_WATCH_REQUEST reaches a member, or is refused because no process runs.
+ * EVENT_WATCH_REQUEST reaches a member, or is rejected because no process runs.
  */
 void watcher_request(struct process *p, uint64_t number);
-void watcher_refuse(struct cluster *c, uint64_t number);
+void watcher_reject(struct cluster *c, uint64_t number);
 /* The state of this member has diverged from that of the cluster. */
 void watchers_distrust(struct cluster *c, const struct process *p);
 /* Have all watchers received all events? */

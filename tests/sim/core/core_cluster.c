@@ -126,8 +126,8 @@ void core_respond(struct core_cluster *cl, uint64_t operation,
     struct client *c = client_of(cl, operation);
 
     if (answer == ANSWER_NOT_APPLIED) {
-        oracle_refuse(&cl->oracle, operation);
-        cl->stats.refused++;
+        oracle_reject(&cl->oracle, operation);
+        cl->stats.rejected++;
     }
     if (c == NULL) {
         return;

@@ -25,7 +25,7 @@ struct core_stats {
         connection_losses, clocks;
     uint64_t elections, targeted_faults;
     uint64_t failed_starts, disk_deaths;
-    uint64_t writes, reads, refused, given_up, applied;
+    uint64_t writes, reads, rejected, given_up, applied;
     uint64_t changes, joint_changes, retired;
     uint64_t compactions, snapshots, installs, torn_installs, stale_snapshots,
         broken_snapshots;

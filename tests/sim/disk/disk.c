@@ -1,6 +1,6 @@
 /*
  * disk.c - the simulated disk: files in memory, and the VFS that SQLite uses.
- * inspect.c reads and damages the files.
+ * inspect.c reads and corrupts the files.
  */
 #include "tests/sim/disk/disk.h"
 
@@ -444,7 +444,7 @@ static int file_read(sqlite3_file *base, void *to, int n, sqlite3_int64 at)
 }
 
 /* A failed write may have written some whole sectors. Returns their size. */
-static size_t size_of_refused(struct disk *d, size_t offset, size_t size)
+static size_t size_of_rejected(struct disk *d, size_t offset, size_t size)
 {
     size_t end = offset + rng_below(&d->rng, size + 1);
 
@@ -470,7 +470,7 @@ static int file_write(sqlite3_file *base, const void *data, int n,
         rc = SQLITE_FULL;
     }
     if (rc != SQLITE_OK) {
-        size = d->stopped ? 0 : size_of_refused(d, offset, size);
+        size = d->stopped ? 0 : size_of_rejected(d, offset, size);
     }
     if (size > 0) {
         disk_bytes_put(&h->file->seen, offset, data, size);

@@ -69,7 +69,7 @@ int disk_sync_directory(struct disk *d, const char *name);
  */
 
 /* The size of the volume in bytes; 0: no limit. A write that needs more is
- * refused, which disk_errors() does not count. */
+ * rejected, which disk_errors() does not count. */
 void disk_set_capacity(struct disk *d, uint64_t bytes);
 uint64_t disk_capacity(const struct disk *d);
 /* Set how many bytes of the volume another program uses. */
@@ -105,7 +105,7 @@ void disk_restart(struct disk *d, bool power_failure);
 /* Restart after a power failure that loses all unsynced sectors. */
 void disk_restart_and_lose_all(struct disk *d);
 
-/* ---- reading and damaging files ------------------------------------------ */
+/* ---- reading and corrupting files ---------------------------------------- */
 
 /* True if half of the disk's table of names is in use. */
 bool disk_has_many_files(const struct disk *d);

@@ -1,4 +1,4 @@
-/* inspect.c - reads and damages the files of a simulated disk. */
+/* inspect.c - reads and corrupts the files of a simulated disk. */
 #include <string.h>
 
 #include "tests/sim/disk/internal.h"

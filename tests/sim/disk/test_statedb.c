@@ -163,7 +163,7 @@ TEST(F1_transaction_of_a_failed_sync_is_atomic, .runs = 20)
  * frames by then, and the page cache may forget them: they must not be copied
  * into the file when that start closes it.
  */
-TEST(F1_start_whose_sync_fails_does_not_damage_the_file, .runs = 100)
+TEST(F1_start_whose_sync_fails_does_not_corrupt_the_file, .runs = 100)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
     char error[300];

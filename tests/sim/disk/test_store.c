@@ -1,6 +1,6 @@
 /*
- * test_store.c - raft.db on a disk that loses, tears and refuses writes.
- * Damaged data: test_damaged_store.c.
+ * test_store.c - raft.db on a disk that loses, tears and rejects writes.
+ * Corrupt data: test_corrupt_store.c.
  */
 #include <sqlite3.h>
 #include <stdio.h>
@@ -204,11 +204,11 @@ TEST(F5_log_truncated_at_any_byte_of_the_last_write_starts)
     disk_free(d);
 }
 
-/* ---- refusals ------------------------------------------------------------ */
+/* ---- rejections ---------------------------------------------------------- */
 
 /*
  * F1: a sync fails once and would succeed if it were tried again. It is not:
- * the store refuses everything, also after a sync that "succeeds".
+ * the store rejects everything, also after a sync that "succeeds".
  */
 TEST(F1_failed_sync_is_never_retried, .runs = 8)
 {
@@ -308,7 +308,7 @@ static const struct {
     int code;
     unsigned kinds;
     enum raft_store_status wanted;
-} refusals[] = {
+} rejections[] = {
     {SQLITE_IOERR_READ, DISK_READ, RAFT_STORE_IO},
     {SQLITE_CORRUPT, DISK_READ, RAFT_STORE_CORRUPT},
     {SQLITE_IOERR_WRITE, DISK_WRITE, RAFT_STORE_IO},
@@ -331,7 +331,7 @@ static const struct {
  * after the step. Only a write that finds no space is retried (F7).
  */
 TEST(G7_every_disk_error_is_reported,
-     .runs = (sizeof refusals / sizeof refusals[0]))
+     .runs = (sizeof rejections / sizeof rejections[0]))
 {
     static struct wanted done, w;
     uint64_t n = 0;
@@ -343,17 +343,17 @@ TEST(G7_every_disk_error_is_reported,
         memset(&w, 0, sizeof w);
         memset(&done, 0, sizeof done);
         n++;
-        disk_fail_operation(d, refusals[_i].kinds, n, refusals[_i].code);
+        disk_fail_operation(d, rejections[_i].kinds, n, rejections[_i].code);
         st = live(d, &done, &w);
         if (disk_errors(d) == 0) { /* there is no n-th call any more */
             ck_assert_int_eq(st, RAFT_STORE_OK);
             disk_free(d);
             break;
         }
-        ck_assert_msg(
-            st == refusals[_i].wanted ||
-                (refusals[_i].wanted == RAFT_STORE_FULL && st == RAFT_STORE_OK),
-            "call %d: status %d: %s", (int)n, (int)st, error);
+        ck_assert_msg(st == rejections[_i].wanted ||
+                          (rejections[_i].wanted == RAFT_STORE_FULL &&
+                           st == RAFT_STORE_OK),
+                      "call %d: status %d: %s", (int)n, (int)st, error);
         disk_restart(d, n % 2);
         ck_assert_int_ne(open_and_compare(d, &done, &w), '?');
         disk_free(d);
@@ -431,12 +431,12 @@ static uint64_t count_writes(size_t n_entries)
 }
 
 /*
- * F7, F2: a long write is refused at its very last page, so that the header of
+ * F7, F2: a long write is rejected at its very last page, so that the header of
  * the frame that would have ended it is in the WAL. A short write then
  * overwrites its beginning, and the one after that is torn. What is left of the
- * first is not a sign of damage.
+ * first is not a sign of corruption.
  */
-TEST(F7_remains_of_a_rejected_write_are_not_damage)
+TEST(F7_remains_of_a_rejected_write_are_not_corruption)
 {
     static struct wanted before, after;
     uint64_t n_writes = count_writes(63);

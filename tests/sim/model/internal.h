@@ -29,7 +29,7 @@ void model_view_release(struct model_view *v);
 /* Is the key with this lease in a lock queue? `name` gets the lock's name. */
 bool model_would_be_lock_key(const char *key, int64_t lease,
                              char name[MODEL_KEY_SIZE]);
-/* The reasons to refuse a put. */
+/* The reasons to reject a put. */
 enum status model_check_put(const struct model *m,
                             const Etcdserverpb__PutRequest *rq);
 

@@ -64,13 +64,13 @@ static bool history_of(struct process *p, const struct raft_store_content *c,
  */
 static void check_next_term(struct process *p, const struct history *h)
 {
-    if (h->hard_state.term <= p->damaged.sent_term) {
+    if (h->hard_state.term <= p->corruption.sent_term) {
         oracle_fail(&p->cluster->oracle,
                     "O2: n%" PRIu64 " restarts its log in term %" PRIu64
                     ", and had sent messages in %" PRIu64,
-                    p->id, h->hard_state.term, p->damaged.sent_term);
+                    p->id, h->hard_state.term, p->corruption.sent_term);
     }
-    p->damaged.abstain_term = h->hard_state.term;
+    p->corruption.abstain_term = h->hard_state.term;
 }
 
 static void accept_lost_tail(struct process *p,
@@ -89,8 +89,8 @@ static void accept_lost_tail(struct process *p,
         check_next_term(p, &h);
         p->cluster->stats.lost_tails++;
         if (committed_part(&p->cluster->oracle, &p->durable) >=
-            committed_part(&p->cluster->oracle, &p->damaged.lost)) {
-            history_copy(&p->damaged.lost, &p->durable);
+            committed_part(&p->cluster->oracle, &p->corruption.lost)) {
+            history_copy(&p->corruption.lost, &p->durable);
         }
         history_copy(&p->durable, &h);
     }
@@ -99,7 +99,7 @@ static void accept_lost_tail(struct process *p,
 
 /*
  * The log must be the confirmed one, with or without the last write. Only a
- * repair of damage may change that.
+ * repair of corruption may change that.
  */
 static void check_log(struct process *p)
 {
@@ -109,7 +109,7 @@ static void check_log(struct process *p)
     if (p->has_maybe && history_is(&p->maybe, c)) {
         history_copy(&p->durable, &p->maybe);
     } else if (!history_is(&p->durable, c)) {
-        if (!p->damaged.begins_anew) {
+        if (!p->corruption.begins_anew) {
             oracle_fail(
                 o,
                 "O6: n%" PRIu64
@@ -121,7 +121,7 @@ static void check_log(struct process *p)
         }
         accept_lost_tail(p, c);
     }
-    p->damaged.begins_anew = p->damaged.metadata =
+    p->corruption.begins_anew = p->corruption.metadata =
         false; /* it is written again */
 
     p->log_prev = c->first_prev_index;
@@ -129,11 +129,11 @@ static void check_log(struct process *p)
         p->log_peak = (struct log_peak){0};
     }
     /*
-     * The damage is gone if the file is new, or if all entries are correct: the
-     * damaged ones were rewritten with others of their page, or truncated.
+     * The corruption is gone if the file is new, or if all entries are correct:
+     * the corrupt ones were rewritten with others of their page, or truncated.
      */
-    p->damaged.log &= !p->is_replaced && !p->damaged.entry;
-    p->damaged.entry &= p->damaged.log;
+    p->corruption.log &= !p->is_replaced && !p->corruption.entry;
+    p->corruption.entry &= p->corruption.log;
     p->has_maybe = false;
     history_copy(&p->submitted, &p->durable);
     bounds_record_log(p);
@@ -145,8 +145,8 @@ const struct history *boot_counts(const struct process *p, raft_index index,
                                   const struct history_entry *at)
 {
     return !history_holds(&p->durable, index, at) &&
-                   history_holds(&p->damaged.lost, index, at)
-               ? &p->damaged.lost
+                   history_holds(&p->corruption.lost, index, at)
+               ? &p->corruption.lost
                : &p->durable;
 }
 
@@ -156,7 +156,8 @@ bool boot_must_abstain(const struct process *p)
     raft_index i =
         h->hard_state.commit > p->saved ? h->hard_state.commit : p->saved;
 
-    return h->entries[i < h->last ? i : h->last].term < p->damaged.abstain_term;
+    return h->entries[i < h->last ? i : h->last].term <
+           p->corruption.abstain_term;
 }
 
 static bool takes_part_in_election(const struct raft_message *m)
@@ -171,18 +172,18 @@ void boot_check_message(struct process *p, const struct raft_message *m)
     struct cluster *c = p->cluster;
     const struct oracle *o = &c->oracle;
     const struct process *candidate = cluster_member(c, m->to);
-    raft_index i = committed_part(o, &p->damaged.lost);
+    raft_index i = committed_part(o, &p->corruption.lost);
 
     if (m->type != RAFT_HEARTBEAT_RESPONSE) {
-        p->damaged.sent_term = raft_current_term(node_raft(p->node));
+        p->corruption.sent_term = raft_current_term(node_raft(p->node));
     }
     if (takes_part_in_election(m) &&
         p->durable.entries[committed_part(o, &p->durable)].term <
-            p->damaged.abstain_term) {
+            p->corruption.abstain_term) {
         oracle_fail(&c->oracle,
                     "O4: n%" PRIu64 " takes part in an election, but has no "
                     "committed entry of term %" PRIu64 " or later",
-                    p->id, p->damaged.abstain_term);
+                    p->id, p->corruption.abstain_term);
     }
     if (m->type != RAFT_REQUEST_VOTE_RESPONSE || m->reject) {
         return;
@@ -250,7 +251,7 @@ uint64_t process_content(const struct process *p)
 }
 
 /*
- * Without damage, a start must find the state at an index at which it was
+ * Without corruption, a start must find the state at an index at which it was
  * saved.
  */
 static bool is_unexpected_index(const struct process *p, raft_index applied)
@@ -280,16 +281,16 @@ static unsigned n_quarantined(const struct process *p)
 }
 
 /*
- * Record that the damaged file was renamed. Later damage affects the new file,
- * unless a power failure undoes the rename.
+ * Record that the corrupt file was renamed. Later corruption affects the new
+ * file, unless a power failure undoes the rename.
  */
 static void record_quarantine(struct process *p)
 {
     unsigned n = n_quarantined(p);
 
-    p->damaged.rebuilt |= n > p->n_quarantined;
+    p->corruption.rebuilt |= n > p->n_quarantined;
     if (n != p->n_quarantined) {
-        p->damaged.state = n < p->n_quarantined;
+        p->corruption.state = n < p->n_quarantined;
     }
     p->n_quarantined = n;
 }
@@ -315,15 +316,15 @@ static void check_state(struct process *p)
     struct oracle *o = &p->cluster->oracle;
     raft_index applied = applier_index(p->applier);
     raft_index first_prev = p->start->dir.log.first_prev_index;
-    bool is_damaged = p->damaged.state || p->damaged.rebuilt ||
-                      p->damaged.diverged || p->damaged.stateless;
+    bool is_corrupt = p->corruption.state || p->corruption.rebuilt ||
+                      p->corruption.diverged || p->corruption.stateless;
 
-    if (is_unexpected_index(p, applied) && !is_damaged) {
+    if (is_unexpected_index(p, applied) && !is_corrupt) {
         oracle_fail(o,
                     "O6: state.db of n%" PRIu64 " stands at %" PRIu64
                     ", not at %" PRIu64 " or what was under way",
                     p->id, applied, p->saved);
-    } else if ((applied < first_prev && !is_damaged) ||
+    } else if ((applied < first_prev && !is_corrupt) ||
                (applied > p->durable.last &&
                 applied != p->start->dir.log_start.installed_index)) {
         oracle_fail(o,
@@ -335,8 +336,8 @@ static void check_state(struct process *p)
                     "O6: state.db of n%" PRIu64 " holds uncommitted %" PRIu64,
                     p->id, applied);
     } else if (state_is_right(p)) {
-        p->damaged.diverged = false;
-    } else if (!p->damaged.diverged) {
+        p->corruption.diverged = false;
+    } else if (!p->corruption.diverged) {
         oracle_fail(o,
                     "O5: state.db of n%" PRIu64 " is not the state at %" PRIu64,
                     p->id, applied);
@@ -344,8 +345,8 @@ static void check_state(struct process *p)
     if (is_unexpected_index(p, applied)) {
         p->cluster->stats.states_anew++;
     }
-    p->damaged.rebuilt = false;
-    p->damaged.stateless = applied < first_prev;
+    p->corruption.rebuilt = false;
+    p->corruption.stateless = applied < first_prev;
     p->cluster->stats.torn_installs += applied > p->durable.last;
     p->saved = applied;
     p->n_saving = 0;
@@ -368,19 +369,19 @@ static void fail(struct process *p, bool may_fail)
 
 /* A disk that failed to sync a new file may lose it later. No other member has
  * seen any of its content. */
-static void check_damage(struct process *p)
+static void check_corruption(struct process *p)
 {
     struct cluster *c = p->cluster;
 
     TRACE(c, "n%" PRIu64 " reports damage: %s", p->id,
-          p->start->dir.damage.text);
+          p->start->dir.corruption.text);
     c->stats.repairs++;
-    if (!p->damaged.log && !p->damaged.state && !p->damaged.rebuilt &&
-        !p->damaged.diverged &&
+    if (!p->corruption.log && !p->corruption.state && !p->corruption.rebuilt &&
+        !p->corruption.diverged &&
         (p->durable.last > 1 || disk_errors(p->disk) == 0)) {
         oracle_fail(&c->oracle,
                     "n%" PRIu64 " reports damage that was not done: %s", p->id,
-                    p->start->dir.damage.text);
+                    p->start->dir.corruption.text);
     }
 }
 
@@ -482,7 +483,7 @@ static void record_repair(struct process *p)
     TRACE(p->cluster, "n%" PRIu64 " is repaired %s", p->id,
           is_exact ? "exactly" : "without the end of its log");
     p->cluster->stats.exact_repairs += is_exact;
-    p->damaged.begins_anew |= !is_exact;
+    p->corruption.begins_anew |= !is_exact;
     p->is_replaced = true;
     maybe_stop(p);
 }
@@ -511,7 +512,7 @@ void boot_step(struct process *p)
     if (!repaired && boot_is_repairing(p) && !disk_stopped(p->disk)) {
         disk_cancel_stop(p->disk);
         p->is_replaced = false;
-        check_damage(p);
+        check_corruption(p);
     }
     check_start_status(p, status);
 }

@@ -1,7 +1,7 @@
 /*
  * boot.h - starts a member. The start loads the data directory
  * (server/recovery/datadir.h), repairs it from the other members if it is
- * damaged, and then creates the node. This file also has the oracles that check
+ * corrupt, and then creates the node. This file also has the oracles that check
  * what the start finds on disk.
  */
 #ifndef TESTS_SIM_BOOT_H

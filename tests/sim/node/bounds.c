@@ -158,7 +158,7 @@ static bool is_allowed_file(const struct process *p, const char *name)
            disk_file_size(p->disk, name) < STATEDB_PAGE_BYTES;
 }
 
-/* Damaged files are kept for the operator, so they are allowed. */
+/* Corrupt files are kept for the operator, so they are allowed. */
 static void look_at_names(struct process *p)
 {
     const char *name;

@@ -141,13 +141,13 @@ void cluster_answer(struct cluster *c, struct process *p, uint64_t attempt,
     struct attempt *a = &c->attempts[attempt];
     const struct op *op = &c->ops[a->op];
 
-    if (p->damaged.diverged) {
+    if (p->corruption.diverged) {
         return; /* it has diverged and not detected it yet: its response is not
                    delivered */
     }
     a->answer = *answer;
     if (answer->not_applied && op_is_write(op->kind)) {
-        a->refused = true;
+        a->rejected = true;
         if (a->committed != 0) {
             oracle_fail(&c->oracle,
                         "O8: n%" PRIu64 " refuses %s #%" PRIu64
@@ -193,7 +193,7 @@ static const struct op *record_effect(struct cluster *c,
                     op_name(c->ops[a->op].kind), a->op, a->committed,
                     c->model.index);
     }
-    if (a->refused) {
+    if (a->rejected) {
         oracle_fail(&c->oracle,
                     "O8: %s #%" PRIu64 " was refused and is entry %" PRIu64,
                     op_name(c->ops[a->op].kind), a->op, c->model.index);
@@ -338,12 +338,12 @@ struct process *cluster_draw_slot(struct cluster *c)
 /* ---- events -------------------------------------------------------------- */
 
 /* No process is there, or the network in between responds. */
-static void refuse_request(struct cluster *c, struct process *p,
+static void reject_request(struct cluster *c, struct process *p,
                            uint64_t attempt)
 {
-    static const struct op_answer refused = {.not_applied = true};
+    static const struct op_answer rejected = {.not_applied = true};
 
-    cluster_answer(c, p, attempt, &refused);
+    cluster_answer(c, p, attempt, &rejected);
 }
 
 static void tell_process(struct cluster *c, struct process *p,
@@ -415,11 +415,11 @@ static void handle_at_process(struct cluster *c, struct event *e)
     }
     if (!process_is_up(p) && !boot_takes(p, e)) {
         if (e->kind == EVENT_REQUEST) {
-            refuse_request(c, p, e->attempt);
+            reject_request(c, p, e->attempt);
         } else if (e->kind == EVENT_WATCH_REQUEST) {
-            watcher_refuse(c, e->value);
+            watcher_reject(c, e->value);
         } else if (e->kind == EVENT_SUBSCRIBE_REQUEST) {
-            engine_refuse(c, e->value);
+            engine_reject(c, e->value);
         }
         return;
     }
@@ -641,7 +641,7 @@ static uint64_t snapshots_us(const struct cluster *c)
             const struct process *q = &c->processes[k];
 
             n += process_is_up(q) &&
-                 (q->damaged.stateless ||
+                 (q->corruption.stateless ||
                   q->submitted.last + 1 < raft_first_index(node_raft(p->node)));
         }
         if (n > 0 && size > 0 && n * (uint64_t)size > longest) {
@@ -836,13 +836,13 @@ static void check_liveness(struct cluster *c)
 
 /* ---- the run ------------------------------------------------------------- */
 
-static void sum_up_damage(struct cluster_stats *f)
+static void sum_up_corruption(struct cluster_stats *f)
 {
-    f->damaged_runs = f->bit_flips + f->misdirected + f->lost_writes +
-                          f->disjoint + f->diverged >
-                      0;
+    f->runs_with_corruption = f->bit_flips + f->misdirected + f->lost_writes +
+                                  f->disjoint + f->diverged >
+                              0;
     f->changed_too =
-        f->damaged_runs > 0 &&
+        f->runs_with_corruption > 0 &&
         f->adds + f->removals + f->updates + f->swaps + f->rejoined > 0;
     f->snapshots_too = f->diverged > 0 && f->installed > 0;
 }
@@ -853,7 +853,7 @@ static void sum_up(struct cluster *c)
     for (unsigned i = 0; i < c->n_slots; i++) {
         c->stats.disk_errors += disk_errors(c->processes[i].disk);
     }
-    sum_up_damage(&c->stats);
+    sum_up_corruption(&c->stats);
     if (c->oracle.failed) {
         TRACE(c, "%s", c->oracle.failure);
     }

@@ -44,11 +44,11 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     uint64_t minority_faults, timed_requests, timed_grants; /* minority.h */
     uint64_t slow_failovers;                                /* slow_quorum.h */
     uint64_t elections, failed_starts, disk_deaths, disk_errors;
-    uint64_t writes, reads, lease_ops, lock_ops, fenced, refused, unknown,
+    uint64_t writes, reads, lease_ops, lock_ops, fenced, rejected, unknown,
         expiries, grants_of_locks, proclaims, late_proclaims, observed, txns,
         txns_else;
-    /* Writes to lock queues: applied, refused, ended a grant. */
-    uint64_t attacks, attacks_refused, locks_broken;
+    /* Writes to lock queues: applied, rejected, ended a grant. */
+    uint64_t attacks, attacks_rejected, locks_broken;
     uint64_t increments, replays; /* executed; responses that were replayed */
     uint64_t monotonic_reads;
     /* Replayed writes of locks; writes in the session of another user. */
@@ -58,23 +58,23 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     uint64_t outcomes, lost_comparisons;
     /*
      * Grants while there was another holder; commands that the rules of modes
-     * refused.
+     * rejected.
      */
-    uint64_t joint_grants, modes_refused;
+    uint64_t joint_grants, modes_rejected;
     /* For Lock/Subscribe: reports; keys in lists; streams that timed out. */
     uint64_t reports, reported_breaks, listed_keys, idle_subscriptions;
     /* What libraries have learned from reports; their calls of Lease/Renew. */
     uint64_t reported_grants, reported_losses, renewals;
     /* Liveness signals that were checked; streams at a lagging member. */
     uint64_t liveness_signals, streams_behind;
-    uint64_t guarded; /* writes that a guard refused */
+    uint64_t guarded; /* writes that a guard rejected */
     uint64_t watch_streams, events, fragments, progress, watches_compacted;
     /*
      * Snapshots that were needed, sent, installed, and found installed after a
      * crash.
      */
     uint64_t snapshots_asked, snapshot_copies, snapshots_sent,
-        snapshots_refused, snapshots_resumed, corrupted_chunks, installed,
+        snapshots_rejected, snapshots_resumed, corrupted_chunks, installed,
         restores, torn_installs;
     uint64_t changes, changed, adds, removals, promotions, updates, swaps,
         joint, retired, lost_data_detected, entered, wipes, rejoined,
@@ -95,7 +95,7 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     uint64_t settled_by_priority;
     uint64_t rollbacks, levels_used, too_old_exits, too_old_starts;
     /* The number of runs in which each of these happened. */
-    uint64_t damaged_runs, disjoint_runs, changed_too, snapshots_too;
+    uint64_t runs_with_corruption, disjoint_runs, changed_too, snapshots_too;
     uint64_t checked_keys, checked_ops, undecided;
     struct locks_validator_stats locks_spec;
     struct identity_stats identity;

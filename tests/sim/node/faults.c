@@ -1,5 +1,5 @@
 /*
- * faults.c - faults of a cluster of whole nodes. See also damage.c and
+ * faults.c - faults of a cluster of whole nodes. See also corruption.c and
  * outages.c.
  */
 #include "tests/sim/node/faults.h"
@@ -7,7 +7,7 @@
 #include <inttypes.h>
 
 #include "tests/sim/node/cluster.h"
-#include "tests/sim/node/damage.h"
+#include "tests/sim/node/corruption.h"
 
 static void crash(struct cluster *c, struct process *p, bool power_failure)
 {
@@ -308,7 +308,7 @@ void faults_inject(struct cluster *c)
     case LOSE:
     case DISJOINT:
     case DIVERGE:
-        damage_inject(c, p, (enum damage)(which - BIT_FLIP));
+        corruption_inject(c, p, (enum corruption_kind)(which - BIT_FLIP));
         break;
     case N_TROUBLES:
         break;

@@ -24,7 +24,7 @@ static bool belongs(const struct op *op, const char *key)
 {
     return (op->kind == OP_PUT || op->kind == OP_DELETE ||
             op->kind == OP_GET) &&
-           has_key(op, key) && op->end != OP_REFUSED &&
+           has_key(op, key) && op->end != OP_REJECTED &&
            !(op->end == OP_DONE && op->answer.status != ST_OK) &&
            !(op->end != OP_DONE && op->kind == OP_GET);
 }
@@ -79,7 +79,7 @@ static bool check_op_of_part(const struct cluster *c,
     *x = part->effect;
     x->begin = op->begin_us;
     x->end = op->end == OP_DONE ? op->end_us : CHECK_OPEN;
-    return op->attempt == part->attempt && op->end != OP_REFUSED;
+    return op->attempt == part->attempt && op->end != OP_REJECTED;
 }
 
 static bool has_parts(const struct cluster *c, uint64_t attempt)
@@ -101,8 +101,8 @@ static void record_open_txns(struct cluster *c)
     for (size_t i = 1; i < c->n_ops; i++) {
         const struct op *op = &c->ops[i];
 
-        if (op->kind == OP_TXN && op->end != OP_DONE && op->end != OP_REFUSED &&
-            !has_parts(c, op->attempt)) {
+        if (op->kind == OP_TXN && op->end != OP_DONE &&
+            op->end != OP_REJECTED && !has_parts(c, op->attempt)) {
             txn_record_parts(c, op->attempt, txn_build(c, op, &arena), NULL);
             arena_reset(&arena);
         }

@@ -88,7 +88,7 @@ static bool has_other_source(const struct process *p)
         const struct process *q = &c->processes[i];
 
         if (!q->limits.lacks_space_to_send && process_is_up(q) &&
-            member_of(q) != NULL && !q->damaged.diverged &&
+            member_of(q) != NULL && !q->corruption.diverged &&
             q->applied >= p->saved) {
             return true;
         }
@@ -214,7 +214,7 @@ static bool is_near(uint64_t bytes, uint64_t quota)
     return quota > 0 && bytes >= quota / 10 * 9;
 }
 
-/* May the quota of a voter refuse a put? */
+/* May the quota of a voter reject a put? */
 static bool is_a_voter_full(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_slots; i++) {

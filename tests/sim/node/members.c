@@ -13,7 +13,7 @@
 #include "tests/sim/node/boot.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/node/convergence.h"
-#include "tests/sim/node/damage.h"
+#include "tests/sim/node/corruption.h"
 #include "tests/sim/system/threads.h"
 
 #define VOTERS_MAX 7
@@ -113,7 +113,7 @@ static uint64_t bit(raft_id id)
 }
 
 /*
- * Members whose data is there and undamaged, except for p. A member that was
+ * Members whose data is there and intact, except for p. A member that was
  * wiped counts as without data, whatever it wrote since (F6).
  */
 static uint64_t holders(const struct cluster *c, const struct process *p)
@@ -124,7 +124,7 @@ static uint64_t holders(const struct cluster *c, const struct process *p)
         const struct process *q = &c->processes[i];
 
         if (q != p && q->id != 0 && q->durable.last > 0 && !q->over &&
-            c->gone[q->id - 1].last == 0 && !damage_is_unrepaired(q)) {
+            c->gone[q->id - 1].last == 0 && !corruption_is_unrepaired(q)) {
             ids |= bit(q->id);
         }
     }
@@ -212,12 +212,12 @@ static uint64_t leaving(const struct cluster *c)
     return ids;
 }
 
-/* A damaged member may need a quorum of the others: see README.md. Damage may
- * be detected at any time. */
-static bool is_any_damaged(const struct cluster *c)
+/* A corrupt member may need a quorum of the others: see README.md. Corruption
+ * may be detected at any time. */
+static bool is_any_corrupt(const struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_slots; i++) {
-        if (damage_is_unrepaired(&c->processes[i])) {
+        if (corruption_is_unrepaired(&c->processes[i])) {
             return true;
         }
     }
@@ -232,7 +232,7 @@ static bool may_wipe_initial_member(const struct cluster *c,
     int n = __builtin_popcountll(c->wiped_initial_members | bit(p->slot));
 
     return p->slot < c->options.n_nodes && 2 * n < (int)c->options.n_nodes &&
-           c->change_requests == NULL && !is_any_damaged(c);
+           c->change_requests == NULL && !is_any_corrupt(c);
 }
 
 /* Never more than a minority, also when pending changes are done. A learner
@@ -241,7 +241,7 @@ static bool may_wipe(const struct cluster *c, const struct process *p)
 {
     return p->id != 0 && p->durable.last > 0 && !p->over &&
            c->last_id + 3 < IDS_MAX && model_has_key(&c->model, p->id) &&
-           !is_any_damaged(c) && can_do_with(c, holders(c, p), leaving(c));
+           !is_any_corrupt(c) && can_do_with(c, holders(c, p), leaving(c));
 }
 
 /* No voter is gone, about to go, or about to be replaced. */
@@ -280,7 +280,9 @@ bool machines_have_quorum_without(const struct cluster *c,
         n_voters += now->servers[i].role == RAFT_VOTER &&
                     (have & bit(now->servers[i].id));
     }
-    /* A learner may become the second voter before its damage is detected. */
+    /*
+     * A learner may become the second voter before its corruption is detected.
+     */
     return n_voters >= 2 && can_do_with(c, have, 0);
 }
 
@@ -301,7 +303,7 @@ bool machines_can_do_without(const struct cluster *c, const struct process *p)
  */
 static bool may_remove(const struct cluster *c, raft_id id)
 {
-    return !is_any_damaged(c) &&
+    return !is_any_corrupt(c) &&
            (cluster_now(c) >= c->loss_is_known_us ||
             can_do_with(c, holders(c, NULL), leaving(c) | bit(id)));
 }
@@ -619,7 +621,7 @@ static void replace(struct cluster *c, struct process *p)
     int slot = free_machine(c);
     struct change_request *o;
 
-    if (slot < 0 || is_any_damaged(c)) {
+    if (slot < 0 || is_any_corrupt(c)) {
         return;
     }
     o = change_new(c, REPLACE, slot);

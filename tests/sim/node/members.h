@@ -35,7 +35,7 @@ bool machines_initial_members_had_data(const struct cluster *c);
  * other, their machines would create another cluster.
  */
 bool machines_would_bootstrap_again(const struct cluster *c);
-/* The undamaged members except p are a quorum of each possible configuration.
+/* The intact members except p are a quorum of each possible configuration.
  */
 bool machines_have_quorum_without(const struct cluster *c,
                                   const struct process *p);

@@ -194,7 +194,8 @@ static void stepped(void *context, const struct raft_message *m,
      * this member's log lost its tail: it may then get responses to messages
      * from before the loss.
      */
-    if (st != RAFT_OK && st != RAFT_BAD_CHECKSUM && p->damaged.lost.last == 0 &&
+    if (st != RAFT_OK && st != RAFT_BAD_CHECKSUM &&
+        p->corruption.lost.last == 0 &&
         is_named(raft_configuration_now(node_raft(p->node)), m->from)) {
         oracle_fail(&p->cluster->oracle,
                     "n%" PRIu64 " takes a message for malformed", p->id);
@@ -261,9 +262,9 @@ static void look_at_installed(struct process *p)
     raft_index applied = applier_index(p->applier);
 
     p->saved = applied;
-    p->damaged.state = false; /* a new file */
-    c->stats.states_given += p->damaged.stateless;
-    p->damaged.stateless = false;
+    p->corruption.state = false; /* a new file */
+    c->stats.states_given += p->corruption.stateless;
+    p->corruption.stateless = false;
     if (applied > c->model.index ||
         process_content(p) != c->model.outcomes[applied].content) {
         oracle_fail(&c->oracle,
@@ -288,7 +289,7 @@ void observe_snapshots(struct process *p)
     if (p->cluster->options.has_limits && !process_leads(p)) {
         sum->delegated_snapshots += now.sent - seen->sent;
     }
-    sum->snapshots_refused += now.refused - seen->refused;
+    sum->snapshots_rejected += now.rejected - seen->rejected;
     sum->snapshots_resumed += now.resumed - seen->resumed;
     *seen = now;
 }
@@ -352,8 +353,8 @@ void observe_state(struct process *p)
     if (applied == p->applied) {
         return;
     }
-    if (p->damaged.diverged) { /* unless a snapshot has arrived */
-        p->damaged.diverged =
+    if (p->corruption.diverged) { /* unless a snapshot has arrived */
+        p->corruption.diverged =
             applied > c->model.index ||
             applier_digest(p->applier) != c->digests[applied] ||
             revision != c->model.outcomes[applied].revision;
@@ -526,7 +527,7 @@ static void env_snapshots(void *context, const raft_id *members, size_t n)
               p->id, members[i]);
     }
     p->cluster->stats.snapshots_asked += n;
-    if (p->damaged.diverged) {
+    if (p->corruption.diverged) {
         p->owes_snapshot = true; /* a diverged state would spread */
         return;
     }
@@ -538,7 +539,7 @@ static bool env_snapshot_requested(void *context, raft_id to, raft_index from)
 {
     struct process *p = process_of(context);
 
-    return !p->damaged.diverged &&
+    return !p->corruption.diverged &&
            p->effects.snapshot_requested(context, to, from);
 }
 

@@ -50,7 +50,7 @@ void process_init(struct process *p, unsigned slot, struct cluster *c)
     history_init(&p->submitted);
     history_init(&p->durable);
     history_init(&p->maybe);
-    history_init(&p->damaged.lost);
+    history_init(&p->corruption.lost);
 }
 
 /* ---- the parts of a process, as in server/daemon/main.c
@@ -140,8 +140,8 @@ void process_clean(struct process *p)
     forget(&p->submitted);
     forget(&p->durable);
     forget(&p->maybe);
-    forget(&p->damaged.lost);
-    p->damaged = (struct damaged){.lost = p->damaged.lost};
+    forget(&p->corruption.lost);
+    p->corruption = (struct corruption){.lost = p->corruption.lost};
     p->has_maybe = false;
     p->log_peak = (struct log_peak){0};
     p->id = p->saved = p->log_prev = 0;
@@ -167,7 +167,7 @@ void process_release(struct process *p)
     history_release(&p->submitted);
     history_release(&p->durable);
     history_release(&p->maybe);
-    history_release(&p->damaged.lost);
+    history_release(&p->corruption.lost);
     raft_mem_free(p->saving);
     index_times_release(&p->applied_times);
 }
@@ -299,7 +299,7 @@ void process_kill(struct process *p, bool power_failure)
 static void die_of_disk(struct process *p, const char *error, bool corrupt,
                         uint64_t n_errors)
 {
-    const struct damaged *w = &p->damaged;
+    const struct corruption *w = &p->corruption;
 
     TRACE(p->cluster, "n%" PRIu64 " dies: %s", p->id, error);
     if ((disk_errors(p->disk) == n_errors || corrupt) && !w->log && !w->state &&
@@ -318,32 +318,32 @@ static void on_diverged(void *context, raft_index index)
     struct process *p = context;
 
     TRACE(p->cluster, "n%" PRIu64 " has diverged at %" PRIu64, p->id, index);
-    if (!p->damaged.diverged) {
+    if (!p->corruption.diverged) {
         oracle_fail(&p->cluster->oracle,
                     "F11: n%" PRIu64 " wrongly reports that it has diverged",
                     p->id);
     }
     if (disk_file_size(p->disk, "diverged") >= 0) {
-        p->damaged.state = true;
+        p->corruption.state = true;
         p->cluster->stats.divergences++;
     }
     p->is_over = true;
 }
 
-static void on_state_damaged(void *context, const char *why)
+static void on_state_corrupt(void *context, const char *why)
 {
     struct process *p = context;
 
     /*
      * All reads of a killed process fail, which SQLite's check reports as
-     * damage.
+     * corruption.
      */
     if (p->dying) {
         return;
     }
     TRACE(p->cluster, "n%" PRIu64 " has a state.db that is damaged: %s", p->id,
           why);
-    if (!p->damaged.state) {
+    if (!p->corruption.state) {
         oracle_fail(&p->cluster->oracle,
                     "n%" PRIu64 " takes its state.db for damaged: %s", p->id,
                     why);
@@ -370,7 +370,7 @@ static void configure(struct process *p, struct daemon_config *config)
                0) { /* raft.db has less than memory */
         nc->log_stored_bytes = 10 * o->log_keep_entries;
     }
-    /* Some members have little memory. As slow leaders, they refuse writes. */
+    /* Some members have little memory. As slow leaders, they reject writes. */
     if (cluster_between(p->cluster, 0, 3) == 0 && !o->has_slow_minority) {
         nc->state_bytes_max = 2000;
         nc->unwritten_bytes_max = 4000;
@@ -390,7 +390,7 @@ static void configure(struct process *p, struct daemon_config *config)
     config->snapshots.copy_step_pages = o->copy_step_pages;
     config->context = p;
     config->on_diverged = on_diverged;
-    config->on_state_damaged = on_state_damaged;
+    config->on_state_corrupt = on_state_corrupt;
     config->observe = observe_effects;
 }
 
@@ -446,8 +446,8 @@ void process_stop(struct process *p)
     stop(p, false);
 }
 
-/* Act on a refusal by the peers. Returns false if the process has ended. */
-static bool survives_refusal(struct process *p, enum peers_refusal verdict)
+/* Act on a rejection by the peers. Returns false if the process has ended. */
+static bool survives_rejection(struct process *p, enum peers_rejection verdict)
 {
     struct cluster *c = p->cluster;
 
@@ -500,7 +500,7 @@ void process_wake(struct process *p)
 
 void process_tick(struct process *p)
 {
-    enum peers_refusal verdict;
+    enum peers_rejection verdict;
 
     if (p->daemon == NULL) {
         boot_step(p);
@@ -513,7 +513,7 @@ void process_tick(struct process *p)
     }
     bounds_tick(p);
     staleness_tick(p);
-    if (survives_refusal(p, verdict) && limits_tick(p)) {
+    if (survives_rejection(p, verdict) && limits_tick(p)) {
         process_schedule_tick(p);
         process_wake(p);
     }

@@ -21,12 +21,15 @@
 struct cluster;
 struct request;
 
-/* The damage that was done to a member (damage.h) and is not repaired yet. */
-struct damaged {
-    bool log, state;     /* these files may be found damaged */
+/*
+ * The corruption that was done to a member (corruption.h) and is not repaired
+ * yet.
+ */
+struct corruption {
+    bool log, state;     /* these files may be found corrupt */
     bool rebuilt;        /* its state was quarantined and is built again */
-    bool metadata;       /* the metadata may be found damaged */
-    bool entry;          /* entries are corrupt; no other damage is added */
+    bool metadata;       /* the metadata may be found corrupt */
+    bool entry;          /* entries are corrupt; no other corruption is added */
     bool begins_anew;    /* the log may be found to have lost its tail */
     bool stateless;      /* it runs without a state, and needs a snapshot */
     raft_term sent_term; /* the highest term that a sent message depends on */
@@ -73,7 +76,7 @@ struct process {
 
     bool is_replaced;   /* a repair replaced its log in this start */
     bool owes_snapshot; /* its state diverged; another member must send one */
-    struct damaged damaged;
+    struct corruption corruption;
     unsigned n_quarantined; /* files of state.db that were quarantined */
     uint64_t boot_errors;   /* disk errors before this start */
     uint64_t n_iterations;

@@ -285,8 +285,8 @@ static void retry_until_ok(struct cluster *c, struct op op, uint64_t bound_us,
 }
 
 /*
- * Put keys until puts are refused permanently. A single refusal may be caused
- * by writes that are still in progress.
+ * Put keys until puts are rejected permanently. A single rejection may be
+ * caused by writes that are still in progress.
  */
 static void fill(struct cluster *c, uint64_t bound_us)
 {

@@ -172,7 +172,7 @@ static void wipe(struct shuffle *x, struct machine *m)
     state_of(x, m)->is_real = false;
 }
 
-/* Two members start with each other's directories. Both must refuse that. */
+/* Two members start with each other's directories. Both must reject that. */
 static void swap(struct shuffle *x, struct machine *a, struct machine *b)
 {
     if (a == b || !process_is_up(a->process) || !process_is_up(b->process) ||

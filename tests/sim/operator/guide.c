@@ -531,7 +531,7 @@ void guide_restore_state(struct scenario *s, struct machine *source,
     files_mount(copy, "copy", root);
     (void)snprintf(path, sizeof path, "%s/state.db", root);
     stored = revision_of_state(s, path);
-    if (stored == 0 && applied <= 1) { /* a restore refuses this file */
+    if (stored == 0 && applied <= 1) { /* a restore rejects this file */
         files_unmount(copy);
         disk_free(copy);
         guide_restore_backup(s, s->n_backups - 1, set);

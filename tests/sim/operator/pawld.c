@@ -108,8 +108,8 @@ static void on_diverged(void *context, raft_index index)
     p->is_over = true;
 }
 
-/* No disk is damaged in this target. */
-static void on_state_damaged(void *context, const char *why)
+/* No disk is corrupt in this target. */
+static void on_state_corrupt(void *context, const char *why)
 {
     struct machine *m = context;
 
@@ -161,7 +161,7 @@ static void begin(struct machine *m)
     config.is_exposed = true;
     config.context = m;
     config.on_diverged = on_diverged;
-    config.on_state_damaged = on_state_damaged;
+    config.on_state_corrupt = on_state_corrupt;
     config.observe = fork_oracle_observe;
     p->applier = p->start->dir.applier;
     p->clients = rpc_server_new(p->loop, &limits);
@@ -403,22 +403,22 @@ uint64_t pawld_cluster_id(const struct machine *m)
 static void tick(struct machine *m)
 {
     struct process *p = m->process;
-    enum peers_refusal refusal = daemon_tick(p->daemon);
+    enum peers_rejection rejection = daemon_tick(p->daemon);
 
     validate_identity_look(p);
-    if (refusal == 0) {
+    if (rejection == 0) {
         process_schedule_tick(p);
         return;
     }
-    if (refusal == PEERS_SPLIT_BRAIN) {
+    if (rejection == PEERS_SPLIT_BRAIN) {
         validate_identity_stop(p);
         m->is_rejected = true;
         m->scenario->stats.history_conflicts +=
             raft_has_history_conflict(node_raft(p->node));
     }
-    m->scenario->stats.rejections += refusal != PEERS_REMOVED;
-    record_exit(m, refusal == PEERS_REMOVED ? "it was removed"
-                                            : "another member rejects it");
+    m->scenario->stats.rejections += rejection != PEERS_REMOVED;
+    record_exit(m, rejection == PEERS_REMOVED ? "it was removed"
+                                              : "another member rejects it");
     process_stop(p);
 }
 

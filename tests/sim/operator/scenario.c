@@ -265,7 +265,7 @@ void scenario_show_stats(const struct scenario_stats *f)
                  " old tokens and renewals refused\n",
                  f->writes, f->lost_writes, f->checked_writes, f->grants,
                  f->kept_grants, f->lost_grants, f->migrated_grants,
-                 f->old_tokens_refused);
+                 f->old_tokens_rejected);
     (void)printf("operator: %" PRIu64 " directories returned, %" PRIu64
                  " swapped, %" PRIu64 " empty ones called by a member\n",
                  f->returns, f->swaps, f->calls_to_empty);

@@ -41,7 +41,7 @@ struct scenario_stats { /* uint64_t only: they are added up as an array */
     uint64_t writes, lost_writes, checked_writes, grants;
     /* The grants that a client relied on during a recovery. */
     uint64_t kept_grants, lost_grants, migrated_grants;
-    uint64_t old_tokens_refused;
+    uint64_t old_tokens_rejected;
     struct locks_validator_stats locks_spec;
     struct identity_stats identity;
 };

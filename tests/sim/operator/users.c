@@ -48,7 +48,7 @@ struct locker {
     unsigned recoveries; /* users.recoveries when the lease was granted */
     uint64_t expiry_us;  /* earliest expiry of the lease */
     uint64_t leaves_us;  /* HOLDING: its work is done then */
-    bool is_refused;     /* it has learned that the lock is lost */
+    bool is_rejected;    /* it has learned that the lock is lost */
     bool is_cut_off;     /* it reaches no member until expiry_us */
     bool is_exempt;      /* its key is not in the recovered data */
 };
@@ -148,7 +148,7 @@ static void put(struct users *u, struct writer *w, struct machine *m)
 
 static bool relies_on_lock(const struct scenario *s, const struct locker *l)
 {
-    return l->state == HOLDING && !l->is_refused && now_us(s) < l->expiry_us;
+    return l->state == HOLDING && !l->is_rejected && now_us(s) < l->expiry_us;
 }
 
 static void on_lease(struct query *q)
@@ -161,7 +161,7 @@ static void on_lease(struct query *q)
         l->lease = rs->id;
         l->expiry_us = q->sent_us + (uint64_t)rs->ttl * SECOND_US;
         l->recoveries = scenario_of(q)->users->recoveries;
-        l->is_refused = l->is_cut_off = false;
+        l->is_rejected = l->is_cut_off = false;
         l->is_exempt = scenario_of(q)->is_rolled_back;
     }
 }
@@ -221,7 +221,7 @@ static void on_acquire(struct query *q)
     s->stats.grants++;
 }
 
-/* The real cluster has accepted or refused a renewal, or a write with the
+/* The real cluster has accepted or rejected a renewal, or a write with the
  * token. */
 static void check_verdict(struct locker *l, bool is_accepted, const char *what)
 {
@@ -241,8 +241,8 @@ static void check_verdict(struct locker *l, bool is_accepted, const char *what)
         SCENARIO_FAIL(s, "R1: n%u refuses the %s of client %u, which holds %s",
                       l->query.machine->number, what, l->number, l->key);
     }
-    s->stats.old_tokens_refused += is_old;
-    l->is_refused |= !is_accepted;
+    s->stats.old_tokens_rejected += is_old;
+    l->is_rejected |= !is_accepted;
 }
 
 static void on_renewal(struct query *q)

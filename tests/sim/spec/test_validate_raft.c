@@ -62,7 +62,7 @@ TEST(election_by_a_quorum_is_accepted)
     oracle_release(&o);
 }
 
-TEST(election_by_a_vote_that_is_not_synced_is_refused)
+TEST(election_by_a_vote_that_is_not_synced_is_rejected)
 {
     struct oracle o;
 
@@ -72,7 +72,7 @@ TEST(election_by_a_vote_that_is_not_synced_is_refused)
     oracle_release(&o);
 }
 
-TEST(acknowledgement_of_an_entry_that_is_not_synced_is_refused)
+TEST(acknowledgement_of_an_entry_that_is_not_synced_is_rejected)
 {
     struct raft_message m = {.type = RAFT_APPEND_ENTRIES_RESPONSE,
                              .from = 2,

@@ -50,7 +50,7 @@ struct seen {
     bool has_init;        /* the operator has run `pawld --init` for it */
     bool suspects;        /* a peer has made the member check its data */
     /* The guard that forbids a stop for that peer; or NULL. */
-    const char *stop_refusal;
+    const char *stop_rejection;
 };
 
 struct identity_validator {
@@ -87,7 +87,7 @@ void validate_identity_show_stats(const char *target,
 
 /* ---- steps, and the mapping of ids --------------------------------------- */
 
-static void refuse(struct process *p, const char *action, const char *rule)
+static void reject(struct process *p, const char *action, const char *rule)
 {
     oracle_fail(&p->cluster->oracle,
                 "identity.h: machine %u: %s breaks the rule %s", p->slot + 1,
@@ -98,7 +98,7 @@ static void count_step(struct process *p, bool is_allowed, const char *action)
 {
     p->cluster->identity->stats->steps++;
     if (!is_allowed) {
-        refuse(p, action, spec_refusal);
+        reject(p, action, spec_rejection);
     }
 }
 
@@ -280,7 +280,7 @@ static void record_force(struct identity_validator *v, struct process *p)
     raft_id member_id = v->clusters[server->cluster].member_ids[server->id];
 
     if (find_cluster(v, p->flags.cluster_id) != 0) {
-        refuse(p, "force()", "that a new cluster has a new id");
+        reject(p, "force()", "that a new cluster has a new id");
         return;
     }
     STEP(p, force(&v->spec, p->slot));
@@ -295,7 +295,7 @@ static void record_entry(struct identity_validator *v, struct process *p, num k)
     const struct round *r = &v->spec.servers[i].round;
     bool joins = r->kind == LINEARIZABLE, is_allowed = false;
 
-    spec_refusal = "that a member of the cluster has responded";
+    spec_rejection = "that a member of the cluster has responded";
     for (num j = 0; j < MACHINES && !is_allowed; j++) {
         is_allowed = r->from[j].cluster == k &&
                      (joins ? join(&v->spec, i, j, id)
@@ -315,9 +315,9 @@ static void check_server(const struct identity_validator *v, struct process *p)
     if (real->id != p->flags.cluster_id ||
         real->member_ids[server->id] != p->flags.member_id ||
         server->key != key_number(p->key.hash)) {
-        refuse(p, "the start", "that a data directory keeps its key and ids");
+        reject(p, "the start", "that a data directory keeps its key and ids");
     } else if (!keeps_its_votes(&v->spec, p->slot)) {
-        refuse(p, "the start", "keeps_its_votes()");
+        reject(p, "the start", "keeps_its_votes()");
     }
 }
 
@@ -428,7 +428,7 @@ static void record_peer(struct identity_validator *v, struct process *p)
                 ? stop_for_member(&v->spec, i, find_member(v, k, real->peer))
                 : stop_for_cluster(&v->spec, i, k);
 
-        seen->stop_refusal = may_stop ? NULL : spec_refusal;
+        seen->stop_rejection = may_stop ? NULL : spec_rejection;
     }
     seen->suspects = suspects;
 }
@@ -456,11 +456,11 @@ void validate_identity_stop(struct process *p)
         struct server *server = &v->spec.servers[p->slot];
 
         server->stopped_by = server->cluster;
-        spec_refusal = "stops_only_with_proof()";
+        spec_rejection = "stops_only_with_proof()";
         count_step(p, stops_only_with_proof(&v->spec, p->slot), "the stop");
     } else {
-        spec_refusal = v->machines[p->slot].stop_refusal;
-        count_step(p, spec_refusal == NULL, "the stop");
+        spec_rejection = v->machines[p->slot].stop_rejection;
+        count_step(p, spec_rejection == NULL, "the stop");
     }
 }
 

@@ -72,7 +72,7 @@ static void step(struct locks_validator *v, bool is_allowed, const char *action)
     v->config.stats->steps++;
     if (!is_allowed) {
         FAIL(v, "%.*s() requires %s", (int)strcspn(action, "("), action,
-             spec_refusal);
+             spec_rejection);
     } else if (locks_violation(&v->spec) != NULL) {
         FAIL(v, "%s", locks_violation(&v->spec));
     }

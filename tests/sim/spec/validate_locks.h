@@ -4,7 +4,7 @@
  *
  * After each entry, the validator reads the result, the leases and the lock
  * queues of a real applier, and takes the actions that explain them. The run
- * fails if a guard refuses an action, if a property is violated, or if the two
+ * fails if a guard rejects an action, if a property is violated, or if the two
  * states differ afterwards. The validator does not use the simulator's model.
  */
 #ifndef TESTS_SIM_VALIDATE_LOCKS_H

@@ -63,7 +63,7 @@ struct raft_validator {
 /* Take an action, or fail the run. Its first argument is the member. */
 #define MUST(v, action, ...)                                                   \
     (MAY(v, action, __VA_ARGS__) ? (void)0                                     \
-                                 : refuse(v, FIRST(__VA_ARGS__, 0), #action))
+                                 : reject(v, FIRST(__VA_ARGS__, 0), #action))
 #define FIRST(first, ...) first
 
 static void fail(struct raft_validator *v, int i, const char *what,
@@ -78,12 +78,12 @@ static void fail(struct raft_validator *v, int i, const char *what,
                 m->log.term);
 }
 
-static void refuse(struct raft_validator *v, int i, const char *action)
+static void reject(struct raft_validator *v, int i, const char *action)
 {
     char what[64];
 
     (void)snprintf(what, sizeof what, "violates a guard of %s(): ", action);
-    fail(v, i, what, spec_refusal);
+    fail(v, i, what, spec_rejection);
 }
 
 static void ensure_term_capacity(struct raft_validator *v, raft_term term)

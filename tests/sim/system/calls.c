@@ -873,7 +873,7 @@ struct budget *rpc_call_memory(struct rpc_call *c)
     return c->process->clients->memory;
 }
 
-void rpc_call_report_refused(struct rpc_call *c, const char *text)
+void rpc_call_report_rejected(struct rpc_call *c, const char *text)
 {
     (void)c;
     (void)text;

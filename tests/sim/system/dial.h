@@ -31,7 +31,7 @@ uint64_t dial_draw(struct run_options *o);
 bool dial_is_simulated(const struct run_options *o);
 /*
  * The backoff of a client before this attempt. A start takes long in such runs,
- * so without a backoff they would consist of refused requests.
+ * so without a backoff they would consist of rejected requests.
  */
 uint64_t dial_retry_us(const struct run_options *o, uint64_t tries);
 

@@ -255,8 +255,8 @@ class Connection:
         except errors.PawlError as error:
             channel.failures += 1
             self.warn(f"stream {path} was interrupted", error, channel.alive_at)
-            is_refusal = isinstance(error, errors.Denied | errors.Unsupported)
-            return error if is_refusal and not is_transient(error) else None
+            is_rejection = isinstance(error, errors.Denied | errors.Unsupported)
+            return error if is_rejection and not is_transient(error) else None
 
     async def persist(self, state: str, step: Callable[[], Awaitable[T]]) -> T:
         """Retry `step` after each transient error, with a warning and a backoff."""
@@ -318,7 +318,7 @@ class Connection:
         return task
 
     def stop(self, reason: errors.NotApplied) -> None:
-        """Refuse all further calls, except for revocations."""
+        """Reject all further calls, except for revocations."""
         self.end = self.end or reason
         for notify in list(self.on_end):
             notify()
@@ -409,7 +409,7 @@ class Connection:
             headers["pawl-sequence"] = str(write.sequence)
         write.is_uncertain = True
         try:
-            # Unlike etcd's paths, those below pawl/ refuse a request that has lost its headers.
+            # Unlike etcd's paths, those below pawl/ reject a request that has lost its headers.
             path = f"pawl/{path}" if headers else path
             return await self._post(
                 channel, path, body, token, headers, is_retryable=bool(write.session)
@@ -448,7 +448,7 @@ class Connection:
         return self._accept(route, response)
 
     def _headers(self, token: str | None) -> dict[str, str]:
-        # With hasleader, a member that is partitioned from the quorum refuses a request at once.
+        # With hasleader, a member that is partitioned from the quorum rejects a request at once.
         headers = {"hasleader": "true", "pawl-cluster-id": self._cluster_id, "authorization": token}
         return {name: value for name, value in headers.items() if value}
 

@@ -65,7 +65,7 @@ _ETCD_ERROR_NAMES = {
 }
 _RETRYABLE_CODES = (Code.UNAVAILABLE, Code.DEADLINE_EXCEEDED, Code.CANCELLED)
 # These codes mean that the attempt was not applied, even if the response has no pawl-outcome.
-_REFUSALS = (
+_REJECTIONS = (
     Code.INVALID_ARGUMENT,
     Code.NOT_FOUND,
     Code.PERMISSION_DENIED,
@@ -85,7 +85,7 @@ class Failure(Exception):
         super().__init__(f"{route.url}: {text}")
         self.route, self.code, self.text, self.name = route, code, text, name
         self.outcome = outcome
-        if not outcome and code in _REFUSALS:
+        if not outcome and code in _REJECTIONS:
             self.outcome = "not-applied"
         self.may_retry = code in _RETRYABLE_CODES or name == "NOT_SUPPORTED_FOR_LEARNER"
         # Locks and views survive a transient error. `Connection` sets this for errors of proxies

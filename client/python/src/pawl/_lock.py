@@ -164,7 +164,7 @@ class Lock(Writer):
         return f"<Lock {self.name!r}, token {self.token}, {'' if self.is_held else 'not '}held>"
 
     def _enter_once(self) -> None:
-        """Refuse a second `with` block on this object, because it would run without exclusion."""
+        """Reject a second `with` block on this object, because it would run without exclusion."""
         if self._was_entered:
             raise RuntimeError(
                 f"lock {self.name!r} cannot be reused; call lock() for each 'with' block"
@@ -280,7 +280,7 @@ class Lock(Writer):
         return LockLost(f"lock {self.name!r} was lost: {reason}")
 
     def _report_after_loss(self, error: Exception) -> None:
-        """Log the error of a deposed leader. Another store may have refused its token."""
+        """Log the error of a deposed leader. Another store may have rejected its token."""
         if not isinstance(error, PawlError):
             log.warning(
                 "the leader task for %r failed after leadership ended", self.name, exc_info=error

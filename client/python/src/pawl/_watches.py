@@ -23,7 +23,7 @@ _CATCH_UP_TIME = (
 )
 
 
-def _is_refusal(end: Json) -> bool:
+def _is_rejection(end: Json) -> bool:
     """Return whether a watch was rejected.
 
     That also happens to a running watch, if its login has expired or its permission was revoked.
@@ -46,7 +46,7 @@ class Watch:
         self.changed = asyncio.Event()
         self._unread: deque[list[Json]] = deque()
         self._end: Json | PawlError | None = None  # The message or error that has ended it.
-        self._refusals = 0  # The number of rejections since it was last current.
+        self._rejections = 0  # The number of rejections since it was last current.
         self._current_at = time.time()  # The wall-clock time when it was last known to be current.
         # That time, once it has been removed from the stream.
         self._stale_since: float | None = None
@@ -81,10 +81,10 @@ class Watch:
             end, self._end = self._end, None
             if isinstance(end, PawlError):
                 raise end
-            elif end and _is_refusal(end):
-                self._refusals += 1
+            elif end and _is_rejection(end):
+                self._rejections += 1
                 self._connection.warn("the server rejected a watch", end.get("cancel_reason"))
-                await self._connection.back_off(self._refusals)
+                await self._connection.back_off(self._rejections)
                 await self._connection.persist("failed to restart a watch", self.check_access)
             elif end:
                 await self._skip_gap(end)
@@ -92,7 +92,7 @@ class Watch:
                 self._watches.add(self)
                 if self.has_caught_up:
                     self._stale_since = None
-                    self._refusals = 0
+                    self._rejections = 0
                 await next_change(self.changed)
         return self._unread.popleft()
 

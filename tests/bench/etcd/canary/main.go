@@ -125,7 +125,8 @@ func (c *client) handOver(ctx context.Context) error {
 	return err
 }
 
-// call runs one operation. A failure counts as callTimeout, so that refusing calls is not rewarded.
+// call runs one operation. A failure counts as callTimeout, so that rejecting calls is not
+// rewarded.
 func (c *client) call(name string, operation func(context.Context) error, faultEnd time.Time) {
 	ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
 	defer cancel()

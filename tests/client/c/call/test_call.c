@@ -1,5 +1,5 @@
 /*
- * test_call.c - the library against a server that answers, refuses, falls
+ * test_call.c - the library against a server that answers, rejects, falls
  * unresponsive or loses its connections.
  */
 #include <poll.h>
@@ -281,7 +281,7 @@ TEST(sync_fails_if_a_key_has_changed_since_its_read)
     ck_assert_str_eq(one.txn, "mod k = 3; mod l = 0: put k x; put l y:");
 }
 
-TEST(wrong_transaction_is_refused_when_it_is_committed)
+TEST(wrong_transaction_is_rejected_when_it_is_committed)
 {
     struct pawl_get_options both = {.prefix = true, .from_key = true};
     struct pawl_txn *t = pawl_txn_new();
@@ -501,8 +501,8 @@ TEST(write_is_not_retried_when_the_server_timed_out)
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
 }
 
-/* A member without a leader refuses a write 200 ms before the deadline. */
-TEST(last_attempt_of_a_write_has_time_for_a_refusal)
+/* A member without a leader rejects a write 200 ms before the deadline. */
+TEST(last_attempt_of_a_write_has_time_for_a_rejection)
 {
     pawl_set_call_timeout(p, 900);
     for (int i = 0; i < FAKE_STEPS; i++) {

@@ -37,7 +37,7 @@ static const struct {
     {{{1, REFUSED}}, 1, "b:1: Connection refused"},
     /*
      * An error response is listed before a timeout, and a timeout before a
-     * refusal.
+     * rejection.
      */
     {{{0, NO_LEADER}, {1, REFUSED}, {2, TIMEOUT}},
      3,

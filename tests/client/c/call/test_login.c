@@ -1,6 +1,6 @@
 /*
  * test_login.c - a handle with a user, against a server that accepts and
- * refuses tokens.
+ * rejects tokens.
  */
 #include <string.h>
 
@@ -41,7 +41,7 @@ TEST(one_login_is_enough_for_all_requests)
     ck_assert_str_eq(f.token, "u-1");
 }
 
-TEST(a_refused_token_is_replaced_and_the_write_retried)
+TEST(a_rejected_token_is_replaced_and_the_write_retried)
 {
     ck_assert_int_eq(put(), PAWL_OK);
     fake_respond_with(&f, FAKE_PUT, FAKE_FAIL, GRPC_UNAUTHENTICATED, INVALID);
@@ -51,7 +51,7 @@ TEST(a_refused_token_is_replaced_and_the_write_retried)
     ck_assert_str_eq(f.token, "u-2");
 }
 
-TEST(a_server_that_refuses_every_token_gets_no_third_request)
+TEST(a_server_that_rejects_every_token_gets_no_third_request)
 {
     for (int i = 0; i < 3; i++) {
         fake_respond_with(&f, FAKE_PUT, FAKE_FAIL, GRPC_UNAUTHENTICATED,
@@ -115,7 +115,7 @@ TEST(waiters_that_start_together_share_one_login)
     ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 1);
 }
 
-TEST(a_watch_does_not_begin_if_every_token_is_refused)
+TEST(a_watch_does_not_begin_if_every_token_is_rejected)
 {
     struct pawl_watch *w;
 

@@ -98,7 +98,8 @@ TEST(J2_only_a_recorded_error_settles_the_outcome_of_an_earlier_attempt,
 static const enum status ends[] = {ST_SESSION_ENDED, ST_SEQUENCE_TOO_OLD,
                                    ST_REUSED_SEQUENCE};
 
-TEST(write_that_was_only_refused_gets_a_new_session, .runs = ARRAY_LENGTH(ends))
+TEST(write_that_was_only_rejected_gets_a_new_session,
+     .runs = ARRAY_LENGTH(ends))
 {
     fail_with(&one, FAKE_PUT, FAKE_FAIL, ends[_i]);
     ck_assert_int_eq(put(), PAWL_OK);
@@ -106,7 +107,7 @@ TEST(write_that_was_only_refused_gets_a_new_session, .runs = ARRAY_LENGTH(ends))
 }
 
 /* Another user has attached a key to its lease. */
-TEST(session_whose_renewal_is_refused_is_replaced)
+TEST(session_whose_renewal_is_rejected_is_replaced)
 {
     ck_assert_int_eq(put(), PAWL_OK);
     p->session.valid_until_ms = 0;

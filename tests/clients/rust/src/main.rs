@@ -424,12 +424,12 @@ async fn may_use_only_app(certificate: &'static str, user: Option<&'static str>)
     app.put("/app/a", "1", None).await?;
     let below = GetOptions::new().with_prefix();
     assert_eq!(app.get("/app/", Some(below)).await?.count(), 1);
-    for refused in [
+    for rejected in [
         app.put("other", "1", None).await.err(),
         app.get("other", None).await.err(),
         app.user_list().await.err(),
     ] {
-        match refused {
+        match rejected {
             Some(Error::GRpcStatus(status)) => {
                 assert_eq!(status.message(), "etcdserver: permission denied")
             }

@@ -45,8 +45,8 @@ record Failure(
           "required revision has been compacted", "COMPACTED",
           "rpc not supported for learner", "NOT_SUPPORTED_FOR_LEARNER");
 
-  /** The codes with which a server refuses a request before it changes anything. */
-  private static final Set<Integer> REFUSALS =
+  /** The codes with which a server rejects a request before it changes anything. */
+  private static final Set<Integer> REJECTIONS =
       Set.of(
           INVALID_ARGUMENT,
           NOT_FOUND,
@@ -134,7 +134,7 @@ record Failure(
 
   /** Returns whether an attempt without a final outcome may have had an effect. */
   boolean mayBeApplied() {
-    return outcome.isEmpty() ? !REFUSALS.contains(code) : !outcome.equals("not-applied");
+    return outcome.isEmpty() ? !REJECTIONS.contains(code) : !outcome.equals("not-applied");
   }
 
   /** Returns whether the request itself may be the cause, so that a quick retry is useless. */

@@ -65,7 +65,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   }
 
   /**
-   * Returns the token of the oldest holder at the time of the grant. Another store may refuse all
+   * Returns the token of the oldest holder at the time of the grant. Another store may reject all
    * lower tokens. It differs from {@link #token()} only for shared locks and semaphores.
    */
   public long holderToken() {
@@ -202,8 +202,8 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     try {
       return client.session.write(method, request, fence);
     } catch (FencedException | MaybeAppliedException e) {
-      Throwable refusal = e instanceof MaybeAppliedException ? e.getCause() : e;
-      if (refusal instanceof FencedException fenced && fenced.is("FENCED")) {
+      Throwable rejection = e instanceof MaybeAppliedException ? e.getCause() : e;
+      if (rejection instanceof FencedException fenced && fenced.is("FENCED")) {
         loseAndAskWhy("the cluster rejected the fencing token");
       }
       throw e;

@@ -76,7 +76,7 @@ final class Subscription {
     volatile Json deletion;
 
     /** The error with which the stream was permanently rejected, or null. */
-    volatile NotAppliedException refusal;
+    volatile NotAppliedException rejection;
 
     private final Map<Long, Json> reports = new HashMap<>(); // by token
     private long token; // 0 until Acquire has responded
@@ -137,7 +137,7 @@ final class Subscription {
     } catch (NotAppliedException e) {
       for (Lease lease : leases.byId.values()) {
         if (!e.isTransient()) {
-          lease.keyState.refusal = e;
+          lease.keyState.rejection = e;
         }
         lease.onChange.run();
       }

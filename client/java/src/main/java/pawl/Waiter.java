@@ -83,8 +83,8 @@ final class Waiter {
         return client.addLock(
             new Lock(client, name, lease, options, request.flag("campaign"), queued));
       }
-      if (lease.keyState.refusal != null) {
-        throw lease.keyState.refusal;
+      if (lease.keyState.rejection != null) {
+        throw lease.keyState.rejection;
       }
       // While no reports arrive, only another Acquire can reveal a grant. This is checked after
       // each renewal.

@@ -255,8 +255,8 @@ final class Watches {
   /** Handles the message with which a member has cancelled a watch. */
   private void restartOrFail(Watch watch, Json end) {
     String reason = end.text("cancel_reason");
-    boolean isRefusal = end.flag("created") || reason.startsWith(DENIAL);
-    if (isRefusal || !watch.needsEachChange) {
+    boolean isRejection = end.flag("created") || reason.startsWith(DENIAL);
+    if (isRejection || !watch.needsEachChange) {
       restart(watch, Deadline.in(Transport.RETRY_DELAY));
     } else if (end.number("compact_revision") != 0) {
       fail(watch, new CompactedException(watch.position));

@@ -1,7 +1,7 @@
 /*
- * test_damaged_pages.c - damage that no read detects: each row is valid, but a
- * write that needs the page ends the process. The next start detects the
- * damage.
+ * test_corrupt_pages.c - corruption that no read detects: each row is valid,
+ * but a write that needs the page ends the process. The next start detects the
+ * corruption.
  */
 #include <fcntl.h>
 #include <sqlite3.h>
@@ -76,23 +76,23 @@ static void assert_holds(struct cluster *c, unsigned n)
     }
 }
 
-/* ---- ways to damage a page ----------------------------------------------- */
+/* ---- ways to corrupt a page ---------------------------------------------- */
 
 enum where { FIRST_LEAF, LAST_LEAF, ROOT, FREE_LIST };
 
-static const struct page_damage {
+static const struct page_corruption {
     const char *file, *table;
     enum where where;
     const char *logged; /* by the start that repairs it */
-} damages[] = {
+} corruptions[] = {
     {"raft.db", "entry", LAST_LEAF, "raft.db was repaired"},
     {"raft.db", "entry", ROOT, "raft.db was repaired"},
     {"state.db", "revisions", LAST_LEAF, "its rows to a new file"},
     {"state.db", "revisions", ROOT, "its rows to a new file"},
 };
 
-/* The start finds this damage itself. */
-static const struct page_damage free_lists[] = {
+/* The start finds this corruption itself. */
+static const struct page_corruption free_lists[] = {
     {"raft.db", "entry", FREE_LIST, "raft.db was repaired"},
     {"state.db", "revisions", FREE_LIST, "its rows to a new file"},
 };
@@ -114,7 +114,7 @@ static int64_t number(sqlite3 *db, const char *sql)
  * The offset of the page. Afterwards all data is in the file, and the WAL is
  * empty.
  */
-static off_t find_page(const char *path, const struct page_damage *w)
+static off_t find_page(const char *path, const struct page_corruption *w)
 {
     char *sql = mem_printf("SELECT pageno FROM dbstat WHERE name = '%s' AND "
                            "pagetype = '%s' ORDER BY path %s LIMIT 1",
@@ -131,7 +131,8 @@ static off_t find_page(const char *path, const struct page_damage *w)
     return (off_t)offset;
 }
 
-static void wear_out(struct cluster *c, size_t i, const struct page_damage *w)
+static void wear_out(struct cluster *c, size_t i,
+                     const struct page_corruption *w)
 {
     /* An impossible list of free bytes, or of free pages. */
     static const uint8_t bytes[2] = {0, 3};
@@ -154,10 +155,10 @@ static void wear_out(struct cluster *c, size_t i, const struct page_damage *w)
 /*
  * F2: the member exits once and recovers, and the other members keep running.
  */
-TEST(F2_damage_detected_by_a_write_is_repaired_at_the_next_start,
-     .runs = ARRAY_LENGTH(damages))
+TEST(F2_corruption_detected_by_a_write_is_repaired_at_the_next_start,
+     .runs = ARRAY_LENGTH(corruptions))
 {
-    const struct page_damage *w = &damages[_i];
+    const struct page_corruption *w = &corruptions[_i];
     struct cluster *c = up(3);
     unsigned n = N_KEYS;
     size_t i;
@@ -186,10 +187,10 @@ TEST(F2_damage_detected_by_a_write_is_repaired_at_the_next_start,
 /* ---- a single member ----------------------------------------------------- */
 
 /* F2: a single node repairs itself without peers. */
-TEST(F2_single_node_repairs_damage_detected_by_a_write,
-     .runs = ARRAY_LENGTH(damages))
+TEST(F2_single_node_repairs_corruption_detected_by_a_write,
+     .runs = ARRAY_LENGTH(corruptions))
 {
-    const struct page_damage *w = &damages[_i];
+    const struct page_corruption *w = &corruptions[_i];
     struct cluster *c = up(1);
     unsigned n = N_KEYS;
 
@@ -210,11 +211,11 @@ TEST(F2_single_node_repairs_damage_detected_by_a_write,
     cluster_free(c);
 }
 
-/* Each kind of damage runs with one member, and with three. */
-TEST(F2_damaged_free_list_is_repaired_before_the_first_write,
+/* Each kind of corruption runs with one member, and with three. */
+TEST(F2_corrupt_free_list_is_repaired_before_the_first_write,
      .runs = 2 * ARRAY_LENGTH(free_lists))
 {
-    const struct page_damage *w = &free_lists[_i / 2];
+    const struct page_corruption *w = &free_lists[_i / 2];
     struct cluster *c = up(_i % 2 == 0 ? 1 : 3);
 
     put_keys(c, 0, N_KEYS);
@@ -231,13 +232,13 @@ TEST(F2_damaged_free_list_is_repaired_before_the_first_write,
 }
 
 /*
- * F2: the damage is detected in a snapshot, which a new member needs and
+ * F2: the corruption is detected in a snapshot, which a new member needs and
  * rejects. No other member has a state, so the node must keep its own.
  */
 TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
 {
-    static const struct page_damage w = {"state.db", "revisions", FIRST_LEAF,
-                                         "its rows to a new file"};
+    static const struct page_corruption w = {
+        "state.db", "revisions", FIRST_LEAF, "its rows to a new file"};
     static const char *const flags[] = {"--snapshot-catchup-entries", "10",
                                         "--log-level", "debug", NULL};
     struct cluster *c = cluster_new(&(struct cluster_config){

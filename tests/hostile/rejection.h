@@ -1,15 +1,15 @@
 /*
- * refusal.h - the oracle "a refused request has no effect", for every method
+ * rejection.h - the oracle "a rejected request has no effect", for every method
  * that a member serves.
  */
-#ifndef TESTS_HOSTILE_REFUSAL_H
-#define TESTS_HOSTILE_REFUSAL_H
+#ifndef TESTS_HOSTILE_REJECTION_H
+#define TESTS_HOSTILE_REJECTION_H
 
 #include "tests/hostile/flood.h"
 #include "tests/hostile/member.h"
 
 /* All pointers are borrowed. */
-struct refusal_run {
+struct rejection_run {
     /* The only member; no other client sends requests to it. */
     struct pawld *member;
     const struct rpc_method *const *methods;
@@ -25,8 +25,8 @@ struct refusal_run {
     void (*fail)(const char *format, ...);
 };
 
-/* Returns how many refusals were checked. It also fails if it finds no refusal
- * for a method. */
-size_t refusals_check(const struct refusal_run *run);
+/* Returns how many rejections were checked. It also fails if it finds no
+ * rejection for a method. */
+size_t rejections_check(const struct rejection_run *run);
 
 #endif

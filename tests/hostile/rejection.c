@@ -1,12 +1,12 @@
 /*
- * refusal.c - sends single requests that are likely to be refused, and compares
- * the member before and after each of them.
+ * rejection.c - sends single requests that are likely to be rejected, and
+ * compares the member before and after each of them.
  *
  * One client opens a session, and a client at another address sends the
  * requests. This detects a request that charges a resource to the wrong
  * client's share.
  */
-#include "tests/hostile/refusal.h"
+#include "tests/hostile/rejection.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -38,7 +38,7 @@ static const struct cause {
     {.lacks_login = true},
 };
 
-/* What a refused request must not change. */
+/* What a rejected request must not change. */
 #define EFFECTS(X)                                                             \
     X(DIGEST, "the digest of the state", applier_digest(a))                    \
     X(REVISION, "the revision", kv_revision(applier_kv(a)))                    \
@@ -74,11 +74,11 @@ struct view {
 
 /* The requests of one method. */
 struct trial {
-    const struct refusal_run *run;
+    const struct rejection_run *run;
     const struct rpc_method *method;
     uint64_t rng;
     int64_t session, sequence;
-    size_t n_refused, n_refused_at_apply;
+    size_t n_rejected, n_rejected_at_apply;
 };
 
 /* A login renewal does not count, because a timer proposes it. */
@@ -108,7 +108,7 @@ static void count_errors(void *context, const struct rpc_method *m,
 
 static struct view look(const struct trial *t)
 {
-    const struct refusal_run *run = t->run;
+    const struct rejection_run *run = t->run;
     const struct api *api = run->member->daemon->api;
     const struct service *s = &api->service;
     struct applier *a = s->applier;
@@ -227,15 +227,15 @@ static void check_request(struct trial *t, const struct cause *cause)
     uint64_t slots = lease_used_slots(leases, t->session);
     struct view before = look(t), after;
     const struct lease_slot *slot;
-    bool is_refused;
+    bool is_rejected;
 
     send_request(t, cause);
     after = look(t);
-    is_refused = after.n_errors > before.n_errors;
+    is_rejected = after.n_errors > before.n_errors;
     /*
-     * A stream can refuse a message and stay open. No stream writes anything.
+     * A stream can reject a message and stay open. No stream writes anything.
      */
-    if ((!is_refused && !t->method->server_streams) ||
+    if ((!is_rejected && !t->method->server_streams) ||
         has_own_change(s, before.index)) {
         return;
     }
@@ -257,25 +257,25 @@ static void check_request(struct trial *t, const struct cause *cause)
                          effect_texts[i], before.effects[i], after.effects[i]);
         }
     }
-    t->n_refused += is_refused;
-    t->n_refused_at_apply += is_refused && after.index > before.index;
+    t->n_rejected += is_rejected;
+    t->n_rejected_at_apply += is_rejected && after.index > before.index;
 }
 
-/* A write must also be refused by the state machine, unless the user may not
+/* A write must also be rejected by the state machine, unless the user may not
  * send it at all. */
 static bool is_covered(const struct trial *t)
 {
     enum method_kind kind = ((const struct method *)t->method)->kind;
     bool is_write = kind == METHOD_WRITE || kind == METHOD_FENCED;
 
-    return is_write && t->run->user == NULL ? t->n_refused_at_apply > 0
-                                            : t->n_refused > 0;
+    return is_write && t->run->user == NULL ? t->n_rejected_at_apply > 0
+                                            : t->n_rejected > 0;
 }
 
-size_t refusals_check(const struct refusal_run *run)
+size_t rejections_check(const struct rejection_run *run)
 {
     uint64_t rng = run->seed;
-    size_t n_refused = 0;
+    size_t n_rejected = 0;
 
     for (size_t i = 0; i < run->n_methods; i++) {
         struct trial t = {.run = run,
@@ -292,7 +292,7 @@ size_t refusals_check(const struct refusal_run *run)
                 run->end_alarms();
             }
         }
-        n_refused += t.n_refused;
+        n_rejected += t.n_rejected;
     }
-    return n_refused;
+    return n_rejected;
 }

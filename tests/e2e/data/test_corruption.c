@@ -1,5 +1,5 @@
 /*
- * test_damage.c - damaged files: acknowledged writes survive, and no member
+ * test_corruption.c - corrupt files: acknowledged writes survive, and no member
  * serves anything else.
  */
 #include <errno.h>
@@ -89,7 +89,7 @@ static void start_all(struct cluster *c)
     cluster_settle(c);
 }
 
-/* ---- ways to damage a file ----------------------------------------------- */
+/* ---- ways to corrupt a file ---------------------------------------------- */
 
 static char *file_of(struct cluster *c, size_t i, const char *name)
 {
@@ -191,10 +191,10 @@ static void copy_log(struct cluster *c, size_t i, const char *from_suffix,
 
 /* ---- one member ---------------------------------------------------------- */
 
-static const struct log_damage {
+static const struct log_corruption {
     const char *sql;
     const char *logged; /* in its log */
-} log_damages[] = {
+} log_corruptions[] = {
     {"UPDATE entry SET data = x'00' WHERE \"index\" = " ROW_OF(150),
      "was repaired"},
     {"UPDATE entry SET checksum = 1 WHERE \"index\" = " ROW_OF(150),
@@ -228,10 +228,10 @@ static const struct log_damage {
  * F2, F4: the member is repaired before it takes part, and the other members
  * keep running.
  */
-TEST(F2_F4_damaged_log_is_repaired_from_peers,
-     .runs = ARRAY_LENGTH(log_damages))
+TEST(F2_F4_corrupt_log_is_repaired_from_peers,
+     .runs = ARRAY_LENGTH(log_corruptions))
 {
-    const struct log_damage *d = &log_damages[_i];
+    const struct log_corruption *d = &log_corruptions[_i];
     struct cluster *c = up(3);
 
     put_keys(c, 0, N_KEYS);
@@ -250,7 +250,7 @@ TEST(F2_F4_damaged_log_is_repaired_from_peers,
 }
 
 /* A15: a removed member must not get entries from the other members. */
-TEST(A15_damaged_member_that_was_removed_exits_without_a_repair)
+TEST(A15_corrupt_member_that_was_removed_exits_without_a_repair)
 {
     Etcdserverpb__MemberRemoveRequest rq =
         ETCDSERVERPB__MEMBER_REMOVE_REQUEST__INIT;
@@ -342,7 +342,7 @@ TEST(F2_truncated_log_is_detected_and_repaired, .runs = ARRAY_LENGTH(lengths))
 }
 
 /*
- * No leader can be elected without the damaged member's vote, which the log
+ * No leader can be elected without the corrupt member's vote, which the log
  * must report.
  */
 TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
@@ -362,10 +362,10 @@ TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
 
 /* ---- several members ----------------------------------------------------- */
 
-/* F3: each entry is undamaged on one member at least. */
-TEST(F3_disjoint_damage_on_all_members_is_repaired, .runs = 2)
+/* F3: each entry is intact on one member at least. */
+TEST(F3_disjoint_corruption_on_all_members_is_repaired, .runs = 2)
 {
-    static const char *const damages[][3] = {
+    static const char *const corruptions[][3] = {
         {"DELETE FROM entry WHERE \"index\" BETWEEN 20 AND 60",
          "DELETE FROM entry WHERE \"index\" BETWEEN 100 AND 200",
          "UPDATE entry SET data = x'00' WHERE \"index\" IN (80, 250)"},
@@ -379,7 +379,7 @@ TEST(F3_disjoint_damage_on_all_members_is_repaired, .runs = 2)
     cluster_settle(c);
     stop_all(c);
     for (size_t i = 0; i < 3; i++) {
-        sql(c, i, "raft.db", damages[_i][i]);
+        sql(c, i, "raft.db", corruptions[_i][i]);
     }
     start_all(c);
     for (size_t i = 0; i < 3; i++) {
@@ -391,10 +391,10 @@ TEST(F3_disjoint_damage_on_all_members_is_repaired, .runs = 2)
 }
 
 /*
- * An entry that is damaged on all members is not invented. Members without it
+ * An entry that is corrupt on all members is not invented. Members without it
  * do not take part: there is no leader, and all requests fail.
  */
-TEST(F3_entry_damaged_on_all_members_stops_the_cluster)
+TEST(F3_entry_corrupt_on_all_members_stops_the_cluster)
 {
     struct cluster *c = up(3);
     struct client *client;
@@ -422,9 +422,9 @@ TEST(F3_entry_damaged_on_all_members_stops_the_cluster)
     cluster_free(c);
 }
 
-/* ---- a damaged or diverged state ----------------------------------------- */
+/* ---- a corrupt or diverged state ----------------------------------------- */
 
-static const char *const state_damages[] = {
+static const char *const state_corruptions[] = {
     "UPDATE revisions SET value = x'00' WHERE mod_revision = 100",
     "DELETE FROM revisions WHERE mod_revision = 100",
     "UPDATE state SET digest = '0123456789abcdef'",
@@ -438,14 +438,14 @@ static const char *const state_damages[] = {
  * F2, F4: the state is rebuilt from the log, as long as the log has all
  * entries.
  */
-TEST(F2_F4_damaged_state_is_rebuilt, .runs = ARRAY_LENGTH(state_damages))
+TEST(F2_F4_corrupt_state_is_rebuilt, .runs = ARRAY_LENGTH(state_corruptions))
 {
     struct cluster *c = up(3);
 
     put_keys(c, 0, N_KEYS);
     cluster_settle(c);
     cluster_stop(c, 1);
-    sql(c, 1, "state.db", state_damages[_i]);
+    sql(c, 1, "state.db", state_corruptions[_i]);
     cluster_start(c, 1);
     cluster_settle(c);
     ck_assert(cluster_log_has(c, 1, "quarantining"));
@@ -474,7 +474,7 @@ static const struct rot {
     const char *file, *wal, *logged, *repaired;
 } rots[] = {
     /*
-     * The WAL of state.db then ends before the damage, and the log has the
+     * The WAL of state.db then ends before the corruption, and the log has the
      * rest.
      */
     {"state.db", "state.db-wal", "the integrity check of state.db", "pawld"},
@@ -482,11 +482,12 @@ static const struct rot {
 };
 
 /*
- * F2: the files of a running member rot, and no request reads the damaged part.
- * The member detects the damage by itself and exits, and its next start repairs
- * it.
+ * F2: the files of a running member rot, and no request reads the corrupt part.
+ * The member detects the corruption by itself and exits, and its next start
+ * repairs it.
  */
-TEST(F2_scrub_detects_damage_on_a_running_member, .runs = ARRAY_LENGTH(rots))
+TEST(F2_scrub_detects_corruption_on_a_running_member,
+     .runs = ARRAY_LENGTH(rots))
 {
     static const char last[] = "value-000299-";
     const struct rot *r = &rots[_i];
@@ -499,7 +500,7 @@ TEST(F2_scrub_detects_damage_on_a_running_member, .runs = ARRAY_LENGTH(rots))
     i = (cluster_leader(c) + 1) % 3;
     /*
      * state.db gets the keys a little later, in several transactions. Until the
-     * last one, SQLite can write the page again from memory, undamaged.
+     * last one, SQLite can write the page again from memory, intact.
      */
     while (!contains(c, i, r->file, last) && !contains(c, i, r->wal, last)) {
         ck_assert_uint_lt(clock_ms(), end_ms);
@@ -521,9 +522,9 @@ TEST(F2_scrub_detects_damage_on_a_running_member, .runs = ARRAY_LENGTH(rots))
 
 /*
  * F2: a start does not read long old values. A read (_i 0) or the scrub finds
- * the damage, and the next start must not miss it again.
+ * the corruption, and the next start must not miss it again.
  */
-TEST(F2_damaged_old_value_is_repaired_after_it_is_found, .runs = 2)
+TEST(F2_corrupt_old_value_is_repaired_after_it_is_found, .runs = 2)
 {
     struct cluster *c = up(1);
     struct client *client = client_new(cluster_address(c, 0));
@@ -582,7 +583,7 @@ static void stop_and_start_cut(struct cluster *c, size_t i, const char *text,
 
 static const struct {
     const char *name, *sql;
-} cut_damages[] = {
+} cut_corruptions[] = {
     {"raft.db", "DELETE FROM entry"},
     {"raft.db", "DELETE FROM state; DELETE FROM cut"},
     {"raft.db", "DROP TABLE entry"},
@@ -592,8 +593,8 @@ static const struct {
 
 /* F2: the others have compacted their logs: the lost entries come in a
  * snapshot. */
-TEST(F2_damaged_entries_that_peers_compacted_come_in_a_snapshot,
-     .runs = ARRAY_LENGTH(cut_damages))
+TEST(F2_corrupt_entries_that_peers_compacted_come_in_a_snapshot,
+     .runs = ARRAY_LENGTH(cut_corruptions))
 {
     struct cluster *c = cluster_new(&(struct cluster_config){
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
@@ -603,7 +604,7 @@ TEST(F2_damaged_entries_that_peers_compacted_come_in_a_snapshot,
     }
     put_keys(c, 0, 1000);
     cluster_settle(c);
-    stop_and_start_cut(c, 1, cut_damages[_i].sql, cut_damages[_i].name);
+    stop_and_start_cut(c, 1, cut_corruptions[_i].sql, cut_corruptions[_i].name);
     put_keys(c, 1000, 10);
     cluster_settle(c);
     assert_holds(c, 1010);
@@ -683,7 +684,7 @@ TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
     uint64_t deadline_ms = clock_ms() + 2 * PATIENCE_MS;
     struct client *client;
-    unsigned refused = 0;
+    unsigned rejected = 0;
     bool served = false;
 
     for (size_t i = 0; i < 3; i++) {
@@ -703,12 +704,12 @@ TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
         ck_assert_msg(!served || a.range->n_kvs == 1,
                       "it shows an empty store at revision %lld",
                       served ? (long long)a.range->header->revision : 0);
-        refused += strstr(a.text, "has not caught up") != NULL;
+        rejected += strstr(a.text, "has not caught up") != NULL;
         answer_release(&a);
         ck_assert_uint_lt(clock_ms(), deadline_ms);
         short_sleep();
     }
-    ck_assert_uint_gt(refused, 0);
+    ck_assert_uint_gt(rejected, 0);
     cluster_settle(c);
     assert_holds(c, 1000);
     client_free(client);

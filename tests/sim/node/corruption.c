@@ -1,8 +1,8 @@
 /*
- * damage.c - damages files of simulated disks, within the limits of what pawl
- * must survive.
+ * corruption.c - corrupts files of simulated disks, within the limits of what
+ * pawl must survive.
  */
-#include "tests/sim/node/damage.h"
+#include "tests/sim/node/corruption.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,11 +22,11 @@
 _Static_assert(STATEDB_PAGE_BYTES == PAGE_SIZE, "one size serves both files");
 #define TRIES 20
 
-/* ---- what may be damaged ------------------------------------------------- */
+/* ---- what may be corrupted ----------------------------------------------- */
 
 /*
  * Might the member need other members to rebuild its state? It uses its own
- * log, but that may be compacted by the time the damage is detected.
+ * log, but that may be compacted by the time the corruption is detected.
  */
 static bool needs_others(const struct process *p)
 {
@@ -35,22 +35,22 @@ static bool needs_others(const struct process *p)
     return p->log_prev > 0 || o->change_every_us > 0 || o->wipes > 0;
 }
 
-bool damage_is_unrepaired(const struct process *p)
+bool corruption_is_unrepaired(const struct process *p)
 {
-    const struct damaged *w = &p->damaged;
+    const struct corruption *w = &p->corruption;
 
     return w->log || w->begins_anew || boot_must_abstain(p) || w->stateless ||
            w->diverged || ((w->state || w->rebuilt) && needs_others(p));
 }
 
-/* True if p is an undamaged voter that has all committed entries. */
+/* True if p is an intact voter that has all committed entries. */
 static bool is_intact(const struct cluster *c, const struct process *p)
 {
     const struct history *h = &c->oracle.committed;
     const struct seen_config *config =
         configs_at(&c->oracle.configs, h, h->last);
 
-    return !damage_is_unrepaired(p) && config != NULL &&
+    return !corruption_is_unrepaired(p) && config != NULL &&
            !seen_config_is_joint(config) && seen_config_votes(config, p->id) &&
            history_holds(&p->durable, h->last, &h->entries[h->last]);
 }
@@ -69,7 +69,7 @@ static unsigned n_intact_others(const struct cluster *c,
 }
 
 /*
- * Only one member is damaged at a time, because another member must have what
+ * Only one member is corrupt at a time, because another member must have what
  * it loses.
  */
 static bool others_can_help(const struct cluster *c, const struct process *p)
@@ -77,7 +77,7 @@ static bool others_can_help(const struct cluster *c, const struct process *p)
     for (unsigned i = 0; i < c->n_slots; i++) {
         const struct process *q = &c->processes[i];
 
-        if (q != p && damage_is_unrepaired(q)) {
+        if (q != p && corruption_is_unrepaired(q)) {
             return false;
         }
     }
@@ -91,22 +91,22 @@ static bool others_can_help(const struct cluster *c, const struct process *p)
  * interrupted first start has not written; and the others must elect a leader
  * without it.
  */
-static bool may_damage_log(const struct cluster *c, const struct process *p)
+static bool may_corrupt_log(const struct cluster *c, const struct process *p)
 {
-    return p->damaged.sent_term > 0 && others_can_help(c, p) &&
+    return p->corruption.sent_term > 0 && others_can_help(c, p) &&
            machines_have_quorum_without(c, p);
 }
 
 /*
- * Only one member's state is damaged at a time. It is rebuilt from its own log,
+ * Only one member's state is corrupt at a time. It is rebuilt from its own log,
  * or else others must have all of it. A complete log may be compacted before
- * the damage is detected, so a single member needs a log that is never
+ * the corruption is detected, so a single member needs a log that is never
  * compacted.
  */
-static bool may_damage_state(const struct cluster *c, const struct process *p)
+static bool may_corrupt_state(const struct cluster *c, const struct process *p)
 {
     for (unsigned i = 0; i < c->n_slots; i++) {
-        const struct damaged *w = &c->processes[i].damaged;
+        const struct corruption *w = &c->processes[i].corruption;
 
         if (&c->processes[i] != p && (w->state || w->diverged)) {
             return false;
@@ -173,15 +173,16 @@ static size_t end_of_promised(const uint8_t *wal, size_t size,
     return begins[2] > WAL_HEADER_SIZE ? begins[2] : 0;
 }
 
-/* The number of bytes at the start of the file that may be damaged. */
-static size_t damageable_size(const struct process *p, enum file f)
+/* The number of bytes at the start of the file that may be corrupted. */
+static size_t corruptible_size(const struct process *p, enum file f)
 {
     long size = disk_file_size(p->disk, names[f]);
 
     if (size <= 0 || disk_unsynced(p->disk, names[f]) > 0 ||
-        (is_log(f) && p->damaged.entry) ||
-        (f == METADATA ? p->damaged.log : is_log(f) && p->damaged.metadata)) {
-        return 0; /* of two copies, one is undamaged */
+        (is_log(f) && p->corruption.entry) ||
+        (f == METADATA ? p->corruption.log
+                       : is_log(f) && p->corruption.metadata)) {
+        return 0; /* of two copies, one is intact */
     }
     if (f == RAFT_WAL || f == STATE_WAL) {
         return end_of_promised(disk_file_bytes(p->disk, names[f]), (size_t)size,
@@ -191,22 +192,23 @@ static size_t damageable_size(const struct process *p, enum file f)
 }
 
 /*
- * The version in a file's header is not damaged, because no checksum covers it.
+ * The version in a file's header is not corrupt, because no checksum covers it.
  */
 static bool is_spared(enum file f, size_t at, size_t size)
 {
     return (f == RAFT || f == STATE) && at < 72 && at + size > 60;
 }
 
-static bool may_damage(const struct process *p, enum file f)
+static bool may_corrupt(const struct process *p, enum file f)
 {
-    return damageable_size(p, f) > 0 &&
-           (is_log(f) ? may_damage_log(p->cluster, p)
-                      : may_damage_state(p->cluster, p));
+    return corruptible_size(p, f) > 0 &&
+           (is_log(f) ? may_corrupt_log(p->cluster, p)
+                      : may_corrupt_state(p->cluster, p));
 }
 
 /*
- * Draw a file of p that may be damaged. Returns false if there is no such file.
+ * Draw a file of p that may be corrupted. Returns false if there is no such
+ * file.
  */
 static bool draw_file(struct process *p, unsigned n, enum file *out)
 {
@@ -214,7 +216,7 @@ static bool draw_file(struct process *p, unsigned n, enum file *out)
 
     for (unsigned i = 0; i < n; i++) {
         *out = (enum file)((first + i) % n);
-        if (may_damage(p, *out)) {
+        if (may_corrupt(p, *out)) {
             return true;
         }
     }
@@ -223,9 +225,9 @@ static bool draw_file(struct process *p, unsigned n, enum file *out)
 
 static void record(struct process *p, enum file f)
 {
-    p->damaged.metadata |= f == METADATA;
-    p->damaged.log |= f == RAFT || f == RAFT_WAL;
-    p->damaged.state |= !is_log(f);
+    p->corruption.metadata |= f == METADATA;
+    p->corruption.log |= f == RAFT || f == RAFT_WAL;
+    p->corruption.state |= !is_log(f);
 }
 
 /* ---- bits ---------------------------------------------------------------- */
@@ -254,7 +256,7 @@ static void flip_anywhere(struct process *p)
     if (!draw_file(p, N_FILES, &f)) {
         return;
     }
-    size = damageable_size(p, f);
+    size = corruptible_size(p, f);
     for (unsigned i = 0; i < n; i++) {
         size_t at = draw_byte(p, f, size);
 
@@ -271,11 +273,11 @@ static void flip_anywhere(struct process *p)
 
 /* ---- sectors ------------------------------------------------------------- */
 
-/* A sector that may be damaged. */
+/* A sector that may be corrupted. */
 static bool draw_sector(struct process *p, enum file f, size_t size,
                         size_t *out)
 {
-    size_t sectors = damageable_size(p, f) / size;
+    size_t sectors = corruptible_size(p, f) / size;
 
     for (int i = 0; i < TRIES && sectors > 0; i++) {
         *out = (size_t)cluster_between(p->cluster, 0, sectors - 1) * size;
@@ -327,7 +329,7 @@ static void lose(struct process *p)
         size_t k = (size_t)cluster_between(c, 0, n - 1);
 
         disk_overwritten(p->disk, names[f], k, &at, &size);
-        if (at + size <= damageable_size(p, f) && !is_spared(f, at, size) &&
+        if (at + size <= corruptible_size(p, f) && !is_spared(f, at, size) &&
             disk_take_back(p->disk, names[f], k)) {
             record(p, f);
             c->stats.lost_writes++;
@@ -351,8 +353,8 @@ static bool forget_vote(struct process *p)
     size_t begins[3] = {0}, end;
 
     if (!process_is_up(p) || !p->told_vote ||
-        disk_unsynced(p->disk, name) > 0 || p->damaged.entry ||
-        p->damaged.metadata || !may_damage_log(c, p)) {
+        disk_unsynced(p->disk, name) > 0 || p->corruption.entry ||
+        p->corruption.metadata || !may_corrupt_log(c, p)) {
         return false;
     }
     process_kill(p, false);
@@ -368,7 +370,7 @@ static bool forget_vote(struct process *p)
     for (size_t at = begins[0]; at < end; at += FRAME_SIZE) {
         disk_put_bytes(p->disk, name, at, zeros, FRAME_SIZE);
     }
-    p->damaged.log = true;
+    p->corruption.log = true;
     c->stats.lost_votes++;
     TRACE(c,
           "n%" PRIu64 " has forgotten term %" PRIu64 " and a vote for %" PRIu64,
@@ -390,12 +392,12 @@ static bool is_member(const struct cluster *c, const struct process *p)
 
 /*
  * The index up to which all logs are equal and committed, or 0 if a log is
- * already damaged.
+ * already corrupt.
  */
 static raft_index common_end(const struct cluster *c)
 {
     const struct history *h = &c->oracle.committed;
-    /* Otherwise no member might have an intact copy of a damaged entry. */
+    /* Otherwise no member might have an intact copy of a corrupt entry. */
     bool may =
         machines_initial_members_had_data(c) && machines_voters_have_data(c);
     raft_index end = may ? h->last : 0;
@@ -410,7 +412,7 @@ static raft_index common_end(const struct cluster *c)
         while (end > 0 && !history_holds(&p->durable, end, &h->entries[end])) {
             end--;
         }
-        end = damage_is_unrepaired(p) || p->damaged.metadata ? 0 : end;
+        end = corruption_is_unrepaired(p) || p->corruption.metadata ? 0 : end;
         /* If the others compact the entry, the log loses its tail. */
         if (c->options.log_keep_entries < LOG_IS_KEPT &&
             !machines_have_quorum_without(c, p)) {
@@ -422,8 +424,8 @@ static raft_index common_end(const struct cluster *c)
 }
 
 /*
- * Damage an entry in the database file. In the WAL, it would be a damaged frame
- * instead.
+ * Corrupt an entry in the database file. In the WAL, it would be a corrupt
+ * frame instead.
  */
 static bool corrupt_entry(struct process *p, const struct raft_entry *e)
 {
@@ -431,7 +433,7 @@ static bool corrupt_entry(struct process *p, const struct raft_entry *e)
     long size = disk_file_size(p->disk, names[RAFT]);
 
     if (size <= 0 || e == NULL || e->size < 8 ||
-        (p->damaged.log && !p->damaged.entry) ||
+        (p->corruption.log && !p->corruption.entry) ||
         disk_unsynced(p->disk, names[RAFT]) > 0 ||
         (at = memmem(bytes, (size_t)size, e->data, e->size)) == NULL) {
         return false;
@@ -440,7 +442,7 @@ static bool corrupt_entry(struct process *p, const struct raft_entry *e)
                   (size_t)(at - bytes) +
                       (size_t)cluster_between(p->cluster, 0, e->size - 1),
                   (unsigned)cluster_between(p->cluster, 0, 7));
-    p->damaged.log = p->damaged.entry = true;
+    p->corruption.log = p->corruption.entry = true;
     TRACE(p->cluster, "n%" PRIu64 " has a bit flipped in entry %" PRIu64, p->id,
           e->index);
     return true;
@@ -455,7 +457,7 @@ static void flip_bits(struct process *p)
     struct cluster *c = p->cluster;
     raft_index first, last;
 
-    if (process_is_up(p) && rng_below(&c->rng, 2) && may_damage(p, RAFT)) {
+    if (process_is_up(p) && rng_below(&c->rng, 2) && may_corrupt(p, RAFT)) {
         first = raft_first_index(node_raft(p->node));
         last = raft_last_index(node_raft(p->node));
         if (last >= first &&
@@ -473,12 +475,12 @@ static void flip_bits(struct process *p)
 }
 
 /*
- * Damage one entry of q. The candidates are every n-th entry from `from`
+ * Corrupt one entry of q. The candidates are every n-th entry from `from`
  * downward, as read from the log of p. Starting at a random candidate, the
- * first one that is in q's database file is damaged.
+ * first one that is in q's database file is corrupt.
  */
-static bool damage_one_entry(struct cluster *c, const struct process *p,
-                             struct process *q, raft_index from, unsigned n)
+static bool corrupt_one_entry(struct cluster *c, const struct process *p,
+                              struct process *q, raft_index from, unsigned n)
 {
     raft_index first = raft_first_index(node_raft(p->node));
     raft_index steps = from >= first ? (from - first) / n + 1 : 0;
@@ -496,8 +498,9 @@ static bool damage_one_entry(struct cluster *c, const struct process *p,
 }
 
 /*
- * Checkpoint the WAL, as a start does, so that single entries can be damaged. A
- * disk that had faults is skipped, because the log thread must get its errors.
+ * Checkpoint the WAL, as a start does, so that single entries can be corrupted.
+ * A disk that had faults is skipped, because the log thread must get its
+ * errors.
  */
 static void move_wal(struct process *p)
 {
@@ -509,15 +512,15 @@ static void move_wal(struct process *p)
 }
 
 /*
- * Restart some of the running members that have damaged entries, because a
+ * Restart some of the running members that have corrupt entries, because a
  * start checks all entries.
  */
-static void restart_some_damaged(struct cluster *c)
+static void restart_some_corrupt(struct cluster *c)
 {
     for (unsigned i = 0; i < c->n_slots; i++) {
         struct process *p = &c->processes[i];
 
-        if (p->damaged.entry && process_is_up(p) &&
+        if (p->corruption.entry && process_is_up(p) &&
             rng_below(&c->rng, 4) == 0) {
             process_kill(p, false);
         }
@@ -525,31 +528,31 @@ static void restart_some_damaged(struct cluster *c)
 }
 
 /*
- * F3: damage a different entry on each member. In half of the cases all members
- * stop and have to repair each other; else some do, and a scrub detects the
- * rest, or nothing does.
+ * F3: corrupt a different entry on each member. In half of the cases all
+ * members stop and have to repair each other; else some do, and a scrub detects
+ * the rest, or nothing does.
  */
-static void damage_disjoint_entries(struct cluster *c, const struct process *p)
+static void corrupt_disjoint_entries(struct cluster *c, const struct process *p)
 {
     raft_index end = common_end(c);
     unsigned n = c->n_slots, n_done = 0;
     bool all = rng_below(&c->rng, 2);
 
     if (n < 2 || end <= n || !process_is_up(p)) {
-        restart_some_damaged(c);
+        restart_some_corrupt(c);
         return;
     }
     for (unsigned i = 0; i < n; i++) {
         move_wal(&c->processes[i]);
         n_done += is_member(c, &c->processes[i]) &&
-                  damage_one_entry(c, p, &c->processes[i], end - i, n);
+                  corrupt_one_entry(c, p, &c->processes[i], end - i, n);
     }
     c->stats.disjoint += n_done > 1;
     c->stats.disjoint_runs |= n_done > 1;
     for (unsigned i = 0; i < n; i++) {
         struct process *q = &c->processes[i];
 
-        if (q->damaged.log && process_is_up(q) &&
+        if (q->corruption.log && process_is_up(q) &&
             (all || rng_below(&c->rng, 4) > 0)) {
             process_kill(q, rng_below(&c->rng, 2));
         }
@@ -592,10 +595,10 @@ static void diverge(struct process *p)
     struct arena arena;
     uint8_t key[] = "x";
 
-    if (!is_one_of_three(c, p) || !process_is_up(p) || p->damaged.state ||
-        p->damaged.diverged || !applier_is_settled(p->applier) ||
+    if (!is_one_of_three(c, p) || !process_is_up(p) || p->corruption.state ||
+        p->corruption.diverged || !applier_is_settled(p->applier) ||
         kv_is_waiting(applier_kv(p->applier)) || !snapshots_are_idle(p) ||
-        !may_damage_state(c, p) ||
+        !may_corrupt_state(c, p) ||
         raft_role(node_raft(p->node)) == RAFT_LEADER) {
         return;
     }
@@ -608,13 +611,13 @@ static void diverge(struct process *p)
     revmeta_count((struct revmeta *)applier_revmeta(p->applier),
                   kv_revision(applier_kv(p->applier)), 1);
     arena_release(&arena);
-    p->damaged.diverged = true;
+    p->corruption.diverged = true;
     watchers_distrust(c, p);
     c->stats.diverged++;
     TRACE(c, "n%" PRIu64 " has a key that no client wrote", p->id);
 }
 
-/* Each repair keeps the damaged files, and a simulated disk has a limited
+/* Each repair keeps the corrupt files, and a simulated disk has a limited
  * number of names. */
 static bool has_capacity_for_repairs(const struct cluster *c)
 {
@@ -626,27 +629,28 @@ static bool has_capacity_for_repairs(const struct cluster *c)
     return true;
 }
 
-void damage_inject(struct cluster *c, struct process *p, enum damage kind)
+void corruption_inject(struct cluster *c, struct process *p,
+                       enum corruption_kind kind)
 {
     if (!has_capacity_for_repairs(c)) {
         return;
     }
     switch (kind) {
-    case DAMAGE_BIT_FLIP:
+    case CORRUPTION_BIT_FLIP:
         flip_bits(p);
         break;
-    case DAMAGE_MISDIRECT:
+    case CORRUPTION_MISDIRECT:
         misdirect(p);
         break;
-    case DAMAGE_LOSE:
+    case CORRUPTION_LOSE:
         if (!forget_vote(p)) {
             lose(p);
         }
         break;
-    case DAMAGE_DISJOINT:
-        damage_disjoint_entries(c, p);
+    case CORRUPTION_DISJOINT:
+        corrupt_disjoint_entries(c, p);
         break;
-    case DAMAGE_DIVERGE:
+    case CORRUPTION_DIVERGE:
         diverge(p);
         break;
     }

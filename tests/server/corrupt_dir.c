@@ -1,7 +1,7 @@
 /*
- * damaged_dir.c - makes data directories and damages them.
+ * corrupt_dir.c - makes data directories and corrupts them.
  */
-#include "tests/server/damaged_dir.h"
+#include "tests/server/corrupt_dir.h"
 
 #include <check.h>
 #include <endian.h>
@@ -19,45 +19,45 @@
 static char *urls[] = {(char *)"http://127.0.0.1:1", (char *)"http://x:2",
                        (char *)"http://x:3"};
 
-const struct member damaged_dir_members[3] = {
+const struct member corrupt_dir_members[3] = {
     {.id = 1, .name = (char *)"", .peer_urls = &urls[0], .n_peer_urls = 1},
     {.id = 2, .name = (char *)"", .peer_urls = &urls[1], .n_peer_urls = 1},
     {.id = 3, .name = (char *)"", .peer_urls = &urls[2], .n_peer_urls = 1},
 };
 
-struct datadir_config damaged_dir_config(void)
+struct datadir_config corrupt_dir_config(void)
 {
     return (struct datadir_config){
         .level = LEVEL_MAX,
-        .initial_member_id = DAMAGED_DIR_SELF,
-        .initial_members = damaged_dir_members,
+        .initial_member_id = CORRUPT_DIR_SELF,
+        .initial_members = corrupt_dir_members,
         .n_initial_members = 3,
         .wal_pages = 16,
     };
 }
 
-char *damaged_dir_path(const char *name)
+char *corrupt_dir_path(const char *name)
 {
     return mem_printf("%s/%s", suite_directory(), name);
 }
 
-bool damaged_dir_exists(const char *name)
+bool corrupt_dir_exists(const char *name)
 {
-    char *path = damaged_dir_path(name);
+    char *path = corrupt_dir_path(name);
     bool is_there = access(path, F_OK) == 0;
 
     free(path);
     return is_there;
 }
 
-void damaged_dir_sql(const char *text)
+void corrupt_dir_sql(const char *text)
 {
-    damaged_dir_sql_in("raft.db", text);
+    corrupt_dir_sql_in("raft.db", text);
 }
 
-void damaged_dir_sql_in(const char *name, const char *text)
+void corrupt_dir_sql_in(const char *name, const char *text)
 {
-    char *path = damaged_dir_path(name);
+    char *path = corrupt_dir_path(name);
     sqlite3 *db;
 
     ck_assert_int_eq(sqlite3_open(path, &db), SQLITE_OK);
@@ -99,10 +99,10 @@ static int64_t last_page_offset(const char *path, const char *table)
     return offset;
 }
 
-void damaged_dir_break_page(const char *name, const char *table)
+void corrupt_dir_break_page(const char *name, const char *table)
 {
     static const uint8_t first_free[2] = {0, 3};
-    char *path = damaged_dir_path(name);
+    char *path = corrupt_dir_path(name);
     off_t at = (off_t)last_page_offset(path, table) + 1;
     int fd = open(path, O_RDWR | O_CLOEXEC);
 
@@ -111,17 +111,17 @@ void damaged_dir_break_page(const char *name, const char *table)
     free(path);
 }
 
-void damaged_dir_free_pages(const char *name)
+void corrupt_dir_free_pages(const char *name)
 {
-    damaged_dir_sql_in(name, "CREATE TABLE filler (bytes);"
+    corrupt_dir_sql_in(name, "CREATE TABLE filler (bytes);"
                              "INSERT INTO filler VALUES (zeroblob(50000));"
                              "DROP TABLE filler");
 }
 
 /* The offsets are from SQLite's file format, "The Freelist". */
-void damaged_dir_break_free_list(const char *name, const char *table)
+void corrupt_dir_break_free_list(const char *name, const char *table)
 {
-    char *path = damaged_dir_path(name);
+    char *path = corrupt_dir_path(name);
     uint32_t in_use =
         htobe32((uint32_t)(last_page_offset(path, table) / 4096 + 1));
     int fd = open(path, O_RDWR | O_CLOEXEC);
@@ -151,36 +151,36 @@ static struct raft_entry bootstrap_entry(void)
         for (size_t i = 0; i < 3; i++) {
             servers[i] = (struct raft_server){i + 1, RAFT_VOTER};
         }
-        c.extra = members_encode(damaged_dir_members, 3, NULL, &c.extra_size);
+        c.extra = members_encode(corrupt_dir_members, 3, NULL, &c.extra_size);
         data = raft_configuration_encode(&c, &size);
         free(c.extra);
     }
     return (struct raft_entry){1, 1, RAFT_ENTRY_CONFIG, size, data, 0};
 }
 
-struct raft_entry damaged_dir_entry(raft_index i)
+struct raft_entry corrupt_dir_entry(raft_index i)
 {
-    static uint8_t data[DAMAGED_DIR_ENTRIES + 1][8];
+    static uint8_t data[CORRUPT_DIR_ENTRIES + 1][8];
 
-    ck_assert_uint_le(i, DAMAGED_DIR_ENTRIES);
+    ck_assert_uint_le(i, CORRUPT_DIR_ENTRIES);
     memset(data[i], (int)(0x40 + i), sizeof(data[i]));
     return i == 1 ? bootstrap_entry()
                   : (struct raft_entry){
                         i, 2, RAFT_ENTRY_COMMAND, sizeof(data[i]), data[i], 0};
 }
 
-void damaged_dir_make(void)
+void corrupt_dir_make(void)
 {
     const struct raft_hard_state hs = {2, 3, 1};
     struct datadir d;
 
-    ck_assert_int_eq(damaged_dir_start(&d), DATADIR_OK);
+    ck_assert_int_eq(corrupt_dir_start(&d), DATADIR_OK);
     /*
      * Entries are written one at a time, so that each has its own row and can
-     * be damaged alone.
+     * be corrupt alone.
      */
-    for (raft_index i = 2; i <= DAMAGED_DIR_ENTRIES; i++) {
-        const struct raft_entry entry = damaged_dir_entry(i);
+    for (raft_index i = 2; i <= CORRUPT_DIR_ENTRIES; i++) {
+        const struct raft_entry entry = corrupt_dir_entry(i);
         const struct raft_store_batch batch = {
             .entries = &entry, .n_entries = 1, .hard_state = &hs};
 
@@ -196,8 +196,8 @@ static void bootstrap(const struct datadir *d,
                       const struct datadir_config *config)
 {
     const struct raft_store_options ids = {.path = d->raft_path,
-                                           .cluster_id = DAMAGED_DIR_CLUSTER,
-                                           .member_id = DAMAGED_DIR_SELF};
+                                           .cluster_id = CORRUPT_DIR_CLUSTER,
+                                           .member_id = CORRUPT_DIR_SELF};
     struct raft_store_content log = {0};
     struct bootstrap f = {.n = 1};
 
@@ -208,7 +208,7 @@ static void bootstrap(const struct datadir *d,
     bootstrap_release(&f);
 }
 
-enum datadir_status damaged_dir_start_with(struct datadir *d,
+enum datadir_status corrupt_dir_start_with(struct datadir *d,
                                            const struct datadir_config *config)
 {
     enum datadir_status status;
@@ -221,21 +221,21 @@ enum datadir_status damaged_dir_start_with(struct datadir *d,
     return status == DATADIR_OK ? datadir_load(d, config) : status;
 }
 
-enum datadir_status damaged_dir_start(struct datadir *d)
+enum datadir_status corrupt_dir_start(struct datadir *d)
 {
-    const struct datadir_config config = damaged_dir_config();
+    const struct datadir_config config = corrupt_dir_config();
 
-    return damaged_dir_start_with(d, &config);
+    return corrupt_dir_start_with(d, &config);
 }
 
-enum datadir_status damaged_dir_repair(struct datadir *d, raft_index first)
+enum datadir_status corrupt_dir_repair(struct datadir *d, raft_index first)
 {
     enum datadir_status status;
-    struct raft_entry entries[DAMAGED_DIR_ENTRIES];
+    struct raft_entry entries[CORRUPT_DIR_ENTRIES];
     uint64_t checksum = 0;
 
-    for (size_t i = 0; i < DAMAGED_DIR_ENTRIES; i++) {
-        entries[i] = damaged_dir_entry(i + 1);
+    for (size_t i = 0; i < CORRUPT_DIR_ENTRIES; i++) {
+        entries[i] = corrupt_dir_entry(i + 1);
         entries[i].checksum = checksum =
             raft_entry_checksum(checksum, &entries[i]);
     }
@@ -244,7 +244,7 @@ enum datadir_status damaged_dir_repair(struct datadir *d, raft_index first)
         return status;
     }
     (void)raft_store_salvage_offer(&d->salvage, entries + first - 1,
-                                   DAMAGED_DIR_ENTRIES + 1 - first);
+                                   CORRUPT_DIR_ENTRIES + 1 - first);
     if (d->salvage.wanted != 0) {
         raft_store_salvage_give_up(&d->salvage);
     }

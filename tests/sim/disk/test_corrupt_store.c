@@ -1,7 +1,7 @@
 /*
- * test_damaged_store.c - raft.db on a disk that flips bits, misdirects writes
- * and tears the end of the WAL: damage is detected, and nothing else is
- * mistaken for damage.
+ * test_corrupt_store.c - raft.db on a disk that flips bits, misdirects writes
+ * and tears the end of the WAL: corruption is detected, and nothing else is
+ * mistaken for corruption.
  */
 #include <sqlite3.h>
 #include <stdio.h>
@@ -34,7 +34,7 @@ static struct disk *make_settled_log(struct wanted *w)
 }
 
 /*
- * F2, F4: one bit flips anywhere in the file. The log is then refused, or (an
+ * F2, F4: one bit flips anywhere in the file. The log is then rejected, or (an
  * unused byte) read as it was: never read as anything else.
  */
 TEST(F2_flipped_bit_is_always_detected, .runs = 4)
@@ -42,7 +42,7 @@ TEST(F2_flipped_bit_is_always_detected, .runs = 4)
     static struct wanted w;
     struct disk *d = make_settled_log(&w);
     size_t size = (size_t)disk_file_size(d, DB);
-    int n_refused = 0;
+    int n_rejected = 0;
 
     for (size_t at = (size_t)_i; at < size; at += 101) {
         struct disk *copy = disk_clone(d, at);
@@ -60,11 +60,11 @@ TEST(F2_flipped_bit_is_always_detected, .runs = 4)
         ck_assert_msg(st == RAFT_STORE_OK || st == RAFT_STORE_CORRUPT ||
                           st == RAFT_STORE_VERSION,
                       "byte %zu: %s", at, error);
-        n_refused += st != RAFT_STORE_OK;
+        n_rejected += st != RAFT_STORE_OK;
         raft_store_close(s);
         disk_free(copy);
     }
-    ck_assert_int_gt(n_refused, (int)(size / 101 / 3));
+    ck_assert_int_gt(n_rejected, (int)(size / 101 / 3));
     disk_free(d);
 }
 
@@ -78,7 +78,7 @@ TEST(F4_lost_page_write_is_detected)
     struct disk *d = make_settled_log(&w);
     struct disk *older = disk_clone(d, 2);
     struct raft_store *s = open_ok(d);
-    int n_pages = 0, n_refused = 0;
+    int n_pages = 0, n_rejected = 0;
 
     ck_assert_int_eq(write_entries(s, &w, 0, 20, 2), RAFT_STORE_OK);
     ck_assert_int_eq(raft_store_checkpoint(s, true), RAFT_STORE_OK);
@@ -104,21 +104,21 @@ TEST(F4_lost_page_write_is_detected)
             raft_store_content_release(&c);
         }
         n_pages++;
-        n_refused += st == RAFT_STORE_CORRUPT;
+        n_rejected += st == RAFT_STORE_CORRUPT;
         raft_store_close(s);
         disk_free(copy);
     }
     ck_assert_int_ge(n_pages, 2);
-    ck_assert_int_eq(n_refused, n_pages);
+    ck_assert_int_eq(n_rejected, n_pages);
     disk_free(older);
     disk_free(d);
 }
 
 /*
- * F2: damage in the WAL before synced commits. SQLite alone uses the part
- * before the damage and reports no error: a vote would be lost.
+ * F2: corruption in the WAL before synced commits. SQLite alone uses the part
+ * before the corruption and reports no error: a vote would be lost.
  */
-TEST(F2_damage_in_the_middle_of_the_wal_is_not_taken_for_a_torn_tail)
+TEST(F2_corruption_in_the_middle_of_the_wal_is_not_taken_for_a_torn_tail)
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
@@ -197,7 +197,7 @@ TEST(F4_empty_or_old_wal_header_is_detected)
  * The remains of a torn commit must not be mistaken for a commit after later
  * writes.
  */
-TEST(F2_torn_commit_is_not_taken_for_damage, .runs = 20)
+TEST(F2_torn_commit_is_not_taken_for_corruption, .runs = 20)
 {
     static struct wanted before, after;
     struct disk *d = disk_new((uint64_t)_i, 512);
@@ -259,8 +259,8 @@ static uint8_t *copy_wal(const struct disk *d)
     return bytes;
 }
 
-static void assert_damage_is_seen(struct disk *copy, const char *what,
-                                  size_t bit)
+static void assert_corruption_is_seen(struct disk *copy, const char *what,
+                                      size_t bit)
 {
     struct raft_store *s = NULL;
 
@@ -286,7 +286,7 @@ static const struct {
  * one distinguishes from a part of it: any bit of its header flips, all of the
  * header is gone, or the frame was never written.
  */
-TEST(F2_damaged_second_to_last_transaction_is_not_taken_for_a_torn_tail,
+TEST(F2_corrupt_second_to_last_transaction_is_not_taken_for_a_torn_tail,
      .runs = (sizeof ends / sizeof ends[0]))
 {
     static struct wanted w;
@@ -311,24 +311,24 @@ TEST(F2_damaged_second_to_last_transaction_is_not_taken_for_a_torn_tail,
     for (size_t bit = 0; bit < (size_t)HEAD_SIZE * 8; bit++) {
         copy = disk_clone(d, bit);
         disk_flip_bit(copy, WAL, bad + bit / 8, bit % 8);
-        assert_damage_is_seen(copy, "flipped", bit);
+        assert_corruption_is_seen(copy, "flipped", bit);
     }
     copy = disk_clone(d, 1);
     disk_put_bytes(copy, WAL, bad, (const uint8_t[HEAD_SIZE]){0}, HEAD_SIZE);
-    assert_damage_is_seen(copy, "zeros", 0);
+    assert_corruption_is_seen(copy, "zeros", 0);
     copy = disk_clone(d, 1);
     disk_put_bytes(copy, WAL, bad, before + bad, FRAME_SIZE);
-    assert_damage_is_seen(copy, "lost", 0);
+    assert_corruption_is_seen(copy, "lost", 0);
     free(before);
     disk_free(d);
 }
 
 /*
- * F2: damage to the end of a vote also hides the next frame. The page numbers
- * of the other frames ascend, so only their two commit marks show two
+ * F2: corruption of the end of a vote also hides the next frame. The page
+ * numbers of the other frames ascend, so only their two commit marks show two
  * transactions.
  */
-TEST(F2_damage_across_two_transactions_is_not_taken_for_a_torn_tail)
+TEST(F2_corruption_across_two_transactions_is_not_taken_for_a_torn_tail)
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
@@ -343,14 +343,14 @@ TEST(F2_damage_across_two_transactions_is_not_taken_for_a_torn_tail)
     disk_restart(d, false);
     disk_flip_bit(d, WAL, next - 1, 0);
     disk_flip_bit(d, WAL, next + 8, 0); /* a salt */
-    assert_damage_is_seen(d, "two frames", 0);
+    assert_corruption_is_seen(d, "two frames", 0);
 }
 
 /*
- * F2: damage to any byte of the last transaction with content is detected, once
- * an empty transaction follows it.
+ * F2: corruption of any byte of the last transaction with content is detected,
+ * once an empty transaction follows it.
  */
-TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one,
+TEST(F2_corrupt_last_transaction_is_detected_after_an_empty_one,
      .runs = (sizeof ends / sizeof ends[0]))
 {
     static struct wanted w;
@@ -384,18 +384,18 @@ TEST(F2_damaged_last_transaction_is_detected_after_an_empty_one,
         struct disk *copy = disk_clone(d, at);
 
         disk_flip_bit(copy, WAL, at, (unsigned)(at % 8));
-        assert_damage_is_seen(copy, "flipped in byte", at);
+        assert_corruption_is_seen(copy, "flipped in byte", at);
     }
     ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
     disk_free(d);
 }
 
 /*
- * F2: a vote is a transaction of one frame. With a damaged frame header,
+ * F2: a vote is a transaction of one frame. With a corrupt frame header,
  * nothing remains to show that it was a transaction of its own, so the frames
  * of the empty transaction must show it.
  */
-TEST(F2_damaged_vote_is_detected_after_an_empty_transaction)
+TEST(F2_corrupt_vote_is_detected_after_an_empty_transaction)
 {
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
@@ -413,7 +413,7 @@ TEST(F2_damaged_vote_is_detected_after_an_empty_transaction)
         struct disk *copy = disk_clone(d, bit);
 
         disk_flip_bit(copy, WAL, vote + bit / 8, bit % 8);
-        assert_damage_is_seen(copy, "flipped", bit);
+        assert_corruption_is_seen(copy, "flipped", bit);
     }
     ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
     disk_free(d);
@@ -483,7 +483,7 @@ TEST(F5_any_sectors_of_the_last_write_may_be_missing, .runs = 24)
  * F5: a transaction that does not fit into SQLite's cache is torn like any
  * other.
  */
-TEST(F5_torn_transaction_of_any_size_is_not_taken_for_damage)
+TEST(F5_torn_transaction_of_any_size_is_not_taken_for_corruption)
 {
     static struct wanted w;
     static uint8_t data[1 << 20];
