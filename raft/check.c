@@ -22,7 +22,7 @@ static void check_log(const struct raft *r)
 
     ASSERT(l->prev_index <= r->commit_index);
     ASSERT(r->last_applied <= r->commit_index);
-    ASSERT(r->last_applied <= l->stable_index || r->config.apply_before_sync);
+    ASSERT(r->last_applied <= l->stable_index || r->options.apply_before_sync);
     ASSERT(r->commit_index <= log_last_index(l));
     ASSERT(l->stable_index <= l->submitted_index);
     ASSERT(l->submitted_index <= log_last_index(l));
@@ -39,7 +39,7 @@ static void check_progress(const struct raft *r, const struct progress *p)
     ASSERT(p->match_index <= log_last_index(&r->log));
     ASSERT(p->next_index <= log_last_index(&r->log) + 1);
     ASSERT(p->window_n <= p->window_capacity);
-    if (p->id == r->config.id) {
+    if (p->id == r->options.id) {
         ASSERT(p->match_index == r->log.stable_index);
     } else if (p->state == RAFT_PROGRESS_REPLICATE) {
         ASSERT((p->window_n == 0) == (p->next_index == p->match_index + 1));
@@ -93,7 +93,7 @@ static void check_role(const struct raft *r)
 {
     switch (r->role) {
     case RAFT_FOLLOWER:
-        ASSERT(r->leader_id != r->config.id);
+        ASSERT(r->leader_id != r->options.id);
         ASSERT(r->n_progress == 0);
         break;
     case RAFT_PRE_CANDIDATE:
@@ -102,12 +102,12 @@ static void check_role(const struct raft *r)
         break;
     case RAFT_CANDIDATE:
         ASSERT(r->leader_id == 0);
-        ASSERT(r->voted_for == r->config.id);
+        ASSERT(r->voted_for == r->options.id);
         ASSERT(r->n_progress == 0);
         break;
     case RAFT_LEADER:
-        ASSERT(r->leader_id == r->config.id);
-        ASSERT(r->voted_for == r->config.id);
+        ASSERT(r->leader_id == r->options.id);
+        ASSERT(r->voted_for == r->options.id);
         ASSERT(log_last_term(&r->log) == r->current_term);
         ASSERT(r->n_progress == raft_members(r)->n_servers);
         ASSERT(!r->election.steps_down ||

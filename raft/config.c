@@ -267,7 +267,7 @@ static bool ids_ascend(const struct raft_configuration *c)
     return true;
 }
 
-bool config_is_sane(const struct raft_configuration *c)
+bool config_is_valid(const struct raft_configuration *c)
 {
     return ids_ascend(c) && n_voters_in(c, OLD_HALF) > 0 &&
            n_voters_in(c, NEW_HALF) > 0;
@@ -368,7 +368,7 @@ void config_step_towards(struct raft_configuration *next,
         raft_mem_free(next->servers);
         join(next, now, target);
     }
-    ASSERT(config_is_sane(next));
+    ASSERT(config_is_valid(next));
 }
 
 void config_leave_joint(struct raft_configuration *next,
@@ -390,7 +390,7 @@ void config_leave_joint(struct raft_configuration *next,
         next->servers[n++] = s;
     }
     next->n_servers = n;
-    ASSERT(config_is_sane(next) && !raft_configuration_is_joint(next));
+    ASSERT(config_is_valid(next) && !raft_configuration_is_joint(next));
 }
 
 /* ---- the configurations in the log --------------------------------------- */

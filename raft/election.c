@@ -62,7 +62,7 @@ static void set_role(struct raft *r, enum raft_election_role to)
 static void begin_failover(struct raft *r)
 {
     if (!r->no_pre_vote && election_leader_is_active(r)) {
-        r->election.failover_until = r->now + r->config.election_ticks;
+        r->election.failover_until = r->now + r->options.election_ticks;
     }
 }
 
@@ -103,7 +103,7 @@ static void campaign_soon(struct raft *r)
  */
 void election_reset_timer(struct raft *r)
 {
-    unsigned n = r->config.election_ticks;
+    unsigned n = r->options.election_ticks;
 
     r->election.elapsed = 0;
     if (r->role == RAFT_FOLLOWER && is_failing_over(r)) {
@@ -179,7 +179,7 @@ bool election_leader_is_active(const struct raft *r)
 {
     return r->role == RAFT_LEADER ||
            (r->leader_id != 0 &&
-            r->election.elapsed < r->config.election_ticks);
+            r->election.elapsed < r->options.election_ticks);
 }
 
 /* ---- a member that lost the tail of its log ------------------------------ */
@@ -231,7 +231,7 @@ static bool is_voter(const struct raft *r)
         const struct config_at *at = &r->configs.items[i - 1];
 
         if (at->index >= committed &&
-            config_is_voter(&at->configuration, r->config.id)) {
+            config_is_voter(&at->configuration, r->options.id)) {
             return true;
         }
     }
@@ -293,7 +293,7 @@ static void request_votes(struct raft *r, enum raft_message_type type,
     raft_drop_vote_requests(r);
     for (size_t i = 0; i < c->n_servers; i++) {
         m.to = c->servers[i].id;
-        if (m.to != r->config.id && c->servers[i].role != RAFT_LEARNER) {
+        if (m.to != r->options.id && c->servers[i].role != RAFT_LEARNER) {
             raft_send(r, m, batch);
         }
     }
@@ -316,17 +316,17 @@ static void become_candidate(struct raft *r)
     set_leader(r, 0);
     set_role(r, RAFT_CANDIDATE);
     election_reset_timer(r);
-    set_term(r, r->current_term + 1, r->config.id);
+    set_term(r, r->current_term + 1, r->options.id);
     request_votes(r, RAFT_REQUEST_VOTE, r->current_term, raft_vote_batch(r));
 }
 
 static void become_leader(struct raft *r)
 {
-    ASSERT(r->voted_for == r->config.id);
+    ASSERT(r->voted_for == r->options.id);
     ASSERT(raft_vote_batch(r) <= r->log.stable_batch);
     ASSERT(r->log.stable_index == log_last_index(&r->log));
     set_role(r, RAFT_LEADER);
-    r->leader_id = r->config.id;
+    r->leader_id = r->options.id;
     r->election.vote_sync_ticks = 0;
     election_reset_timer(r);
     replication_begin(r);
@@ -351,11 +351,11 @@ static void campaign(struct raft *r, bool skips_pre_vote)
  * are voters now, and S2 leads. If S1 elected itself at startup, it would
  * commit writes alone while S2 and S3 commit different ones.
  */
-void election_campaign_if_alone(struct raft *r)
+void election_campaign_if_sole_voter(struct raft *r)
 {
     if (r->role == RAFT_FOLLOWER && r->leader_id == 0 &&
         raft_members(r)->n_servers == 1 &&
-        config_is_sole_voter(raft_members(r), r->config.id) &&
+        config_is_sole_voter(raft_members(r), r->options.id) &&
         election_may_campaign(r)) {
         become_candidate(r);
     }
@@ -439,7 +439,7 @@ void election_stable(struct raft *r)
          * vote is on disk.
          */
         election_reset_timer(r);
-        record_vote(r, r->config.id, true);
+        record_vote(r, r->options.id, true);
     }
 }
 
@@ -451,10 +451,10 @@ void election_stable(struct raft *r)
  * vote is split. So a member that grants such a pre-vote to a lower id abandons
  * its own campaign.
  */
-static bool yields_to(const struct raft *r, raft_id rival)
+static bool yields_to(const struct raft *r, raft_id candidate)
 {
     return r->role == RAFT_PRE_CANDIDATE && is_failing_over(r) &&
-           rival < r->config.id;
+           candidate < r->options.id;
 }
 
 /*
@@ -563,7 +563,7 @@ static void begin_transfer(struct raft *r, const struct progress *p)
  * reads would fail too. Because only S2 acknowledges the no-op, S1 remains the
  * leader.
  */
-static void hand_over_if_others_sync(struct raft *r)
+static void transfer_if_others_sync(struct raft *r)
 {
     struct election *e = &r->election;
     const struct progress *p;
@@ -595,15 +595,15 @@ static void hand_over_if_others_sync(struct raft *r)
 static uint64_t transfer_timeout_ticks(const struct raft *r)
 {
     uint64_t two_syncs = 2 * r->election.transfer_commit_ticks;
-    uint64_t limit = r->config.disk_stall_ticks;
+    uint64_t limit = r->options.disk_stall_ticks;
 
-    return r->config.election_ticks +
+    return r->options.election_ticks +
            2 * (two_syncs < limit ? two_syncs : limit);
 }
 
 static void leader_tick(struct raft *r)
 {
-    unsigned n = r->config.election_ticks;
+    unsigned n = r->options.election_ticks;
 
     if (election_is_transferring(r) &&
         r->commit_index < log_last_index(&r->log)) {
@@ -618,8 +618,8 @@ static void leader_tick(struct raft *r)
         return;
     }
     if (raft_disk_is_stalled(r) &&
-        !config_is_sole_voter(raft_members(r), r->config.id)) {
-        hand_over_if_others_sync(r);
+        !config_is_sole_voter(raft_members(r), r->options.id)) {
+        transfer_if_others_sync(r);
     } else {
         r->election.stall_noop_index = 0;
     }
@@ -639,7 +639,7 @@ static void leader_tick(struct raft *r)
         r->commit_sample = r->commit_index;
         r->sampled_at = r->now;
     }
-    if (++r->heartbeat_elapsed >= r->config.heartbeat_ticks) {
+    if (++r->heartbeat_elapsed >= r->options.heartbeat_ticks) {
         r->heartbeat_elapsed = 0;
         r->heartbeat_due = true;
     }
@@ -670,7 +670,7 @@ static void suspect_leader(struct raft *r)
         return;
     }
     begin_failover(r);
-    r->election.elapsed = r->config.election_ticks;
+    r->election.elapsed = r->options.election_ticks;
     campaign_soon(r);
 }
 
@@ -690,7 +690,7 @@ static void advance_timer(struct raft *r)
     struct election *e = &r->election;
 
     if (is_syncing_vote(r)) {
-        e->vote_sync_ticks += e->vote_sync_ticks < r->config.disk_stall_ticks;
+        e->vote_sync_ticks += e->vote_sync_ticks < r->options.disk_stall_ticks;
     } else if (e->vote_sync_ticks > 1 && r->leader_id == 0) {
         e->vote_sync_ticks--;
     } else {
@@ -728,7 +728,7 @@ void raft_report_unreachable(struct raft *r, raft_id id)
     struct progress *p = replication_progress(r, id);
 
     ASSERT(!r->ready_pending);
-    if (p != NULL && id != r->config.id) {
+    if (p != NULL && id != r->options.id) {
         progress_interrupted(p, log_last_index(&r->log), r->now);
         progress_forget_match(p, log_first_index(&r->log));
     }
@@ -741,7 +741,7 @@ void raft_report_unreachable(struct raft *r, raft_id id)
 
 void raft_report_receiving(struct raft *r, raft_id id)
 {
-    bool is_heartbeat_due = r->election.elapsed >= r->config.heartbeat_ticks;
+    bool is_heartbeat_due = r->election.elapsed >= r->options.heartbeat_ticks;
 
     ASSERT(!r->ready_pending);
     /*
@@ -776,7 +776,7 @@ enum raft_status raft_transfer(struct raft *r, raft_id to)
     if (!config_stays_voter(raft_members(r), to)) {
         return RAFT_BAD_MEMBER;
     }
-    if (to == r->config.id || to == r->election.transferee) {
+    if (to == r->options.id || to == r->election.transferee) {
         return RAFT_OK;
     }
     if (r->election.transferee != 0) {
@@ -817,12 +817,12 @@ bool raft_disk_is_stalled(const struct raft *r)
      * A sole voter ignores the stall, because no other member could take over.
      */
     if (r->election.is_stall_reported &&
-        !config_is_sole_voter(raft_members(r), r->config.id)) {
+        !config_is_sole_voter(raft_members(r), r->options.id)) {
         return true;
     }
-    return r->config.disk_stall_ticks > 0 &&
+    return r->options.disk_stall_ticks > 0 &&
            log_oldest_batch(&r->log, &submitted_at) &&
-           r->now - submitted_at >= r->config.disk_stall_ticks;
+           r->now - submitted_at >= r->options.disk_stall_ticks;
 }
 
 void election_transfer_caught_up(struct raft *r, const struct progress *p)

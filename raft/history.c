@@ -75,7 +75,7 @@ void history_set_conflict(struct raft *r)
 
 static bool is_sole_voter(const struct raft *r)
 {
-    return config_is_sole_voter(raft_members(r), r->config.id);
+    return config_is_sole_voter(raft_members(r), r->options.id);
 }
 
 void history_report_two_leaders(struct raft *r)

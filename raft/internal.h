@@ -183,7 +183,7 @@ bool config_is_quorum(const struct raft_configuration *c, const uint8_t *marks);
  * Checks that the ids ascend and that there is a voter; a joint configuration
  * needs one among both the old and the new voters.
  */
-bool config_is_sane(const struct raft_configuration *c);
+bool config_is_valid(const struct raft_configuration *c);
 bool config_is_equal(const struct raft_configuration *a,
                      const struct raft_configuration *b);
 /*
@@ -503,7 +503,7 @@ struct past {
 };
 
 struct raft {
-    struct raft_options config;
+    struct raft_options options;
     /* Tests set these after raft_new(), because pre-vote and check quorum hide
      * errors in the basic rules. */
     bool no_pre_vote, no_check_quorum;
@@ -569,9 +569,9 @@ struct raft {
     struct outbox outbox;
     bool ready_pending; /* between raft_get_ready() and raft_advance() */
     /* The messages that raft_get_ready() returns to the driver. */
-    struct raft_message *out;
-    size_t n_out;
-    size_t out_capacity;
+    struct raft_message *ready_messages;
+    size_t n_ready_messages;
+    size_t ready_capacity;
     /*
      * How many committed entries the driver is applying; raft_advance() adds
      * this to last_applied.
@@ -616,7 +616,8 @@ void raft_drop_vote_requests(struct raft *r);
 struct raft_message *raft_out(struct raft *r, enum raft_message_type type,
                               raft_id to);
 /* Returns true if no working member can have reached this term or index. */
-bool raft_is_too_far(const struct raft *r, raft_term term, raft_index index);
+bool raft_is_too_far_ahead(const struct raft *r, raft_term term,
+                           raft_index index);
 /* Append an entry to the log. A configuration takes effect immediately. */
 void raft_append(struct raft *r, const struct raft_entry *e);
 
@@ -635,7 +636,7 @@ bool election_may_campaign(const struct raft *r);
 void election_tick(struct raft *r);
 /* The only member of a cluster campaigns without waiting for the election
  * timer. */
-void election_campaign_if_alone(struct raft *r);
+void election_campaign_if_sole_voter(struct raft *r);
 /* A batch is stable: count this member's own vote if it was waiting for it. */
 void election_stable(struct raft *r);
 void election_committed(struct raft *r); /* commit_index has risen */
@@ -671,7 +672,7 @@ raft_index replication_append_noop(struct raft *r); /* returns its index */
 void replication_heartbeats(struct raft *r);
 void replication_send_appends(struct raft *r);
 /* Returns false if the append is malformed. */
-bool replication_append_is_sane(const struct raft_message *m);
+bool replication_append_is_valid(const struct raft_message *m);
 /*
  * Returns false if a well-formed append contradicts a committed entry (B2), or
  * if our log would have different checksums than the leader's after the append.

@@ -60,7 +60,7 @@ enum raft_status raft_propose_configuration(
     if (r->role != RAFT_LEADER) {
         return RAFT_NOT_LEADER;
     }
-    if (!config_is_sane(target) || raft_configuration_is_joint(target)) {
+    if (!config_is_valid(target) || raft_configuration_is_joint(target)) {
         return RAFT_BAD_CONFIGURATION;
     }
     if (change_is_pending(r)) {
@@ -68,7 +68,7 @@ enum raft_status raft_propose_configuration(
     }
     /* A leader that is no longer a voter is about to step down. */
     if (!raft_has_committed_in_term(r) || election_is_transferring(r) ||
-        !config_is_voter(raft_members(r), r->config.id)) {
+        !config_is_voter(raft_members(r), r->options.id)) {
         return RAFT_BUSY;
     }
     if (config_is_equal(target, raft_members(r))) {
@@ -113,7 +113,7 @@ static void expire_removed(struct raft *r)
         struct removed *d = &r->removed[i];
 
         if (d->until == 0 && d->index <= r->commit_index) {
-            d->until = r->now + 2 * (uint64_t)r->config.election_ticks;
+            d->until = r->now + 2 * (uint64_t)r->options.election_ticks;
         }
         /*
          * The id is 0 if the server was added again; replication.c has then
@@ -141,7 +141,7 @@ void membership_continue_change(struct raft *r)
     ASSERT(r->role == RAFT_LEADER);
     if (raft_configuration_is_joint(raft_members(r))) {
         leave_joint(r);
-    } else if (!config_is_voter(raft_members(r), r->config.id)) {
+    } else if (!config_is_voter(raft_members(r), r->options.id)) {
         election_step_down(r); /* our removal is committed (C5, §4.2.2) */
     }
 }
@@ -150,7 +150,7 @@ void membership_continue_change(struct raft *r)
 
 void membership_add_removed(struct raft *r, struct progress *p)
 {
-    if (p->id == 0 || p->id == r->config.id) {
+    if (p->id == 0 || p->id == r->options.id) {
         /*
          * Nothing to keep: the server is still a member (id 0), or it is this
          * member itself.
@@ -197,7 +197,7 @@ void membership_committed(struct raft *r)
     for (size_t i = 0; i < r->configs.n; i++) {
         const struct config_at *at = &r->configs.items[i];
         bool named =
-            config_find(&at->configuration, r->config.id) != CONFIG_NOT_FOUND;
+            config_find(&at->configuration, r->options.id) != CONFIG_NOT_FOUND;
 
         if (at->index <= r->commit_index) {
             r->was_member = r->was_member || named;

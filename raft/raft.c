@@ -110,7 +110,7 @@ struct raft *raft_new(const struct raft_options *options,
            options->suspect_ticks > options->heartbeat_ticks);
     ASSERT(options->inflight_messages_max > 0);
     ASSERT(options->inflight_bytes_max > 0);
-    r->config = *options;
+    r->options = *options;
     /*
      * Mix the id into the seed, because members with equal seeds would time out
      * at the same time (A18).
@@ -141,7 +141,7 @@ void raft_free(struct raft *r)
     raft_mem_free(r->need_snapshot);
     raft_mem_free(r->scratch);
     raft_mem_free(r->outbox.items);
-    raft_mem_free(r->out);
+    raft_mem_free(r->ready_messages);
     raft_mem_free(r);
 }
 
@@ -166,7 +166,7 @@ void raft_append(struct raft *r, const struct raft_entry *e)
      * (§4.1).
      */
     ok = raft_configuration_decode(&c, e->data, e->size);
-    ASSERT(ok); /* replication_append_is_sane() has checked the entry */
+    ASSERT(ok); /* replication_append_is_valid() has checked the entry */
     config_history_push(&r->configs, e->index, &c);
     replication_configure(r);
 }
@@ -235,7 +235,7 @@ void raft_send(struct raft *r, struct raft_message m, uint64_t batch)
     uint64_t vote_batch = depends_on_disk(&m) ? raft_vote_batch(r) : 0;
     struct outgoing next;
 
-    m.from = r->config.id;
+    m.from = r->options.id;
     m.term = m.term != 0 ? m.term : r->current_term;
     history_add_entry(r, &m);
     next = (struct outgoing){
@@ -243,13 +243,13 @@ void raft_send(struct raft *r, struct raft_message m, uint64_t batch)
         .batch = batch > vote_batch ? batch : vote_batch,
         .term = r->current_term,
     };
-    ASSERT(m.to != 0 && m.to != r->config.id);
+    ASSERT(m.to != 0 && m.to != r->options.id);
     ASSERT(m.n_entries == 0);
     if (o->n > 0 && merge(&o->items[o->n - 1], &next)) {
         return;
     }
     if (next.batch > r->log.stable_batch &&
-        o->n >= OUTBOX_MAX + r->config.inflight_messages_max) {
+        o->n >= OUTBOX_MAX + r->options.inflight_messages_max) {
         /*
          * The disk is stalled. Dropping is safe: the network may drop messages
          * too.
@@ -342,13 +342,14 @@ struct raft_message *raft_out(struct raft *r, enum raft_message_type type,
 {
     struct raft_message *m;
 
-    if (r->n_out == r->out_capacity) {
-        r->out_capacity = 2 * r->out_capacity + 16;
-        r->out = raft_mem_realloc(r->out, r->out_capacity, sizeof(*r->out));
+    if (r->n_ready_messages == r->ready_capacity) {
+        r->ready_capacity = 2 * r->ready_capacity + 16;
+        r->ready_messages = raft_mem_realloc(
+            r->ready_messages, r->ready_capacity, sizeof(*r->ready_messages));
     }
-    m = &r->out[r->n_out++];
+    m = &r->ready_messages[r->n_ready_messages++];
     *m = (struct raft_message){
-        .type = type, .from = r->config.id, .to = to, .term = r->current_term};
+        .type = type, .from = r->options.id, .to = to, .term = r->current_term};
     return m;
 }
 
@@ -416,8 +417,8 @@ static void gather_messages(struct raft *r, struct raft_ready *rd)
     if (r->role == RAFT_LEADER) {
         replication_send_appends(r);
     }
-    rd->messages = r->n_out > 0 ? r->out : NULL;
-    rd->n_messages = r->n_out;
+    rd->messages = r->n_ready_messages > 0 ? r->ready_messages : NULL;
+    rd->n_messages = r->n_ready_messages;
 }
 
 /*
@@ -435,7 +436,7 @@ static void gather_committed(struct raft *r, struct raft_ready *rd)
     raft_index to = r->commit_index;
     size_t bytes;
 
-    if (!r->config.apply_before_sync && to > r->log.stable_index) {
+    if (!r->options.apply_before_sync && to > r->log.stable_index) {
         to = r->log.stable_index;
     }
     if (to <= r->last_applied || r->is_installing || raft_needs_snapshot(r)) {
@@ -452,7 +453,7 @@ bool raft_get_ready(struct raft *r, struct raft_ready *rd)
 {
     ASSERT(!r->ready_pending);
     *rd = (struct raft_ready){0};
-    election_campaign_if_alone(r);
+    election_campaign_if_sole_voter(r);
     membership_continue_change(r);
     gather_messages(r, rd);
     gather_disk_work(r, rd);
@@ -484,7 +485,7 @@ void raft_advance(struct raft *r)
     r->ready_pending = false;
     r->last_applied += r->n_committed_out;
     r->n_committed_out = 0;
-    r->n_out = 0;
+    r->n_ready_messages = 0;
     r->reads.n_results = 0;
     r->n_need_snapshot = 0;
     check_all(r);
@@ -557,7 +558,7 @@ static bool is_well_formed(const struct raft *r, const struct raft_message *m)
     if (m->type < RAFT_PRE_VOTE || m->type > RAFT_HISTORY_CONFLICT) {
         return false;
     }
-    if (m->to != r->config.id || m->from == m->to || m->from == 0 ||
+    if (m->to != r->options.id || m->from == m->to || m->from == 0 ||
         m->term == 0) {
         return false;
     }
@@ -577,7 +578,8 @@ static bool is_well_formed(const struct raft *r, const struct raft_message *m)
  * from INT64_MAX on are always rejected, because the store keeps signed
  * numbers.
  */
-bool raft_is_too_far(const struct raft *r, raft_term term, raft_index index)
+bool raft_is_too_far_ahead(const struct raft *r, raft_term term,
+                           raft_index index)
 {
     raft_term terms_max = r->current_term + RAFT_TERMS_AHEAD_MAX;
     raft_index last = log_last_index(&r->log);
@@ -618,7 +620,7 @@ static bool is_consistent(const struct raft *r, const struct raft_message *m)
         }
     }
     if (m->term >= r->current_term && m->type == RAFT_APPEND_ENTRIES) {
-        return replication_append_is_sane(m);
+        return replication_append_is_valid(m);
     }
     return true;
 }
@@ -725,7 +727,7 @@ enum raft_status raft_step(struct raft *r, const struct raft_message *m)
     if (!is_well_formed(r, m)) {
         return RAFT_BAD_MESSAGE;
     }
-    if (raft_is_too_far(r, m->term, m->log_index)) {
+    if (raft_is_too_far_ahead(r, m->term, m->log_index)) {
         if (has_started_term(m)) {
             election_converge_term(r, m->term);
         }
@@ -773,8 +775,8 @@ enum raft_status raft_propose(struct raft *r, const void *data, size_t size,
     /* A command above the limit is accepted if no other is uncommitted. */
     if (election_is_transferring(r) ||
         (r->uncommitted_bytes > 0 &&
-         (size > r->config.uncommitted_bytes_max ||
-          r->uncommitted_bytes > r->config.uncommitted_bytes_max - size))) {
+         (size > r->options.uncommitted_bytes_max ||
+          r->uncommitted_bytes > r->options.uncommitted_bytes_max - size))) {
         return RAFT_BUSY;
     }
     e.index = log_last_index(&r->log) + 1;
@@ -789,7 +791,7 @@ enum raft_status raft_read(struct raft *r, uint64_t context)
 {
     ASSERT(!r->ready_pending);
     if (r->role == RAFT_LEADER) {
-        read_index_add(r, r->config.id, context);
+        read_index_add(r, r->options.id, context);
     } else if (r->leader_id != 0) {
         read_forward(r, context);
     } else {
@@ -920,7 +922,7 @@ bool raft_progress_at(const struct raft *r, size_t i, struct raft_progress *p)
         .next_index = q->next_index,
         .inflight_messages = q->window_n,
         .recently_active = replication_is_recent(r, q),
-        .may_be_active = r->now - q->active_at < r->config.election_ticks,
+        .may_be_active = r->now - q->active_at < r->options.election_ticks,
     };
     return true;
 }

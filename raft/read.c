@@ -118,7 +118,7 @@ static void send_response(struct raft *r, raft_id to, uint64_t context,
 
 static void respond(struct raft *r, const struct read_request *q, bool ok)
 {
-    if (q->from == r->config.id) {
+    if (q->from == r->options.id) {
         add_result(&r->reads, (struct raft_read_result){
                                   .context = q->context,
                                   .index = ok ? q->index : 0,
@@ -180,7 +180,7 @@ void read_confirm(struct raft *r)
         return;
     }
     for (size_t i = 0; i < r->n_progress; i++) {
-        values[i] = r->progress[i].id == r->config.id
+        values[i] = r->progress[i].id == r->options.id
                         ? reads->round
                         : r->progress[i].round_acked;
     }
@@ -211,7 +211,7 @@ void read_forward(struct raft *r, uint64_t context)
 {
     queue_push(&r->reads.forwarded,
                (struct read_request){.context = context,
-                                     .from = r->config.id,
+                                     .from = r->options.id,
                                      .requested_at = r->now});
     raft_send(r,
               (struct raft_message){
@@ -265,7 +265,7 @@ static bool is_overdue(const struct raft *r, const struct read_queue *queue,
                        uint64_t round_trips)
 {
     return queue->n > 0 && r->now - queue_at(queue, 0)->requested_at >=
-                               round_trips * r->config.election_ticks;
+                               round_trips * r->options.election_ticks;
 }
 
 /*

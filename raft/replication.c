@@ -10,7 +10,7 @@
 #include "raft/internal.h"
 
 /* The time after which appends_are_blocked() is true, in election timeouts. */
-#define BLOCKED_ELECTIONS 3
+#define BLOCKED_TIMEOUTS 3
 
 /* ---- progress of the members --------------------------------------------- */
 
@@ -51,7 +51,7 @@ void replication_configure(struct raft *r)
             *old = (struct progress){0};
         } else {
             progress_init(&fresh[i], id, log_last_index(&r->log) + 1,
-                          r->config.inflight_messages_max, r->now);
+                          r->options.inflight_messages_max, r->now);
         }
     }
     for (size_t i = 0; i < r->n_progress; i++) {
@@ -128,7 +128,7 @@ static bool appends_are_blocked(const struct raft *r, const struct progress *p)
 {
     return p->is_interrupted &&
            r->now - p->interrupted_at >=
-               (uint64_t)BLOCKED_ELECTIONS * r->config.election_ticks;
+               (uint64_t)BLOCKED_TIMEOUTS * r->options.election_ticks;
 }
 
 bool replication_quorum_is_active(const struct raft *r)
@@ -137,19 +137,19 @@ bool replication_quorum_is_active(const struct raft *r)
 
     for (size_t i = 0; i < r->n_progress; i++) {
         const struct progress *p = &r->progress[i];
-        bool responds = r->now - p->active_at < r->config.election_ticks;
+        bool responds = r->now - p->active_at < r->options.election_ticks;
 
         values[i] =
-            p->id == r->config.id || (responds && !appends_are_blocked(r, p));
+            p->id == r->options.id || (responds && !appends_are_blocked(r, p));
     }
     return config_quorum_value(raft_members(r), values, spare) > 0;
 }
 
 bool replication_is_recent(const struct raft *r, const struct progress *p)
 {
-    return p->id == r->config.id ||
+    return p->id == r->options.id ||
            (p->has_responded &&
-            r->now - p->active_at < r->config.election_ticks);
+            r->now - p->active_at < r->options.election_ticks);
 }
 
 bool replication_quorum_can_sync(const struct raft *r, raft_index index)
@@ -182,7 +182,7 @@ const struct progress *replication_choose_transferee(const struct raft *r)
     for (size_t i = 0; i < r->n_progress; i++) {
         const struct progress *p = &r->progress[i];
 
-        if (p->id != r->config.id && replication_is_recent(r, p) &&
+        if (p->id != r->options.id && replication_is_recent(r, p) &&
             config_stays_voter(raft_members(r), p->id) &&
             (best == NULL || is_better_transferee(p, best))) {
             best = p;
@@ -256,7 +256,7 @@ void replication_commit(struct raft *r)
  */
 void replication_stable(struct raft *r)
 {
-    struct progress *self = replication_progress(r, r->config.id);
+    struct progress *self = replication_progress(r, r->options.id);
 
     ASSERT(r->role == RAFT_LEADER);
     if (self != NULL) {
@@ -315,21 +315,21 @@ static bool needs_empty_append(const struct raft *r, const struct progress *p)
 static void send_appends(struct raft *r, struct progress *p)
 {
     raft_index last = log_last_index(&r->log);
-    size_t sent = r->n_out;
+    size_t sent = r->n_ready_messages;
 
     if (p->state == RAFT_PROGRESS_SNAPSHOT || !log_has_next_entry(r, p)) {
         snapshot_request(r, p);
         return;
     }
     while (p->next_index <= last &&
-           progress_may_send(p, r->config.inflight_bytes_max)) {
+           progress_may_send(p, r->options.inflight_bytes_max)) {
         size_t bytes, n;
 
         n = log_fit(&r->log, p->next_index, last, APPEND_ENTRIES_MAX,
-                    r->config.append_bytes_max, &bytes);
+                    r->options.append_bytes_max, &bytes);
         send_append(r, p, n, bytes);
     }
-    if (r->n_out == sent && needs_empty_append(r, p)) {
+    if (r->n_ready_messages == sent && needs_empty_append(r, p)) {
         send_append(r, p, 0, 0);
     }
 }
@@ -338,7 +338,7 @@ void replication_send_appends(struct raft *r)
 {
     ASSERT(raft_vote_batch(r) <= r->log.stable_batch);
     for (size_t i = 0; i < r->n_progress; i++) {
-        if (r->progress[i].id != r->config.id) {
+        if (r->progress[i].id != r->options.id) {
             send_appends(r, &r->progress[i]);
         }
     }
@@ -384,7 +384,7 @@ void replication_heartbeats(struct raft *r)
         const struct progress *p = &r->progress[i];
         bool is_voter = c->servers[i].role != RAFT_LEARNER;
 
-        if (p->id != r->config.id && (r->heartbeat_due || is_voter)) {
+        if (p->id != r->options.id && (r->heartbeat_due || is_voter)) {
             send_heartbeat(r, p, all_match);
         }
     }
@@ -450,7 +450,7 @@ void replication_append_response(struct raft *r, const struct raft_message *m)
 static void detect_lost_append(struct raft *r, struct progress *p)
 {
     if (p->match_index >= log_last_index(&r->log) ||
-        r->now - p->moved_at < r->config.heartbeat_ticks) {
+        r->now - p->moved_at < r->options.heartbeat_ticks) {
         return;
     }
     p->moved_at = r->now;
@@ -476,7 +476,7 @@ void replication_heartbeat_response(struct raft *r,
 
 /* ---- the follower -------------------------------------------------------- */
 
-static bool entry_is_sane(const struct raft_entry *e)
+static bool entry_is_valid(const struct raft_entry *e)
 {
     struct raft_configuration c;
     bool ok;
@@ -488,7 +488,7 @@ static bool entry_is_sane(const struct raft_entry *e)
     if (e->type != RAFT_ENTRY_CONFIG) {
         return true;
     }
-    ok = raft_configuration_decode(&c, e->data, e->size) && config_is_sane(&c);
+    ok = raft_configuration_decode(&c, e->data, e->size) && config_is_valid(&c);
     raft_configuration_release(&c);
     return ok;
 }
@@ -497,7 +497,7 @@ static bool entry_is_sane(const struct raft_entry *e)
  * Entries follow prev_log_index without a gap, terms do not fall, and each
  * entry is well formed (B4).
  */
-bool replication_append_is_sane(const struct raft_message *m)
+bool replication_append_is_valid(const struct raft_message *m)
 {
     raft_term term = m->log_term;
 
@@ -509,7 +509,7 @@ bool replication_append_is_sane(const struct raft_message *m)
         const struct raft_entry *e = &m->entries[i];
 
         if (e->index != m->log_index + 1 + i || e->term < term ||
-            e->term == 0 || e->term > m->term || !entry_is_sane(e)) {
+            e->term == 0 || e->term > m->term || !entry_is_valid(e)) {
             return false;
         }
         term = e->term;

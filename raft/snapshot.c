@@ -62,7 +62,7 @@ void raft_snapshot_sent(struct raft *r, raft_id to, raft_index index, bool ok)
         index = index > p->match_index ? index : p->match_index;
         progress_become_probe(p, index + 1);
     } else {
-        p->retry_at = r->now + r->config.election_ticks;
+        p->retry_at = r->now + r->options.election_ticks;
     }
     check_all(r);
 }
@@ -133,9 +133,9 @@ enum raft_status raft_restore_begin(struct raft *r,
     if (r->role == RAFT_LEADER || !raft_wants_snapshot(r, s->index)) {
         return RAFT_STALE_SNAPSHOT;
     }
-    if (r->has_history_conflict || raft_is_too_far(r, s->term, s->index) ||
-        s->term == 0 || !config_is_sane(&s->configuration) ||
-        !fits_our_log(r, s)) {
+    if (r->has_history_conflict ||
+        raft_is_too_far_ahead(r, s->term, s->index) || s->term == 0 ||
+        !config_is_valid(&s->configuration) || !fits_our_log(r, s)) {
         return RAFT_BAD_SNAPSHOT;
     }
     if (snapshot_is_restoring(r)) {

@@ -262,14 +262,14 @@ static bool take_events(void *context, const ProtobufCMessage *message)
 {
     const Etcdserverpb__WatchResponse *m = (const void *)message;
     int64_t revision = m->header != NULL ? m->header->revision : 0;
-    bool is_garbled = has_event_without_key(m);
-    bool ends_stream = m->canceled || is_garbled;
+    bool is_malformed = has_event_without_key(m);
+    bool ends_stream = m->canceled || is_malformed;
     struct pawl_watch *w = context;
 
     job_lock(&w->job);
     if (m->canceled) {
         take_cancel(w, m);
-    } else if (is_garbled) {
+    } else if (is_malformed) {
         /* The next stream asks for the same revisions again. */
         job_set_status(&w->job, PAWL_OK,
                        "the server sent an event without a key");

@@ -256,13 +256,14 @@ void net_set_nodelay(evutil_socket_t fd)
 void net_set_timeout(evutil_socket_t fd, uint64_t ms)
 {
     unsigned int timeout = (unsigned int)ms;
-    int one = 1, half_s = (int)(ms / 2000), sixth_s = (int)(ms / 6000);
+    int one = 1, idle_s = (int)(ms / 2000), interval_s = (int)(ms / 6000);
 
-    half_s = half_s > 0 ? half_s : 1;
-    sixth_s = sixth_s > 0 ? sixth_s : 1;
+    idle_s = idle_s > 0 ? idle_s : 1;
+    interval_s = interval_s > 0 ? interval_s : 1;
     (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &one, sizeof(one));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &half_s, sizeof(half_s));
-    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &sixth_s, sizeof(sixth_s));
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle_s, sizeof(idle_s));
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval_s,
+                     sizeof(interval_s));
     (void)setsockopt(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, &timeout,
                      sizeof(timeout));
 }

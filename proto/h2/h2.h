@@ -219,7 +219,7 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start);
  * HTTP/1.1, nothing is sent. An empty DATA frame would not do:
  * Node, Rust's h2 and Envoy count those as an attack, and close the connection.
  */
-void h2_stream_touch(struct h2_stream *s);
+void h2_stream_ping_idle(struct h2_stream *s);
 /*
  * Returns true if a long-lived stream may queue a message that needs size bytes
  * of memory. It may not if bytes_max are queued on it already, or if its

@@ -9,7 +9,7 @@
 
 #define STREAM_ID_MAX 0x7ffffff0u /* higher ids need a new connection */
 #define RESPONSE_HEADERS_MAX 12
-#define REQUEST_HEADERS_FEW 24
+#define STACK_HEADERS_MAX 24
 /*
  * The maximum number of frames that may wait in the session. A response without
  * a body does not count in queued, but it keeps its call in memory.
@@ -361,7 +361,7 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start)
     added(s, s->out.size - start);
 }
 
-void h2_stream_touch(struct h2_stream *s)
+void h2_stream_ping_idle(struct h2_stream *s)
 {
     if (s->h2 != NULL && s->h2->http1 == NULL) {
         h2_ping_once(s->h2);
@@ -416,7 +416,7 @@ void h2_stream_release(struct h2_stream *s)
 bool h2_request(struct h2 *c, struct h2_stream *s,
                 const struct h2_header *headers, size_t n)
 {
-    nghttp2_nv few[REQUEST_HEADERS_FEW], *nv = few;
+    nghttp2_nv on_stack[STACK_HEADERS_MAX], *nv = on_stack;
     nghttp2_data_provider provider = {.source.ptr = s,
                                       .read_callback = read_output};
     int32_t id;
@@ -425,12 +425,12 @@ bool h2_request(struct h2 *c, struct h2_stream *s,
         nghttp2_session_get_next_stream_id(c->session) > STREAM_ID_MAX) {
         return false;
     }
-    if (n > REQUEST_HEADERS_FEW) {
+    if (n > STACK_HEADERS_MAX) {
         nv = mem_alloc(n, sizeof(*nv));
     }
     fill_nv(nv, headers, n);
     id = nghttp2_submit_request(c->session, NULL, nv, n, &provider, s);
-    if (nv != few) {
+    if (nv != on_stack) {
         free(nv);
     }
     if (id < 0) {
@@ -518,7 +518,7 @@ void h2_each_stream(const struct h2 *c,
 /* ---- streams whose output is not read ------------------------------------ */
 
 /* Memory is scarce if the connection could not hold twice as much as now. */
-static bool is_memory_scarce(const struct h2 *c)
+static bool is_memory_low(const struct h2 *c)
 {
     return budget_available(c->config.memory) < c->config.memory->used;
 }
@@ -526,7 +526,7 @@ static bool is_memory_scarce(const struct h2 *c)
 /* Returns true if the peer has only a limited time to read the output of s. */
 static bool has_time_limit(const struct h2_stream *s)
 {
-    return s->ended || s->is_finite || is_memory_scarce(s->h2);
+    return s->ended || s->is_finite || is_memory_low(s->h2);
 }
 
 /*

@@ -87,7 +87,7 @@ struct client_link *server_oldest_unauthenticated(const struct rpc_server *s,
             continue;
         }
         if (clients_count_at_address(&connection->client) >
-            FEW_UNAUTHENTICATED) {
+            UNAUTHENTICATED_BURST) {
             return &connection->client;
         }
         if (oldest == NULL) {

@@ -294,7 +294,7 @@ ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
 {
     ProtobufCMessage *message;
 
-    if (!message_is_sane(c->receives, data, size)) {
+    if (!message_is_safe_to_decode(c->receives, data, size)) {
         return NULL;
     }
     if (a->allocator_left > DECODE_BYTES + DECODE_FACTOR * size) {
@@ -437,8 +437,8 @@ static bool skip_scalar(const uint8_t *data, size_t *at, size_t end,
  * the decoder stops at the same error, so it recurses no deeper than this
  * function did.
  */
-bool message_is_sane(const ProtobufCMessageDescriptor *type,
-                     const uint8_t *data, size_t size)
+bool message_is_safe_to_decode(const ProtobufCMessageDescriptor *type,
+                               const uint8_t *data, size_t size)
 {
     struct {
         const ProtobufCMessageDescriptor *type;

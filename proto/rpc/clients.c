@@ -322,11 +322,11 @@ struct client_link *clients_longest_idle(const struct clients *cs)
 }
 
 struct client_link *clients_choose_to_evict(const struct clients *cs,
-                                            const struct sockaddr *newcomer,
+                                            const struct sockaddr *new_address,
                                             bool *own)
 {
-    struct client *mine = find(cs, newcomer);
-    size_t n = mine != NULL ? mine->n : 0;
+    struct client *new_client = find(cs, new_address);
+    size_t n = new_client != NULL ? new_client->n : 0;
     struct client *c = largest(cs, n, true);
     const struct user *u = majority_user(cs);
 
@@ -336,14 +336,14 @@ struct client_link *clients_choose_to_evict(const struct clients *cs,
     }
     /*
      * Close a busy connection only of an address that has more connections than
-     * the newcomer's address will have.
+     * new_address will have.
      */
     c = largest(cs, n + 1, false);
-    if (c == NULL && mine != NULL && !TAILQ_EMPTY(&mine->idle)) {
+    if (c == NULL && new_client != NULL && !TAILQ_EMPTY(&new_client->idle)) {
         *own = true;
-        return TAILQ_FIRST(&mine->idle);
+        return TAILQ_FIRST(&new_client->idle);
     }
-    if (u != NULL && find_user_address(u, mine) == NULL) {
+    if (u != NULL && find_user_address(u, new_client) == NULL) {
         return TAILQ_LAST(&largest_address(u, false)->links, link_list);
     }
     return c != NULL ? TAILQ_LAST(&c->busy, link_list) : NULL;

@@ -83,14 +83,14 @@ size_t clients_count_at_address(const struct client_link *l);
 void clients_set_idle(struct client_link *l, bool idle);
 
 /*
- * Choose the connection to close for a new one from the address newcomer. *own
+ * Choose the connection to close for a new one from new_address. *own
  * is set if the chosen connection has that same address. Returns NULL if the
  * new connection should be closed instead. That happens if its address has the
  * most connections and none of them is idle; or if no address has more than one
  * connection, and no user has most of them.
  */
 struct client_link *clients_choose_to_evict(const struct clients *cs,
-                                            const struct sockaddr *newcomer,
+                                            const struct sockaddr *new_address,
                                             bool *own);
 /*
  * Of the addresses with idle connections, take the one with the most

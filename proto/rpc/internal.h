@@ -239,8 +239,8 @@ ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
  *
  * Other malformed input is left to the decoder.
  */
-bool message_is_sane(const ProtobufCMessageDescriptor *type,
-                     const uint8_t *data, size_t size);
+bool message_is_safe_to_decode(const ProtobufCMessageDescriptor *type,
+                               const uint8_t *data, size_t size);
 
 #define SLICE_LITERAL(s) ((struct slice){(const uint8_t *)(s), sizeof(s) - 1})
 /* Compare with a string literal; this compiles to a few instructions. */

@@ -45,7 +45,7 @@ void rpc_server_add(struct rpc_server *s, const struct rpc_method *methods,
 void rpc_server_each_method(const struct rpc_server *s,
                             void (*each)(void *context,
                                          const struct rpc_method *m,
-                                         const struct rpc_method_stats *f),
+                                         const struct rpc_method_stats *stats),
                             void *context)
 {
     for (const struct method_entry *e = s->methods; e != NULL; e = e->hh.next) {

@@ -123,13 +123,13 @@ void server_call_send_headers(struct rpc_call *c)
     h2_stream_headers(&c->stream, headers, make_headers(c, headers), false);
 }
 
-void rpc_call_touch(struct rpc_call *c)
+void rpc_call_ping_idle(struct rpc_call *c)
 {
     if (c->http == NULL && c->connection != NULL && !call_has_ended(c) &&
         c->stream.headers_state == H2_HEADERS_NONE) {
         server_call_send_headers(c);
     }
-    h2_stream_touch(&c->stream);
+    h2_stream_ping_idle(&c->stream);
 }
 
 /* Send a response without a message, in one HEADERS frame. */
@@ -143,15 +143,15 @@ static void send_trailers_only(struct rpc_call *c, enum grpc_code code,
     h2_stream_headers(&c->stream, headers, n, true);
 }
 
-static void count_time(struct rpc_method_stats *f, uint64_t us)
+static void count_time(struct rpc_method_stats *stats, uint64_t us)
 {
     size_t i = 0;
 
     while (i < RPC_TIME_LIMITS && us > rpc_time_limits_ms[i] * 1000) {
         i++;
     }
-    f->took[i]++;
-    f->took_us += us;
+    stats->took[i]++;
+    stats->took_us += us;
 }
 
 void rpc_call_set_blocked(struct rpc_call *c, bool is_blocked)

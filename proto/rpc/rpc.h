@@ -332,7 +332,7 @@ struct rpc_stats {
     char last_at_streams_max[NET_NAME_BYTES];
     struct net_traffic traffic;
 };
-void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *f);
+void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *stats);
 
 /* The number of bucket bounds of grpc_server_handling_seconds, as in etcd. */
 #define RPC_TIME_LIMITS 11
@@ -353,7 +353,7 @@ struct rpc_method_stats {
 void rpc_server_each_method(const struct rpc_server *s,
                             void (*each)(void *context,
                                          const struct rpc_method *m,
-                                         const struct rpc_method_stats *f),
+                                         const struct rpc_method_stats *stats),
                             void *context);
 
 /* Call each() for all calls that a handler holds. each() may abort its call. */
@@ -593,7 +593,7 @@ uint8_t *rpc_call_reserve_with_tail(struct rpc_call *c, size_t size,
  * call: the headers of a gRPC response, and a ping on its connection. HTTP/1.1
  * has no such thing, so it gets nothing.
  */
-void rpc_call_touch(struct rpc_call *c);
+void rpc_call_ping_idle(struct rpc_call *c);
 /* Bytes that are queued and not yet written: for backpressure. */
 size_t rpc_call_queued(const struct rpc_call *c);
 /*

@@ -210,7 +210,7 @@ void server_accept(struct rpc_server *s, evutil_socket_t fd,
     net_format(connection->peer, address);
     clients_add(&s->unauthenticated, &connection->client, address);
     config.is_one_of_many =
-        clients_count_at_address(&connection->client) > FEW_UNAUTHENTICATED;
+        clients_count_at_address(&connection->client) > UNAUTHENTICATED_BURST;
     config.owner = connection;
     config.memory = connection->client.memory;
     connection->h2 = h2_new_server(&s->loop->h2, &config, fd);
@@ -485,15 +485,16 @@ void rpc_server_free(struct rpc_server *s)
     free(s);
 }
 
-void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *f)
+void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *stats)
 {
     const struct server_connection *connection;
 
-    *f = s->stats;
-    f->memory_bytes = s->clients.memory->used + s->unauthenticated_memory->used;
+    *stats = s->stats;
+    stats->memory_bytes =
+        s->clients.memory->used + s->unauthenticated_memory->used;
     TAILQ_FOREACH(connection, &s->connections, link)
     {
-        f->queued_bytes += h2_queued(connection->h2);
+        stats->queued_bytes += h2_queued(connection->h2);
     }
 }
 

@@ -26,7 +26,7 @@
  */
 #define UNAUTHENTICATED_DIVISOR 16
 /* A member or a client opens no more connections than this at the same time. */
-#define FEW_UNAUTHENTICATED 8
+#define UNAUTHENTICATED_BURST 8
 
 struct listener;
 

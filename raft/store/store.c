@@ -217,9 +217,9 @@ static uint64_t file_bytes(sqlite3 *db, int which)
 }
 
 void raft_store_get_stats(const struct raft_store *s,
-                          struct raft_store_stats *f)
+                          struct raft_store_stats *stats)
 {
-    *f = s->stats;
-    f->database_bytes = file_bytes(s->db, SQLITE_FCNTL_FILE_POINTER);
-    f->wal_bytes = file_bytes(s->db, SQLITE_FCNTL_JOURNAL_POINTER);
+    *stats = s->stats;
+    stats->database_bytes = file_bytes(s->db, SQLITE_FCNTL_FILE_POINTER);
+    stats->wal_bytes = file_bytes(s->db, SQLITE_FCNTL_JOURNAL_POINTER);
 }

@@ -244,7 +244,7 @@ struct raft_store_stats {
     enum raft_store_tail discarded;
 };
 void raft_store_get_stats(const struct raft_store *s,
-                          struct raft_store_stats *f);
+                          struct raft_store_stats *stats);
 
 #ifdef __GNUC__
 #pragma GCC visibility pop

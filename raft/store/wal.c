@@ -418,7 +418,7 @@ void raft_store_postpone_checkpoints(struct raft_store *s, bool is_on)
  */
 static enum raft_store_status can_postpone(struct raft_store *s, bool *can)
 {
-    struct raft_store_stats f;
+    struct raft_store_stats stats;
     int64_t n_all, n_free, n_only_in_wal;
     bool is_log_short;
     enum raft_store_status st;
@@ -427,9 +427,10 @@ static enum raft_store_status can_postpone(struct raft_store *s, bool *can)
         (st = store_query_number(s, "PRAGMA freelist_count", &n_free))) {
         return st;
     }
-    raft_store_get_stats(s, &f);
+    raft_store_get_stats(s, &stats);
     is_log_short = n_all - n_free <= SHORT_LOG_WALS * (int64_t)s->wal_pages;
-    n_only_in_wal = n_all - (int64_t)(f.database_bytes / RAFT_STORE_PAGE_SIZE);
+    n_only_in_wal =
+        n_all - (int64_t)(stats.database_bytes / RAFT_STORE_PAGE_SIZE);
     *can = is_log_short && n_only_in_wal < s->wal_pages;
     return RAFT_STORE_OK;
 }

@@ -14,8 +14,8 @@
 #include "server/request/heartbeat.h"
 #include "server/request/redirect.h"
 
-/* The interval of touch_idle_calls(). */
-#define TOUCH_MS 20000
+/* The interval of ping_idle_calls(). */
+#define IDLE_PING_INTERVAL_MS 20000
 
 /* These defaults are the same as etcd's. */
 #define PROGRESS_INTERVAL_MS 600000
@@ -212,15 +212,15 @@ static void end_calls_if_stale(struct api *api)
  * which nothing was sent for 60 s. Waiters, observers and watches may have
  * nothing to send for hours.
  */
-static void touch_idle_calls(struct api *api)
+static void ping_idle_calls(struct api *api)
 {
     uint64_t now_ms = node_now_ms(api->service.node);
 
-    if (now_ms - api->touched_ms >= TOUCH_MS) {
-        api->touched_ms = now_ms;
-        waiters_touch(api->waiters);
-        elections_touch(&api->elections);
-        watch_streams_touch(api->watches);
+    if (now_ms - api->idle_ping_ms >= IDLE_PING_INTERVAL_MS) {
+        api->idle_ping_ms = now_ms;
+        waiters_ping_idle(api->waiters);
+        elections_ping_idle(&api->elections);
+        watch_streams_ping_idle(api->watches);
     }
 }
 
@@ -237,5 +237,5 @@ void api_tick(struct api *api)
     subscriptions_tick(api->subscriptions);
     elections_tick(&api->elections);
     watch_streams_tick(api->watches);
-    touch_idle_calls(api);
+    ping_idle_calls(api);
 }

@@ -58,7 +58,7 @@ struct api {
 
     /* The rest belongs to api.c. The times are those of node_now_ms(). */
     struct service_binding *bindings; /* one for each gRPC service */
-    uint64_t touched_ms;              /* see touch_idle_calls() */
+    uint64_t idle_ping_ms;            /* see ping_idle_calls() */
 };
 
 /* config is copied. */

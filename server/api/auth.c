@@ -377,7 +377,7 @@ static void serve_authenticate(struct rpc_call *c, const void *m)
             u != NULL && u->no_password ? ST_NO_PASSWORD_USER : ST_AUTH_FAILED;
         /* Check against a dummy hash, so that the failure takes as long as a
          * wrong password. */
-        p->expected = passwords_decoy(l->passwords);
+        p->expected = passwords_dummy_hash(l->passwords);
     } else {
         p->expected = arena_printf(rpc_call_arena(c), "%s", u->password);
     }

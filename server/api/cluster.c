@@ -107,7 +107,7 @@ static enum status check_urls(struct rpc_call *c, char *const *urls, size_t n)
                                             "%zu URLs exceed the limit of %d",
                                             n, MEMBERSHIP_URLS_MAX));
     }
-    return membership_urls_are_good(urls, n) ? ST_OK : ST_MEMBER_BAD_URLS;
+    return membership_urls_are_valid(urls, n) ? ST_OK : ST_MEMBER_BAD_URLS;
 }
 
 static enum status check_add(struct rpc_call *c, const void *m)

@@ -38,7 +38,7 @@
 #define STREAM_DIVISOR 16
 /* If a stream has more watches than this, all its progress requests of one
  * event loop iteration share one pass over the watches. */
-#define FEW_WATCHES 100
+#define UNBATCHED_WATCHES_MAX 100
 #define HEADER_BYTES_MAX 64 /* a tag, a length and four numbers */
 /* The memory that the hub needs for a watch whose range no other watch has. */
 #define RANGE_BYTES ((size_t)192)
@@ -530,7 +530,7 @@ static void respond_all_progress(void *context)
 static void request_progress(struct watch_stream *st)
 {
     st->n_progress_requests++;
-    if (HASH_COUNT(st->watches) <= FEW_WATCHES) {
+    if (HASH_COUNT(st->watches) <= UNBATCHED_WATCHES_MAX) {
         respond_progress(st);
     } else if (st->n_progress_requests == 1) {
         looptimer_start(st->owner->progress, 0);
@@ -742,30 +742,31 @@ static void report_progress(struct watch *w, uint64_t now_ms)
     w->progress_ms = next_progress_ms(ws);
 }
 
-void watch_streams_touch(struct watch_streams *ws)
+void watch_streams_ping_idle(struct watch_streams *ws)
 {
     struct watch_stream *st;
 
     LIST_FOREACH(st, &ws->streams, link)
     {
-        rpc_call_touch(st->call);
+        rpc_call_ping_idle(st->call);
     }
 }
 
 struct watch_stats watch_streams_stats(const struct watch_streams *ws)
 {
-    struct watch_stats f = {0};
+    struct watch_stats stats = {0};
     const struct watch_stream *st;
 
     LIST_FOREACH(st, &ws->streams, link)
     {
-        f.streams++;
+        stats.streams++;
         for (const struct watch *w = st->watches; w != NULL; w = w->hh.next) {
-            f.watches += !w->is_compacted;
-            f.behind += !w->is_compacted && w->watcher.state != WATCHER_SYNCED;
+            stats.watches += !w->is_compacted;
+            stats.behind +=
+                !w->is_compacted && w->watcher.state != WATCHER_SYNCED;
         }
     }
-    return f;
+    return stats;
 }
 
 static size_t check_streams(struct task *t, size_t work_max)

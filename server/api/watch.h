@@ -26,7 +26,8 @@ struct watch_streams *watch_streams_new(struct service *s,
                                         const struct watch_config *c);
 void watch_streams_free(struct watch_streams *ws); /* ends all streams */
 void watch_streams_tick(struct watch_streams *ws);
-void watch_streams_touch(struct watch_streams *ws); /* see rpc_call_touch() */
+/* See rpc_call_ping_idle(). */
+void watch_streams_ping_idle(struct watch_streams *ws);
 /* Returns true if an open stream requires a leader or has heartbeats. Such a
  * stream needs this member to be in sync. */
 bool watch_streams_need_in_sync(const struct watch_streams *ws);

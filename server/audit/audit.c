@@ -28,7 +28,7 @@
  * it, so one client cannot displace the lines of others.
  */
 #define WAITING_BYTES_MAX ((size_t)32 << 20)
-#define COMPLAIN_MS 60000
+#define WARNING_INTERVAL_MS 60000
 
 /* The size of a line is limited, because any client can cause one, and the main
  * thread formats it. */
@@ -68,7 +68,7 @@ struct audit {
     uint64_t missing;  /* lost lines that are not reported yet */
     uint64_t reported; /* number of lost lines reported in text */
     /* clock_ms() when lost lines were last logged as an error; 0: never. */
-    uint64_t complained_ms;
+    uint64_t warned_ms;
     struct audit_stats stats;
 };
 
@@ -134,8 +134,8 @@ static void lose(struct audit *a, uint64_t n_lines, const char *why)
 
     a->missing += n_lines;
     a->stats.lost += n_lines;
-    if (a->complained_ms == 0 || now_ms - a->complained_ms >= COMPLAIN_MS) {
-        a->complained_ms = now_ms;
+    if (a->warned_ms == 0 || now_ms - a->warned_ms >= WARNING_INTERVAL_MS) {
+        a->warned_ms = now_ms;
         log_line(LOG_ERROR,
                  "cannot write the audit log to %s: %s; %" PRIu64
                  " requests have not been logged since startup",

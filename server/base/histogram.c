@@ -4,7 +4,7 @@
 uint64_t histogram_limit_us(const struct histogram *h, size_t i)
 {
     ASSERT(i < HISTOGRAM_BUCKETS - 1);
-    return (uint64_t)(h->is_fine ? 100 : 1000) << i;
+    return (uint64_t)(h->has_fine_buckets ? 100 : 1000) << i;
 }
 
 void histogram_add(struct histogram *h, uint64_t us)

@@ -16,7 +16,7 @@
 /* A zeroed struct is empty. */
 struct histogram {
     /* The buckets begin at 0.1 ms; set this before the first use. */
-    bool is_fine;
+    bool has_fine_buckets;
     _Atomic uint64_t buckets[HISTOGRAM_BUCKETS];
     _Atomic uint64_t sum_us;
 };

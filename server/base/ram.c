@@ -28,7 +28,7 @@
 #define READERS_MAX 8
 #define RAM_PER_READER (128 * MIB)
 /* With this much memory, every bound has its largest value. */
-#define PLENTY_BYTES (MIB << 20)
+#define UNLIMITED_RAM_BYTES (MIB << 20)
 
 /* Lower *bytes to the limit in a file, unless that is missing or has "max". */
 static void apply_limit(const char *path, uint64_t *bytes)
@@ -131,7 +131,7 @@ struct ram_plan ram_plan(uint64_t ram, size_t clients, uint64_t data,
     struct ram_plan p = {.total = FIXED_BYTES};
     uint64_t half_of_rest;
 
-    ram = ram > 0 ? ram : PLENTY_BYTES;
+    ram = ram > 0 ? ram : UNLIMITED_RAM_BYTES;
     /*
      * Count 6 copies: one write of state.db is in progress and the next one is
      * collected, and each has its changes, their entries, and the values that

@@ -1,7 +1,7 @@
 /*
  * startup.h - what a member that has not started yet is doing, or waits for.
- * Clients and health checks get this message (server/daemon/waiting.h). Any
- * thread.
+ * Clients and health checks get this message (server/daemon/startupserver.h).
+ * Any thread.
  *
  * Call startup_report() when a startup phase begins that may take long, and as
  * often as its progress changes. Nothing is logged, and after startup a call

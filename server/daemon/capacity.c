@@ -30,7 +30,7 @@
  * Above this size of state.db, keeping old revisions always counts as
  * expensive, because each backup and each snapshot has to copy them.
  */
-#define CHEAP_BYTES_MAX ((uint64_t)1 << 30)
+#define EXTRA_HISTORY_DB_BYTES_MAX ((uint64_t)1 << 30)
 
 /*
  * A write is rejected before it would reach the quota, so state.db may never
@@ -86,7 +86,8 @@ bool capacity_wants_packing(struct capacity *c, bool has_rejected_write)
 double capacity_disk_load(uint64_t data_bytes, uint64_t free_bytes,
                           uint64_t quota_bytes)
 {
-    uint64_t cheap = MIN((data_bytes + free_bytes) / 8, CHEAP_BYTES_MAX);
+    uint64_t cheap =
+        MIN((data_bytes + free_bytes) / 8, EXTRA_HISTORY_DB_BYTES_MAX);
 
     if (quota_bytes > 0) {
         cheap = MIN(cheap, quota_bytes / 4);

@@ -98,18 +98,19 @@ static bool take_report(struct connections_report *r,
                         const struct rpc_server *s, uint64_t now_ms,
                         struct rpc_stats *since)
 {
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
-    rpc_server_get_stats(s, &f);
-    if ((f.rejected == r->stats.rejected && f.evicted == r->stats.evicted) ||
+    rpc_server_get_stats(s, &stats);
+    if ((stats.rejected == r->stats.rejected &&
+         stats.evicted == r->stats.evicted) ||
         !is_due(r->reported_ms, now_ms)) {
         return false;
     }
-    *since = f;
+    *since = stats;
     since->rejected -= r->stats.rejected;
     since->evicted -= r->stats.evicted;
     since->out_of_memory -= r->stats.out_of_memory;
-    r->stats = f;
+    r->stats = stats;
     r->reported_ms = now_ms;
     return true;
 }
@@ -118,20 +119,20 @@ bool connections_report(struct connections_report *r,
                         const struct rpc_server *clients, uint64_t now_ms,
                         char *text, size_t size)
 {
-    struct rpc_stats f;
+    struct rpc_stats stats;
     char address[CLIENT_NAME_BYTES] = "no client";
     size_t held;
 
-    if (!take_report(r, clients, now_ms, &f)) {
+    if (!take_report(r, clients, now_ms, &stats)) {
         return false;
     }
-    if (f.out_of_memory > 0) {
+    if (stats.out_of_memory > 0) {
         held = rpc_server_largest_memory(clients, address);
         snprintf(text, size,
                  "--client-memory-bytes is exhausted: %" PRIu64
                  " connections rejected, %" PRIu64
                  " evicted; the largest consumer is %s, with %zu bytes",
-                 f.rejected, f.evicted, address, held);
+                 stats.rejected, stats.evicted, address, held);
         return true;
     }
     held = rpc_server_largest_client(clients, address);
@@ -139,7 +140,8 @@ bool connections_report(struct connections_report *r,
              "too many client connections: %" PRIu64 " rejected, %" PRIu64
              " evicted; of the %" PRIu64 " open connections, %s has %zu; check "
              "that client for a connection leak",
-             f.rejected, f.evicted, f.connections_now, address, held);
+             stats.rejected, stats.evicted, stats.connections_now, address,
+             held);
     return true;
 }
 
@@ -147,11 +149,11 @@ bool connections_report_members(struct connections_report *r,
                                 const struct rpc_server *members,
                                 uint64_t now_ms, char *text, size_t size)
 {
-    struct rpc_stats f;
+    struct rpc_stats stats;
     char address[CLIENT_NAME_BYTES] = "no address";
     size_t held;
 
-    if (!take_report(r, members, now_ms, &f)) {
+    if (!take_report(r, members, now_ms, &stats)) {
         return false;
     }
     held = rpc_server_largest_client(members, address);
@@ -160,15 +162,16 @@ bool connections_report_members(struct connections_report *r,
         "too many connections on the peer port: %" PRIu64 " rejected, %" PRIu64
         " unauthenticated connections evicted; of the %" PRIu64
         " open connections, %s has %zu; restrict this port to cluster members",
-        f.rejected, f.evicted, f.connections_now, address, held);
+        stats.rejected, stats.evicted, stats.connections_now, address, held);
     return true;
 }
 
 bool connections_report_streams(struct connections_report *r,
-                                const struct rpc_stats *f, size_t streams_max,
-                                uint64_t now_ms, char *text, size_t size)
+                                const struct rpc_stats *stats,
+                                size_t streams_max, uint64_t now_ms, char *text,
+                                size_t size)
 {
-    if (f->at_streams_max == r->stats.at_streams_max ||
+    if (stats->at_streams_max == r->stats.at_streams_max ||
         !is_due(r->reported_ms, now_ms)) {
         return false;
     }
@@ -176,8 +179,8 @@ bool connections_report_streams(struct connections_report *r,
              "client %s reached the limit of %zu concurrent streams on its "
              "connection, so further requests are queued; raise "
              "--max-concurrent-streams",
-             f->last_at_streams_max, streams_max);
-    r->stats = *f;
+             stats->last_at_streams_max, streams_max);
+    r->stats = *stats;
     r->reported_ms = now_ms;
     return true;
 }

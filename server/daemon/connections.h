@@ -49,8 +49,9 @@ bool connections_report_members(struct connections_report *r,
  * the log shows this, because the clients get no error: HTTP/2 makes their
  * further requests wait. */
 bool connections_report_streams(struct connections_report *r,
-                                const struct rpc_stats *f, size_t streams_max,
-                                uint64_t now_ms, char *text, size_t size);
+                                const struct rpc_stats *stats,
+                                size_t streams_max, uint64_t now_ms, char *text,
+                                size_t size);
 
 /*
  * The subjects that were logged in the last minute (TLS failure reasons or

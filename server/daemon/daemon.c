@@ -497,7 +497,7 @@ struct daemon *daemon_new(const struct daemon_config *config, struct start *s,
     d->scrub = (struct scrub){.member_dir = s->dir.path,
                               .log_path = s->dir.raft_path,
                               .space = s->space};
-    presence_record(&d->scrub.log_presence, s->dir.raft_path);
+    inodes_record(&d->scrub.log_inodes, s->dir.raft_path);
     scrub_resume(&d->scrub, s->dir.statedb);
     d->capacity =
         (struct capacity){.node = d->node,

@@ -37,7 +37,7 @@
 #include "server/daemon/peertls.h"
 #include "server/daemon/readahead.h"
 #include "server/daemon/start.h"
-#include "server/daemon/waiting.h"
+#include "server/daemon/startupserver.h"
 #include "server/gateway/gateway.h"
 #include "server/node/level.h"
 #include "server/node/transfer.h"
@@ -96,10 +96,10 @@ struct pawld {
     struct gateway *gateway, *metrics_gateway;
     struct peertls peertls;
     struct start *start;
-    struct waiting *waiting; /* serves clients during startup */
-    struct daemon *daemon;   /* NULL: not started yet */
-    struct audit *audit;     /* NULL: no --audit-log */
-    struct event *hangup;    /* SIGHUP reopens the audit log */
+    struct startup_server *startup_server; /* serves clients during startup */
+    struct daemon *daemon;                 /* NULL: not started yet */
+    struct audit *audit;                   /* NULL: no --audit-log */
+    struct event *hangup;                  /* SIGHUP reopens the audit log */
     struct addressfile *addresses;
     struct readahead *readahead;
     struct notifier *notifier;    /* NULL: no service manager */
@@ -191,7 +191,9 @@ static void on_signal(evutil_socket_t number, short what, void *arg)
     }
 }
 
-/* These handlers replace those of waiting.h, which apply during startup. */
+/*
+ * These handlers replace those of startupserver.h, which apply during startup.
+ */
 static void listen_to_signals(struct pawld *p)
 {
     p->interrupt = evsignal_new(p->base, SIGINT, on_signal, p);
@@ -405,7 +407,7 @@ static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
         .ui_can_write = p->options.ui_can_write,
         .start_time = p->start_time,
     };
-    struct waiting_port ports[] = {{p->clients, config}, {p->metrics, config}};
+    struct startup_port ports[] = {{p->clients, config}, {p->metrics, config}};
 
     /*
      * As in etcd, the metrics port accepts any Host, because probes may use any
@@ -416,8 +418,8 @@ static void serve_ports(struct pawld *p, const struct rpc_limits *limits)
     gateway_serve(p->gateway, p->clients);
     p->metrics_gateway = gateway_new(&ports[1].gateway);
     gateway_serve(p->metrics_gateway, p->metrics);
-    p->waiting =
-        waiting_new(p->base, ports, limits, p->options.ram_bytes, p->notifier);
+    p->startup_server = startup_server_new(p->base, ports, limits,
+                                           p->options.ram_bytes, p->notifier);
 }
 
 static void listen_to_clients(struct pawld *p)
@@ -430,7 +432,7 @@ static void listen_to_clients(struct pawld *p)
     limits.streams_max = p->options.streams_max;
     /*
      * Until begin(), the other half of the memory budget belongs to the thread
-     * that serves clients during startup (waiting.h).
+     * that serves clients during startup (startupserver.h).
      */
     p->memory.max = p->options.memory_bytes_max / 2;
     limits.charges_sockets = true;
@@ -539,10 +541,10 @@ static enum start_status wait_for_members(struct pawld *p)
 static void exit_unstarted(struct pawld *p, enum start_status status)
 {
     /*
-     * First stop the thread that serves clients during startup (waiting.h),
-     * because exit() frees data that this thread uses.
+     * First stop the thread that serves clients during startup
+     * (startupserver.h), because exit() frees data that this thread uses.
      */
-    waiting_free(p->waiting);
+    startup_server_free(p->startup_server);
     if (status == START_REMOVED) {
         exit_removed();
     }
@@ -654,7 +656,7 @@ static void begin(struct pawld *p)
     config.on_state_corrupt = on_state_corrupt;
     p->memory.max = p->options.memory_bytes_max;
     p->daemon = daemon_new(&config, p->start, p->clients);
-    waiting_free(p->waiting);
+    startup_server_free(p->startup_server);
     start_tls_reader(p);
     p->readahead =
         readahead_new(p->base, p->start->dir.state_path,
@@ -703,7 +705,7 @@ static int report_rejection(const struct pawld *p, enum peers_rejection why)
     case PEERS_SPLIT_BRAIN:
         log_split_brain(p->options.member_dir);
         break;
-    case PEERS_RUNS_TWICE:
+    case PEERS_DUPLICATE_MEMBER:
         log_line(LOG_ERROR,
                  "another process is running with the same member ID (%" PRIx64
                  "), so one of the two data directories is a copy; exiting. If "

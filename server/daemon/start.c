@@ -403,7 +403,7 @@ static enum start_status continue_join(struct start *s)
     char *error;
 
     /* Identify responses report whether a bootstrap was requested. */
-    s->identify.is_requested = is_bootstrap_requested(s);
+    s->identify.bootstrap_requested = is_bootstrap_requested(s);
     outcome = joiner_step(s->joiner, &s->joined);
     if (outcome == JOIN_WAITING) {
         return START_WAITING;

@@ -18,7 +18,7 @@
  * A member of a larger cluster waits this many election timeouts before the
  * check, so that it has received the membership changes that it missed.
  */
-#define CATCH_UP_ELECTIONS 3
+#define CATCH_UP_TIMEOUTS 3
 
 /* Does a server that listens on listen_url receive the connections to url? Host
  * names are not resolved, so for them only the port is compared. */
@@ -120,7 +120,7 @@ void advertise_check(struct advertise *a, struct node *n,
         listed != NULL &&
         (ms->n == 1 ? node_leads_and_has_applied(n)
                     : node_now_ms(n) - a->since_ms >=
-                          CATCH_UP_ELECTIONS * (uint64_t)o->election_ms);
+                          CATCH_UP_TIMEOUTS * (uint64_t)o->election_ms);
     if (!a->is_done) {
         return;
     }

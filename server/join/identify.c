@@ -27,7 +27,7 @@
 #define ASK_ATTEMPTS 3
 #define REJOIN_ATTEMPTS 5
 /* The delay between two rounds while this member needs a member list. */
-#define INTRODUCTION_MS 1000
+#define MEMBER_LIST_RETRY_MS 1000
 /*
  * The delay between two checks of the --initial-cluster servers grows by this
  * step.
@@ -97,7 +97,7 @@ static void respond_without_data(struct identify *s, struct rpc_call *c,
     s->n_creates += rq->creates ? 1 : 0;
     rs.flags_hash = s->flags_hash;
     rs.backup_hash = s->backup_hash;
-    rs.is_requested = s->is_requested;
+    rs.bootstrap_requested = s->bootstrap_requested;
     rs.member = s->initial_member->id;
     rs.key = bytes_of(member_key(s->initial_member));
     rpc_call_reply(c, &rs.base);
@@ -185,7 +185,7 @@ static void serve_with_data(struct identify *s, struct rpc_call *c,
         peers_log_rejection(s->peers, c, NULL, fault, status_text(fault));
         rpc_call_fail(c, fault);
     } else if (rq->rejoin && peers_key_of(s->peers, id).size > 0 &&
-               membership_urls_are_good(rq->peer_urls, rq->n_peer_urls)) {
+               membership_urls_are_valid(rq->peer_urls, rq->n_peer_urls)) {
         replace(s, begin_wait(c, rq), id);
     } else if (rq->linearizable) {
         node_read(s->node, &begin_wait(c, rq)->read);
@@ -425,8 +425,8 @@ static bool is_round_due(const struct identify *s)
 {
     uint64_t elapsed_ms = clock_ms() - s->asked_ms;
 
-    if (peers_needs_introduction(s->peers)) {
-        return elapsed_ms >= INTRODUCTION_MS;
+    if (peers_needs_member_list(s->peers)) {
+        return elapsed_ms >= MEMBER_LIST_RETRY_MS;
     }
     /*
      * After that server has been added as a member, one more round clears the
@@ -444,7 +444,7 @@ void identify_tick(struct identify *s)
     if (s->round == NULL && is_round_due(s)) {
         s->asked_ms = clock_ms();
         s->check_ms = MIN(s->check_ms + CHECK_STEP_MS, CHECK_MS_MAX);
-        s->is_introduction = false;
+        s->wants_member_list = false;
         s->round = identify_ask(s, o->initial_members, o->n_initial_members,
                                 o->name, &rq);
     }
@@ -455,11 +455,11 @@ void identify_tick(struct identify *s)
      * The member lists in the responses are used only if this member needs one,
      * because an old address in the flags may belong to an attacker by now.
      */
-    if (peers_needs_introduction(s->peers)) {
-        s->is_introduction = true;
+    if (peers_needs_member_list(s->peers)) {
+        s->wants_member_list = true;
     }
     if (s->round->n_open == 0) {
-        if (s->is_introduction) {
+        if (s->wants_member_list) {
             use_newest_list(s);
         }
         find_foreign_server(s);

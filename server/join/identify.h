@@ -27,14 +27,14 @@ struct identify {
     uint64_t n_creates; /* number of responses to requests with `creates` set */
     /* The operator has asked this server for a new cluster. The start may set
      * this at any time. */
-    bool is_requested;
+    bool bootstrap_requested;
     struct node *node; /* both are set once the member runs */
     struct peers *peers;
     /* The requests of identify_tick(); NULL: none. */
     struct identify_round *round;
-    bool is_introduction; /* use the member lists that the round returns */
-    uint64_t asked_ms;    /* when the last round began */
-    uint64_t check_ms;    /* the delay before the next check of the flags */
+    bool wants_member_list; /* use the member lists that the round returns */
+    uint64_t asked_ms;      /* when the last round began */
+    uint64_t check_ms;      /* the delay before the next check of the flags */
     /* A server of --initial-cluster that is not a member here, and that was in
      * another cluster in the last round: "NAME (ADDRESS)". Or empty. */
     char foreign_server[256];

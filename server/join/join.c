@@ -316,7 +316,7 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
         .token_hash =
             bootstrap_token_hash(c->identify->options->initial_cluster_token)};
 
-    ASSERT(c->identify->is_requested);
+    ASSERT(c->identify->bootstrap_requested);
     out->cluster_id = bootstrap_make(
         &out->bootstrap, j->initial_members.list, j->initial_members.n,
         identity, c->restored.keeps_revisions ? 0 : c->restored.revision);
@@ -464,8 +464,8 @@ static const struct member *find_creator(const struct joiner *j,
         const struct member *m = &j->initial_members.list[i];
         const struct identify_call *call = find_call(j, r, m->id);
 
-        if (call != NULL ? call->response->is_requested
-                         : j->config.identify->is_requested) {
+        if (call != NULL ? call->response->bootstrap_requested
+                         : j->config.identify->bootstrap_requested) {
             return m;
         }
     }
@@ -558,7 +558,8 @@ static enum join_outcome evaluate_bootstrap(struct joiner *j,
     struct round_summary f = examine(j, r);
 
     if (f.with_data == NULL) {
-        return j->config.joins_existing && !j->config.identify->is_requested
+        return j->config.joins_existing &&
+                       !j->config.identify->bootstrap_requested
                    ? wait_for_members(j, r, out)
                    : bootstrap(j, r, is_second, out);
     }
@@ -668,7 +669,7 @@ enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
     enum join_outcome outcome;
 
     /* A server that lists only itself has nobody to ask. */
-    if (j->config.n_servers == 1 && j->config.identify->is_requested) {
+    if (j->config.n_servers == 1 && j->config.identify->bootstrap_requested) {
         return create(j, out);
     }
     if (r == NULL) {

@@ -8,14 +8,14 @@
 
 /* After its removal is committed, a member runs for this many election
  * timeouts, so that its last responses reach their receivers. */
-#define LINGER_ELECTIONS 2
+#define LINGER_TIMEOUTS 2
 /*
  * Any server at the address of a member could report a removal. A member that
  * really is removed has no leader. So a report is trusted only after this many
  * election timeouts without a leader, which is more than a working cluster
  * needs to elect one.
  */
-#define LEADERLESS_ELECTIONS 6
+#define LEADERLESS_TIMEOUTS 6
 
 bool removal_is_due(struct removal *s, const struct raft *r, uint64_t now_ms,
                     unsigned election_ms)
@@ -35,8 +35,8 @@ bool removal_is_due(struct removal *s, const struct raft *r, uint64_t now_ms,
     }
     return (s->is_reported &&
             now_ms - s->leaderless_ms >=
-                LEADERLESS_ELECTIONS * (uint64_t)election_ms) ||
+                LEADERLESS_TIMEOUTS * (uint64_t)election_ms) ||
            (s->committed_ms != 0 && raft_role(r) != RAFT_LEADER &&
             now_ms - s->committed_ms >=
-                LINGER_ELECTIONS * (uint64_t)election_ms);
+                LINGER_TIMEOUTS * (uint64_t)election_ms);
 }

@@ -16,7 +16,7 @@
 /* The members of an earlier cluster try to connect after each election timeout.
  * Clients wait for one more, which is enough unless the network is very
  * slow. */
-#define WAIT_ELECTIONS 2
+#define WAIT_TIMEOUTS 2
 /*
  * A peer from another cluster is reported until this multiple of
  * peers_attempt_ms() has passed since its last connection.
@@ -74,7 +74,7 @@ void splitbrain_init(struct splitbrain *s, const struct options *o,
 
 void splitbrain_delay_clients(struct splitbrain *s, unsigned tick_ms)
 {
-    unsigned wait_ms = WAIT_ELECTIONS * s->options->election_ms;
+    unsigned wait_ms = WAIT_TIMEOUTS * s->options->election_ms;
 
     if (own_cookie(s) == 0 || has_data(s)) {
         return;

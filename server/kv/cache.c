@@ -11,7 +11,7 @@
  *                                                  next entry wants the value
  *
  * UNSAVED values are in the order of their revisions, and SAVED ones in the
- * order of their last use. A value that STAYS is in no list.
+ * order of their last use. A value that RESIDENT is in no list.
  */
 #include "server/kv/cache.h"
 
@@ -42,18 +42,18 @@
 struct cached {
     TAILQ_ENTRY(cached) link;
     struct record *record;
-    enum cached_state { UNSAVED, SAVED, HELD, STAYS } state;
+    enum cached_state { UNSAVED, SAVED, HELD, RESIDENT } state;
     uint8_t data[];
 };
 
 struct cache {
-    /* For each state except STAYS, the list of its values. */
-    TAILQ_HEAD(, cached) lists[STAYS];
+    /* For each state except RESIDENT, the list of its values. */
+    TAILQ_HEAD(, cached) lists[RESIDENT];
     /* The memory of each of those lists, and the size limit of the cache. */
-    size_t bytes[STAYS], bytes_max;
+    size_t bytes[RESIDENT], bytes_max;
     uint64_t hits, misses;
     /* Returns true for a key whose value must never be evicted. May be NULL. */
-    bool (*stays)(struct slice key, int64_t lease);
+    bool (*is_resident)(struct slice key, int64_t lease);
     /*
      * The records with is_wanted. Their keys exist, so compaction does not free
      * them. Memory has the values of the first n_ready.
@@ -94,9 +94,10 @@ void kv_set_cache_max(struct kv *kv, size_t bytes)
     kv->cache->bytes_max = bytes;
 }
 
-void kv_set_stays(struct kv *kv, bool (*stays)(struct slice key, int64_t lease))
+void kv_set_resident(struct kv *kv,
+                     bool (*is_resident)(struct slice key, int64_t lease))
 {
-    kv->cache->stays = stays;
+    kv->cache->is_resident = is_resident;
 }
 
 static size_t cache_bytes(const struct cache *c)
@@ -183,10 +184,12 @@ static void move(struct cache *c, struct cached *v, enum cached_state state)
     enter(c, v, state);
 }
 
-/* Returns true if the value of r must never be evicted: see kv_set_stays(). */
-static bool must_stay(const struct cache *c, const struct record *r)
+/*
+ * Returns true if the value of r must never be evicted: see kv_set_resident().
+ */
+static bool must_be_resident(const struct cache *c, const struct record *r)
 {
-    return c->stays != NULL && c->stays(record_key(r), r->lease);
+    return c->is_resident != NULL && c->is_resident(record_key(r), r->lease);
 }
 
 void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size)
@@ -201,9 +204,9 @@ void value_attach(struct kv *kv, struct record *r, uint8_t *value, size_t size)
     v = cached_of(r);
     if (v != NULL) {
         v->record = r;
-        v->state = STAYS;
+        v->state = RESIDENT;
     }
-    if (v == NULL || must_stay(c, r)) {
+    if (v == NULL || must_be_resident(c, r)) {
         kv->owned_bytes += value_bytes(r);
     } else {
         enter(c, v, r->mod_revision > kv->persisted ? UNSAVED : SAVED);
@@ -214,7 +217,7 @@ void value_detach(struct kv *kv, struct record *r)
 {
     struct cached *v = cached_of(r);
 
-    if (v == NULL || v->state == STAYS) {
+    if (v == NULL || v->state == RESIDENT) {
         ASSERT(kv->owned_bytes >= value_bytes(r));
         kv->owned_bytes -= value_bytes(r);
     } else {
@@ -235,7 +238,7 @@ void value_use(const struct kv *kv, const struct record *r)
 {
     struct cached *v = cached_of(r);
 
-    if (v != NULL && v->state != STAYS) {
+    if (v != NULL && v->state != RESIDENT) {
         kv->cache->hits++;
         if (v->state == SAVED) {
             move(kv->cache, v, SAVED);

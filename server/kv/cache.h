@@ -23,10 +23,10 @@
 
 /* Set the size limit of the cache. Without this call it has no limit. */
 void kv_set_cache_max(struct kv *kv, size_t bytes);
-/* The values of keys for which stays() is true never become cold, and count in
- * kv_memory_bytes(). Call it before the first change. */
-void kv_set_stays(struct kv *kv,
-                  bool (*stays)(struct slice key, int64_t lease));
+/* The values of keys for which is_resident() is true never become cold, and
+ * count in kv_memory_bytes(). Call it before the first change. */
+void kv_set_resident(struct kv *kv,
+                     bool (*is_resident)(struct slice key, int64_t lease));
 
 struct kv_cache_stats {
     size_t bytes, bytes_max;

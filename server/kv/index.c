@@ -314,7 +314,7 @@ static uint32_t node_live(const struct index_node *n)
 }
 
 /* Recompute the shared prefix of the keys of n, and all hints. */
-static void rehint(struct index_node *n)
+static void recompute_hints(struct index_node *n)
 {
     struct slice first, last;
     uint32_t skip = 0;
@@ -345,7 +345,7 @@ static void slot_set(struct index_node *n, unsigned slot,
     n->item[slot] = item;
     if (n->n < 2 || item->key_size < n->skip ||
         memcmp(item->key, other->key, n->skip) != 0) {
-        rehint(n);
+        recompute_hints(n);
     } else {
         n->hint[slot] = hint_of(item_key(item), n->skip);
     }
@@ -448,8 +448,8 @@ static struct index_node *open_slot(struct index_node *n, unsigned *slot,
     slots_move(right, 0, n, keep, SLOTS - keep);
     right->n = (uint16_t)(SLOTS - keep);
     n->n = (uint16_t)keep;
-    rehint(right);
-    rehint(n);
+    recompute_hints(right);
+    recompute_hints(n);
     if (*slot > keep) {
         *slot -= keep;
         *at = right;
@@ -556,7 +556,7 @@ static void rebalance(struct inner *in, unsigned slot)
     if (total <= SLOTS) {
         slots_move(left, left->n, right, 0, right->n);
         left->n = (uint16_t)total;
-        rehint(left);
+        recompute_hints(left);
         free(right);
         slot_close(&in->node, l + 1);
         slot_refresh(in, l);
@@ -576,8 +576,8 @@ static void rebalance(struct inner *in, unsigned slot)
     }
     left->n = (uint16_t)keep;
     right->n = (uint16_t)(total - keep);
-    rehint(left);
-    rehint(right);
+    recompute_hints(left);
+    recompute_hints(right);
     slot_refresh(in, l);
     slot_refresh(in, l + 1);
 }
@@ -656,8 +656,9 @@ void index_set_live(struct index *ix, struct index_item *item, uint32_t live)
 
 void index_touch(struct index *ix, const struct index_item *item, int64_t time)
 {
-    bool is_dated = ix->created != NULL && item->live;
-    const struct bounds new = {time, is_dated ? ix->created(item) : INT64_MAX};
+    bool has_create_revision = ix->created != NULL && item->live;
+    const struct bounds new = {time, has_create_revision ? ix->created(item)
+                                                         : INT64_MAX};
     struct index_node *n = ix->root;
 
     bounds_add(&ix->bounds, new);

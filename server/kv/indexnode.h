@@ -1,5 +1,5 @@
 /*
- * indexnode.h - the nodes of the index, for index.c and oldest.c.
+ * indexnode.h - the nodes of the index, for index.c and firstcreated.c.
  */
 #ifndef PAWL_INDEXNODE_H
 #define PAWL_INDEXNODE_H

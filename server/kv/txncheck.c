@@ -251,19 +251,20 @@ static bool add_list(struct writes *w, request_op *const *ops, size_t n,
 }
 
 /* Up to this many operations are checked in arrays on the stack. */
-#define FEW 16
+#define STACK_OPS_MAX 16
 
 static bool writes_twice(const txn_request *rq, size_t n_ops)
 {
-    struct written few_keys[FEW], *few_buckets[FEW] = {NULL};
-    struct interval few_ranges[FEW];
-    struct writes w = {.keys = few_keys,
-                       .buckets = few_buckets,
-                       .ranges = few_ranges,
-                       .n_buckets = FEW};
+    struct written stack_keys[STACK_OPS_MAX],
+        *stack_buckets[STACK_OPS_MAX] = {NULL};
+    struct interval stack_ranges[STACK_OPS_MAX];
+    struct writes w = {.keys = stack_keys,
+                       .buckets = stack_buckets,
+                       .ranges = stack_ranges,
+                       .n_buckets = STACK_OPS_MAX};
     bool ok;
 
-    if (n_ops <= FEW) {
+    if (n_ops <= STACK_OPS_MAX) {
         return !add_txn(&w, rq, NULL);
     }
     while (w.n_buckets < n_ops) {

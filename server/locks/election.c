@@ -516,13 +516,13 @@ void elections_fail_stale(struct election_calls *es, enum status st)
     }
 }
 
-void elections_touch(struct election_calls *es)
+void elections_ping_idle(struct election_calls *es)
 {
     struct observer *o;
 
     LIST_FOREACH(o, &es->observers, link)
     {
-        rpc_call_touch(o->call);
+        rpc_call_ping_idle(o->call);
     }
 }
 

@@ -19,7 +19,8 @@ struct election_calls {
 };
 
 void elections_tick(struct election_calls *es);
-void elections_touch(struct election_calls *es); /* see rpc_call_touch() */
+/* See rpc_call_ping_idle(). */
+void elections_ping_idle(struct election_calls *es);
 /* Returns true if an open Observe call requires a leader, and therefore needs
  * this member to be in sync. */
 bool elections_need_in_sync(const struct election_calls *es);

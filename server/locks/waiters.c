@@ -778,14 +778,14 @@ static void acquire_applied(struct node_proposal *p, enum status st,
     }
 }
 
-void waiters_touch(struct waiters *ws)
+void waiters_ping_idle(struct waiters *ws)
 {
     struct waiter *w;
 
     LIST_FOREACH(w, &ws->all, all)
     {
         if (w->call != NULL) {
-            rpc_call_touch(w->call);
+            rpc_call_ping_idle(w->call);
         }
     }
 }

@@ -112,7 +112,7 @@ struct waiters *waiters_new(struct service *s);
 void waiters_free(struct waiters *ws);
 bool waiters_iteration(struct waiters *ws); /* see api_iteration() */
 void waiters_tick(struct waiters *ws);
-void waiters_touch(struct waiters *ws); /* see rpc_call_touch() */
+void waiters_ping_idle(struct waiters *ws); /* see rpc_call_ping_idle() */
 /* True if there is any waiter. */
 bool waiters_need_in_sync(const struct waiters *ws);
 /* Fails all pending lock requests, because this member is stale. */

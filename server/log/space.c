@@ -272,7 +272,7 @@ static void detect_quota(struct space *s)
         measure(s, &free_bytes, &all_bytes) && free_bytes >= s->bytes;
 }
 
-bool space_release_reserve(struct space *s, const char *doing)
+bool space_release_reserve(struct space *s, const char *operation)
 {
     if (s == NULL || s->bytes == 0) {
         return false;
@@ -284,7 +284,7 @@ bool space_release_reserve(struct space *s, const char *doing)
             LOG_WARN,
             "%s: no space left while %s; releasing the disk reserve of %" PRIu64
             " MiB",
-            s->directory, doing, mib(s->held_bytes));
+            s->directory, operation, mib(s->held_bytes));
         release_file(s);
     }
     set_low(s, "a write failed");

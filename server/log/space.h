@@ -44,12 +44,12 @@ struct space *space_new(const char *member_dir, uint64_t reserve_bytes);
 void space_free(struct space *s); /* the reserve stays on disk */
 
 /*
- * Release the reserve, because a write found no space. doing describes the
+ * Release the reserve, because a write found no space. operation describes the
  * write, for the log line. Returns true if the write is worth retrying once.
  * That holds whenever a reserve is configured, even if it is released already:
  * another thread may have released it since the write failed.
  */
-bool space_release_reserve(struct space *s, const char *doing);
+bool space_release_reserve(struct space *s, const char *operation);
 
 /*
  * Measure the free space, and allocate the reserve again if there is enough.

@@ -25,12 +25,12 @@
 #define SCRUB_STEP 500
 #define MEASURE_BYTES ((size_t)128 << 10)
 /*
- * Checkpoints are postponed while entries arrive at this rate, and PLENTY_BYTES
- * are free. A disk that keeps up with the rate needs less than a second for the
- * larger checkpoint.
+ * Checkpoints are postponed while entries arrive at this rate, and
+ * SAFE_FREE_BYTES are free. A disk that keeps up with the rate needs less than
+ * a second for the larger checkpoint.
  */
 #define BUSY_BYTES_PER_MS 8000
-#define PLENTY_BYTES ((uint64_t)2 << 30)
+#define SAFE_FREE_BYTES ((uint64_t)2 << 30)
 /* The rate is an average over at least this time. */
 #define RATE_INTERVAL_MS 1000
 
@@ -198,12 +198,12 @@ static void measure_rate(struct logthread *t)
 /* Postponed checkpoints save writes, but the longer WAL needs disk space. */
 static void plan_checkpoints(struct logthread *t)
 {
-    bool has_plenty_of_space =
-        !space_is_low(t->space) && space_free_bytes(t->space) >= PLENTY_BYTES;
+    bool has_safe_free_space = !space_is_low(t->space) &&
+                               space_free_bytes(t->space) >= SAFE_FREE_BYTES;
 
     measure_rate(t);
     raft_store_postpone_checkpoints(t->store,
-                                    t->is_busy && has_plenty_of_space);
+                                    t->is_busy && has_safe_free_space);
 }
 
 /* Write the first n of t->batches, whose entries have this many bytes. */

@@ -24,7 +24,7 @@ struct password_task {
      * The number of other queued logins with the same address, plus the number
      * with the same user.
      */
-    size_t n_rivals;
+    size_t n_related;
     /*
      * setting is the argument of crypt(3): a stored hash, or a new salt with
      * its cost.
@@ -43,8 +43,8 @@ struct passwords {
     TAILQ_HEAD(task_queue, password_task) queue; /* the oldest is first */
     size_t n_logins;                             /* the logins in the queue */
     struct crypt_data scratch; /* used only by the worker thread */
-    /* The hash that is used for unknown users; see passwords_decoy(). */
-    char decoy[CRYPT_OUTPUT_SIZE];
+    /* The hash that is used for unknown users; see passwords_dummy_hash(). */
+    char dummy_hash[CRYPT_OUTPUT_SIZE];
 };
 
 /* On the worker thread. */
@@ -76,10 +76,11 @@ static void run(void *context, const struct job_list *jobs)
 static void make_setting(const struct passwords *p, char *setting)
 {
     const uint64_t salt[] = {random_u64(), random_u64()};
-    char *made = crypt_gensalt_rn("$2b$", p->cost, (const char *)salt,
-                                  sizeof(salt), setting, CRYPT_OUTPUT_SIZE);
+    char *generated =
+        crypt_gensalt_rn("$2b$", p->cost, (const char *)salt, sizeof(salt),
+                         setting, CRYPT_OUTPUT_SIZE);
 
-    ASSERT(made != NULL);
+    ASSERT(generated != NULL);
 }
 
 struct passwords *passwords_new(struct event_base *base, unsigned cost)
@@ -93,14 +94,14 @@ struct passwords *passwords_new(struct event_base *base, unsigned cost)
 
     p->cost = cost;
     TAILQ_INIT(&p->queue);
-    make_setting(p, p->decoy);
+    make_setting(p, p->dummy_hash);
     p->worker = worker_new(base, &config);
     return p;
 }
 
-const char *passwords_decoy(const struct passwords *p)
+const char *passwords_dummy_hash(const struct passwords *p)
 {
-    return p->decoy;
+    return p->dummy_hash;
 }
 
 /* ---- the queue ----------------------------------------------------------- */
@@ -130,8 +131,8 @@ static void enqueue(struct passwords *p, struct password_task *t)
         if (t->address != NULL && other->address != NULL) {
             size_t n = count_common(t, other);
 
-            t->n_rivals += n;
-            other->n_rivals += n;
+            t->n_related += n;
+            other->n_related += n;
         }
     }
     p->n_logins += t->address != NULL;
@@ -147,23 +148,23 @@ static void dequeue(struct passwords *p, struct password_task *t)
     TAILQ_FOREACH(other, &p->queue, link)
     {
         if (t->address != NULL && other->address != NULL) {
-            other->n_rivals -= count_common(t, other);
+            other->n_related -= count_common(t, other);
         }
     }
 }
 
 /*
  * Returns the queued task that shares its address or user with the fewest other
- * logins (n_rivals). In a tie, returns the oldest task. For a task that is not
- * a login, n_rivals is 0.
+ * logins (n_related). In a tie, returns the oldest task. For a task that is not
+ * a login, n_related is 0.
  */
-static struct password_task *fewest_rivals(const struct passwords *p)
+static struct password_task *fewest_related(const struct passwords *p)
 {
     struct password_task *best = TAILQ_FIRST(&p->queue), *t;
 
     TAILQ_FOREACH(t, &p->queue, link)
     {
-        if (t->n_rivals < best->n_rivals) {
+        if (t->n_related < best->n_related) {
             best = t;
         }
     }
@@ -171,15 +172,15 @@ static struct password_task *fewest_rivals(const struct passwords *p)
 }
 
 /* Returns the queued login that shares its address or user with the most other
- * logins (n_rivals). In a tie, returns the newest login. */
-static struct password_task *most_rivals(const struct passwords *p)
+ * logins (n_related). In a tie, returns the newest login. */
+static struct password_task *most_related(const struct passwords *p)
 {
     struct password_task *worst = NULL, *t;
 
     TAILQ_FOREACH(t, &p->queue, link)
     {
         if (t->address != NULL &&
-            (worst == NULL || t->n_rivals >= worst->n_rivals)) {
+            (worst == NULL || t->n_related >= worst->n_related)) {
             worst = t;
         }
     }
@@ -191,7 +192,7 @@ static struct password_task *most_rivals(const struct passwords *p)
 static void run_next(struct passwords *p)
 {
     if (p->running == NULL && !TAILQ_EMPTY(&p->queue)) {
-        p->running = fewest_rivals(p);
+        p->running = fewest_related(p);
         dequeue(p, p->running);
         worker_submit(p->worker, &p->running->job);
     }
@@ -235,7 +236,7 @@ static char *address_of(const char *client)
  */
 static bool reject_one(struct passwords *p, const struct password_task *t)
 {
-    struct password_task *rejected = most_rivals(p);
+    struct password_task *rejected = most_related(p);
     bool is_new = rejected == t;
 
     dequeue(p, rejected);

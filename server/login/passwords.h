@@ -59,6 +59,6 @@ char *password_decode_hash(const char *text, struct arena *arena);
  * A hash that matches no password. The password of an unknown user is compared
  * with it, so that such a login takes as long as any other.
  */
-const char *passwords_decoy(const struct passwords *p);
+const char *passwords_dummy_hash(const struct passwords *p);
 
 #endif

@@ -87,7 +87,7 @@ static void histogram(struct buffer *out, const char *name, const char *help,
 static void print_server(struct buffer *out, const struct service *s)
 {
     const struct raft *raft = node_raft(s->node);
-    struct node_stats f = node_stats(s->node);
+    struct node_stats stats = node_stats(s->node);
     bool is_leader = raft_role(raft) == RAFT_LEADER;
     const char *version = ETCD_VERSION;
 
@@ -130,7 +130,7 @@ static void print_server(struct buffer *out, const struct service *s)
           s->parts->foreign_peer != NULL && s->parts->foreign_peer[0] != '\0');
     counter(out, "etcd_server_leader_changes_seen_total",
             "Total number of leader changes seen by this member.",
-            f.leader_changes);
+            stats.leader_changes);
     gauge(out, "etcd_server_proposals_committed_total",
           "Index of the last committed Raft entry.",
           (double)raft_commit_index(raft));
@@ -144,30 +144,30 @@ static void print_server(struct buffer *out, const struct service *s)
     counter(out, "etcd_server_proposals_failed_total",
             "Total number of proposals from this member that timed out, or "
             "failed because there was no leader or quorum.",
-            f.failed_proposals);
+            stats.failed_proposals);
 }
 
 static void print_delays(struct buffer *out, const struct service *s,
                          struct health_counts health)
 {
-    struct node_stats f = node_stats(s->node);
+    struct node_stats stats = node_stats(s->node);
 
     counter(out, "etcd_server_slow_apply_total",
             "Total number of applied entries and range reads that took longer "
             "than --warning-apply-duration.",
-            f.slow_applies);
+            stats.slow_applies);
     counter(out, "etcd_server_slow_read_indexes_total",
             "Total number of read index requests that got no response within "
             "500 ms, or timed out without a leader.",
-            f.slow_read_indexes);
+            stats.slow_read_indexes);
     counter(out, "etcd_server_read_indexes_failed_total",
             "Total number of read index requests that failed because the "
             "leader changed.",
-            f.failed_read_indexes);
+            stats.failed_read_indexes);
     counter(out, "etcd_server_heartbeat_send_failures_total",
             "Total number of heartbeats sent late (more than two heartbeat "
             "intervals after the previous one).",
-            f.late_heartbeats);
+            stats.late_heartbeats);
     counter(out, "etcd_server_health_success",
             "Total number of successful /health requests.", health.successes);
     counter(out, "etcd_server_health_failures",
@@ -246,20 +246,20 @@ static double size_limit(const struct service *s, double size)
     return (double)(uint64_t)limit;
 }
 
-static void print_cache(struct buffer *out, struct kv_cache_stats f)
+static void print_cache(struct buffer *out, struct kv_cache_stats stats)
 {
     gauge(out, "pawl_value_cache_bytes",
           "Current size of the value cache in bytes. The cache holds values "
           "larger than 512 bytes.",
-          (double)f.bytes);
+          (double)stats.bytes);
     gauge(out, "pawl_value_cache_limit_bytes",
           "Maximum size of the value cache in bytes (--value-cache-bytes).",
-          (double)f.bytes_max);
+          (double)stats.bytes_max);
     counter(out, "pawl_value_cache_hits_total",
-            "Total number of value cache hits.", f.hits);
+            "Total number of value cache hits.", stats.hits);
     counter(out, "pawl_value_cache_misses_total",
             "Total number of value cache misses in range and write requests.",
-            f.misses);
+            stats.misses);
 }
 
 static void print_syncs(struct buffer *out, const struct service *s)
@@ -314,20 +314,20 @@ struct served {
 };
 
 static void add_served(void *context, const struct rpc_method *m,
-                       const struct rpc_method_stats *f)
+                       const struct rpc_method_stats *stats)
 {
     struct served *served = context;
 
     if (strstr(m->path, ".KV/Range") != NULL) {
-        served->ranges += f->ended[GRPC_OK];
+        served->ranges += stats->ended[GRPC_OK];
     } else if (strstr(m->path, ".KV/Txn") != NULL) {
-        served->txns += f->ended[GRPC_OK];
+        served->txns += stats->ended[GRPC_OK];
     }
 }
 
 static void print_operations(struct buffer *out, const struct service *s)
 {
-    struct applier_stats f = applier_stats(s->applier);
+    struct applier_stats stats = applier_stats(s->applier);
     struct served served = {0};
 
     rpc_server_each_method(s->server, add_served, &served);
@@ -337,28 +337,29 @@ static void print_operations(struct buffer *out, const struct service *s)
     counter(out, "etcd_mvcc_txn_total",
             "Total number of transactions served by this member.", served.txns);
     counter(out, "etcd_mvcc_put_total", "Total number of keys written by puts.",
-            f.keys_put);
+            stats.keys_put);
     counter(out, "etcd_mvcc_delete_total", "Total number of deleted keys.",
-            f.keys_deleted);
+            stats.keys_deleted);
     counter(out, "etcd_debugging_lease_granted_total",
-            "Total number of granted leases.", f.leases_granted);
+            "Total number of granted leases.", stats.leases_granted);
     counter(out, "etcd_debugging_lease_revoked_total",
             "Total number of revoked leases, including expired ones.",
-            f.leases_revoked);
+            stats.leases_revoked);
     counter(out, "etcd_debugging_server_lease_expired_total",
-            "Total number of expired leases.", f.leases_expired);
+            "Total number of expired leases.", stats.leases_expired);
 }
 
-static void print_watches(struct buffer *out, struct watch_stats f)
+static void print_watches(struct buffer *out, struct watch_stats stats)
 {
     gauge(out, "etcd_debugging_mvcc_watch_stream_total",
-          "Current number of watch streams on this member.", (double)f.streams);
+          "Current number of watch streams on this member.",
+          (double)stats.streams);
     gauge(out, "etcd_debugging_mvcc_watcher_total",
-          "Current number of watchers on this member.", (double)f.watches);
+          "Current number of watchers on this member.", (double)stats.watches);
     gauge(out, "etcd_debugging_mvcc_slow_watcher_total",
           "Current number of slow watchers, which have not received all events "
           "yet.",
-          (double)f.behind);
+          (double)stats.behind);
 }
 
 static void print_locks(struct buffer *out, const struct service *s,
@@ -388,32 +389,32 @@ static void print_locks(struct buffer *out, const struct service *s,
 
 static void print_audit(struct buffer *out, const struct service *s)
 {
-    struct audit_stats f;
+    struct audit_stats stats;
 
     if (s->config.audit != NULL) {
-        f = audit_stats(s->config.audit);
+        stats = audit_stats(s->config.audit);
         counter(out, "pawl_audit_requests_total",
                 "Total number of requests written to the audit log.",
-                f.written);
+                stats.written);
         counter(out, "pawl_audit_lost_total",
                 "Total number of requests that could not be written to the "
                 "audit log.",
-                f.lost);
+                stats.lost);
     }
 }
 
 static void print_backups(struct buffer *out, const struct service *s)
 {
-    struct snapshots_stats f = {0};
+    struct snapshots_stats stats = {0};
 
     if (s->parts->snapshots != NULL) {
-        snapshots_get_stats(s->parts->snapshots, &f);
+        snapshots_get_stats(s->parts->snapshots, &stats);
     }
     gauge(out, "pawl_last_backup_timestamp_seconds",
           "Unix time at which this member last sent a complete backup, or 0 if "
           "it has sent none since startup. Backups saved with --stale are not "
           "counted.",
-          (double)f.backup_time);
+          (double)stats.backup_time);
 }
 
 static void print_scrub(struct buffer *out, const struct service *s)
@@ -466,13 +467,13 @@ static void format_labels(const struct rpc_method *m, char *text, size_t size)
 }
 
 static void print_started(void *out, const struct rpc_method *m,
-                          const struct rpc_method_stats *f)
+                          const struct rpc_method_stats *stats)
 {
     char labels[256];
 
     format_labels(m, labels, sizeof(labels));
     text_printf(out, "grpc_server_started_total{%s} %" PRIu64 "\n", labels,
-                f->started);
+                stats->started);
 }
 
 struct request_counts {
@@ -480,14 +481,14 @@ struct request_counts {
 };
 
 static void count_requests(void *context, const struct rpc_method *m,
-                           const struct rpc_method_stats *f)
+                           const struct rpc_method_stats *stats)
 {
     struct request_counts *n = context;
 
     if (m->client_streams || m->server_streams) {
-        n->stream += f->started;
+        n->stream += stats->started;
     } else {
-        n->unary += f->started;
+        n->unary += stats->started;
     }
 }
 
@@ -511,17 +512,17 @@ static void print_requests(struct buffer *out, const struct rpc_server *clients)
  * always printed, so that the rates of requests and of failures begin at 0 and
  * not with a gap. */
 static void print_handled(void *out, const struct rpc_method *m,
-                          const struct rpc_method_stats *f)
+                          const struct rpc_method_stats *stats)
 {
     char labels[256];
 
     format_labels(m, labels, sizeof(labels));
     for (size_t i = 0; i < GRPC_CODES; i++) {
-        if (i == GRPC_OK || i == GRPC_UNAVAILABLE || f->ended[i] > 0) {
+        if (i == GRPC_OK || i == GRPC_UNAVAILABLE || stats->ended[i] > 0) {
             text_printf(
                 out,
                 "grpc_server_handled_total{%s,grpc_code=\"%s\"} %" PRIu64 "\n",
-                labels, code_names[i], f->ended[i]);
+                labels, code_names[i], stats->ended[i]);
         }
     }
 }
@@ -529,35 +530,35 @@ static void print_handled(void *out, const struct rpc_method *m,
 /* Methods without a completed call are left out, because they would make up
  * most of the output. */
 static void print_handling(void *out, const struct rpc_method *m,
-                           const struct rpc_method_stats *f)
+                           const struct rpc_method_stats *stats)
 {
     static const char name[] = "grpc_server_handling_seconds";
     char labels[256];
     uint64_t n = 0, total = 0;
 
-    for (size_t i = 0; i < ARRAY_LENGTH(f->took); i++) {
-        total += f->took[i];
+    for (size_t i = 0; i < ARRAY_LENGTH(stats->took); i++) {
+        total += stats->took[i];
     }
     if (total == 0) {
         return;
     }
     format_labels(m, labels, sizeof(labels));
     for (size_t i = 0; i < RPC_TIME_LIMITS; i++) {
-        n += f->took[i];
+        n += stats->took[i];
         text_printf(out, "%s_bucket{%s,le=\"%g\"} %" PRIu64 "\n", name, labels,
                     (double)rpc_time_limits_ms[i] / 1000, n);
     }
     text_printf(out, "%s_bucket{%s,le=\"+Inf\"} %" PRIu64 "\n", name, labels,
                 total);
     text_printf(out, "%s_sum{%s} %.15g\n", name, labels,
-                (double)f->took_us / 1e6);
+                (double)stats->took_us / 1e6);
     text_printf(out, "%s_count{%s} %" PRIu64 "\n", name, labels, total);
 }
 
 /* Only the client that uses the most memory gets a label, because there may be
  * very many clients. */
 static void print_client_memory(struct buffer *out, const struct rpc_server *s,
-                                const struct rpc_stats *f)
+                                const struct rpc_stats *stats)
 {
     char client[CLIENT_NAME_BYTES];
     size_t bytes = rpc_server_largest_memory(s, client);
@@ -565,7 +566,7 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
     gauge(
         out, "pawl_client_memory_bytes",
         "Memory used by all client requests, watches and responses, in bytes.",
-        (double)f->memory_bytes);
+        (double)stats->memory_bytes);
     if (bytes > 0) {
         describe(out, "pawl_top_client_memory_bytes", "gauge",
                  "Memory used by the client (address or user) with the highest "
@@ -576,13 +577,13 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
     counter(out, "pawl_client_requests_rejected_total",
             "Total number of requests and responses rejected because a client "
             "exceeded its limit on memory, leases, writes, logins or backups.",
-            f->over_share);
-    if (f->over_share > 0) {
+            stats->over_share);
+    if (stats->over_share > 0) {
         describe(out, "pawl_client_last_rejected_info", "gauge",
                  "The client (address or user) that most recently exceeded a "
                  "per-client limit. Always 1. Label: client.");
         text_printf(out, "pawl_client_last_rejected_info{client=\"%s\"} 1\n",
-                    f->last_over_share);
+                    stats->last_over_share);
     }
 }
 
@@ -604,21 +605,23 @@ static void print_largest_connections(struct buffer *out,
 static void print_network(struct buffer *out, const struct service *s)
 {
     const struct rpc_server *clients = s->server;
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
-    rpc_server_get_stats(clients, &f);
+    rpc_server_get_stats(clients, &stats);
     counter(out, "etcd_network_client_grpc_received_bytes_total",
-            "Total number of bytes received from clients.", f.traffic.received);
+            "Total number of bytes received from clients.",
+            stats.traffic.received);
     counter(out, "etcd_network_client_grpc_sent_bytes_total",
-            "Total number of bytes sent to clients.", f.traffic.sent);
+            "Total number of bytes sent to clients.", stats.traffic.sent);
     gauge(out, "pawl_client_connections",
-          "Current number of client connections.", (double)f.connections_now);
+          "Current number of client connections.",
+          (double)stats.connections_now);
     print_largest_connections(out, clients);
     counter(out, "pawl_client_connections_rejected_total",
             "Total number of client connections closed because the connection "
             "limit was reached.",
-            f.rejected + f.evicted);
-    print_client_memory(out, clients, &f);
+            stats.rejected + stats.evicted);
+    print_client_memory(out, clients, &stats);
     print_requests(out, clients);
     describe(out, "grpc_server_started_total", "counter",
              "Total number of RPCs started on the server. Labels: "

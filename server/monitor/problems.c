@@ -91,7 +91,7 @@ static const char *duration_text(const struct health_check *c, int64_t s)
                              : TEXT("%" PRId64 " minutes", s / 60);
 }
 
-static bool is_nearly_used(uint64_t used, uint64_t quota)
+static bool is_near_quota(uint64_t used, uint64_t quota)
 {
     return quota > 0 && used > quota / 100 * QUOTA_PERCENT_MAX;
 }
@@ -193,20 +193,20 @@ static void check_members(struct health_check *c)
 }
 
 static void check_other_clusters(struct health_check *c, raft_id id,
-                                 const stats *f)
+                                 const stats *reported)
 {
-    if (f->foreign_server[0] != '\0') {
+    if (reported->foreign_server[0] != '\0') {
         add(c, SEVERITY(WARNING), "flags", id,
             TEXT("--initial-cluster on %s lists %s, which belongs to a "
                  "different cluster",
-                 name_of(c, id), f->foreign_server),
+                 name_of(c, id), reported->foreign_server),
             "The two clusters share no keys or locks. If that is intended, "
             "correct the flag. If not, see docs/members.md, \"Split brain\".");
     }
-    if (f->foreign_peer[0] != '\0') {
+    if (reported->foreign_peer[0] != '\0') {
         add(c, SEVERITY(WARNING), "split-brain", id,
             TEXT("%s is rejecting connections from a different cluster: %s",
-                 name_of(c, id), f->foreign_peer),
+                 name_of(c, id), reported->foreign_peer),
             "If that server is obsolete, stop it. If it may have data that you "
             "need, or serves clients, see docs/members.md, \"Split brain\".");
     }
@@ -215,10 +215,11 @@ static void check_other_clusters(struct health_check *c, raft_id id,
 static bool is_reached_by_any_member(const struct health_check *c, raft_id id)
 {
     for (size_t i = 0; i < c->n; i++) {
-        const stats *f = c->reports[i]->stats;
+        const stats *reported = c->reports[i]->stats;
 
-        for (size_t j = 0; f != NULL && j < f->n_links; j++) {
-            if (f->links[j]->member == id && f->links[j]->failure[0] == '\0') {
+        for (size_t j = 0; reported != NULL && j < reported->n_links; j++) {
+            if (reported->links[j]->member == id &&
+                reported->links[j]->failure[0] == '\0') {
                 return true;
             }
         }
@@ -232,10 +233,11 @@ static bool is_reached_by_any_member(const struct health_check *c, raft_id id)
  * numbers, so that `pawlctl doctor` recognises the same problem in the
  * responses of several members.
  */
-static void check_links(struct health_check *c, raft_id id, const stats *f)
+static void check_links(struct health_check *c, raft_id id,
+                        const stats *reported)
 {
-    for (size_t i = 0; i < f->n_links; i++) {
-        const Pawl__V1__StatsResponse__Link *k = f->links[i];
+    for (size_t i = 0; i < reported->n_links; i++) {
+        const Pawl__V1__StatsResponse__Link *k = reported->links[i];
         const struct member *to =
             members_find(applier_member_set(c->service->applier), k->member);
 
@@ -262,33 +264,34 @@ static const Pawl__V1__StatsResponse__Lag *lag_of(const struct health_check *c,
     raft_id leader = raft_leader(node_raft(c->service->node));
 
     for (size_t i = 0; i < c->n; i++) {
-        const stats *f = c->reports[i]->stats;
+        const stats *reported = c->reports[i]->stats;
 
-        for (size_t j = 0;
-             c->members[i].id == leader && f != NULL && j < f->n_lags; j++) {
-            if (f->lags[j]->member == id) {
-                return f->lags[j];
+        for (size_t j = 0; c->members[i].id == leader && reported != NULL &&
+                           j < reported->n_lags;
+             j++) {
+            if (reported->lags[j]->member == id) {
+                return reported->lags[j];
             }
         }
     }
     return NULL;
 }
 
-static void check_lag(struct health_check *c, raft_id id, const stats *f)
+static void check_lag(struct health_check *c, raft_id id, const stats *reported)
 {
     const Pawl__V1__StatsResponse__Lag *lag = lag_of(c, id);
     bool is_far_behind =
         lag != NULL && (lag->entries > LAG_ENTRIES_MAX || lag->ms > LAG_MS_MAX);
-    bool is_unready = f->waits_for[0] != '\0';
+    bool is_unready = reported->waits_for[0] != '\0';
     /*
      * If the member has fallen far behind while running, advice to wait would
      * not help, and the leader's report of its lag is more informative.
      */
-    bool leader_knows_more = f->is_only_stale && is_far_behind;
+    bool leader_knows_more = reported->is_only_stale && is_far_behind;
 
     if (is_unready && !leader_knows_more) {
         add(c, SEVERITY(WARNING), "lag", id,
-            TEXT("%s is not ready: %s", name_of(c, id), f->waits_for),
+            TEXT("%s is not ready: %s", name_of(c, id), reported->waits_for),
             "Wait as long as the member is making progress. If it is not, "
             "check its log.");
     } else if (is_far_behind) {
@@ -307,9 +310,10 @@ static void check_lag(struct health_check *c, raft_id id, const stats *f)
     "unneeded keys and run 'pawlctl compaction REVISION' with the current "    \
     "revision"
 
-static void check_disk(struct health_check *c, raft_id id, const stats *f)
+static void check_disk(struct health_check *c, raft_id id,
+                       const stats *reported)
 {
-    if (f->has_lost_files) {
+    if (reported->has_lost_files) {
         add(c, SEVERITY(ERROR), "disk", id,
             TEXT("The data files of %s were deleted, moved or replaced, so it "
                  "is rejecting writes",
@@ -317,47 +321,51 @@ static void check_disk(struct health_check *c, raft_id id, const stats *f)
             "The member still has the files open. Run 'pawlctl snapshot save "
             "--stale FILE' against it before you stop it. Then see \"Deleted "
             "files\" in docs/failures.md.");
-    } else if (f->is_disk_stalled) {
+    } else if (reported->is_disk_stalled) {
         add(c, SEVERITY(ERROR), "disk", id,
             TEXT("The disk on %s is stalled: a read or write is not completing",
                  name_of(c, id)),
             "Requests that depend on this disk will block or fail. Check the "
             "kernel log for device errors.");
-    } else if (f->log_write_ms > WRITE_MS_MAX) {
+    } else if (reported->log_write_ms > WRITE_MS_MAX) {
         add(c, SEVERITY(WARNING), "disk", id,
             TEXT("The disk on %s is slow: write latency is %" PRIu64 " ms",
-                 name_of(c, id), f->log_write_ms),
+                 name_of(c, id), reported->log_write_ms),
             "This disk delays writes and elections whenever the member is "
             "needed for a quorum, for example while another member restarts. "
             "Check for other load on the disk, or use a faster one.");
     }
 }
 
-static void check_scrub(struct health_check *c, raft_id id, const stats *f)
+static void check_scrub(struct health_check *c, raft_id id,
+                        const stats *reported)
 {
-    if (f->scrub_pass_s > DAY_S) {
+    if (reported->scrub_pass_s > DAY_S) {
         add(c, SEVERITY(WARNING), "scrub", id,
             TEXT("%s has not completed an integrity check of state.db for %s",
-                 name_of(c, id), duration_text(c, (int64_t)f->scrub_pass_s)),
+                 name_of(c, id),
+                 duration_text(c, (int64_t)reported->scrub_pass_s)),
             "Corruption may go undetected. Check for a slow disk, or for a "
             "process that holds a lock on the file.");
     }
 }
 
-static void check_reader(struct health_check *c, raft_id id, const stats *f)
+static void check_reader(struct health_check *c, raft_id id,
+                         const stats *reported)
 {
-    if (f->pinned_wal_bytes > 0) {
+    if (reported->pinned_wal_bytes > 0) {
         add(c, SEVERITY(WARNING), "reader", id,
             TEXT("Another process is reading state.db on %s, so its WAL has "
                  "grown to %" PRIu64 " MB",
-                 name_of(c, id), f->pinned_wal_bytes / 1000000),
+                 name_of(c, id), reported->pinned_wal_bytes / 1000000),
             "The WAL grows until that read ends, and can fill the disk. Stop "
             "the process named in the member's log, such as sqlite3. The "
             "member then frees the space automatically.");
     }
 }
 
-static void check_space(struct health_check *c, raft_id id, const stats *f)
+static void check_space(struct health_check *c, raft_id id,
+                        const stats *reported)
 {
     if (node_member_is_full(c->service->node, id)) {
         add(c, SEVERITY(ERROR), "space", id,
@@ -366,24 +374,27 @@ static void check_space(struct health_check *c, raft_id id, const stats *f)
             "still work. Free disk space on the member, raise its "
             "--quota-backend-bytes, or delete " COMPACT
             ". Writes then resume automatically.");
-    } else if (f->disk_free_bytes < FREE_BYTES_MIN) {
+    } else if (reported->disk_free_bytes < FREE_BYTES_MIN) {
         add(c, SEVERITY(WARNING), "space", id,
             TEXT("The disk on %s is nearly full: %" PRIu64 " MB free",
-                 name_of(c, id), f->disk_free_bytes / 1000000),
+                 name_of(c, id), reported->disk_free_bytes / 1000000),
             "Once the disk is full, new puts, leases and locks are rejected. "
             "Free some space.");
-    } else if (is_nearly_used(f->db_data_bytes, f->db_bytes_quota)) {
+    } else if (is_near_quota(reported->db_data_bytes,
+                             reported->db_bytes_quota)) {
         add(c, SEVERITY(WARNING), "space", id,
             TEXT("The database on %s has nearly reached --quota-backend-bytes: "
                  "%" PRIu64 " of %" PRIu64 " bytes",
-                 name_of(c, id), f->db_data_bytes, f->db_bytes_quota),
+                 name_of(c, id), reported->db_data_bytes,
+                 reported->db_bytes_quota),
             "Raise the quota, or delete " COMPACT ".");
     }
 }
 
-static void check_inodes(struct health_check *c, raft_id id, const stats *f)
+static void check_inodes(struct health_check *c, raft_id id,
+                         const stats *reported)
 {
-    if (f->lacks_inodes) {
+    if (reported->lacks_inodes) {
         add(c, SEVERITY(WARNING), "space", id,
             TEXT("The file system on %s has few or no free inodes",
                  name_of(c, id)),
@@ -397,7 +408,7 @@ static void check_memory(struct health_check *c)
 {
     struct node_memory m = node_memory(c->service->node);
 
-    if (m.is_full || is_nearly_used(m.used_bytes, m.quota_bytes)) {
+    if (m.is_full || is_near_quota(m.used_bytes, m.quota_bytes)) {
         add(c, m.is_full ? SEVERITY(ERROR) : SEVERITY(WARNING), "memory",
             m.member,
             TEXT("Memory usage has %sreached --quota-memory-bytes on %s: "
@@ -429,17 +440,19 @@ static void check_alarms(struct health_check *c)
 
 /* ---- limits for clients -------------------------------------------------- */
 
-static void check_limits(struct health_check *c, raft_id id, const stats *f)
+static void check_limits(struct health_check *c, raft_id id,
+                         const stats *reported)
 {
-    if (f->limited_client[0] != '\0') {
+    if (reported->limited_client[0] != '\0') {
         add(c, SEVERITY(WARNING), "limit", id,
             TEXT("%s has rejected requests from %s in the last minute: %s",
-                 name_of(c, id), f->limited_client, f->limit_reason),
+                 name_of(c, id), reported->limited_client,
+                 reported->limit_reason),
             "Check that client for a leak or for too many concurrent requests. "
             "If it needs more memory, leases or pending writes, raise "
             "--client-memory-bytes. See docs/limits.md.");
     }
-    if (f->lacks_connections) {
+    if (reported->lacks_connections) {
         add(c, SEVERITY(WARNING), "limit", id,
             TEXT("%s has rejected or closed client connections in the last "
                  "minute",
@@ -448,7 +461,7 @@ static void check_limits(struct health_check *c, raft_id id, const stats *f)
             "that client for a connection leak, or raise --client-memory-bytes "
             "and 'ulimit -Hn'. See docs/limits.md.");
     }
-    if (f->has_write_backlog) {
+    if (reported->has_write_backlog) {
         add(c, SEVERITY(WARNING), "limit", id,
             TEXT("%s has rejected writes in the last minute, because too many "
                  "were pending",
@@ -462,9 +475,9 @@ static void check_limits(struct health_check *c, raft_id id, const stats *f)
 /* ---- security ------------------------------------------------------------ */
 
 static void check_certificates(struct health_check *c, raft_id id,
-                               const stats *f)
+                               const stats *reported)
 {
-    int64_t expires = f->certificate_expires;
+    int64_t expires = reported->certificate_expires;
 
     if (expires > 0 && expires < c->now_s + CERTIFICATE_DAYS_MIN * DAY_S) {
         bool is_over = expires < c->now_s;
@@ -472,17 +485,17 @@ static void check_certificates(struct health_check *c, raft_id id,
         add(c, is_over ? SEVERITY(ERROR) : SEVERITY(WARNING), "certificate", id,
             TEXT(is_over ? "The certificate %s on %s expired %s ago"
                          : "The certificate %s on %s expires in %s",
-                 f->certificate_file, name_of(c, id),
+                 reported->certificate_file, name_of(c, id),
                  duration_text(c, llabs(expires - c->now_s))),
             "New connections fail once the certificate has expired. Run "
             "'pawlctl cert renew FILE' in the CA's directory for both server "
             "and client certificates, and deploy the renewed files. No restart "
             "is needed.");
     }
-    if (f->uncertified_url[0] != '\0') {
+    if (reported->uncertified_url[0] != '\0') {
         add(c, SEVERITY(WARNING), "certificate", id,
             TEXT("The certificate of %s is not valid for its advertised URL %s",
-                 name_of(c, id), f->uncertified_url),
+                 name_of(c, id), reported->uncertified_url),
             "Connections to that URL fail. Add the host with 'pawlctl cert "
             "add-host FILE HOST' and deploy the new file, or advertise another "
             "URL.");
@@ -495,15 +508,16 @@ static void check_ports(struct health_check *c)
     const char *any_client = NULL, *clear_text = NULL, *any_peer = NULL;
 
     for (size_t i = 0; i < c->n; i++) {
-        const stats *f = c->reports[i]->stats;
+        const stats *reported = c->reports[i]->stats;
         const char *name = name_of(c, c->members[i].id);
 
-        if (f != NULL) {
-            any_client =
-                f->admits_any_client ? join(c, any_client, name) : any_client;
-            clear_text =
-                f->has_clear_text ? join(c, clear_text, name) : clear_text;
-            any_peer = f->admits_any_peer ? join(c, any_peer, name) : any_peer;
+        if (reported != NULL) {
+            any_client = reported->admits_any_client ? join(c, any_client, name)
+                                                     : any_client;
+            clear_text = reported->has_clear_text ? join(c, clear_text, name)
+                                                  : clear_text;
+            any_peer =
+                reported->admits_any_peer ? join(c, any_peer, name) : any_peer;
         }
     }
     if (any_client != NULL && !has_users) {
@@ -543,11 +557,11 @@ static void check_clocks(struct health_check *c)
     uint64_t ms = CLOCK_MS_MAX;
 
     for (size_t i = 0; i < c->n; i++) {
-        const stats *f = c->reports[i]->stats;
+        const stats *reported = c->reports[i]->stats;
 
-        if (f != NULL && f->ahead_ms > ms) {
+        if (reported != NULL && reported->ahead_ms > ms) {
             late = c->reports[i];
-            ms = f->ahead_ms;
+            ms = reported->ahead_ms;
         }
     }
     if (late != NULL) {
@@ -567,13 +581,13 @@ static void check_versions(struct health_check *c)
     bool differ = false;
 
     for (size_t i = 0; i < c->n; i++) {
-        const stats *f = c->reports[i]->stats;
+        const stats *reported = c->reports[i]->stats;
 
-        if (f != NULL) {
-            differ |= strcmp(f->pawl_version, PAWL_VERSION) != 0;
-            all = join(
-                c, all,
-                TEXT("%s %s", name_of(c, c->members[i].id), f->pawl_version));
+        if (reported != NULL) {
+            differ |= strcmp(reported->pawl_version, PAWL_VERSION) != 0;
+            all = join(c, all,
+                       TEXT("%s %s", name_of(c, c->members[i].id),
+                            reported->pawl_version));
         }
     }
     if (differ) {
@@ -622,19 +636,19 @@ void problems_find(const struct service *s, struct backup_times times,
     check_alarms(&c);
     check_memory(&c);
     for (size_t i = 0; i < c.n; i++) {
-        const stats *f = c.reports[i]->stats;
+        const stats *reported = c.reports[i]->stats;
 
-        if (f != NULL) {
-            check_other_clusters(&c, c.members[i].id, f);
-            check_links(&c, c.members[i].id, f);
-            check_space(&c, c.members[i].id, f);
-            check_inodes(&c, c.members[i].id, f);
-            check_limits(&c, c.members[i].id, f);
-            check_reader(&c, c.members[i].id, f);
-            check_disk(&c, c.members[i].id, f);
-            check_scrub(&c, c.members[i].id, f);
-            check_lag(&c, c.members[i].id, f);
-            check_certificates(&c, c.members[i].id, f);
+        if (reported != NULL) {
+            check_other_clusters(&c, c.members[i].id, reported);
+            check_links(&c, c.members[i].id, reported);
+            check_space(&c, c.members[i].id, reported);
+            check_inodes(&c, c.members[i].id, reported);
+            check_limits(&c, c.members[i].id, reported);
+            check_reader(&c, c.members[i].id, reported);
+            check_disk(&c, c.members[i].id, reported);
+            check_scrub(&c, c.members[i].id, reported);
+            check_lag(&c, c.members[i].id, reported);
+            check_certificates(&c, c.members[i].id, reported);
         }
     }
     check_ports(&c);

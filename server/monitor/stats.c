@@ -131,16 +131,17 @@ static void watch_links(struct member_stats *stats, struct arena *arena)
 }
 
 static void add_links(const struct member_stats *stats, struct arena *arena,
-                      Pawl__V1__StatsResponse *f)
+                      Pawl__V1__StatsResponse *response)
 {
-    f->links = arena_alloc(arena, stats->n_links * sizeof(f->links[0]));
+    response->links =
+        arena_alloc(arena, stats->n_links * sizeof(response->links[0]));
     for (size_t i = 0; i < stats->n_links; i++) {
         const struct link_state *k = &stats->links[i];
         const char *failure = failure_of(stats, k->id, arena);
         Pawl__V1__StatsResponse__Link *link;
 
         if (k->is_broken != (failure != NULL) ||
-            f->clock_ms - k->since_ms < LINK_SETTLED_MS) {
+            response->clock_ms - k->since_ms < LINK_SETTLED_MS) {
             continue;
         }
         link = arena_alloc(arena, sizeof(*link));
@@ -150,7 +151,7 @@ static void add_links(const struct member_stats *stats, struct arena *arena,
             /* The string is not modified. */
             link->failure = (char *)(uintptr_t)failure;
         }
-        f->links[f->n_links++] = link;
+        response->links[response->n_links++] = link;
     }
 }
 
@@ -177,7 +178,7 @@ bool stats_lag_entries(const struct member_stats *stats,
 }
 
 static void add_lags(const struct member_stats *stats, struct arena *arena,
-                     Pawl__V1__StatsResponse *f)
+                     Pawl__V1__StatsResponse *response)
 {
     const struct service *s = stats->service;
     const struct raft *raft = node_raft(s->node);
@@ -188,7 +189,7 @@ static void add_lags(const struct member_stats *stats, struct arena *arena,
     while (raft_progress_at(raft, n, &p)) {
         n++;
     }
-    f->lags = arena_alloc(arena, n * sizeof(f->lags[0]));
+    response->lags = arena_alloc(arena, n * sizeof(response->lags[0]));
     for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
         if (p.id != s->config.member_id) {
             Pawl__V1__StatsResponse__Lag *lag =
@@ -199,7 +200,7 @@ static void add_lags(const struct member_stats *stats, struct arena *arena,
             lag->ms = node_lag_ms(s->node, &p);
             lag->is_unknown = !stats_lag_entries(stats, &p, &lag->entries);
             lag->entries = lag->is_unknown ? 0 : lag->entries;
-            f->lags[f->n_lags++] = lag;
+            response->lags[response->n_lags++] = lag;
         }
     }
 }
@@ -207,23 +208,24 @@ static void add_lags(const struct member_stats *stats, struct arena *arena,
 static void count_requests(void *context, const struct rpc_method *m,
                            const struct rpc_method_stats *counts)
 {
-    Pawl__V1__StatsResponse *f = context;
+    Pawl__V1__StatsResponse *response = context;
 
     if (strstr(m->path, ".Maintenance/") == NULL &&
         strstr(m->path, ".Cluster/") == NULL) {
-        f->requests += counts->started;
+        response->requests += counts->started;
     }
 }
 
-static void add_log_writes(const struct service *s, Pawl__V1__StatsResponse *f)
+static void add_log_writes(const struct service *s,
+                           Pawl__V1__StatsResponse *response)
 {
     if (s->parts->logthread != NULL) {
         const struct histogram *h = logthread_write_times(s->parts->logthread);
 
         for (size_t i = 0; i < HISTOGRAM_BUCKETS; i++) {
-            f->log_writes += h->buckets[i];
+            response->log_writes += h->buckets[i];
         }
-        f->log_writes_us = h->sum_us;
+        response->log_writes_us = h->sum_us;
     }
 }
 
@@ -231,36 +233,37 @@ static void add_log_writes(const struct service *s, Pawl__V1__StatsResponse *f)
  * A delayed report only makes another clock seem earlier. So a clock that seems
  * to be ahead is really ahead. */
 static void add_clocks(const struct member_stats *stats,
-                       Pawl__V1__StatsResponse *f)
+                       Pawl__V1__StatsResponse *response)
 {
     const struct node *node = stats->service->node;
 
-    f->time_ms = clock_wall_ms();
+    response->time_ms = clock_wall_ms();
     for (size_t i = 0; i < node_report_count(node); i++) {
         const struct member_report *r = node_report_at(node, i);
         const Pawl__V1__StatsResponse *other = r->last->stats;
         /* When the report arrived, by this member's wall clock. */
         int64_t received_ms =
-            f->time_ms - (int64_t)(f->clock_ms - r->received_ms);
+            response->time_ms - (int64_t)(response->clock_ms - r->received_ms);
 
         if (r->is_expired || other == NULL) {
             continue;
         }
-        if (other->time_ms > received_ms + (int64_t)f->ahead_ms) {
-            f->ahead_member = r->id;
-            f->ahead_ms = (uint64_t)(other->time_ms - received_ms);
+        if (other->time_ms > received_ms + (int64_t)response->ahead_ms) {
+            response->ahead_member = r->id;
+            response->ahead_ms = (uint64_t)(other->time_ms - received_ms);
         }
     }
 }
 
 static void keep_first_expiry(void *context, const char *file, int64_t expires)
 {
-    Pawl__V1__StatsResponse *f = context;
+    Pawl__V1__StatsResponse *response = context;
 
-    if (f->certificate_expires == 0 || expires < f->certificate_expires) {
-        f->certificate_expires = expires;
+    if (response->certificate_expires == 0 ||
+        expires < response->certificate_expires) {
+        response->certificate_expires = expires;
         /* The string is not modified. */
-        f->certificate_file = (char *)(uintptr_t)file;
+        response->certificate_file = (char *)(uintptr_t)file;
     }
 }
 
@@ -271,16 +274,16 @@ static void keep_first_expiry(void *context, const char *file, int64_t expires)
  */
 static void add_certificates(const struct tls *tls, bool always,
                              char *const *urls, size_t n,
-                             Pawl__V1__StatsResponse *f)
+                             Pawl__V1__StatsResponse *response)
 {
     if (tls == NULL) {
         return;
     }
-    tls_each_expiry(tls, keep_first_expiry, f);
+    tls_each_expiry(tls, keep_first_expiry, response);
     for (size_t i = 0; i < n; i++) {
         if ((always || url_uses_tls(urls[i])) &&
             !tls_is_for_url(tls, urls[i])) {
-            f->uncertified_url = urls[i];
+            response->uncertified_url = urls[i];
         }
     }
 }
@@ -309,23 +312,25 @@ const char *stats_catch_up_message(const struct service *s, struct arena *arena)
 }
 
 static void add_limits(const struct member_stats *stats, struct arena *arena,
-                       Pawl__V1__StatsResponse *f)
+                       Pawl__V1__StatsResponse *response)
 {
-    f->lacks_inodes = space_lacks_inodes(stats->service->parts->space);
-    f->lacks_connections = f->clock_ms < stats->connections.reported_until_ms;
-    f->has_write_backlog = f->clock_ms < stats->busy_writes.reported_until_ms;
-    if (f->clock_ms < stats->over_share.reported_until_ms) {
+    response->lacks_inodes = space_lacks_inodes(stats->service->parts->space);
+    response->lacks_connections =
+        response->clock_ms < stats->connections.reported_until_ms;
+    response->has_write_backlog =
+        response->clock_ms < stats->busy_writes.reported_until_ms;
+    if (response->clock_ms < stats->over_share.reported_until_ms) {
         struct rpc_stats *clients = arena_alloc(arena, sizeof(*clients));
 
         rpc_server_get_stats(stats->service->server, clients);
-        f->limited_client = clients->last_over_share;
-        f->limit_reason = clients->over_share_reason;
+        response->limited_client = clients->last_over_share;
+        response->limit_reason = clients->over_share_reason;
     }
 }
 
 /* Adds the stats that only problems.c needs. */
 static void add_condition(const struct member_stats *stats, struct arena *arena,
-                          Pawl__V1__StatsResponse *f)
+                          Pawl__V1__StatsResponse *response)
 {
     const struct service *s = stats->service;
     const struct service_ports *ports = &s->parts->ports;
@@ -334,37 +339,37 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
 
     if (awaited != NULL) {
         /* The string is not modified. */
-        f->waits_for = (char *)(uintptr_t)awaited;
-        f->is_only_stale = service_check_local(s) == ST_OK &&
-                           snapshot_progress(s, arena) == NULL;
+        response->waits_for = (char *)(uintptr_t)awaited;
+        response->is_only_stale = service_check_local(s) == ST_OK &&
+                                  snapshot_progress(s, arena) == NULL;
     }
-    if (f->clock_ms - stats->log_written_ms < LOG_WRITE_KEPT_MS) {
-        f->log_write_ms = stats->log_write_ms;
+    if (response->clock_ms - stats->log_written_ms < LOG_WRITE_KEPT_MS) {
+        response->log_write_ms = stats->log_write_ms;
     }
-    f->has_lost_files = node_has_lost_files(s->node);
-    f->is_disk_stalled = node_disk_is_stalled(s->node);
-    f->db_data_bytes = statedb_data_bytes(s->config.statedb);
-    f->pinned_wal_bytes = statedb_pinned_wal_bytes(s->config.statedb);
-    f->scrub_pass_s = statedb_scrub_run_ms(s->config.statedb) / 1000;
-    f->backup_time = stats->times.backup_s;
-    f->admits_any_client = ports->admits_any_client;
-    f->has_clear_text = ports->has_clear_text;
-    f->admits_any_peer = ports->admits_any_peer;
+    response->has_lost_files = node_has_lost_files(s->node);
+    response->is_disk_stalled = node_disk_is_stalled(s->node);
+    response->db_data_bytes = statedb_data_bytes(s->config.statedb);
+    response->pinned_wal_bytes = statedb_pinned_wal_bytes(s->config.statedb);
+    response->scrub_pass_s = statedb_scrub_run_ms(s->config.statedb) / 1000;
+    response->backup_time = stats->times.backup_s;
+    response->admits_any_client = ports->admits_any_client;
+    response->has_clear_text = ports->has_clear_text;
+    response->admits_any_peer = ports->admits_any_peer;
     if (s->parts->foreign_server != NULL) {
-        f->foreign_server = (char *)(uintptr_t)s->parts->foreign_server;
+        response->foreign_server = (char *)(uintptr_t)s->parts->foreign_server;
     }
     if (s->parts->foreign_peer != NULL) {
-        f->foreign_peer = (char *)(uintptr_t)s->parts->foreign_peer;
+        response->foreign_peer = (char *)(uintptr_t)s->parts->foreign_peer;
     }
-    add_limits(stats, arena, f);
-    add_clocks(stats, f);
+    add_limits(stats, arena, response);
+    add_clocks(stats, response);
     if (s->parts->peers != NULL) {
-        add_links(stats, arena, f);
+        add_links(stats, arena, response);
         add_certificates(ports->client_tls, false, self->client_urls,
-                         self->n_client_urls, f);
+                         self->n_client_urls, response);
         /* Members use TLS with each other, even with http:// URLs. */
         add_certificates(peers_tls(s->parts->peers), true, self->peer_urls,
-                         self->n_peer_urls, f);
+                         self->n_peer_urls, response);
     }
 }
 
@@ -373,32 +378,32 @@ Pawl__V1__StatsResponse *stats_of_self(const struct member_stats *stats,
 {
     const struct service *s = stats->service;
     const struct kv *kv = applier_kv(s->applier);
-    Pawl__V1__StatsResponse *f = arena_alloc(arena, sizeof(*f));
+    Pawl__V1__StatsResponse *response = arena_alloc(arena, sizeof(*response));
     size_t n_waiters;
 
-    pawl__v1__stats_response__init(f);
-    f->header = arena_alloc(arena, sizeof(*f->header));
-    service_fill_header(s, f->header, kv_revision(kv));
-    f->clock_ms = node_now_ms(s->node);
-    f->version = (char *)ETCD_VERSION; /* the string is not modified */
-    f->pawl_version = (char *)PAWL_VERSION;
-    f->level = node_levels(s->node).supported;
-    f->cluster_level = node_levels(s->node).cluster;
-    f->leader = raft_leader(node_raft(s->node));
-    f->applied_index = applier_index(s->applier);
-    rpc_server_each_method(s->server, count_requests, f);
-    add_log_writes(s, f);
-    f->disk_free_bytes = space_free_bytes(s->parts->space);
-    f->db_bytes_in_use = statedb_bytes_in_use(s->config.statedb);
-    f->db_bytes_quota = s->config.quota_bytes;
-    f->keys = kv_count(kv);
-    f->leases = leases_count(applier_leases(s->applier));
-    f->locks_held = locks_held(applier_locks(s->applier));
-    f->locks_waiting = locks_waiting(applier_locks(s->applier));
-    f->oldest_wait_ms = waiters_oldest_ms(stats->waiters, &n_waiters);
-    add_lags(stats, arena, f);
-    add_condition(stats, arena, f);
-    return f;
+    pawl__v1__stats_response__init(response);
+    response->header = arena_alloc(arena, sizeof(*response->header));
+    service_fill_header(s, response->header, kv_revision(kv));
+    response->clock_ms = node_now_ms(s->node);
+    response->version = (char *)ETCD_VERSION; /* the string is not modified */
+    response->pawl_version = (char *)PAWL_VERSION;
+    response->level = node_levels(s->node).supported;
+    response->cluster_level = node_levels(s->node).cluster;
+    response->leader = raft_leader(node_raft(s->node));
+    response->applied_index = applier_index(s->applier);
+    rpc_server_each_method(s->server, count_requests, response);
+    add_log_writes(s, response);
+    response->disk_free_bytes = space_free_bytes(s->parts->space);
+    response->db_bytes_in_use = statedb_bytes_in_use(s->config.statedb);
+    response->db_bytes_quota = s->config.quota_bytes;
+    response->keys = kv_count(kv);
+    response->leases = leases_count(applier_leases(s->applier));
+    response->locks_held = locks_held(applier_locks(s->applier));
+    response->locks_waiting = locks_waiting(applier_locks(s->applier));
+    response->oldest_wait_ms = waiters_oldest_ms(stats->waiters, &n_waiters);
+    add_lags(stats, arena, response);
+    add_condition(stats, arena, response);
+    return response;
 }
 
 static void on_stats(struct rpc_call *c, const void *m)
@@ -412,14 +417,14 @@ static void on_stats(struct rpc_call *c, const void *m)
 
 static void measure_log_writes(struct member_stats *stats)
 {
-    Pawl__V1__StatsResponse f = PAWL__V1__STATS_RESPONSE__INIT;
+    Pawl__V1__StatsResponse response = PAWL__V1__STATS_RESPONSE__INIT;
 
-    add_log_writes(stats->service, &f);
-    if (f.log_writes > stats->log_writes) {
-        stats->log_write_ms = (f.log_writes_us - stats->log_writes_us) /
-                              (f.log_writes - stats->log_writes) / 1000;
-        stats->log_writes = f.log_writes;
-        stats->log_writes_us = f.log_writes_us;
+    add_log_writes(stats->service, &response);
+    if (response.log_writes > stats->log_writes) {
+        stats->log_write_ms = (response.log_writes_us - stats->log_writes_us) /
+                              (response.log_writes - stats->log_writes) / 1000;
+        stats->log_writes = response.log_writes;
+        stats->log_writes_us = response.log_writes_us;
         stats->log_written_ms = node_now_ms(stats->service->node);
     }
 }
@@ -435,11 +440,12 @@ static void record_rejections(struct rejections *r, uint64_t count,
 static void measure_rejections(struct member_stats *stats, uint64_t now_ms)
 {
     const struct service *s = stats->service;
-    struct rpc_stats f;
+    struct rpc_stats rpc_stats;
 
-    rpc_server_get_stats(s->server, &f);
-    record_rejections(&stats->over_share, f.over_share, now_ms);
-    record_rejections(&stats->connections, f.rejected + f.evicted, now_ms);
+    rpc_server_get_stats(s->server, &rpc_stats);
+    record_rejections(&stats->over_share, rpc_stats.over_share, now_ms);
+    record_rejections(&stats->connections,
+                      rpc_stats.rejected + rpc_stats.evicted, now_ms);
     record_rejections(&stats->busy_writes, node_stats(s->node).busy_proposals,
                       now_ms);
 }
@@ -464,12 +470,12 @@ static void record_backup(struct member_stats *stats, int64_t time_s)
 static void record_backups(struct member_stats *stats)
 {
     const struct node *node = stats->service->node;
-    struct snapshots_stats f = {0};
+    struct snapshots_stats snapshots_stats = {0};
 
     if (stats->service->parts->snapshots != NULL) {
-        snapshots_get_stats(stats->service->parts->snapshots, &f);
+        snapshots_get_stats(stats->service->parts->snapshots, &snapshots_stats);
     }
-    record_backup(stats, f.backup_time);
+    record_backup(stats, snapshots_stats.backup_time);
     for (size_t i = 0; i < node_report_count(node); i++) {
         const struct member_report *r = node_report_at(node, i);
 

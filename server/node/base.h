@@ -111,7 +111,7 @@ struct node_config {
     unsigned request_timeout_ms;
     /* A leader gives up its leadership if its disk syncs nothing for this
      * number of election timeouts (F8). With 0, it never does. */
-    unsigned disk_stall_elections;
+    unsigned disk_stall_timeouts;
     /* A leader hands over to a healthy voter with a higher priority. */
     unsigned leader_priority;
     size_t iteration_work_max; /* the work budget: see task.h */

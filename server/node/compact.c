@@ -29,9 +29,9 @@
 #define EVERY_MS_MIN 1000
 #define EVERY_MS_MAX 300000
 
-/* Old revisions are retained as cheap while all data uses at most this fraction
- * of the memory quota. */
-#define CHEAP_MEMORY_SHARE 0.25
+/* History older than compact_keep_ms is retained while all data uses at most
+ * this fraction of the memory quota. */
+#define EXTRA_HISTORY_MEMORY_SHARE 0.25
 
 /*
  * Returns the interval of automatic compaction: a tenth of the retention time,
@@ -51,7 +51,7 @@ static uint64_t interval_ms(const struct node_config *c)
  * Returns true if both retention limits are set. Then history older than
  * compact_keep_ms is retained only while all members have space.
  */
-static bool keeps_cheap_history(const struct node_config *c)
+static bool keeps_extra_history(const struct node_config *c)
 {
     return c->compact_keep_ms > 0 && c->compact_keep_revisions > 0;
 }
@@ -81,16 +81,16 @@ static int64_t oldest_to_keep(struct node *n)
  * factor by which the data is too large. If that is not enough, it shrinks
  * again after the next interval.
  */
-static int64_t oldest_affordable(const struct node *n)
+static int64_t oldest_revision_that_fits(const struct node *n)
 {
     const struct kv *kv = applier_kv(n->applier);
     struct node_memory m = node_memory(n);
-    double memory_max = (double)m.own_quota_bytes * CHEAP_MEMORY_SHARE;
+    double memory_max = (double)m.own_quota_bytes * EXTRA_HISTORY_MEMORY_SHARE;
     double load = memory_max > 0 ? (double)m.used_bytes / memory_max : 0;
     int64_t kept = kv_revision(kv) - kv_compacted(kv);
 
     load = MAX(load, n->disk_load);
-    return keeps_cheap_history(&n->config) && load > 1
+    return keeps_extra_history(&n->config) && load > 1
                ? kv_revision(kv) - (int64_t)((double)kept / load)
                : 0;
 }
@@ -147,7 +147,7 @@ static bool is_settled_leader(const struct node *n)
  * excess would shorten the history twice. */
 int64_t node_wanted_compaction(const struct node *n)
 {
-    return applier_is_compacted(n->applier) ? oldest_affordable(n) : 0;
+    return applier_is_compacted(n->applier) ? oldest_revision_that_fits(n) : 0;
 }
 
 /* Returns the highest revision up to which any member wants a compaction. */
@@ -177,5 +177,5 @@ void node_compaction_tick(struct node *n, uint64_t *due_ms)
         return;
     }
     *due_ms = node_boot_ms(n) + interval_ms(c);
-    compact(n, keeps_cheap_history(c) ? wanted_by_any(n) : 0);
+    compact(n, keeps_extra_history(c) ? wanted_by_any(n) : 0);
 }

@@ -198,7 +198,7 @@ static bool keeps_lease(struct node *n, int64_t id, raft_index index)
 
 /* A checkpoint is in progress until it is committed. From then on every later
  * leader has it, so a renewal need not wait until it is applied. */
-static bool is_checkpoint_under_way(const struct node *n)
+static bool is_checkpoint_in_progress(const struct node *n)
 {
     return is_after(n, n->leases->checkpoint, raft_commit_index(n->raft));
 }
@@ -209,7 +209,7 @@ static bool needs_checkpoint(const struct node *n, int64_t id)
     const struct leases *ls = applier_leases(n->applier);
 
     return lease_is_renewing(ls, id) &&
-           (!lease_renewal_is_logged(ls, id) || is_checkpoint_under_way(n));
+           (!lease_renewal_is_logged(ls, id) || is_checkpoint_in_progress(n));
 }
 
 /* A leader answers a query when it has applied the query's first read index, or
@@ -556,7 +556,7 @@ void node_leases_tick(struct node *n, uint64_t now_ms)
     }
     update_freeze(n);
     propose_expiries(n);
-    if (has_lease_clock(n) && !is_checkpoint_under_way(n)) {
+    if (has_lease_clock(n) && !is_checkpoint_in_progress(n)) {
         propose_checkpoint(n);
     }
 }
@@ -569,7 +569,7 @@ void node_leases_begin_iteration(struct node *n)
 
 void node_leases_continue(struct node *n)
 {
-    if (!has_lease_clock(n) || is_checkpoint_under_way(n)) {
+    if (!has_lease_clock(n) || is_checkpoint_in_progress(n)) {
         return;
     }
     if (n->leases->renewals_wait) {

@@ -17,7 +17,7 @@ typedef Pawl__Command__V1__MemberChange member_change;
 
 /* The voters have at least this number of election timeouts to store a barrier.
  */
-#define BARRIER_ELECTIONS 2
+#define BARRIER_TIMEOUTS 2
 /* An index that no voter has stored. */
 #define UNSTORED_INDEX UINT64_MAX
 
@@ -206,8 +206,7 @@ static bool needs_barrier(const struct node *n, const member_change *change)
  */
 static unsigned barrier_timeout_ms(const struct node_config *c)
 {
-    return MAX(c->request_timeout_ms,
-               (BARRIER_ELECTIONS + 1) * c->election_ms) -
+    return MAX(c->request_timeout_ms, (BARRIER_TIMEOUTS + 1) * c->election_ms) -
            c->election_ms;
 }
 

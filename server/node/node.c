@@ -32,7 +32,7 @@
 
 /* The limit for a disk stall is long, because a leader whose disk is slow but
  * still syncs must keep its leadership (F9). */
-#define DISK_STALL_ELECTIONS 5
+#define DISK_STALL_TIMEOUTS 5
 
 /*
  * A follower suspects a leader that is unresponsive for this number of
@@ -88,7 +88,7 @@ struct node_loop {
 
 void node_config_defaults(struct node_config *c)
 {
-    const struct ram_plan plenty = ram_plan(0, 0, 0, 0);
+    const struct ram_plan unlimited = ram_plan(0, 0, 0, 0);
 
     *c = (struct node_config){
         .release = &this_release,
@@ -96,12 +96,12 @@ void node_config_defaults(struct node_config *c)
         .heartbeat_ms = 100,
         .election_ms = 1000,
         .request_timeout_ms = 7000,
-        .disk_stall_elections = DISK_STALL_ELECTIONS,
+        .disk_stall_timeouts = DISK_STALL_TIMEOUTS,
         .leader_priority = NODE_PRIORITY_DEFAULT,
         .iteration_work_max = 2000,
         .log_keep_entries = 5000,
     };
-    node_config_set_bounds(c, &plenty);
+    node_config_set_bounds(c, &unlimited);
 }
 
 void node_config_set_bounds(struct node_config *c, const struct ram_plan *p)
@@ -127,7 +127,7 @@ static void configure_raft(const struct node_config *c, struct raft_options *rc)
     rc->election_ticks = c->election_ms / c->tick_ms;
     rc->suspect_ticks =
         MAX(SUSPECT_HEARTBEATS * c->heartbeat_ms, SUSPECT_MS_MIN) / c->tick_ms;
-    rc->disk_stall_ticks = c->disk_stall_elections * rc->election_ticks;
+    rc->disk_stall_ticks = c->disk_stall_timeouts * rc->election_ticks;
     rc->inflight_bytes_max = c->inflight_bytes_max;
     rc->inflight_messages_max =
         MAX(rc->inflight_messages_max,

@@ -24,8 +24,8 @@
 #define READ_BATCHES_MAX 2
 #define REVISION_WAIT_MS 1000
 /* A read index may need two round trips of an election timeout each. With this
- * rate, the next one still arrives within IN_SYNC_ELECTIONS. */
-#define REFRESHES_PER_ELECTION 2
+ * rate, the next one still arrives within IN_SYNC_TIMEOUTS. */
+#define REFRESHES_PER_TIMEOUT 2
 
 LIST_HEAD(read_list, node_read);
 
@@ -49,7 +49,7 @@ struct read_batch {
     /* The batch never had reads. It is not retried, and it does not count for
      * READ_BATCHES_MAX, so it delays no read. */
     bool is_refresh;
-    /* The time of its first request plus IN_SYNC_ELECTIONS election timeouts,
+    /* The time of its first request plus IN_SYNC_TIMEOUTS election timeouts,
      * in node_boot_ms() time. */
     uint64_t expiry_ms;
     raft_index applied_elsewhere; /* see confirms_in_sync() */
@@ -148,12 +148,12 @@ bool node_has_reads(const struct node *n)
  */
 static uint64_t in_sync_ms(const struct node *n)
 {
-    return IN_SYNC_ELECTIONS * (uint64_t)n->config.election_ms;
+    return IN_SYNC_TIMEOUTS * (uint64_t)n->config.election_ms;
 }
 
 static uint64_t refresh_interval_ms(const struct node *n)
 {
-    return n->config.election_ms / REFRESHES_PER_ELECTION;
+    return n->config.election_ms / REFRESHES_PER_TIMEOUT;
 }
 
 bool node_is_in_sync(const struct node *n)

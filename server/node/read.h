@@ -13,7 +13,7 @@
 
 /* A read index keeps this member in sync for this number of election timeouts
  * after its request. */
-#define IN_SYNC_ELECTIONS 3
+#define IN_SYNC_TIMEOUTS 3
 
 /*
  * One event loop iteration completes at most this number of reads that have
@@ -66,7 +66,7 @@ bool node_has_reads(const struct node *n);
  * must fail over to another member:
  *
  *               time passes                  node_stay_in_sync(), and then
- *     in sync --------------> unconfirmed    IN_SYNC_ELECTIONS, no success
+ *     in sync --------------> unconfirmed    IN_SYNC_TIMEOUTS, no success
  *        ^                       |    '-----------------------------> stale
  *        '------- a recent read index is reached -----------------------'
  */

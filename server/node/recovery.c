@@ -22,7 +22,7 @@
 /* After a failed transfer, the next request waits for this number of election
  * timeouts. A leader retries its own transfer after one election timeout, and
  * two transfers would interrupt each other. */
-#define BACKOFF_ELECTIONS 4
+#define BACKOFF_TIMEOUTS 4
 
 #define STALL_ADVICE "check the kernel log for device errors"
 
@@ -58,7 +58,7 @@ void node_expect_snapshot(struct node *n, raft_index index)
 
 uint64_t node_disk_stall_ms(const struct node *n)
 {
-    return (uint64_t)n->config.disk_stall_elections * n->config.election_ms;
+    return (uint64_t)n->config.disk_stall_timeouts * n->config.election_ms;
 }
 
 void node_check_disk(struct node *n, struct stall longest)
@@ -213,7 +213,7 @@ static void wait_for_snapshot(struct node *n, uint64_t now_ms)
 {
     if (n->recovery->incoming_index != 0) {
         n->recovery->request_due_ms =
-            now_ms + BACKOFF_ELECTIONS * (uint64_t)n->config.election_ms;
+            now_ms + BACKOFF_TIMEOUTS * (uint64_t)n->config.election_ms;
         n->recovery->quiet_since_ms = now_ms;
     } else if (now_ms >= n->recovery->request_due_ms) {
         n->recovery->request_due_ms = now_ms + n->config.election_ms;

@@ -20,7 +20,7 @@ void node_expect_snapshot(struct node *n, raft_index index);
 /* Call this on each tick, with the result of stall_tick(). It logs the
  * beginning and the end of a stall. */
 void node_check_disk(struct node *n, struct stall longest);
-/* Has a job on the disk made no progress for disk_stall_elections, or has a
+/* Has a job on the disk made no progress for disk_stall_timeouts, or has a
  * write of the log taken that long? */
 bool node_disk_is_stalled(const struct node *n);
 /* The error message that clients get during a disk stall. */

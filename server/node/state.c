@@ -23,8 +23,8 @@
 #define STATE_DELAY_MS 500
 /* Even the smallest transaction writes about 50 KB. So smaller changes wait
  * longer, or an idle cluster would wear out a low-endurance disk. */
-#define FEW_CHANGES_BYTES 50000
-#define FEW_CHANGES_DELAY_MS 2000
+#define SMALL_BATCH_BYTES 50000
+#define SMALL_BATCH_DELAY_MS 2000
 
 /* For a snapshot transfer or a late checkpoint the log keeps additional
  * entries: at most RETAIN_TAILS_MAX times its usual tail, plus
@@ -146,8 +146,8 @@ void node_maybe_flush_state(struct node *n)
 {
     const struct node_state *s = n->state;
     size_t bytes = node_unwritten_bytes(n);
-    bool is_few = bytes < FEW_CHANGES_BYTES && !s->disk_is_low;
-    uint64_t delay_ms = is_few ? FEW_CHANGES_DELAY_MS : STATE_DELAY_MS;
+    bool is_small_batch = bytes < SMALL_BATCH_BYTES && !s->disk_is_low;
+    uint64_t delay_ms = is_small_batch ? SMALL_BATCH_DELAY_MS : STATE_DELAY_MS;
 
     submit_held(n);
     if (!applier_has_changes(n->applier) || s->n_writes > 0) {

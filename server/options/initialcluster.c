@@ -78,7 +78,7 @@ static size_t count_url(const struct options *o, const char *url)
 
 /* A peer URL identifies a member (F6), so no two members may have the same
  * one. */
-static bool has_url_twice(const struct options *o)
+static bool has_duplicate_url(const struct options *o)
 {
     for (size_t i = 0; i < o->n_initial_members; i++) {
         for (size_t j = 0; j < o->initial_members[i].n_peer_urls; j++) {
@@ -156,7 +156,7 @@ static bool check_for_first_start(const struct options *o)
                           "does not contain this member; --name must match one "
                           "of the listed names");
     }
-    if (!o->join_existing && has_url_twice(o)) {
+    if (!o->join_existing && has_duplicate_url(o)) {
         return report_bad("initial-cluster", o->initial_cluster,
                           "contains a duplicate URL");
     }
@@ -222,7 +222,7 @@ static bool parse_list(struct options *o, bool is_first_start)
 #define URL_OF_ANY_PORT "http://127.0.0.1:0"
 
 /* Do the flags describe a new single-member cluster? */
-static bool is_alone(const struct options *o)
+static bool is_single_member(const struct options *o)
 {
     bool lists_others =
         o->cluster_given && strchr(o->initial_cluster, ',') != NULL;
@@ -251,7 +251,7 @@ void initialcluster_replace_peer_sockets(struct options *o)
         o->cluster_given ? strchr(o->initial_cluster, '=') : NULL;
     bool is_replaced;
 
-    if (!is_alone(o)) {
+    if (!is_single_member(o)) {
         return;
     }
     is_replaced = replace_socket(&o->listen_peer_urls, 0);

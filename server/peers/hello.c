@@ -81,7 +81,7 @@ void peers_hello(const struct peers *p, raft_id to, Pawl__Peer__V1__Hello *h)
     h->n_peer_urls = p->config.n_peer_urls;
 }
 
-void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to)
+void peers_announce_members(struct peers *p, struct rpc_call *c, raft_id to)
 {
     Pawl__Peer__V1__Hello hello;
 
@@ -137,7 +137,7 @@ enum status peers_check_hello(const struct peers *p, const struct rpc_call *c,
     return check_key(p, h, c);
 }
 
-bool peers_runs_twice(struct link *k, uint64_t incarnation)
+bool peers_is_duplicate(struct link *k, uint64_t incarnation)
 {
     const struct inbound *in;
     uint64_t now_ms = clock_ms();
@@ -163,34 +163,34 @@ const char *peers_rejection_text(const struct link *k, enum status fault,
     if (fault != ST_DUPLICATE_MEMBER) {
         return status_text(fault);
     }
-    ASSERT(!LIST_EMPTY(&k->inbounds)); /* see peers_runs_twice() */
+    ASSERT(!LIST_EMPTY(&k->inbounds)); /* see peers_is_duplicate() */
     return arena_printf(
         arena, "%s: connected from %s, peer URL %s", status_text(fault),
         rpc_call_peer(LIST_FIRST(&k->inbounds)->call),
         k->hello_address != NULL ? k->hello_address : k->address);
 }
 
-void peers_check_runs_twice(struct link *k, enum status why)
+void peers_check_duplicate(struct link *k, enum status why)
 {
     const struct peers_config *c = &k->peers->config;
     uint64_t now_ms = clock_ms();
 
     if (why != ST_DUPLICATE_MEMBER) {
-        k->twice_since_ms = 0;
+        k->duplicate_since_ms = 0;
         return;
     }
     /*
      * Each rejection needs a new connection. After a gap that is longer than
      * one connection attempt, a new series of rejections begins.
      */
-    if (k->twice_since_ms == 0 ||
-        now_ms - k->twice_last_ms > peers_attempt_ms(c->election_ms)) {
-        k->twice_since_ms = now_ms;
+    if (k->duplicate_since_ms == 0 ||
+        now_ms - k->duplicate_last_ms > peers_attempt_ms(c->election_ms)) {
+        k->duplicate_since_ms = now_ms;
     }
-    k->twice_last_ms = now_ms;
-    if (now_ms - k->twice_since_ms >=
-            deadline_scaled_ms(PEERS_TWICE_MS, c->election_ms) &&
+    k->duplicate_last_ms = now_ms;
+    if (now_ms - k->duplicate_since_ms >=
+            deadline_scaled_ms(PEERS_DUPLICATE_MS, c->election_ms) &&
         c->on_rejected != NULL) {
-        c->on_rejected(c->context, PEERS_RUNS_TWICE);
+        c->on_rejected(c->context, PEERS_DUPLICATE_MEMBER);
     }
 }

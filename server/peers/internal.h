@@ -97,8 +97,8 @@ struct link {
      * The time since which the other member has been rejecting this process,
      * because another process is connected with the same member id; or 0.
      */
-    uint64_t twice_since_ms;
-    uint64_t twice_last_ms; /* the last rejection for that reason */
+    uint64_t duplicate_since_ms;
+    uint64_t duplicate_last_ms; /* the last rejection for that reason */
 
     /* log_other_key() has warned; reset when the Raft stream is up. */
     bool other_key_logged;
@@ -126,10 +126,10 @@ struct peers {
     struct link **links; /* ascending by id */
     size_t n_links;
     struct members expected; /* keys that the state machine may not have yet */
-    uint64_t introduced_ms;  /* when sum_of_keys() was last computed */
+    uint64_t announced_ms;   /* when sum_of_keys() was last computed */
 
     /* The sum_of_keys() of the member list that was last sent. */
-    uint64_t introduced;
+    uint64_t announced_sum;
 
     /* When a rejection for each reason was last logged, or 0. */
     uint64_t rejected_ms[STATUS_COUNT];
@@ -184,11 +184,11 @@ void peers_expect_keys(struct peers *p, Pawl__Command__V1__Member *const *list,
 
 /* Send a Hello that lists all members with their keys, so that a member with an
  * old list accepts the newer members. */
-void peers_introduce_members(struct peers *p, struct rpc_call *c, raft_id to);
+void peers_announce_members(struct peers *p, struct rpc_call *c, raft_id to);
 /* Is a process with another incarnation connected as the member of k, and does
  * it answer pings? Then the new process must be rejected: the data directory
  * may have been copied, and the two processes would vote twice. */
-bool peers_runs_twice(struct link *k, uint64_t incarnation);
+bool peers_is_duplicate(struct link *k, uint64_t incarnation);
 /* Returns the text for a rejection, which is static or from the arena. For
  * ST_DUPLICATE_MEMBER it names the connected process; otherwise k may be
  * NULL. */
@@ -196,9 +196,10 @@ const char *peers_rejection_text(const struct link *k, enum status fault,
                                  struct arena *arena);
 /*
  * The member of k has ended this member's Raft stream with the status why. If
- * the status has been ST_DUPLICATE_MEMBER for PEERS_TWICE_MS, call on_rejected.
+ * the status has been ST_DUPLICATE_MEMBER for PEERS_DUPLICATE_MS, call
+ * on_rejected.
  */
-void peers_check_runs_twice(struct link *k, enum status why);
+void peers_check_duplicate(struct link *k, enum status why);
 
 /* ---- link.c -------------------------------------------------------------- */
 

@@ -179,7 +179,7 @@ static void stream_closed(struct peer_stream *s, enum grpc_code code,
     s->up = false;
     s->rejected = code == GRPC_FAILED_PRECONDITION;
     if (s == &s->link->raft) {
-        peers_check_runs_twice(s->link, why);
+        peers_check_duplicate(s->link, why);
     }
     report_rejection(&s->link->peers->config, why);
 }
@@ -284,7 +284,7 @@ static enum status find_fault(const struct peer_stream *s,
     if (!is_expected_server(s) || peers_names_other_key(k->peers, h)) {
         return ST_MEMBER_KEY_MISMATCH;
     }
-    return peers_runs_twice(k, h->incarnation) ? ST_DUPLICATE_MEMBER : ST_OK;
+    return peers_is_duplicate(k, h->incarnation) ? ST_DUPLICATE_MEMBER : ST_OK;
 }
 
 /*
@@ -329,7 +329,7 @@ static void on_hello(struct rpc_call *c, const ProtobufCMessage *m)
         s->n_unknown = 0;
         s->link->other_key_logged = false;
         s->link->failure[0] = '\0';
-        s->link->twice_since_ms = 0;
+        s->link->duplicate_since_ms = 0;
         s->link->appends.opened_ms = 0; /* it may be opened immediately */
         log_line(LOG_INFO, "connected to member %s at %s",
                  link_label(s->link).text, s->link->address);
@@ -472,7 +472,7 @@ struct link *link_new(struct peers *p, raft_id id, const char *address)
     arena_init(&k->lease_forwards.arena);
     arena_init(&k->replies.arena);
     k->listed_address = mem_strdup(address);
-    k->round_trips.is_fine = true;
+    k->round_trips.has_fine_buckets = true;
     open_streams(k, address);
     p->links = mem_realloc(p->links, p->n_links, sizeof(*p->links));
     for (; i > 0 && p->links[i - 1]->id > id; i--) {
@@ -634,10 +634,10 @@ static void send_in_parts(struct peer_stream *s,
  * process may have voted and acknowledged entries, so this process must send no
  * Raft messages.
  */
-static bool runs_twice(const struct peers *p)
+static bool is_duplicate(const struct peers *p)
 {
     for (size_t i = 0; i < p->n_links; i++) {
-        if (p->links[i]->twice_since_ms != 0) {
+        if (p->links[i]->duplicate_since_ms != 0) {
             return true;
         }
     }
@@ -678,7 +678,7 @@ void peers_send(void *context, const struct raft_message *messages, size_t n)
     struct peers *p = context;
     const struct raft_message **list;
 
-    if (runs_twice(p)) {
+    if (is_duplicate(p)) {
         return;
     }
     arena_reset(&p->arena);

@@ -193,7 +193,7 @@ static void sweep(struct peers *p)
         } else {
             try_other_address(k);
             link_reconnect(k);
-            if (k->twice_since_ms != 0 && k->raft.call == NULL) {
+            if (k->duplicate_since_ms != 0 && k->raft.call == NULL) {
                 /*
                  * Connect again, to find out whether this process is still
                  * rejected.
@@ -230,12 +230,12 @@ void peers_free(struct peers *p)
 
 /* ---- member keys --------------------------------------------------------- */
 
-#define INTRODUCE_MS 100
-#define HURRY_MS 1000
+#define ANNOUNCE_INTERVAL_MS 100
+#define FAST_RECONNECT_MS 1000
 
 void peers_connect_soon(struct peers *p)
 {
-    p->fast_reconnect_until_ms = clock_ms() + HURRY_MS;
+    p->fast_reconnect_until_ms = clock_ms() + FAST_RECONNECT_MS;
 }
 
 /* Does this member have a member list, in its state machine or its log? */
@@ -257,7 +257,7 @@ void peers_bootstrap(struct peers *p, const struct member *members, size_t n)
 
 /* A working connection is not enough without a leader, because the list of the
  * connected member may be old too. */
-bool peers_needs_introduction(const struct peers *p)
+bool peers_needs_member_list(const struct peers *p)
 {
     bool has_leader = raft_has_active_leader(node_raft(p->node));
 
@@ -288,26 +288,26 @@ static uint64_t sum_of_keys(const struct peers *p)
  * have applied the entries that added the newest members, and would reject
  * these members.
  */
-static void introduce_new_members(struct peers *p)
+static void announce_new_members(struct peers *p)
 {
     uint64_t now_ms = clock_ms(), sum;
     struct inbound *in;
 
     if (!trust_compares_keys(p->config.trust) ||
-        now_ms - p->introduced_ms < INTRODUCE_MS) {
+        now_ms - p->announced_ms < ANNOUNCE_INTERVAL_MS) {
         return;
     }
-    p->introduced_ms = now_ms;
+    p->announced_ms = now_ms;
     sum = sum_of_keys(p);
-    for (size_t i = 0; sum != p->introduced && i < p->n_links; i++) {
+    for (size_t i = 0; sum != p->announced_sum && i < p->n_links; i++) {
         LIST_FOREACH(in, &p->links[i]->inbounds, entry)
         {
             if (in->is_raft) {
-                peers_introduce_members(p, in->call, p->links[i]->id);
+                peers_announce_members(p, in->call, p->links[i]->id);
             }
         }
     }
-    p->introduced = sum;
+    p->announced_sum = sum;
 }
 
 /* ---- idle connections ---------------------------------------------------- */
@@ -365,7 +365,7 @@ void peers_flush(struct peers *p)
 {
     sweep(p);
     keep_connected(p);
-    introduce_new_members(p);
+    announce_new_members(p);
     for (size_t i = 0; i < p->n_links; i++) {
         report_partial_messages(p->links[i]);
         link_flush_forwards(p->links[i]);

@@ -63,20 +63,20 @@ struct peers;
 enum peers_rejection {
     PEERS_REMOVED = 1, /* this member was removed from the cluster */
     PEERS_LOST_DATA,   /* this member's id belongs to another data directory */
-    PEERS_RUNS_TWICE,  /* another process has been connected with this member id
-                          for PEERS_TWICE_MS */
-    PEERS_TOO_OLD,     /* see node_is_too_old() */
-    PEERS_TOO_SMALL,   /* see server/daemon/capacity.h */
-    PEERS_SPLIT_BRAIN, /* see server/join/splitbrain.h */
+    PEERS_DUPLICATE_MEMBER, /* another process has been connected with this
+                         member id for PEERS_DUPLICATE_MS */
+    PEERS_TOO_OLD,          /* see node_is_too_old() */
+    PEERS_TOO_SMALL,        /* see server/daemon/capacity.h */
+    PEERS_SPLIT_BRAIN,      /* see server/join/splitbrain.h */
 };
 
 /*
- * How long rejections must continue before PEERS_RUNS_TWICE is reported; see
- * deadline.h. After a power failure the other members may still have open
+ * How long rejections must continue before PEERS_DUPLICATE_MEMBER is reported;
+ * see deadline.h. After a power failure the other members may still have open
  * connections of this member's previous process; they notice within seconds
  * that these connections are dead.
  */
-#define PEERS_TWICE_MS 10000
+#define PEERS_DUPLICATE_MS 10000
 
 /*
  * Returns the time that one attempt to connect to a member and to receive its
@@ -168,7 +168,7 @@ void peers_connect_soon(struct peers *p);
  * has no leader or no connection, and it either has no list or has just
  * rejected a peer whose key is unknown.
  */
-bool peers_needs_introduction(const struct peers *p);
+bool peers_needs_member_list(const struct peers *p);
 
 /* Is the Raft connection to this member up? It is up once the member's Hello
  * has arrived. */

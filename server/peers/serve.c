@@ -94,7 +94,7 @@ static struct link *check_hello(struct peers *p, struct rpc_call *c,
         k = add_unlisted_link(p, h);
         fault = k == NULL ? ST_NOT_A_MEMBER : ST_OK;
     }
-    if (fault == ST_OK && peers_runs_twice(k, h->incarnation)) {
+    if (fault == ST_OK && peers_is_duplicate(k, h->incarnation)) {
         fault = ST_DUPLICATE_MEMBER;
     }
     if (fault == ST_OK && !node_on_cluster_level(p->node, h->cluster_level)) {
@@ -205,7 +205,7 @@ static void on_raft_batch(struct rpc_call *c, const ProtobufCMessage *m)
             return;
         }
         in->is_raft = true;
-        peers_introduce_members(p, c, in->link->id);
+        peers_announce_members(p, c, in->link->id);
     }
     for (size_t i = 0; i < batch->n_messages; i++) {
         take_message(p, in->link, batch->messages[i]);

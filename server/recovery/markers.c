@@ -26,9 +26,9 @@ static const char *const names[] = {
 };
 
 /* Returns the text for an errno, or NULL if it is 0. Frees path. */
-static char *describe(int error, const char *doing, char *path)
+static char *describe(int error, const char *operation, char *path)
 {
-    char *text = error != 0 ? mem_printf("cannot %s %s: %s", doing, path,
+    char *text = error != 0 ? mem_printf("cannot %s %s: %s", operation, path,
                                          strerror(error))
                             : NULL;
 

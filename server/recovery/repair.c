@@ -37,7 +37,7 @@
 /* A member waits this many election timeouts before it trusts that the others
  * have a leader. A leader that needs this member for its quorum steps down
  * after one timeout, and its followers notice that after another. */
-#define WAIT_ELECTIONS 3
+#define WAIT_TIMEOUTS 3
 /* The limits of one reply. The entry that exceeds REPLY_BYTES_MAX is still
  * sent. */
 #define REPLY_BYTES_MAX ((size_t)1 << 20)
@@ -203,7 +203,7 @@ void repair_serve_node(struct repair *r, const struct raft *raft,
 static bool has_waited_since(const struct repair *r, uint64_t since_ms)
 {
     return clock_ms() - since_ms >=
-           WAIT_ELECTIONS * (uint64_t)r->config.election_ms;
+           WAIT_TIMEOUTS * (uint64_t)r->config.election_ms;
 }
 
 /* Pass the entries of a reply to the corrupt log. Returns true if at least one

@@ -131,7 +131,7 @@ static enum statedb_status shrink(const struct scrub *s, struct statedb *db)
  * data. */
 static bool report_lost_file(const struct scrub *s, const struct statedb *db)
 {
-    char *path = presence_find_lost(&s->log_presence, s->log_path);
+    char *path = inodes_find_lost(&s->log_inodes, s->log_path);
 
     if (path == NULL) {
         path = statedb_find_lost_file(db);

@@ -12,18 +12,18 @@
 #ifndef PAWL_SCRUB_H
 #define PAWL_SCRUB_H
 
-#include "server/base/presence.h"
+#include "server/base/inodes.h"
 #include "server/log/thread.h"
 #include "server/statedb/thread.h"
 
 /*
  * The caller sets the first three fields, which are borrowed, and initialises
- * log_presence (see presence.h).
+ * log_inodes (see inodes.h).
  */
 struct scrub {
     const char *member_dir, *log_path;
     struct space *space;
-    struct presence log_presence;
+    struct inodes log_inodes;
     bool finds_loss; /* the running step found a database file missing */
     /* A file of a database was deleted, moved or replaced. This is logged, and
      * is final: no further step runs. */

@@ -336,7 +336,7 @@ static bool needs_permissions(const struct rpc_call *c)
 {
     const ProtobufCMessageDescriptor *type = rpc_call_method(c)->request;
 
-    return access_rule(type) != ACCESS_ANYBODY &&
+    return access_rule(type) != ACCESS_PUBLIC &&
            type != &etcdserverpb__status_request__descriptor;
 }
 

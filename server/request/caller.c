@@ -71,7 +71,7 @@ enum status caller_check(struct rpc_call *c, const ProtobufCMessage *m)
 {
     const struct caller *g = caller_identify(c);
 
-    if (g->identity != ST_OK && access_rule(m->descriptor) != ACCESS_ANYBODY) {
+    if (g->identity != ST_OK && access_rule(m->descriptor) != ACCESS_PUBLIC) {
         return g->identity;
     }
     return applier_permits(service_of(c)->applier, g->who, m);

@@ -129,36 +129,36 @@ static bool is_current_frame(const uint8_t *frame, const uint8_t *salts)
     return has_page && memcmp(frame + FRAME_SALTS_AT, salts, SALTS_BYTES) == 0;
 }
 
-struct wal_survey disk_survey_wal(int wal_fd)
+struct wal_summary disk_summarize_wal(int wal_fd)
 {
     uint64_t size = disk_file_size(wal_fd);
     uint8_t header[WAL_HEADER_BYTES], frame[FRAME_BYTES];
     uint8_t *salts = header + WAL_SALTS_AT;
-    struct wal_survey w = {0};
+    struct wal_summary w = {0};
     struct wal_sum sum;
-    bool has_header, are_all_good;
+    bool has_header, are_all_valid;
 
     if (size < WAL_HEADER_BYTES) {
         return w;
     }
     disk_read(wal_fd, header, sizeof(header), 0);
-    are_all_good = has_header = check_wal_header(&sum, header);
+    are_all_valid = has_header = check_wal_header(&sum, header);
     if (!has_header) {
         /* Frame 2 has the salts too, and is in another sector. */
         disk_read(wal_fd, salts, SALTS_BYTES, frame_offset(2) + FRAME_SALTS_AT);
     }
     for (uint32_t i = 1; frame_offset(i) + FRAME_BYTES <= size; i++) {
         disk_read(wal_fd, frame, sizeof(frame), frame_offset(i));
-        are_all_good &= check_frame(&sum, frame);
+        are_all_valid &= check_frame(&sum, frame);
         if (!is_current_frame(frame, salts)) {
             /* It is corruption if a current frame follows. */
-            are_all_good = false;
+            are_all_valid = false;
             continue;
         }
         w.n_frames = i;
         if (disk_load32(frame + FRAME_COMMIT_AT) != 0) {
             w.n_committed = i;
-            w.n_valid = are_all_good ? i : w.n_valid;
+            w.n_valid = are_all_valid ? i : w.n_valid;
         }
     }
     ASSERT(w.n_valid <= w.n_committed && w.n_committed <= w.n_frames);

@@ -34,7 +34,7 @@ bool disk_read(int fd, uint8_t *bytes, size_t size, uint64_t offset);
  *     | good  good  commit | BAD  good  commit | good |  old frames
  *                      n_valid           n_committed  n_frames
  */
-struct wal_survey {
+struct wal_summary {
     uint32_t n_valid; /* SQLite uses only these frames */
     uint32_t n_committed, n_frames;
     /* The WAL exists, is not truncated within a frame, has no bad checksum, and
@@ -42,7 +42,7 @@ struct wal_survey {
     bool is_intact;
 };
 
-struct wal_survey disk_survey_wal(int wal_fd);
+struct wal_summary disk_summarize_wal(int wal_fd);
 /* These return the number and the content of the page in a frame. Frames are
  * numbered from 1. */
 uint32_t disk_frame_page(int wal_fd, uint32_t frame);

@@ -66,7 +66,7 @@ static raft_term last_term(const struct member_log *log)
 }
 
 /* Only the first reason is logged. */
-static void distrust_end(struct member_log *log, const char *reason)
+static void mark_end_uncertain(struct member_log *log, const char *reason)
 {
     if (log->has_all_entries) {
         log_line(LOG_WARN, "%s: the Raft log may have lost its tail: %s",
@@ -118,7 +118,7 @@ static bool is_intact_wal(const char *path)
     if (fd < 0) {
         log_die("cannot open %s: %s", path, strerror(errno));
     }
-    is_intact = disk_survey_wal(fd).is_intact;
+    is_intact = disk_summarize_wal(fd).is_intact;
     close(fd);
     return is_intact;
 }
@@ -141,7 +141,7 @@ static void read_copy(struct member_log *log, const char *path)
     } else if (st == RAFT_STORE_FULL) {
         log_die("%s", error);
     } else {
-        distrust_end(log, "raft.db is missing, or cannot be opened");
+        mark_end_uncertain(log, "raft.db is missing, or cannot be opened");
     }
     /*
      * The row that records the end of the log may be outdated, but what it says
@@ -155,22 +155,22 @@ static void read_copy(struct member_log *log, const char *path)
         log->read = (struct raft_store_salvage){0};
     }
     if (!log->read.has_end) {
-        distrust_end(log, "its first or last index is corrupt");
+        mark_end_uncertain(log, "its first or last index is corrupt");
     }
 }
 
 /* Let the logs replace each other's corrupt entries, as running members do. */
 static void repair_logs(struct logs *logs)
 {
-    for (bool has_helped = true; has_helped;) {
-        has_helped = false;
+    for (bool made_progress = true; made_progress;) {
+        made_progress = false;
         for (size_t i = 0; i < logs->n; i++) {
             for (size_t k = 0; k < logs->n; k++) {
                 const struct raft_store_content *c = &logs->list[k]->read.log;
 
-                has_helped |= i != k && raft_store_salvage_offer(
-                                            &logs->list[i]->read, c->entries,
-                                            c->n_entries);
+                made_progress |= i != k && raft_store_salvage_offer(
+                                               &logs->list[i]->read, c->entries,
+                                               c->n_entries);
             }
         }
     }
@@ -199,15 +199,15 @@ struct member_log *logs_add(struct logs *logs, const char *directory,
     /* pawld accepts a WAL that ends with an incomplete write, because a crash
      * can cause that. But corruption can look the same. */
     if (!has_intact_wal) {
-        distrust_end(log, "raft.db-wal is missing, truncated or corrupt");
+        mark_end_uncertain(log, "raft.db-wal is missing, truncated or corrupt");
     }
     if (metadata_is_newer(&metadata, &c->hard_state)) {
-        distrust_end(log, "the metadata file is newer than raft.db");
+        mark_end_uncertain(log, "the metadata file is newer than raft.db");
     }
     /* See rule 2 in server/recovery/README.md. */
     if (c->abstain_term > 0 && (last_term(log) < c->abstain_term ||
                                 log->read.wanted == last_index(log))) {
-        distrust_end(
+        mark_end_uncertain(
             log,
             "the log was repaired, and the member has not caught up since");
     }
@@ -232,7 +232,7 @@ void logs_record_state(struct logs *logs, struct member_log *log,
                  (struct entry_id){state->index, state->checksum});
     if (state->index > last_index(log) ||
         (e != NULL && e->checksum != state->checksum)) {
-        distrust_end(
+        mark_end_uncertain(
             log, "the log is missing an entry that was applied to state.db");
     }
 }

@@ -305,7 +305,7 @@ static bool read_record_header(struct slice start, size_t record_size,
 struct tree_page {
     uint32_t number;
     uint8_t bytes[PAGE_BYTES];    /* the first one is the type */
-    uint8_t is_taken[PAGE_BYTES]; /* for each byte; see is_sound() */
+    uint8_t is_taken[PAGE_BYTES]; /* for each byte; see is_consistent() */
 };
 
 static bool is_interior(const struct tree_page *t)
@@ -436,11 +436,11 @@ static bool take_free_blocks(struct tree_page *t, size_t *n_taken)
 }
 
 /*
- * A page is sound if each of its bytes has exactly one use. For example, if a
- * wrong bit lowers the number of cells, the bytes of the last cells are
+ * A page is consistent if each of its bytes has exactly one use. For example,
+ * if a wrong bit lowers the number of cells, the bytes of the last cells are
  * unaccounted for.
  */
-static bool is_sound(struct tree_page *t)
+static bool is_consistent(struct tree_page *t)
 {
     size_t offsets_end = header_size(t) + OFFSET_BYTES * count_cells(t);
     size_t cells_start = disk_load16(t->bytes + TREE_CELLS_START_AT);
@@ -499,12 +499,13 @@ static void visit_cell(const struct tree_page *t, size_t i,
  * Visit the cells of a page that is corrupt, or whose position in its tree is
  * unknown. Its children are left to pages_scan().
  */
-static void visit_stray_page(struct tree_page *t, const struct pages_visitor *v)
+static void visit_orphan_page(struct tree_page *t,
+                              const struct pages_visitor *v)
 {
     for (size_t i = 0; i < count_cells(t); i++) {
         visit_cell(t, i, FOUND_BY_OFFSET, v);
     }
-    if (!is_sound(t)) {
+    if (!is_consistent(t)) {
         search_page(t, v);
     }
 }
@@ -545,9 +546,9 @@ static void walk_page(struct pages *p, uint32_t page, int depth,
     ASSERT(is_unreached(p, page) && depth <= DEPTH_MAX);
     p->info[page].is_reached = true;
     read_page(p, page, t.bytes);
-    if (!is_sound(&t)) {
+    if (!is_consistent(&t)) {
         v->gap(v->context);
-        visit_stray_page(&t, v);
+        visit_orphan_page(&t, v);
         return;
     }
     /* The keys of child i come before the key of cell i. */
@@ -580,7 +581,7 @@ void pages_scan(struct pages *p, const struct pages_visitor *v)
 
             read_page(p, page, t.bytes);
             if (p->info[page].use == USE_CHILD || has_type(&t)) {
-                visit_stray_page(&t, v);
+                visit_orphan_page(&t, v);
             }
         }
     }

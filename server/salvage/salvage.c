@@ -82,7 +82,7 @@ static void add_state(void *context, const char *path)
     struct salvage *s = context;
     int fd = open_file(s, path);
     int wal_fd = open_file(s, arena_printf(&s->arena, "%s-wal", path));
-    struct wal_survey wal = disk_survey_wal(wal_fd);
+    struct wal_summary wal = disk_summarize_wal(wal_fd);
     const uint32_t n_frames[] = {wal.n_committed, wal.n_valid, 0};
 
     log_line(LOG_INFO, "reading %s", path);
@@ -256,7 +256,7 @@ static enum salvage_status finish_verified(const struct salvage *s,
     } else if (!accepts_loss) {
         puts("No backup was written. Add the data directories of other "
              "members, or run again with --accept-loss.");
-        return SALVAGE_NEEDS_CONSENT;
+        return SALVAGE_NEEDS_CONFIRMATION;
     }
     output_backup(path, s->scratch, r->may_lack_writes);
     printf("Wrote %s. Restore it with 'pawld --restore-from', without "

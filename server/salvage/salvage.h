@@ -24,8 +24,9 @@ enum salvage_status {
     SALVAGE_OK = 0,     /* the backup is written */
     SALVAGE_FAILED = 1, /* log_die() has terminated the process */
     SALVAGE_USAGE = 2,
-    SALVAGE_NEEDS_CONSENT = 3, /* nothing is written without accepts_loss */
-    SALVAGE_UNVERIFIED = 4,    /* only the keys are written */
+    SALVAGE_NEEDS_CONFIRMATION =
+        3,                  /* nothing is written without accepts_loss */
+    SALVAGE_UNVERIFIED = 4, /* only the keys are written */
 };
 
 /* The report goes to standard output. The sources are never changed. */

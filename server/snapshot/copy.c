@@ -396,7 +396,7 @@ bool snapshots_want_space(const struct snapshots *s)
            clock_ms() - s->copy_failed_ms < COPY_LINGER_MS;
 }
 
-bool snapshot_copy_is_under_way(struct snapshots *s)
+bool snapshot_copy_is_in_progress(struct snapshots *s)
 {
     if (s->copy == NULL || s->copy->state != COPY_COPYING) {
         return false;

@@ -164,7 +164,7 @@ void snapshot_copy_report_corruption(struct copy *c, const char *error);
 void snapshot_copy_tick(struct snapshots *s, bool leading);
 /* Is the state thread making a copy? If so, this call also cancels the copy,
  * because the caller needs to close state.db. */
-bool snapshot_copy_is_under_way(struct snapshots *s);
+bool snapshot_copy_is_in_progress(struct snapshots *s);
 /* Make the node keep the log entries that the transfers need, and those that a
  * receiver of the new copy will need. */
 void snapshot_copy_retain_log(const struct snapshots *s);

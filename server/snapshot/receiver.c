@@ -56,11 +56,11 @@ struct incoming {
     raft_id from;
     struct snapshot_header header;
     struct file_job job;
-    bool busy;        /* a thread is working on this transfer */
-    bool has_ended;   /* the tick frees the transfer once it is not busy */
-    bool is_useless;  /* the received file must be removed */
-    bool ok;          /* the result of the last job */
-    bool lacks_space; /* the disk has no space for the file */
+    bool busy;         /* a thread is working on this transfer */
+    bool has_ended;    /* the tick frees the transfer once it is not busy */
+    bool must_discard; /* the received file must be removed */
+    bool ok;           /* the result of the last job */
+    bool lacks_space;  /* the disk has no space for the file */
     int fd;
     char *path;
     /*
@@ -147,7 +147,7 @@ static void clean_up(struct file_job *j)
         mem_trim();
     }
     stall_timer_restart();
-    if (in->is_useless) {
+    if (in->must_discard) {
         snapshot_receive_drop(in->path);
     }
 }
@@ -168,9 +168,9 @@ static void end_call(struct incoming *in, enum grpc_code code, const char *text)
     }
 }
 
-/* End the transfer. If is_useless is true, the received file is removed. */
+/* End the transfer. If must_discard is true, the received file is removed. */
 static void end(struct incoming *in, enum grpc_code code, const char *text,
-                bool is_useless)
+                bool must_discard)
 {
     if (code != GRPC_OK) {
         log_line(LOG_WARN,
@@ -181,7 +181,7 @@ static void end(struct incoming *in, enum grpc_code code, const char *text,
     end_call(in, code, text);
     node_expect_snapshot(in->owner->parts.node, 0);
     in->has_ended = true;
-    in->is_useless = in->is_useless || is_useless;
+    in->must_discard = in->must_discard || must_discard;
     if (!in->owner->stopping && !in->busy) {
         submit(in, clean_up, cleaned_up);
     }
@@ -267,7 +267,7 @@ static void begin_install(struct incoming *in)
                                .checksum = in->header.checksum};
     enum raft_status st;
 
-    if (snapshot_copy_is_under_way(s) ||
+    if (snapshot_copy_is_in_progress(s) ||
         !raft_configuration_decode(&rs.configuration,
                                    in->header.configuration.data,
                                    in->header.configuration.size)) {
@@ -685,7 +685,7 @@ static bool remove_obsolete_partial(struct snapshots *s)
         return false;
     }
     in = incoming_new(s);
-    in->has_ended = in->is_useless = true;
+    in->has_ended = in->must_discard = true;
     submit(in, clean_up, cleaned_up);
     return true;
 }
@@ -698,7 +698,7 @@ bool snapshot_receiver_tick(struct snapshots *s)
         return remove_obsolete_partial(s);
     }
     if (in->has_ended && !in->busy) {
-        s->partial_index = in->is_useless ? 0 : in->header.index;
+        s->partial_index = in->must_discard ? 0 : in->header.index;
         incoming_free(in);
         s->incoming = NULL;
         return false;

@@ -111,7 +111,8 @@ void snapshots_free(struct snapshots *s)
     free(s);
 }
 
-void snapshots_get_stats(const struct snapshots *s, struct snapshots_stats *f)
+void snapshots_get_stats(const struct snapshots *s,
+                         struct snapshots_stats *stats)
 {
-    *f = s->stats;
+    *stats = s->stats;
 }

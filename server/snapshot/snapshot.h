@@ -118,6 +118,7 @@ struct snapshots_stats {
     uint64_t backups;   /* complete backups sent to clients */
     time_t backup_time; /* when the newest backup was completed */
 };
-void snapshots_get_stats(const struct snapshots *s, struct snapshots_stats *f);
+void snapshots_get_stats(const struct snapshots *s,
+                         struct snapshots_stats *stats);
 
 #endif

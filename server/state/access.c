@@ -35,8 +35,8 @@ static void visit(struct walk *w, const struct access *a)
 }
 
 /* Reports an access to a range of keys. */
-static void touch(struct walk *w, enum auth_access kind,
-                  ProtobufCBinaryData key, ProtobufCBinaryData range_end)
+static void report_range(struct walk *w, enum auth_access kind,
+                         ProtobufCBinaryData key, ProtobufCBinaryData range_end)
 {
     visit(w, &(struct access){
                  .kind = kind,
@@ -45,7 +45,7 @@ static void touch(struct walk *w, enum auth_access kind,
              });
 }
 
-static void touch_lease(struct walk *w, enum auth_access kind, int64_t lease)
+static void report_lease(struct walk *w, enum auth_access kind, int64_t lease)
 {
     if (lease != 0) {
         visit(w, &(struct access){.kind = kind, .lease = lease});
@@ -58,12 +58,13 @@ static void on_range(struct walk *w, const void *m)
 {
     const Etcdserverpb__RangeRequest *rq = m;
 
-    touch(w, AUTH_READ, rq->key, rq->range_end);
+    report_range(w, AUTH_READ, rq->key, rq->range_end);
 }
 
 static void on_changes(struct walk *w, const void *m)
 {
-    touch(w, AUTH_READ, ((const Pawl__V1__ChangesRequest *)m)->key, none);
+    report_range(w, AUTH_READ, ((const Pawl__V1__ChangesRequest *)m)->key,
+                 none);
 }
 
 /* A put with a lease needs write permission for all keys of that lease, as a
@@ -72,20 +73,20 @@ static void on_put(struct walk *w, const void *m)
 {
     const Etcdserverpb__PutRequest *rq = m;
 
-    touch(w, AUTH_WRITE, rq->key, none);
+    report_range(w, AUTH_WRITE, rq->key, none);
     if (rq->prev_kv) {
-        touch(w, AUTH_READ, rq->key, none);
+        report_range(w, AUTH_READ, rq->key, none);
     }
-    touch_lease(w, AUTH_WRITE, rq->lease);
+    report_lease(w, AUTH_WRITE, rq->lease);
 }
 
 static void on_delete_range(struct walk *w, const void *m)
 {
     const Etcdserverpb__DeleteRangeRequest *rq = m;
 
-    touch(w, AUTH_WRITE, rq->key, rq->range_end);
+    report_range(w, AUTH_WRITE, rq->key, rq->range_end);
     if (rq->prev_kv) {
-        touch(w, AUTH_READ, rq->key, rq->range_end);
+        report_range(w, AUTH_READ, rq->key, rq->range_end);
     }
 }
 
@@ -126,7 +127,8 @@ static void on_txn(struct walk *w, const void *m)
     const Etcdserverpb__TxnRequest *rq = m;
 
     for (size_t i = 0; i < rq->n_compare && w->status == ST_OK; i++) {
-        touch(w, AUTH_READ, rq->compare[i]->key, rq->compare[i]->range_end);
+        report_range(w, AUTH_READ, rq->compare[i]->key,
+                     rq->compare[i]->range_end);
     }
     on_operations(w, rq->success, rq->n_success);
     on_operations(w, rq->failure, rq->n_failure);
@@ -141,9 +143,10 @@ static void on_watch(struct walk *w, const void *m)
     if (rq->request_union_case ==
         ETCDSERVERPB__WATCH_REQUEST__REQUEST_UNION_CREATE_REQUEST) {
         /* An empty key means the first possible key (WAT4). */
-        touch(w, AUTH_READ,
-              rq->create_request->key.len > 0 ? rq->create_request->key : first,
-              rq->create_request->range_end);
+        report_range(w, AUTH_READ,
+                     rq->create_request->key.len > 0 ? rq->create_request->key
+                                                     : first,
+                     rq->create_request->range_end);
     }
 }
 
@@ -151,26 +154,27 @@ static void on_watch(struct walk *w, const void *m)
 
 static void on_revoke_request(struct walk *w, const void *m)
 {
-    touch_lease(w, AUTH_WRITE,
-                ((const Etcdserverpb__LeaseRevokeRequest *)m)->id);
+    report_lease(w, AUTH_WRITE,
+                 ((const Etcdserverpb__LeaseRevokeRequest *)m)->id);
 }
 
 static void on_revoke(struct walk *w, const void *m)
 {
-    touch_lease(w, AUTH_WRITE, ((const Pawl__Command__V1__LeaseRevoke *)m)->id);
+    report_lease(w, AUTH_WRITE,
+                 ((const Pawl__Command__V1__LeaseRevoke *)m)->id);
 }
 
 static void on_keep_alive(struct walk *w, const void *m)
 {
-    touch_lease(w, AUTH_WRITE,
-                ((const Etcdserverpb__LeaseKeepAliveRequest *)m)->id);
+    report_lease(w, AUTH_WRITE,
+                 ((const Etcdserverpb__LeaseKeepAliveRequest *)m)->id);
 }
 
 static void on_time_to_live(struct walk *w, const void *m)
 {
     const Etcdserverpb__LeaseTimeToLiveRequest *rq = m;
 
-    touch_lease(w, AUTH_READ, rq->keys ? rq->id : 0);
+    report_lease(w, AUTH_READ, rq->keys ? rq->id : 0);
 }
 
 /* Listing the leases needs read permission for all keys. etcd requires it for
@@ -181,21 +185,21 @@ static void on_leases(struct walk *w, const void *m)
     ProtobufCBinaryData all = {1, &zero};
 
     (void)m; /* the request has no fields */
-    touch(w, AUTH_READ, all, all);
+    report_range(w, AUTH_READ, all, all);
 }
 
 /* ---- locks and elections ------------------------------------------------- */
 
 /* Reports an access to all keys of the lock with this name. */
-static void touch_queue(struct walk *w, enum auth_access kind,
-                        ProtobufCBinaryData name)
+static void report_queue(struct walk *w, enum auth_access kind,
+                         ProtobufCBinaryData name)
 {
     struct slice from, to;
     struct arena arena;
 
     arena_init(&arena);
     lock_keys_below(slice_of(name), &arena, &from, &to);
-    touch(w, kind, bytes_of(from), bytes_of(to));
+    report_range(w, kind, bytes_of(from), bytes_of(to));
     arena_release(&arena);
 }
 
@@ -208,15 +212,15 @@ static void on_wait(struct walk *w, ProtobufCBinaryData name, int64_t lease)
 {
     struct arena arena;
 
-    touch_queue(w, AUTH_READ, name);
+    report_queue(w, AUTH_READ, name);
     if (lease == 0) {
-        touch_queue(w, AUTH_WRITE, name);
+        report_queue(w, AUTH_WRITE, name);
         return;
     }
     arena_init(&arena);
-    touch(w, AUTH_WRITE, bytes_of(lock_make_key(slice_of(name), lease, &arena)),
-          none);
-    touch_lease(w, AUTH_WRITE, lease);
+    report_range(w, AUTH_WRITE,
+                 bytes_of(lock_make_key(slice_of(name), lease, &arena)), none);
+    report_lease(w, AUTH_WRITE, lease);
     arena_release(&arena);
 }
 
@@ -250,43 +254,45 @@ static void on_campaign(struct walk *w, const void *m)
 
 static void on_release_request(struct walk *w, const void *m)
 {
-    touch(w, AUTH_WRITE, ((const Pawl__V1__ReleaseRequest *)m)->key, none);
+    report_range(w, AUTH_WRITE, ((const Pawl__V1__ReleaseRequest *)m)->key,
+                 none);
 }
 
 static void on_release(struct walk *w, const void *m)
 {
-    touch(w, AUTH_WRITE, ((const Pawl__Command__V1__LockRelease *)m)->key,
-          none);
+    report_range(w, AUTH_WRITE,
+                 ((const Pawl__Command__V1__LockRelease *)m)->key, none);
 }
 
 static void on_break(struct walk *w, const void *m)
 {
-    touch(w, AUTH_WRITE, ((const Pawl__V1__BreakRequest *)m)->key, none);
+    report_range(w, AUTH_WRITE, ((const Pawl__V1__BreakRequest *)m)->key, none);
 }
 
 static void on_unlock(struct walk *w, const void *m)
 {
-    touch(w, AUTH_WRITE, ((const V3lockpb__UnlockRequest *)m)->key, none);
+    report_range(w, AUTH_WRITE, ((const V3lockpb__UnlockRequest *)m)->key,
+                 none);
 }
 
 static void on_check(struct walk *w, const void *m)
 {
-    touch_queue(w, AUTH_READ, ((const Pawl__V1__CheckRequest *)m)->name);
+    report_queue(w, AUTH_READ, ((const Pawl__V1__CheckRequest *)m)->name);
 }
 
 static void on_inspect(struct walk *w, const void *m)
 {
-    touch_queue(w, AUTH_READ, ((const Pawl__V1__InspectRequest *)m)->name);
+    report_queue(w, AUTH_READ, ((const Pawl__V1__InspectRequest *)m)->name);
 }
 
 static void on_leader(struct walk *w, const void *m)
 {
-    touch_queue(w, AUTH_READ, ((const V3electionpb__LeaderRequest *)m)->name);
+    report_queue(w, AUTH_READ, ((const V3electionpb__LeaderRequest *)m)->name);
 }
 
 static void on_pawl_leader(struct walk *w, const void *m)
 {
-    touch_queue(w, AUTH_READ, ((const Pawl__V1__LeaderRequest *)m)->name);
+    report_queue(w, AUTH_READ, ((const Pawl__V1__LeaderRequest *)m)->name);
 }
 
 /* Proclaim and Resign are transactions that compare the leader's key and write
@@ -294,8 +300,8 @@ static void on_pawl_leader(struct walk *w, const void *m)
 static void write_as_leader(struct walk *w, const V3electionpb__LeaderKey *l)
 {
     if (l != NULL) {
-        touch(w, AUTH_READ, l->key, none);
-        touch(w, AUTH_WRITE, l->key, none);
+        report_range(w, AUTH_READ, l->key, none);
+        report_range(w, AUTH_WRITE, l->key, none);
     }
 }
 
@@ -328,7 +334,7 @@ struct access_policy {
     void (*each)(struct walk *w, const void *m);
 };
 
-const struct access_policy access_anybody = {ACCESS_ANYBODY, NULL};
+const struct access_policy access_public = {ACCESS_PUBLIC, NULL};
 const struct access_policy access_user = {ACCESS_USER, NULL};
 const struct access_policy access_root = {ACCESS_ROOT, NULL};
 const struct access_policy access_unchecked = {ACCESS_UNCHECKED, NULL};
@@ -406,12 +412,12 @@ static const struct row rows[] = {
     {ETCD(snapshot_request), ACCESS_ROOT, NULL},
     {ETCD(move_leader_request), ACCESS_ROOT, NULL},
     {ETCD(downgrade_request), ACCESS_ROOT, NULL},
-    {&grpc__health__v1__health_check_request__descriptor, ACCESS_ANYBODY, NULL},
+    {&grpc__health__v1__health_check_request__descriptor, ACCESS_PUBLIC, NULL},
 
     /* auth_apply() checks changes of users and roles again when they are
      * applied. The handlers let a user read its own record and its roles. */
-    {ETCD(authenticate_request), ACCESS_ANYBODY, NULL},
-    {ETCD(auth_status_request), ACCESS_ANYBODY, NULL},
+    {ETCD(authenticate_request), ACCESS_PUBLIC, NULL},
+    {ETCD(auth_status_request), ACCESS_PUBLIC, NULL},
     {ETCD(auth_user_get_request), ACCESS_USER, NULL},
     {ETCD(auth_role_get_request), ACCESS_USER, NULL},
     {ETCD(auth_user_list_request), ACCESS_ROOT, NULL},
@@ -561,7 +567,7 @@ static enum status check_message(const struct access_state *s,
     enum status st;
 
     switch (policy.rule) {
-    case ACCESS_ANYBODY:
+    case ACCESS_PUBLIC:
     case ACCESS_UNCHECKED:
         return ST_OK;
     case ACCESS_USER:

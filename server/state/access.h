@@ -27,7 +27,7 @@ typedef enum status access_fn(void *context, const struct access *a);
 /* The rule for which users may send a type of message. */
 enum access_rule {
     ACCESS_UNKNOWN, /* the message is not in the table: only root */
-    ACCESS_ANYBODY, /* also without credentials */
+    ACCESS_PUBLIC,  /* also without credentials */
     ACCESS_USER,    /* any user */
     ACCESS_KEYS, /* a user who has permission for all keys that it accesses */
     ACCESS_ROOT,
@@ -59,7 +59,7 @@ struct access_policy;
 
 /* These are for commands that access no key. Each has the rule that it is named
  * after. */
-extern const struct access_policy access_anybody, access_user, access_root,
+extern const struct access_policy access_public, access_user, access_root,
     access_unchecked;
 /* Each of these is only for the command that it is named after. */
 extern const struct access_policy access_put, access_delete_range, access_txn,

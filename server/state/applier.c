@@ -43,7 +43,7 @@ struct applier *applier_new(void)
     a->level = LEVEL_FIRST;
     a->level_max = UINT_MAX;
     a->kv = kv_new();
-    kv_set_stays(a->kv, is_lock_key);
+    kv_set_resident(a->kv, is_lock_key);
     a->leases = leases_new();
     a->locks = locks_new();
     a->auth = auth_new();

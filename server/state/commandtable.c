@@ -318,7 +318,7 @@ static const struct command_kind auth_row = ROW(
 
 static const struct command_kind login_row = ROW(
     .level = first_level,
-    .access = &access_anybody,
+    .access = &access_public,
     .apply = command_login,
     .summarize = NULL,
     .replay = NULL,

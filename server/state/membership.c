@@ -187,14 +187,14 @@ static enum status check_update(const struct membership_view *v,
                                 const member_change *change)
 {
     const struct member *m = members_find(v->members, change->id);
-    uint64_t twin = replacement_of(v->members, change->id);
+    uint64_t replacement = replacement_of(v->members, change->id);
 
     if (m == NULL) {
         return ST_MEMBER_NOT_FOUND;
     }
     /* A member and its replacement may share URLs. */
     return url_is_taken(v->members, change, m->id,
-                        twin != 0 ? twin : m->replaces)
+                        replacement != 0 ? replacement : m->replaces)
                ? ST_PEER_URL_EXIST
                : ST_OK;
 }
@@ -432,7 +432,7 @@ void membership_promotion(const struct members *ms, const struct member *m,
 
 /* ---- URLs and ids -------------------------------------------------------- */
 
-bool membership_urls_are_good(char *const *urls, size_t n)
+bool membership_urls_are_valid(char *const *urls, size_t n)
 {
     if (n > MEMBERSHIP_URLS_MAX) {
         return false;

@@ -51,7 +51,7 @@ void membership_promotion(const struct members *ms, const struct member *m,
 /* A list of peer URLs is valid if each has the form http://host:port, none is
  * repeated, and there are between 1 and MEMBERSHIP_URLS_MAX. */
 #define MEMBERSHIP_URLS_MAX 64
-bool membership_urls_are_good(char *const *urls, size_t n);
+bool membership_urls_are_valid(char *const *urls, size_t n);
 /*
  * Compute a member id as etcd does: the first bytes of SHA-1 over the sorted
  * URLs, the cluster's token and the time (CLU1). It is never 0. For an initial

@@ -235,7 +235,7 @@ bool statedb_is_lost(const struct statedb *db)
 
 char *statedb_find_lost_file(const struct statedb *db)
 {
-    return presence_find_lost(&db->presence, db->path);
+    return inodes_find_lost(&db->inodes, db->path);
 }
 
 void statedb_installed(struct statedb *db)
@@ -249,7 +249,7 @@ void statedb_installed(struct statedb *db)
          * If the fetching thread has not taken the reader of an earlier install
          * yet, link it here, so that it is closed too.
          */
-        f->next->former = atomic_exchange(&f->arrived, NULL);
+        f->next->old_reader = atomic_exchange(&f->arrived, NULL);
         atomic_store(&f->arrived, f->next);
         f->next = NULL;
     }

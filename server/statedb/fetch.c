@@ -52,7 +52,7 @@ enum statedb_status statedb_open_reader(struct statedb *db, struct reader **out)
 void statedb_close_readers(struct reader *r)
 {
     while (r != NULL) {
-        struct reader *former = r->former;
+        struct reader *old_reader = r->old_reader;
 
         /*
          * The results are ignored, because these calls only repeat errors that
@@ -62,7 +62,7 @@ void statedb_close_readers(struct reader *r)
         (void)sqlite3_finalize(r->get_parts);
         (void)sqlite3_close(r->db);
         free(r);
-        r = former;
+        r = old_reader;
     }
 }
 
@@ -96,9 +96,9 @@ void statedb_close_replaced(struct statedb *db, enum statedb_fetcher who)
     struct reader *r = atomic_exchange(&f->arrived, NULL);
 
     if (r != NULL) {
-        statedb_close_readers(r->former);
+        statedb_close_readers(r->old_reader);
         statedb_close_readers(f->reader);
-        r->former = NULL;
+        r->old_reader = NULL;
         f->reader = r;
     }
 }

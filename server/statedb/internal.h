@@ -28,7 +28,7 @@
 
 #include "proto/base/base.h"
 #include "raft/store/sql/sql.h"
-#include "server/base/presence.h"
+#include "server/base/inodes.h"
 #include "server/state/changeset.h"
 #include "server/statedb/statedb.h"
 
@@ -153,7 +153,8 @@ enum {
 struct reader {
     sqlite3 *db;
     sqlite3_stmt *fetch, *get_parts;
-    struct reader *former; /* an unclosed reader of a replaced file, or NULL */
+    /* An unclosed reader of a replaced file, or NULL. */
+    struct reader *old_reader;
 };
 
 /* The state of one fetching thread (enum statedb_fetcher). */
@@ -188,7 +189,7 @@ struct pack {
 
 struct statedb {
     char *path;
-    struct presence presence; /* identifies the files that are open now */
+    struct inodes inodes; /* identifies the files that are open now */
     const char *vfs;
     uint64_t cluster_id, member_id;
     sqlite3 *writer;
@@ -249,7 +250,7 @@ struct statedb {
 
 enum statedb_status statedb_status_of(int code);
 /* Store the writer's last SQLite error in db->error, and return its status. */
-enum statedb_status statedb_fail(struct statedb *db, const char *doing);
+enum statedb_status statedb_fail(struct statedb *db, const char *operation);
 __attribute__((format(printf, 3, 4))) enum statedb_status
 statedb_fail_with(struct statedb *db, enum statedb_status st,
                   const char *format, ...);

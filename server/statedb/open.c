@@ -508,7 +508,7 @@ enum statedb_status statedb_open_files(struct statedb *db)
         st = statedb_open_reader(db, &db->fetchers[i].next);
     }
     if (st == STATEDB_OK) {
-        presence_record(&db->presence, db->path);
+        inodes_record(&db->inodes, db->path);
         st = statedb_measure(db);
     }
     if (st == STATEDB_OK) {

@@ -57,7 +57,7 @@ struct slice statedb_column(sqlite3_stmt *row, int column)
     return (struct slice){data, (size_t)sqlite3_column_bytes(row, column)};
 }
 
-enum statedb_status statedb_fail(struct statedb *db, const char *doing)
+enum statedb_status statedb_fail(struct statedb *db, const char *operation)
 {
     int code = sqlite3_extended_errcode(db->writer);
     enum statedb_status st = statedb_status_of(code);
@@ -67,13 +67,13 @@ enum statedb_status statedb_fail(struct statedb *db, const char *doing)
         return statedb_fail_with(
             db, STATEDB_FULL,
             "cannot %s: the disk is full, and a reader is blocking checkpoints",
-            doing);
+            operation);
     }
     if (code == SQLITE_IOERR_SHMSIZE) {
         return statedb_fail_with(db, st,
                                  "cannot %s: the disk is full, so the -shm "
                                  "file cannot grow; free some space",
-                                 doing);
+                                 operation);
     }
     if (code == SQLITE_IOERR_SHMMAP) {
         return statedb_fail_with(
@@ -84,7 +84,7 @@ enum statedb_status statedb_fail(struct statedb *db, const char *doing)
     }
     return statedb_fail_with(
         db, st != STATEDB_OK ? st : STATEDB_IO, "cannot %s: %s (SQLite %d)",
-        doing, diskread_error_or(sqlite3_errmsg(db->writer)), code);
+        operation, diskread_error_or(sqlite3_errmsg(db->writer)), code);
 }
 
 enum statedb_status statedb_fail_with(struct statedb *db,

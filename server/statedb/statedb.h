@@ -229,7 +229,7 @@ void statedb_copy_end(struct statedb_copy *c); /* NULL is fine */
  */
 enum statedb_status statedb_install(struct statedb *db, const char *path);
 bool statedb_is_lost(const struct statedb *db);
-/* Returns presence_find_lost() for state.db. State thread. */
+/* Returns inodes_find_lost() for state.db. State thread. */
 char *statedb_find_lost_file(const struct statedb *db);
 void statedb_installed(struct statedb *db);
 /* The number of snapshots installed since the file was opened. Main thread. */

@@ -182,17 +182,17 @@ static void set_timer(struct generator *g)
 static void count(struct generator *g, const struct request *r,
                   enum outcome how)
 {
-    struct stats *f = g->stats;
+    struct stats *stats = g->stats;
 
     if (r->op == OP_UNLOCK && how == OUTCOME_OK) {
         return; /* only the time to acquire counts */
     }
     g->counted++;
-    f->outcomes[how]++;
+    stats->outcomes[how]++;
     if (how == OUTCOME_OK) {
-        histogram_add(&f->latency_ns, g->now_ns - r->since_ns);
+        histogram_add(&stats->latency_ns, g->now_ns - r->since_ns);
     } else if (how == OUTCOME_STATUS && r->grpc_status < GRPC_CODES) {
-        f->codes[r->grpc_status]++;
+        stats->codes[r->grpc_status]++;
     }
 }
 

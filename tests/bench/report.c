@@ -20,93 +20,95 @@ static const struct {
     {"p50", 0.5}, {"p90", 0.9}, {"p99", 0.99}, {"p999", 0.999}, {"max", 1},
 };
 
-static double per_second(const struct stats *f)
+static double per_second(const struct stats *stats)
 {
-    double seconds = (double)f->elapsed_ns / 1e9;
+    double seconds = (double)stats->elapsed_ns / 1e9;
 
-    return seconds > 0 ? (double)f->outcomes[OUTCOME_OK] / seconds : 0;
+    return seconds > 0 ? (double)stats->outcomes[OUTCOME_OK] / seconds : 0;
 }
 
-static double per_request(const struct stats *f, uint64_t amount)
+static double per_request(const struct stats *stats, uint64_t amount)
 {
-    uint64_t n = f->outcomes[OUTCOME_OK];
+    uint64_t n = stats->outcomes[OUTCOME_OK];
 
     return n > 0 ? (double)amount / (double)n : 0;
 }
 
-static uint64_t errors(const struct stats *f)
+static uint64_t errors(const struct stats *stats)
 {
     uint64_t sum = 0;
 
     for (int i = OUTCOME_OK + 1; i < OUTCOME_COUNT; i++) {
-        sum += f->outcomes[i];
+        sum += stats->outcomes[i];
     }
     return sum;
 }
 
-static double quantile_us(const struct stats *f, double share)
+static double quantile_us(const struct stats *stats, double share)
 {
-    return (double)histogram_quantile(&f->latency_ns, share) / 1e3;
+    return (double)histogram_quantile(&stats->latency_ns, share) / 1e3;
 }
 
-static void errors_text(FILE *to, const struct stats *f)
+static void errors_text(FILE *to, const struct stats *stats)
 {
-    fprintf(to, "errors       %" PRIu64, errors(f));
+    fprintf(to, "errors       %" PRIu64, errors(stats));
     for (int i = OUTCOME_OK + 1; i < OUTCOME_COUNT; i++) {
-        if (i != OUTCOME_STATUS && f->outcomes[i] > 0) {
-            fprintf(to, "  %s %" PRIu64, outcome_names[i], f->outcomes[i]);
+        if (i != OUTCOME_STATUS && stats->outcomes[i] > 0) {
+            fprintf(to, "  %s %" PRIu64, outcome_names[i], stats->outcomes[i]);
         }
     }
     for (int i = 1; i < GRPC_CODES; i++) {
-        if (f->codes[i] > 0) {
-            fprintf(to, "  grpc-status-%d %" PRIu64, i, f->codes[i]);
+        if (stats->codes[i] > 0) {
+            fprintf(to, "  grpc-status-%d %" PRIu64, i, stats->codes[i]);
         }
     }
     fputc('\n', to);
 }
 
-void report_text(FILE *to, const struct stats *f, bool with_cpu)
+void report_text(FILE *to, const struct stats *stats, bool with_cpu)
 {
     fprintf(to, "requests     %" PRIu64 " in %.2f s, %.0f/s\n",
-            f->outcomes[OUTCOME_OK], (double)f->elapsed_ns / 1e9,
-            per_second(f));
+            stats->outcomes[OUTCOME_OK], (double)stats->elapsed_ns / 1e9,
+            per_second(stats));
     fprintf(to, "latency      ");
     for (size_t i = 0; i < ARRAY_LENGTH(quantiles); i++) {
         fprintf(to, "%s%s %.0f us", i ? "  " : "", quantiles[i].name,
-                quantile_us(f, quantiles[i].share));
+                quantile_us(stats, quantiles[i].share));
     }
     fputc('\n', to);
-    errors_text(to, f);
-    if (f->unsent > 0) {
+    errors_text(to, stats);
+    if (stats->unsent > 0) {
         fprintf(to, "unsent       %" PRIu64 " were due and found no place\n",
-                f->unsent);
+                stats->unsent);
     }
     fprintf(to, "cpu          ");
     if (with_cpu) {
         fprintf(to, "%.2f us of the servers a request, ",
-                per_request(f, f->server_cpu_us));
+                per_request(stats, stats->server_cpu_us));
     }
-    fprintf(to, "%.2f us of this program\n", per_request(f, f->own_cpu_us));
+    fprintf(to, "%.2f us of this program\n",
+            per_request(stats, stats->own_cpu_us));
 }
 
-void report_json(FILE *to, const struct stats *f, bool with_cpu)
+void report_json(FILE *to, const struct stats *stats, bool with_cpu)
 {
     fprintf(to, "{\"requests\": %" PRIu64 ", \"seconds\": %.3f",
-            f->outcomes[OUTCOME_OK], (double)f->elapsed_ns / 1e9);
-    fprintf(to, ", \"per_second\": %.1f", per_second(f));
+            stats->outcomes[OUTCOME_OK], (double)stats->elapsed_ns / 1e9);
+    fprintf(to, ", \"per_second\": %.1f", per_second(stats));
     for (size_t i = 0; i < ARRAY_LENGTH(quantiles); i++) {
         fprintf(to, ", \"%s_us\": %.1f", quantiles[i].name,
-                quantile_us(f, quantiles[i].share));
+                quantile_us(stats, quantiles[i].share));
     }
-    fprintf(to, ", \"errors\": %" PRIu64, errors(f));
+    fprintf(to, ", \"errors\": %" PRIu64, errors(stats));
     for (int i = OUTCOME_OK + 1; i < OUTCOME_COUNT; i++) {
         fprintf(to, ", \"errors_%s\": %" PRIu64, outcome_names[i],
-                f->outcomes[i]);
+                stats->outcomes[i]);
     }
-    fprintf(to, ", \"unsent\": %" PRIu64, f->unsent);
+    fprintf(to, ", \"unsent\": %" PRIu64, stats->unsent);
     if (with_cpu) {
         fprintf(to, ", \"server_cpu_us\": %.3f",
-                per_request(f, f->server_cpu_us));
+                per_request(stats, stats->server_cpu_us));
     }
-    fprintf(to, ", \"own_cpu_us\": %.3f}\n", per_request(f, f->own_cpu_us));
+    fprintf(to, ", \"own_cpu_us\": %.3f}\n",
+            per_request(stats, stats->own_cpu_us));
 }

@@ -9,7 +9,7 @@
 #include "tests/bench/generator.h"
 
 /* with_cpu is true if the servers' CPU time was measured. */
-void report_text(FILE *to, const struct stats *f, bool with_cpu);
-void report_json(FILE *to, const struct stats *f, bool with_cpu);
+void report_text(FILE *to, const struct stats *stats, bool with_cpu);
+void report_json(FILE *to, const struct stats *stats, bool with_cpu);
 
 #endif

@@ -49,7 +49,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     file_size = MIN((size_t)data[0] * PAGE_BYTES, size - 1);
     fd = file_with(data + 1, file_size);
     wal_fd = file_with(data + 1 + file_size, size - 1 - file_size);
-    r.pages = pages_open(fd, wal_fd, disk_survey_wal(wal_fd).n_committed);
+    r.pages = pages_open(fd, wal_fd, disk_summarize_wal(wal_fd).n_committed);
     /* These are the first three roots of a file with auto-vacuum. */
     for (uint32_t root = 3; root <= 5; root++) {
         pages_walk(r.pages, root, &v);

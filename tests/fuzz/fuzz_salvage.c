@@ -34,7 +34,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     file_size = MIN((size_t)data[0] * PAGE_BYTES, size - 1);
     fd = file_with(data + 1, file_size);
     wal_fd = file_with(data + 1 + file_size, size - 1 - file_size);
-    views[0] = statefile_open(fd, wal_fd, disk_survey_wal(wal_fd).n_committed);
+    views[0] =
+        statefile_open(fd, wal_fd, disk_summarize_wal(wal_fd).n_committed);
     views[1] = statefile_open(fd, wal_fd, 0);
     position_verify(&views[0]->position, &views[1]->position, 1, 1);
     merge_init(&m, views, 2);

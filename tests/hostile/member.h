@@ -12,7 +12,7 @@
 
 /*
  * While pawld starts, other servers stand in for those of the first two ports
- * (server/daemon/waiting.h). Here such a server has a port of its own.
+ * (server/daemon/startupserver.h). Here such a server has a port of its own.
  */
 enum port { PORT_CLIENTS, PORT_METRICS, PORT_STARTING, PORTS };
 

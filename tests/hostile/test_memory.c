@@ -329,10 +329,10 @@ static bool run_iteration(void)
 
 static struct rpc_stats stats(void)
 {
-    struct rpc_stats f;
+    struct rpc_stats rpc_stats;
 
-    rpc_server_get_stats(member.clients, &f);
-    return f;
+    rpc_server_get_stats(member.clients, &rpc_stats);
+    return rpc_stats;
 }
 
 /*

@@ -149,7 +149,7 @@ static void add_stats(void *sum, const void *one, size_t size)
     }
 }
 
-static void show_core(const struct core_stats *f)
+static void show_core(const struct core_stats *stats)
 {
     (void)printf("core: %" PRIu64 " kills, %" PRIu64 " power failures, %" PRIu64
                  " pauses (%" PRIu64 " after the clock was read), %" PRIu64
@@ -157,47 +157,50 @@ static void show_core(const struct core_stats *f)
                  " clogged links, %" PRIu64 " broken connections, %" PRIu64
                  " bad disks (%" PRIu64 " errors, %" PRIu64 " deaths, %" PRIu64
                  " failed starts), %" PRIu64 " stalls\n",
-                 f->kills, f->power_failures, f->pauses + f->pauses_between,
-                 f->pauses_between, f->clocks, f->partitions, f->clogs,
-                 f->connection_losses, f->bad_disks, f->disk_errors,
-                 f->disk_deaths, f->failed_starts, f->stalls);
-    (void)printf("core: %" PRIu64 " elections, %" PRIu64
-                 " faults at new leaders, %" PRIu64 " transfers (%" PRIu64
-                 " isolated during it), %" PRIu64
-                 " membership changes (%" PRIu64 " joint, %" PRIu64
-                 " members removed), %" PRIu64 " snapshots (%" PRIu64
-                 " installed, %" PRIu64 " crashes during installation, %" PRIu64
-                 " stale, %" PRIu64 " broken), %" PRIu64 " compactions\n",
-                 f->elections, f->targeted_faults, f->transfers,
-                 f->isolating_transfers, f->changes, f->joint_changes,
-                 f->retired, f->snapshots, f->installs, f->torn_installs,
-                 f->stale_snapshots, f->broken_snapshots, f->compactions);
+                 stats->kills, stats->power_failures,
+                 stats->pauses + stats->pauses_between, stats->pauses_between,
+                 stats->clocks, stats->partitions, stats->clogs,
+                 stats->connection_losses, stats->bad_disks, stats->disk_errors,
+                 stats->disk_deaths, stats->failed_starts, stats->stalls);
+    (void)printf(
+        "core: %" PRIu64 " elections, %" PRIu64
+        " faults at new leaders, %" PRIu64 " transfers (%" PRIu64
+        " isolated during it), %" PRIu64 " membership changes (%" PRIu64
+        " joint, %" PRIu64 " members removed), %" PRIu64 " snapshots (%" PRIu64
+        " installed, %" PRIu64 " crashes during installation, %" PRIu64
+        " stale, %" PRIu64 " broken), %" PRIu64 " compactions\n",
+        stats->elections, stats->targeted_faults, stats->transfers,
+        stats->isolating_transfers, stats->changes, stats->joint_changes,
+        stats->retired, stats->snapshots, stats->installs, stats->torn_installs,
+        stats->stale_snapshots, stats->broken_snapshots, stats->compactions);
     (void)printf("core: %" PRIu64 " writes, %" PRIu64 " reads, %" PRIu64
                  " refused, %" PRIu64 " timed out; %" PRIu64
                  " entries applied, %" PRIu64 " messages, %" PRIu64
                  " events; %" PRIu64 " recovered with a quorum only, %" PRIu64
                  " with some links only\n",
-                 f->writes, f->reads, f->rejected, f->given_up, f->applied,
-                 f->messages, f->events, f->quorum_only, f->some_links);
+                 stats->writes, stats->reads, stats->rejected, stats->given_up,
+                 stats->applied, stats->messages, stats->events,
+                 stats->quorum_only, stats->some_links);
 }
 
-static void show_node_faults(const struct cluster_stats *f)
+static void show_node_faults(const struct cluster_stats *stats)
 {
-    (void)printf("node: %" PRIu64 " kills, %" PRIu64 " power failures, %" PRIu64
-                 " stops, %" PRIu64 " pauses, %" PRIu64 " suspends, %" PRIu64
-                 " clock changes, %" PRIu64 " partitions, %" PRIu64
-                 " broken connections, %" PRIu64 " bad disks (%" PRIu64
-                 " errors, %" PRIu64 " deaths, %" PRIu64
-                 " failed starts), %" PRIu64 " transfers (%" PRIu64
-                 " isolated during it), %" PRIu64 " elections, %" PRIu64
-                 " faults at new leaders\n",
-                 f->kills, f->power_failures, f->stops, f->pauses, f->suspends,
-                 f->clocks, f->partitions, f->breaks, f->bad_disks,
-                 f->disk_errors, f->disk_deaths, f->failed_starts, f->transfers,
-                 f->isolating_transfers, f->elections, f->targeted_faults);
+    (void)printf(
+        "node: %" PRIu64 " kills, %" PRIu64 " power failures, %" PRIu64
+        " stops, %" PRIu64 " pauses, %" PRIu64 " suspends, %" PRIu64
+        " clock changes, %" PRIu64 " partitions, %" PRIu64
+        " broken connections, %" PRIu64 " bad disks (%" PRIu64
+        " errors, %" PRIu64 " deaths, %" PRIu64 " failed starts), %" PRIu64
+        " transfers (%" PRIu64 " isolated during it), %" PRIu64
+        " elections, %" PRIu64 " faults at new leaders\n",
+        stats->kills, stats->power_failures, stats->stops, stats->pauses,
+        stats->suspends, stats->clocks, stats->partitions, stats->breaks,
+        stats->bad_disks, stats->disk_errors, stats->disk_deaths,
+        stats->failed_starts, stats->transfers, stats->isolating_transfers,
+        stats->elections, stats->targeted_faults);
 }
 
-static void show_node_requests(const struct cluster_stats *f)
+static void show_node_requests(const struct cluster_stats *stats)
 {
     (void)printf(
         "node: %" PRIu64 " writes, %" PRIu64 " reads, %" PRIu64
@@ -207,10 +210,11 @@ static void show_node_requests(const struct cluster_stats *f)
         " saves, %" PRIu64 " compactions, %" PRIu64 " messages, %" PRIu64
         " forwards; %" PRIu64 " keys with %" PRIu64
         " operations checked, %" PRIu64 " undecided\n",
-        f->writes, f->reads, f->lease_ops, f->expiries, f->lock_ops,
-        f->grants_of_locks, f->fenced, f->rejected, f->unknown, f->applied,
-        f->saves, f->compactions, f->messages, f->forwards, f->checked_keys,
-        f->checked_ops, f->undecided);
+        stats->writes, stats->reads, stats->lease_ops, stats->expiries,
+        stats->lock_ops, stats->grants_of_locks, stats->fenced, stats->rejected,
+        stats->unknown, stats->applied, stats->saves, stats->compactions,
+        stats->messages, stats->forwards, stats->checked_keys,
+        stats->checked_ops, stats->undecided);
     (void)printf("node: %" PRIu64 " transactions, %" PRIu64
                  " with the else branch; %" PRIu64 " watch streams, %" PRIu64
                  " events, %" PRIu64 " fragments, %" PRIu64
@@ -218,42 +222,44 @@ static void show_node_requests(const struct cluster_stats *f)
                  " watches ended by a compaction; %" PRIu64
                  " values proclaimed, %" PRIu64 " by former leaders, %" PRIu64
                  " observed\n",
-                 f->txns, f->txns_else, f->watch_streams, f->events,
-                 f->fragments, f->progress, f->watches_compacted, f->proclaims,
-                 f->late_proclaims, f->observed);
+                 stats->txns, stats->txns_else, stats->watch_streams,
+                 stats->events, stats->fragments, stats->progress,
+                 stats->watches_compacted, stats->proclaims,
+                 stats->late_proclaims, stats->observed);
     (void)printf("node: %" PRIu64 " exactly-once increments, %" PRIu64
                  " responses replayed, %" PRIu64
                  " reads with a minimum revision\n",
-                 f->increments, f->replays, f->monotonic_reads);
+                 stats->increments, stats->replays, stats->monotonic_reads);
 }
 
-static void show_node_locks(const struct cluster_stats *f)
+static void show_node_locks(const struct cluster_stats *stats)
 {
     (void)printf("node: %" PRIu64 " writes of locks replayed, %" PRIu64
                  " writes in the session of another user, %" PRIu64
                  " outcomes of failed writes (%" PRIu64 " comparison-failed)\n",
-                 f->lock_replays, f->intrusions, f->outcomes,
-                 f->lost_comparisons);
+                 stats->lock_replays, stats->intrusions, stats->outcomes,
+                 stats->lost_comparisons);
     (void)printf("node: %" PRIu64 " plain writes to lock queues, %" PRIu64
                  " refused by their rules, %" PRIu64
                  " deleted a holder; %" PRIu64
                  " grants beside another holder, %" PRIu64
                  " commands refused for their mode, %" PRIu64 " by a guard\n",
-                 f->attacks, f->attacks_rejected, f->locks_broken,
-                 f->joint_grants, f->modes_rejected, f->guarded);
-    (void)printf(
-        "libraries: %" PRIu64 " reports (%" PRIu64 " of breaks), %" PRIu64
-        " keys listed, %" PRIu64 " grants and %" PRIu64
-        " losses by a report, %" PRIu64 " idle streams, %" PRIu64 " renewals\n",
-        f->reports, f->reported_breaks, f->listed_keys, f->reported_grants,
-        f->reported_losses, f->idle_subscriptions, f->renewals);
+                 stats->attacks, stats->attacks_rejected, stats->locks_broken,
+                 stats->joint_grants, stats->modes_rejected, stats->guarded);
+    (void)printf("libraries: %" PRIu64 " reports (%" PRIu64
+                 " of breaks), %" PRIu64 " keys listed, %" PRIu64
+                 " grants and %" PRIu64 " losses by a report, %" PRIu64
+                 " idle streams, %" PRIu64 " renewals\n",
+                 stats->reports, stats->reported_breaks, stats->listed_keys,
+                 stats->reported_grants, stats->reported_losses,
+                 stats->idle_subscriptions, stats->renewals);
     (void)printf("node: %" PRIu64 " liveness signals, %" PRIu64
                  " streams at a member that fell behind\n",
-                 f->liveness_signals, f->streams_behind);
-    validate_locks_show_stats("node", &f->locks_spec);
+                 stats->liveness_signals, stats->streams_behind);
+    validate_locks_show_stats("node", &stats->locks_spec);
 }
 
-static void show_node_members(const struct cluster_stats *f)
+static void show_node_members(const struct cluster_stats *stats)
 {
     (void)printf(
         "node: %" PRIu64 " membership changes requested: %" PRIu64
@@ -263,12 +269,13 @@ static void show_node_members(const struct cluster_stats *f)
         " removed members that stopped; %" PRIu64 " disks lost, %" PRIu64
         " rejoined, %" PRIu64 " bootstrapped again, %" PRIu64
         " of these detected\n",
-        f->changes, f->adds, f->removals, f->promotions, f->updates, f->swaps,
-        f->changed, f->joint, f->entered, f->retired, f->wipes, f->rejoined,
-        f->bootstrapped_again, f->lost_data_detected);
+        stats->changes, stats->adds, stats->removals, stats->promotions,
+        stats->updates, stats->swaps, stats->changed, stats->joint,
+        stats->entered, stats->retired, stats->wipes, stats->rejoined,
+        stats->bootstrapped_again, stats->lost_data_detected);
 }
 
-static void show_node_storage(const struct cluster_stats *f)
+static void show_node_storage(const struct cluster_stats *stats)
 {
     (void)printf("node: %" PRIu64 " bits flipped, %" PRIu64
                  " sectors misdirected, %" PRIu64 " writes lost, %" PRIu64
@@ -277,26 +284,27 @@ static void show_node_storage(const struct cluster_stats *f)
                  " exact, %" PRIu64 " snapshots for a lost state, %" PRIu64
                  " logs without their end, %" PRIu64 " states rebuilt, %" PRIu64
                  " found by scrubbing, %" PRIu64 " by digests\n",
-                 f->bit_flips, f->misdirected, f->lost_writes, f->disjoint,
-                 f->diverged, f->repairs, f->exact_repairs, f->states_given,
-                 f->lost_tails, f->states_anew, f->scrub_finds, f->divergences);
+                 stats->bit_flips, stats->misdirected, stats->lost_writes,
+                 stats->disjoint, stats->diverged, stats->repairs,
+                 stats->exact_repairs, stats->states_given, stats->lost_tails,
+                 stats->states_anew, stats->scrub_finds, stats->divergences);
     (void)printf("cache: %" PRIu64 " cold values fetched, %" PRIu64
                  " iterations in which an entry waited for one\n",
-                 f->cache_misses, f->cold_iterations);
-    (void)printf("damage: %" PRIu64 " votes lost, %" PRIu64
-                 " runs with damage, %" PRIu64
-                 " with different entries damaged on several members, %" PRIu64
-                 " with membership changes too, %" PRIu64
-                 " with snapshots and a diverged state\n",
-                 f->lost_votes, f->runs_with_corruption, f->disjoint_runs,
-                 f->changed_too, f->snapshots_too);
+                 stats->cache_misses, stats->cold_iterations);
+    (void)printf(
+        "damage: %" PRIu64 " votes lost, %" PRIu64 " runs with damage, %" PRIu64
+        " with different entries damaged on several members, %" PRIu64
+        " with membership changes too, %" PRIu64
+        " with snapshots and a diverged state\n",
+        stats->lost_votes, stats->runs_with_corruption, stats->disjoint_runs,
+        stats->changed_too, stats->snapshots_too);
     (void)printf("volumes: %" PRIu64 " runs filled them, %" PRIu64
                  " restarts on a full one, %" PRIu64
                  " filled by another program\n",
-                 f->full_volumes, f->full_starts, f->ballasts);
+                 stats->full_volumes, stats->full_starts, stats->ballasts);
 }
 
-static void show_node_outages(const struct cluster_stats *f)
+static void show_node_outages(const struct cluster_stats *stats)
 {
     (void)printf(
         "outages: %" PRIu64 " thin links, %" PRIu64
@@ -304,58 +312,61 @@ static void show_node_outages(const struct cluster_stats *f)
         " frozen machines (%" PRIu64 " dead); hanging batches: raft.db %" PRIu64
         " writes and %" PRIu64 " reads, metadata %" PRIu64 ", state.db %" PRIu64
         " writes and %" PRIu64 " reads, snapshots %" PRIu64 "\n",
-        f->thin_links, f->overtakes, f->freezes, f->dead_machines,
-        f->hangs[WORK_LOG_WRITE], f->hangs[WORK_LOG_READ],
-        f->hangs[WORK_METADATA], f->hangs[WORK_STATE_WRITE],
-        f->hangs[WORK_STATE_READ], f->hangs[WORK_SNAPSHOT]);
+        stats->thin_links, stats->overtakes, stats->freezes,
+        stats->dead_machines, stats->hangs[WORK_LOG_WRITE],
+        stats->hangs[WORK_LOG_READ], stats->hangs[WORK_METADATA],
+        stats->hangs[WORK_STATE_WRITE], stats->hangs[WORK_STATE_READ],
+        stats->hangs[WORK_SNAPSHOT]);
     (void)printf("minority: %" PRIu64 " faults; %" PRIu64
                  " requests and %" PRIu64 " lock grants were timed\n",
-                 f->minority_faults, f->timed_requests, f->timed_grants);
+                 stats->minority_faults, stats->timed_requests,
+                 stats->timed_grants);
     (void)printf("slow quorum: %" PRIu64 " failovers within their bound\n",
-                 f->slow_failovers);
+                 stats->slow_failovers);
     (void)printf("network: %" PRIu64 " connections over a distance, %" PRIu64
                  " name lookups, %" PRIu64 " failed\n",
-                 f->distant_connections, f->lookups, f->failed_lookups);
+                 stats->distant_connections, stats->lookups,
+                 stats->failed_lookups);
 }
 
-static void show_node_upgrades_and_limits(const struct cluster_stats *f)
+static void show_node_upgrades_and_limits(const struct cluster_stats *stats)
 {
     (void)printf("upgrades: %" PRIu64 " rollbacks, %" PRIu64
                  " runs that used the next level, %" PRIu64
                  " old members that stopped, %" PRIu64 " that did not start\n",
-                 f->rollbacks, f->levels_used, f->too_old_exits,
-                 f->too_old_starts);
+                 stats->rollbacks, stats->levels_used, stats->too_old_exits,
+                 stats->too_old_starts);
     (void)printf("limits: %" PRIu64 " runs that ended at a quota, %" PRIu64
                  " learners that were too small, %" PRIu64
                  " dead read replicas, %" PRIu64
                  " snapshots sent in place of the leader\n",
-                 f->quotas_freed, f->too_small_exits, f->dead_replicas,
-                 f->delegated_snapshots);
+                 stats->quotas_freed, stats->too_small_exits,
+                 stats->dead_replicas, stats->delegated_snapshots);
 }
 
-static void show_node_snapshots(const struct cluster_stats *f)
+static void show_node_snapshots(const struct cluster_stats *stats)
 {
     (void)printf("node: %" PRIu64 " snapshots needed, %" PRIu64
                  " copies, %" PRIu64 " sent, %" PRIu64 " refused, %" PRIu64
                  " resumed, %" PRIu64 " chunks corrupted, %" PRIu64
                  " installed, %" PRIu64 " found installed after a crash, "
                  "%" PRIu64 " logs replaced by a snapshot\n",
-                 f->snapshots_asked, f->snapshot_copies, f->snapshots_sent,
-                 f->snapshots_rejected, f->snapshots_resumed,
-                 f->corrupted_chunks, f->installed, f->torn_installs,
-                 f->restores);
+                 stats->snapshots_asked, stats->snapshot_copies,
+                 stats->snapshots_sent, stats->snapshots_rejected,
+                 stats->snapshots_resumed, stats->corrupted_chunks,
+                 stats->installed, stats->torn_installs, stats->restores);
 }
 
-static void show_node(const struct cluster_stats *f)
+static void show_node(const struct cluster_stats *stats)
 {
-    show_node_faults(f);
-    show_node_requests(f);
-    show_node_locks(f);
-    show_node_members(f);
-    show_node_storage(f);
-    show_node_outages(f);
-    show_node_upgrades_and_limits(f);
-    show_node_snapshots(f);
+    show_node_faults(stats);
+    show_node_requests(stats);
+    show_node_locks(stats);
+    show_node_members(stats);
+    show_node_storage(stats);
+    show_node_outages(stats);
+    show_node_upgrades_and_limits(stats);
+    show_node_snapshots(stats);
 }
 
 static double now_s(void)

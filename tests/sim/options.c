@@ -425,7 +425,7 @@ static void draw_stalls(struct run_options *o, struct rng *g)
     while (elections > 0 && elections * o->raft.election_ticks < least) {
         elections++;
     }
-    o->disk_stall_elections = elections;
+    o->disk_stall_timeouts = elections;
 }
 
 /*
@@ -647,7 +647,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
             o->backend_quota_bytes, o->log_keep_entries, o->n_slots,
             o->change_every_us / 1000, o->slowdown, o->lookup_us / 1000,
             o->lookup_failure / 10000, o->request_timeout_ms,
-            o->isolating_transfers, o->disk_stall_elections, o->volume_bytes,
+            o->isolating_transfers, o->disk_stall_timeouts, o->volume_bytes,
             o->upgrade_percent, o->has_priorities ? " priorities" : "",
             o->has_slow_minority ? " slow-minority" : "",
             o->has_slow_quorum ? " slow-quorum" : "");

@@ -89,7 +89,7 @@ struct run_options {
     /* For whole nodes only: */
     unsigned stops, suspends, breaks, wipes;
     unsigned hangs, thin_links, freezes; /* see node/outages.h */
-    unsigned disk_stall_elections;       /* as in server/node/node.h */
+    unsigned disk_stall_timeouts;        /* as in server/node/node.h */
     unsigned bit_flips, misdirected, lost_writes, disjoint,
         divergences;      /* corruption */
     uint32_t start_crash; /* chance in a million that a start is interrupted */

@@ -74,7 +74,7 @@ struct server {
     /* The state of the server's process, while it has no log. */
     /* The flags, unless a restore has named fewer members. */
     set initial_members;
-    bool is_requested; /* the operator has asked it for a new cluster */
+    bool bootstrap_requested; /* the operator has asked it for a new cluster */
     struct round round;
 };
 
@@ -229,7 +229,7 @@ static inline bool start_empty(struct identity *s, num i, set flags,
     REQUIRE(v->cluster == 0);
     v->flags = flags;
     v->initial_members = initial_members;
-    v->is_requested = false;
+    v->bootstrap_requested = false;
     v->round = (struct round){0};
     return true;
 }
@@ -239,7 +239,7 @@ static inline bool start_empty(struct identity *s, num i, set flags,
 static inline bool request(struct identity *s, num i)
 {
     REQUIRE(s->servers[i].cluster == 0);
-    s->servers[i].is_requested = true;
+    s->servers[i].bootstrap_requested = true;
     return true;
 }
 
@@ -249,7 +249,7 @@ static inline bool ask(struct identity *s, num i, enum round_kind kind)
     struct server *v = &s->servers[i];
     struct round next = {.kind = kind};
 
-    REQUIRE(kind != CONFIRMING || v->is_requested);
+    REQUIRE(kind != CONFIRMING || v->bootstrap_requested);
     for (num j = 0; kind == CONFIRMING && j < MACHINES; j++) {
         next.earlier_key[j] = v->round.from[j].key;
     }

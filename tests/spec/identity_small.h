@@ -70,10 +70,11 @@ static set first_flags(num i)
 
 static bool start_with(struct identity *s, num i, set flags)
 {
-    bool is_requested =
+    bool bootstrap_requested =
         WAITS ? s->servers[i].backup != 0 : i == __builtin_ctz(flags);
 
-    return start_empty(s, i, flags, flags) && (!is_requested || request(s, i));
+    return start_empty(s, i, flags, flags) &&
+           (!bootstrap_requested || request(s, i));
 }
 
 /* The keys of a machine are numbered from 1. */
@@ -303,7 +304,8 @@ static void reduce(STATE *s)
 
         v->stopped_by = 0;
         s->is.aside[i].round = (struct round){0};
-        for (num j = 0; j < MACHINES && !WAITS && !v->is_requested; j++) {
+        for (num j = 0; j < MACHINES && !WAITS && !v->bootstrap_requested;
+             j++) {
             if (v->round.from[j].cluster == 0) {
                 v->round.from[j] = (struct response){0};
             }

@@ -395,7 +395,8 @@ static bool back_off(struct call *c, enum step step, bool wait)
     if (n > 1) {
         c->endpoint = breaker_choose(c->p->breakers, n, c->endpoint);
     }
-    if (n > FEW_ENDPOINTS && endpoint_may_be_unresponsive(&c->attempt)) {
+    if (n > SEQUENTIAL_ENDPOINTS_MAX &&
+        endpoint_may_be_unresponsive(&c->attempt)) {
         identity_start_queries(c->p, c->p->connect_timeout_ms);
     }
     return true;
@@ -435,7 +436,7 @@ static bool should_continue(struct call *c, enum step step,
     bool has_stream_begun =
         c->step_request.is_stream && c->attempt.has_response;
     bool is_token_rejected = v->cause == CAUSE_TOKEN && !v->maybe_applied;
-    bool outlasts_rejection =
+    bool retries_this_rejection =
         c->request->retries_rejections && c->reply.is_transient;
 
     if (c->request->no_retry || v->is_final || has_stream_begun) {
@@ -448,7 +449,7 @@ static bool should_continue(struct call *c, enum step step,
         login_again(c->p, c->n_tokens, &c->token_rejections)) {
         return true;
     }
-    if (outlasts_rejection) {
+    if (retries_this_rejection) {
         return back_off(c, step, true);
     }
     if (is_token_rejected) {
@@ -717,7 +718,7 @@ struct reply call_run(struct pawl *p, const struct request *r)
         pawl_compare_endpoints(p) != PAWL_OK) {
         return (struct reply){.status = PAWL_CLUSTER_ID_MISMATCH};
     }
-    if (c.needs_session && session_is_short(p)) {
+    if (c.needs_session && session_may_expire_in_call(p)) {
         call_close_session(p);
     }
     /* Reading what has arrived since the last call detects a closed connection

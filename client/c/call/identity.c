@@ -8,9 +8,9 @@
  * cluster rejects it. That also covers a single host name that resolves to
  * another cluster.
  *
- * These requests are called ID queries here. With more than FEW_ENDPOINTS they
- * also find the endpoints that respond: sending a query opens the endpoint's
- * circuit breaker, and a response closes it.
+ * These requests are called ID queries here. With more than
+ * SEQUENTIAL_ENDPOINTS_MAX they also find the endpoints that respond: sending a
+ * query opens the endpoint's circuit breaker, and a response closes it.
  */
 #include "client/c/call/internal.h"
 
@@ -26,7 +26,7 @@ static void on_query_end(struct attempt *a)
     /* An error from the server also shows that the endpoint responds. */
     bool has_responded = a->has_response || outcome_error(&a->outcome) != ST_OK;
 
-    if (a->p->endpoints.n > FEW_ENDPOINTS && has_responded) {
+    if (a->p->endpoints.n > SEQUENTIAL_ENDPOINTS_MAX && has_responded) {
         a->p->breakers[a->endpoint].open_until_ms = 0;
     }
 }
@@ -64,7 +64,7 @@ void identity_start_queries(struct pawl *p, uint64_t timeout_ms)
     identity_stop_queries(p);
     p->id_queries = mem_alloc(p->endpoints.n, sizeof(*p->id_queries));
     for (size_t i = 0; i < p->endpoints.n; i++) {
-        if (p->endpoints.n > FEW_ENDPOINTS) {
+        if (p->endpoints.n > SEQUENTIAL_ENDPOINTS_MAX) {
             breaker_trip(&p->breakers[i], clock_ms());
         }
         p->id_queries[i] = (struct attempt){.p = p,

@@ -75,7 +75,7 @@ bool liveness_is_health_check_overdue(const struct liveness *s);
 /* ---- identity.c ---------------------------------------------------------- */
 
 /* With more endpoints than this, a call has no time to try them one by one. */
-#define FEW_ENDPOINTS 3
+#define SEQUENTIAL_ENDPOINTS_MAX 3
 
 /*
  * Sends an ID query to all endpoints in parallel, unless the previous ones are
@@ -114,7 +114,7 @@ bool session_step(struct pawl *p, union step_message *m, struct request *r);
 bool session_step_done(struct pawl *p, enum pawl_status status);
 /* Could the session expire during one call, because the call timeout was raised
  * after it was opened? */
-bool session_is_short(const struct pawl *p);
+bool session_may_expire_in_call(const struct pawl *p);
 uint64_t session_next_sequence(struct pawl *p);
 void session_forget(struct session *s);
 

@@ -277,7 +277,7 @@ bool liveness_is_health_check_overdue(const struct liveness *s)
 /* ---- the attempts that wait ---------------------------------------------- */
 
 /* A write that must not be retried can fail over only before it is sent. */
-static bool must_stay(const struct attempt *a)
+static bool cannot_fail_over(const struct attempt *a)
 {
     return !a->may_fail_over || (a->request->retry != RETRY_IDEMPOTENT &&
                                  rpc_channel_is_up(a->connection->channel));
@@ -287,7 +287,7 @@ void liveness_begin(struct attempt *a)
 {
     struct liveness *s = &a->p->liveness[a->endpoint];
 
-    if (must_stay(a)) {
+    if (cannot_fail_over(a)) {
         return;
     }
     ASSERT(!a->is_waiting);
@@ -330,7 +330,7 @@ void liveness_on_state(void *liveness, bool is_up, const char *reason)
     /* The requests that have waited for this connection are sent now. */
     for (struct attempt *a = TAILQ_FIRST(&s->waiting); a != NULL; a = next) {
         next = TAILQ_NEXT(a, link);
-        if (must_stay(a)) {
+        if (cannot_fail_over(a)) {
             liveness_end(a, false);
         }
     }

@@ -103,7 +103,7 @@ bool session_step_done(struct pawl *p, enum pawl_status status)
     return s->is_opening || s->lease != 0;
 }
 
-bool session_is_short(const struct pawl *p)
+bool session_may_expire_in_call(const struct pawl *p)
 {
     return p->session.ttl_ms < (uint64_t)p->call_timeout_ms + MARGIN_MS;
 }

@@ -59,7 +59,8 @@ static bool remove_backup(struct ctl *ctl, const char *path)
  * therefore fails until an operator intervenes, even if the cluster has passed
  * the old revision by then. A file whose revision cannot be read is skipped.
  */
-static bool revisions_rise(struct ctl *ctl, char *const *paths, size_t n)
+static bool revisions_are_monotonic(struct ctl *ctl, char *const *paths,
+                                    size_t n)
 {
     const char *highest_path = NULL;
     int64_t highest = 0;
@@ -113,7 +114,7 @@ int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
         free(entries[i]);
     }
     free(entries);
-    ok = may_remove = revisions_rise(ctl, paths, n);
+    ok = may_remove = revisions_are_monotonic(ctl, paths, n);
     for (size_t i = 0; may_remove && i < n && (int64_t)(n - i) > keep; i++) {
         ok = remove_backup(ctl, paths[i]) && ok;
     }

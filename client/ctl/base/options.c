@@ -108,29 +108,29 @@ static time_t parse_date(const char *text)
     return rest != NULL && *rest == '\0' ? utc - tm.tm_gmtoff : -1;
 }
 
-bool ctl_parse_moment(const char *text, struct ctl_moment *moment)
+bool ctl_parse_history_point(const char *text, struct ctl_history_point *point)
 {
     size_t size = strlen(text);
     struct timespec now;
     uint64_t ago_ms;
 
-    *moment = (struct ctl_moment){0};
-    if (ctl_parse_int(text, 1, INT64_MAX, &moment->revision)) {
+    *point = (struct ctl_history_point){0};
+    if (ctl_parse_int(text, 1, INT64_MAX, &point->revision)) {
         return true;
     }
     if (size > 0 && isalpha((unsigned char)text[size - 1]) &&
         ctl_parse_duration(text, &ago_ms)) {
         clock_gettime(CLOCK_REALTIME, &now);
-        moment->time_s = now.tv_sec - (int64_t)(ago_ms / 1000);
+        point->time_s = now.tv_sec - (int64_t)(ago_ms / 1000);
     } else {
-        moment->time_s = parse_date(text);
+        point->time_s = parse_date(text);
     }
-    return moment->time_s > 0;
+    return point->time_s > 0;
 }
 
 /* The type of a flag's value, which determines the type of its field. */
 struct ctl_kind {
-    enum { SWITCH, TEXT, NUMBER, ID, MS, SECONDS, MOMENT, WORD } type;
+    enum { SWITCH, TEXT, NUMBER, ID, MS, SECONDS, HISTORY_POINT, WORD } type;
     const char *expected; /* for the error: "'x' is not ..." */
     int64_t min, max;
     struct {
@@ -170,8 +170,8 @@ static bool parse_value(const struct ctl_kind *k, const char *text, void *field)
                *(int64_t *)field <= k->max;
     case SECONDS:
         return ctl_parse_seconds(text, field);
-    case MOMENT:
-        return ctl_parse_moment(text, field);
+    case HISTORY_POINT:
+        return ctl_parse_history_point(text, field);
     case WORD:
         break;
     }
@@ -199,7 +199,8 @@ static const struct ctl_kind a_wait = {MS, "a duration such as 30s",
                                        .max = INT64_MAX};
 static const struct ctl_kind a_ttl = {
     SECONDS, .expected = "a positive duration, such as 10s"};
-static const struct ctl_kind a_moment = {MOMENT, .expected = CTL_A_MOMENT};
+static const struct ctl_kind a_history_point = {
+    HISTORY_POINT, .expected = CTL_HISTORY_POINT_SYNTAX};
 static const struct ctl_kind a_format = {
     WORD, "simple, json, table or fields",
     .words = {{"simple", CTL_SIMPLE},
@@ -299,9 +300,9 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "print at most N results (all)"},
     {"rev", "N", &a_revision, CTL_FLAG(revision),
      .help = "revision to read, or to watch from (latest)"},
-    {"at", "WHEN", &a_moment, CTL_FLAG(at),
+    {"at", "WHEN", &a_history_point, CTL_FLAG(at),
      .help = "revision, age (10m, 3d) or '2026-01-31 14:05'"},
-    {"to", "WHEN", &a_moment, CTL_FLAG(to),
+    {"to", "WHEN", &a_history_point, CTL_FLAG(to),
      .help = "revision, age (10m, 3d) or '2026-01-31 14:05'"},
     {"delete", NULL, &a_switch, CTL_FLAG(delete_others),
      .help = "delete all other keys that begin with PREFIX"},

@@ -23,7 +23,7 @@ enum ctl_source {
 
 /* A point in the history, given by one of the two fields. Both are 0 if no
  * point was given. */
-struct ctl_moment {
+struct ctl_history_point {
     int64_t revision;
     int64_t time_s; /* seconds since 1970 */
 };
@@ -52,7 +52,7 @@ struct ctl_options {
     int64_t limit, revision, min_revision;
     int64_t min_mod_revision, max_mod_revision;
     int64_t min_create_revision, max_create_revision;
-    struct ctl_moment at, to; /* also FROM and TO of diff */
+    struct ctl_history_point at, to; /* also FROM and TO of diff */
     bool stream;
     enum pawl_order order;
     enum pawl_sort_by sort_by;
@@ -167,8 +167,8 @@ bool ctl_parse_duration(const char *text, uint64_t *ms);
 /* Parses a point in the history: a revision; a relative time with a unit, such
  * as "10m" (ago); or a date with an optional time of day and time zone:
  * "2026-01-31", "2026-01-31 14:05", "2026-01-31T14:05:09Z". */
-bool ctl_parse_moment(const char *text, struct ctl_moment *moment);
-#define CTL_A_MOMENT                                                           \
+bool ctl_parse_history_point(const char *text, struct ctl_history_point *point);
+#define CTL_HISTORY_POINT_SYNTAX                                               \
     "a revision, an age such as 10m or 3d, or a time such as '2026-01-31 "     \
     "14:05'"
 /* Parses a duration above 0, and rounds it up to whole seconds. */

@@ -560,7 +560,7 @@ void ctl_status_answer(struct ctl_printer *p, const void *result)
     const struct ctl_answer *a = result;
     const Etcdserverpb__StatusResponse *r = a->status;
     const Pawl__V1__StatsResponse none = PAWL__V1__STATS_RESPONSE__INIT;
-    const Pawl__V1__StatsResponse *f = a->stats != NULL ? a->stats : &none;
+    const Pawl__V1__StatsResponse *stats = a->stats != NULL ? a->stats : &none;
 
     if (r != NULL) {
         uint64_t id = r->header->member_id;
@@ -575,9 +575,9 @@ void ctl_status_answer(struct ctl_printer *p, const void *result)
             {NULL, "APPLIED", CTL_UNSIGNED(r->raftappliedindex)},
             {NULL, "ERRORS", CTL_TEXTS(r->errors, r->n_errors, ",")},
             {"downgradeInfo", NULL, CTL_BOOL(false), .json = CTL_NEVER},
-            {"pawlVersion", NULL, CTL_TEXT(f->pawl_version)},
-            {"level", NULL, CTL_UNSIGNED(f->level)},
-            {"clusterLevel", NULL, CTL_UNSIGNED(f->cluster_level)},
+            {"pawlVersion", NULL, CTL_TEXT(stats->pawl_version)},
+            {"level", NULL, CTL_UNSIGNED(stats->level)},
+            {"clusterLevel", NULL, CTL_UNSIGNED(stats->cluster_level)},
             {0},
         };
 

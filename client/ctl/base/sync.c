@@ -325,7 +325,7 @@ static enum pawl_status commit(struct pawl *p, struct plan *plan, size_t n,
  * the key and the value of a put, so the largest values need a separate put.
  * The comparison is made just before that put, and is not atomic with it.
  */
-static enum pawl_status put_alone(struct pawl *p, struct plan *plan)
+static enum pawl_status put_without_txn(struct pawl *p, struct plan *plan)
 {
     const struct step *s = &plan->steps[plan->n_done];
     struct pawl_put_options o = put_options(s);
@@ -412,7 +412,7 @@ static enum pawl_status write_plan(struct pawl *p, struct plan *plan)
             continue;
         }
         if (cause == CAUSE_TOO_LARGE && !plan->steps[plan->n_done].is_delete) {
-            st = put_alone(p, plan);
+            st = put_without_txn(p, plan);
         }
         if (st != PAWL_OK) {
             return explain_failure(p, plan, n, st);

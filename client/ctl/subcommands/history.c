@@ -340,9 +340,11 @@ static int run_history(struct ctl *ctl)
 static int prepare_diff(struct ctl *ctl)
 {
     for (int i = 1; i < ctl->n; i++) {
-        if (!ctl_parse_moment(ctl->arguments[i],
-                              i == 1 ? &ctl->options.at : &ctl->options.to)) {
-            return ctl_usage(ctl, ctl->subcommand, "'%s' is not " CTL_A_MOMENT,
+        if (!ctl_parse_history_point(ctl->arguments[i],
+                                     i == 1 ? &ctl->options.at
+                                            : &ctl->options.to)) {
+            return ctl_usage(ctl, ctl->subcommand,
+                             "'%s' is not " CTL_HISTORY_POINT_SYNTAX,
                              ctl->arguments[i]);
         }
     }

@@ -151,14 +151,15 @@ struct pawl_bytes ctl_range_end(const struct ctl *ctl)
     return pawl_text(ctl->n == 2 ? ctl->arguments[1] : "");
 }
 
-enum pawl_status ctl_find_revision(struct ctl *ctl, struct ctl_moment *moment)
+enum pawl_status ctl_find_revision(struct ctl *ctl,
+                                   struct ctl_history_point *point)
 {
     struct pawl_revision_result *r = NULL;
-    enum pawl_status st = moment->time_s != 0
-                              ? pawl_revision_at(ctl->pawl, moment->time_s, &r)
+    enum pawl_status st = point->time_s != 0
+                              ? pawl_revision_at(ctl->pawl, point->time_s, &r)
                               : PAWL_OK;
 
-    moment->revision = r != NULL ? r->revision : moment->revision;
+    point->revision = r != NULL ? r->revision : point->revision;
     pawl_free(r);
     return st;
 }

@@ -22,7 +22,8 @@ int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,
                    size_t bytes_max);
 /* If *moment is a time rather than a revision, looks up the revision at that
  * time on a server, and stores it in *moment. */
-enum pawl_status ctl_find_revision(struct ctl *ctl, struct ctl_moment *moment);
+enum pawl_status ctl_find_revision(struct ctl *ctl,
+                                   struct ctl_history_point *point);
 
 /* These build the options of a request from the flags and arguments. */
 struct pawl_put_options ctl_put_options(const struct ctl *ctl);

@@ -201,10 +201,10 @@ static void print_locks(FILE *out, const struct ctl_answers *r)
     ASSERT(r->list != NULL);
     /* Each member reports its own waiters. */
     for (size_t i = 0; i < r->n; i++) {
-        const Pawl__V1__StatsResponse *f = r->list[i].stats;
+        const Pawl__V1__StatsResponse *stats = r->list[i].stats;
 
-        if (f != NULL && f->oldest_wait_ms > oldest_ms) {
-            oldest_ms = f->oldest_wait_ms;
+        if (stats != NULL && stats->oldest_wait_ms > oldest_ms) {
+            oldest_ms = stats->oldest_wait_ms;
         }
     }
     fprintf(out, "locks: %" PRIu64 " held, %" PRIu64 " waiting",

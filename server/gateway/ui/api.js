@@ -62,11 +62,11 @@ async function request(url, options, makeSignal) {
 }
 
 const post = message => ({method: 'POST', body: JSON.stringify(message)});
-const soon = () => AbortSignal.timeout(TIMEOUT_MS);
+const timeoutSignal = () => AbortSignal.timeout(TIMEOUT_MS);
 
 // Returns the response to one request, as in call('kv/range', {...}).
 export async function call(path, message = {}, at = member) {
-  return (await request(`${at || '..'}/v3/${path}`, post(message), soon)).json();
+  return (await request(`${at || '..'}/v3/${path}`, post(message), timeoutSignal)).json();
 }
 
 // ---- the user --------------------------------------------------------------
@@ -82,7 +82,7 @@ export const onUserNeeded = callback => { askForUser = callback; };
 
 export async function signIn(name, secret) {
   const response = await send(`${member || '..'}/v3/auth/authenticate`,
-                              post({name, password: secret}), soon());
+                              post({name, password: secret}), timeoutSignal());
   ({token} = await response.json());
   [user, password] = [name, secret];
 }

@@ -77,7 +77,7 @@ function describe(key, state, draw) {
     h('div', {key: 'value', class: 'card'},
       h('h2', {tabindex: -1}, textOf(key)),
       failure && h('p', {class: 'failure'}, failure.message),
-      exists(current) ? [drawFacts(current), drawValue(current), changeButtons(current)]
+      exists(current) ? [drawMetadata(current), drawValue(current), changeButtons(current)]
         : state.known && h('p', {class: 'hint'}, current ? `Deleted at revision ${current.revision}.` : 'Key not found.')),
     versions.length > 0 && h('div', {key: 'history', class: 'card'},
       h('div', {class: 'choice'},
@@ -92,7 +92,7 @@ function describe(key, state, draw) {
   ];
 }
 
-const drawFacts = ({value, created, version, lease}) => h('p', {class: 'hint'},
+const drawMetadata = ({value, created, version, lease}) => h('p', {class: 'hint'},
   `${size(value.length)} · created at revision ${created}`,
   version > 1 && ` · changed ${count(version - 1, 'time')} since then`,
   lease !== '0' && [' · attached to lease ', h('a', {href: `#/leases/${idOf(lease)}`}, idOf(lease))]);

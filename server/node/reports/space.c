@@ -15,7 +15,7 @@
 struct node_space {
     bool is_full;             /* this member's disk is full */
     uint64_t transfer_due_ms; /* if is_full: when to transfer leadership */
-    uint64_t handed_over_ms;  /* if is_full: when the first transfer ends */
+    uint64_t transfer_end_ms; /* if is_full: when the first transfer ends */
 };
 
 struct node_space *node_space_new(void)
@@ -27,7 +27,7 @@ void node_set_out_of_space(struct node *n, bool out_of_space)
 {
     if (out_of_space && !n->space->is_full) {
         node_space_delay_transfer(n, node_now_ms(n) + TRANSFER_DELAY_MS);
-        n->space->handed_over_ms =
+        n->space->transfer_end_ms =
             n->space->transfer_due_ms + n->config.election_ms;
     }
     n->space->is_full = out_of_space;
@@ -89,7 +89,7 @@ bool node_rejects_for_space(struct node *n, const uint8_t *data, size_t size)
 bool node_space_expects_transfer(const struct node *n)
 {
     return n->space->is_full && node_majority_has_space(n) &&
-           (node_now_ms(n) < n->space->handed_over_ms ||
+           (node_now_ms(n) < n->space->transfer_end_ms ||
             raft_is_transferring(n->raft));
 }
 

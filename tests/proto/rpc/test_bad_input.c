@@ -49,10 +49,10 @@ static bool input_has(const char *text)
 
 static size_t connections_now(void)
 {
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
-    rpc_server_get_stats(w.server, &f);
-    return f.connections_now;
+    rpc_server_get_stats(w.server, &stats);
+    return stats.connections_now;
 }
 
 /* ---- before the preface -------------------------------------------------- */

@@ -53,7 +53,7 @@ static const struct sockaddr *from(int host)
  */
 static const struct {
     const char *connections;
-    int newcomer;
+    int new_address;
     int chosen; /* -1: none */
     bool own;
 } rows[] = {
@@ -83,7 +83,7 @@ TEST(address_with_most_connections_is_evicted_first, .runs = ARRAY_LENGTH(rows))
             clients_set_idle(&links[i], false);
         }
     }
-    chosen = clients_choose_to_evict(&cs, from(rows[_i].newcomer), &own);
+    chosen = clients_choose_to_evict(&cs, from(rows[_i].new_address), &own);
     if (rows[_i].chosen == -2) {
         ck_assert_ptr_nonnull(chosen);
     } else {

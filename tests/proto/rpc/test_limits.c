@@ -195,7 +195,7 @@ TEST(J5_client_that_does_not_read_leaves_memory_for_others)
     enum { N = 90, ADDRESSES = 3, LIMIT = 16000000 };
     static struct raw clients[N], other;
     struct rpc_limits limits = w.limits;
-    struct rpc_stats f;
+    struct rpc_stats stats;
     size_t queued[ADDRESSES] = {0};
     char name[CLIENT_NAME_BYTES];
 
@@ -211,14 +211,14 @@ TEST(J5_client_that_does_not_read_leaves_memory_for_others)
         status = ask_and_stop_reading(&clients[i], 350000);
         queued[which] += status == -1;
         ck_assert(status == -1 || status == GRPC_RESOURCE_EXHAUSTED);
-        rpc_server_get_stats(w.server, &f);
-        ck_assert_uint_le(f.memory_bytes, LIMIT);
+        rpc_server_get_stats(w.server, &stats);
+        ck_assert_uint_le(stats.memory_bytes, LIMIT);
     }
     ck_assert_uint_ge(queued[0], 10); /* of the 30 that it asked for */
     ck_assert_uint_lt(queued[0], 30);
     ck_assert_uint_ge(queued[1], 5);
     ck_assert_uint_ge(queued[2], 2);
-    ck_assert_uint_ge(f.over_share, N - queued[0] - queued[1] - queued[2]);
+    ck_assert_uint_ge(stats.over_share, N - queued[0] - queued[1] - queued[2]);
     ck_assert_uint_gt(rpc_server_largest_memory(w.server, name), LIMIT / 4);
     ck_assert_str_eq(name, "127.0.0.2");
     raw_open_from(&other, &w, 2); /* a small response is always possible */
@@ -227,7 +227,8 @@ TEST(J5_client_that_does_not_read_leaves_memory_for_others)
         raw_close(&clients[i]);
     }
     raw_close(&other);
-    world_until(&w, (rpc_server_get_stats(w.server, &f), f.queued_bytes == 0));
+    world_until(
+        &w, (rpc_server_get_stats(w.server, &stats), stats.queued_bytes == 0));
 }
 
 static const struct {
@@ -243,7 +244,7 @@ TEST(busy_clients_share_the_input_limit_of_an_iteration,
     static const uint8_t frame[9 + 16000] = {0, 0x3e, 0x80, 0xee};
     static struct raw clients[64];
     struct rpc_limits limits = w.limits;
-    struct rpc_stats f;
+    struct rpc_stats stats;
     uint64_t end;
 
     teardown();
@@ -253,18 +254,18 @@ TEST(busy_clients_share_the_input_limit_of_an_iteration,
         raw_open(&clients[i], &w);
         raw_until(&clients[i], clients[i].settings);
     }
-    rpc_server_get_stats(w.server, &f);
-    end = f.traffic.received + (uint64_t)n_frames * sizeof(frame);
+    rpc_server_get_stats(w.server, &stats);
+    end = stats.traffic.received + (uint64_t)n_frames * sizeof(frame);
     for (int i = 0; i < n_frames; i++) {
         raw_write(&clients[i % n], frame, sizeof(frame));
     }
-    rpc_server_get_stats(w.server, &f);
-    while (f.traffic.received < end) {
-        uint64_t before = f.traffic.received;
+    rpc_server_get_stats(w.server, &stats);
+    while (stats.traffic.received < end) {
+        uint64_t before = stats.traffic.received;
 
         world_iteration(&w);
-        rpc_server_get_stats(w.server, &f);
-        ck_assert_uint_le(f.traffic.received - before,
+        rpc_server_get_stats(w.server, &stats);
+        ck_assert_uint_le(stats.traffic.received - before,
                           senders[_i].iteration_bytes_max);
     }
     for (int i = 0; i < n; i++) {
@@ -351,7 +352,7 @@ TEST(unread_response_times_out)
     static char key[100000];
     struct rpc_limits limits = w.limits;
     struct raw_stream *s;
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
     teardown();
     limits.client_timeout_ms = 200;
@@ -362,9 +363,9 @@ TEST(unread_response_times_out)
     raw_until(&raw, s->closed);
     ck_assert(s->reset);
     ck_assert_uint_eq(s->reset_code, H2_CANCEL);
-    rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_eq(f.queued_bytes, 0);
-    ck_assert_uint_eq(f.connections_now, 1);
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_eq(stats.queued_bytes, 0);
+    ck_assert_uint_eq(stats.connections_now, 1);
 }
 
 /*
@@ -409,7 +410,7 @@ TEST(incomplete_request_times_out, .runs = ARRAY_LENGTH(incomplete))
 {
     struct rpc_limits limits = w.limits;
     struct raw_stream *s, *idle;
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
     teardown();
     limits.client_timeout_ms = 200;
@@ -422,8 +423,8 @@ TEST(incomplete_request_times_out, .runs = ARRAY_LENGTH(incomplete))
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, GRPC_DEADLINE_EXCEEDED);
     ck_assert(!idle->ended); /* between two messages */
-    rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_eq(f.calls_now, 1);
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_eq(stats.calls_now, 1);
 }
 
 /* ---- connections --------------------------------------------------------- */
@@ -443,7 +444,7 @@ TEST(J5_new_connection_replaces_an_idle_one)
     enum { N = 4 };
     struct rpc_limits limits = w.limits;
     struct raw own, other, hoard[N - 1];
-    struct rpc_stats f;
+    struct rpc_stats stats;
     char name[CLIENT_NAME_BYTES];
     int32_t chat;
 
@@ -466,9 +467,9 @@ TEST(J5_new_connection_replaces_an_idle_one)
     ck_assert(hoard[0].goaway);
     ck_assert(is_served(&hoard[1]));
     ck_assert(!raw.eof); /* the first of all, with an open call */
-    rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_eq(f.rejected, 1);
-    ck_assert_uint_eq(f.evicted, 2); /* own, and hoard[0] */
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_eq(stats.rejected, 1);
+    ck_assert_uint_eq(stats.evicted, 2); /* own, and hoard[0] */
     ck_assert_uint_eq(rpc_server_largest_client(w.server, name), N - 1);
     ck_assert_str_eq(name, "127.0.0.1");
     for (int i = 0; i < N - 1; i++) {
@@ -512,7 +513,7 @@ TEST(J5_new_connection_replaces_the_connection_with_most_memory)
     static char key[200000];
     struct rpc_limits limits = w.limits;
     struct raw hoard[N], other;
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
     teardown();
     memory.max = 16000000;
@@ -524,8 +525,8 @@ TEST(J5_new_connection_replaces_the_connection_with_most_memory)
 
         raw_open_from(&hoard[i], &w, 2 + i);
         (void)raw_post(&hoard[i], "/test.T/Echo", body.data, size, false);
-        raw_until(&hoard[i], (rpc_server_get_stats(w.server, &f),
-                              f.calls_now == (size_t)i + 1 &&
+        raw_until(&hoard[i], (rpc_server_get_stats(w.server, &stats),
+                              stats.calls_now == (size_t)i + 1 &&
                                   memory.used >= before + size));
     }
     memory.max = memory.used; /* as if there were many more of them */
@@ -533,8 +534,8 @@ TEST(J5_new_connection_replaces_the_connection_with_most_memory)
     raw_message(&body, "k", 1, 0);
     raw_open_from(&other, &w, 9);
     ck_assert(is_served(&other));
-    rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_eq(f.calls_now, N - 1);
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_eq(stats.calls_now, N - 1);
     raw_until(&hoard[1], hoard[1].eof);
     for (int i = 0; i < N; i++) {
         raw_close(&hoard[i]);
@@ -548,7 +549,7 @@ TEST(unfinished_handshakes_leave_capacity_for_clients)
     enum { N = 8 };
     struct rpc_limits limits = w.limits;
     struct raw idle[3 * N], other;
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
     teardown();
     limits.connections_max = N;
@@ -563,9 +564,9 @@ TEST(unfinished_handshakes_leave_capacity_for_clients)
     ck_assert(is_served(&other));
     ck_assert(is_served(&raw));
     raw_until(&idle[0], idle[0].eof);
-    rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_eq(f.rejected, 0);
-    ck_assert_uint_le(f.connections_now, N + 1);
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_eq(stats.rejected, 0);
+    ck_assert_uint_le(stats.connections_now, N + 1);
     for (int i = 0; i < 3 * N; i++) {
         raw_close(&idle[i]);
     }
@@ -579,7 +580,7 @@ TEST(unfinished_handshakes_leave_capacity_for_clients)
 TEST(lost_idle_client_times_out)
 {
     struct rpc_limits limits = w.limits;
-    struct rpc_stats f;
+    struct rpc_stats stats;
     int on = 1;
 
     teardown();
@@ -590,8 +591,8 @@ TEST(lost_idle_client_times_out)
     if (setsockopt(raw.fd, IPPROTO_TCP, TCP_REPAIR, &on, sizeof(on)) == 0) {
         close(raw.fd); /* silently, which needs CAP_NET_ADMIN */
         raw.fd = -1;
-        world_until(
-            &w, (rpc_server_get_stats(w.server, &f), f.connections_now == 0));
+        world_until(&w, (rpc_server_get_stats(w.server, &stats),
+                         stats.connections_now == 0));
     }
 }
 
@@ -649,7 +650,7 @@ TEST(server_stops_reading_from_a_client_that_does_not_read)
     static const char hello[] = "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
                                 "\0\0\0\4\0\0\0\0\0";
     struct sockaddr nobody = {.sa_family = AF_UNIX};
-    struct rpc_stats f;
+    struct rpc_stats stats;
     char drop[65536];
     size_t sent = 0;
     int fds[2], small = 4096, quiet = 0;
@@ -671,9 +672,9 @@ TEST(server_stops_reading_from_a_client_that_does_not_read)
         quiet = n > 0 ? 0 : quiet + 1;
         world_iteration(&w);
     }
-    rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_lt(f.calls_now, 4000);
-    ck_assert_uint_lt(f.calls, N / 2);
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_lt(stats.calls_now, 4000);
+    ck_assert_uint_lt(stats.calls, N / 2);
     world_until(&w, ({ /* now it does */
                        ssize_t n = sent < body.size
                                        ? send(fds[1], body.data + sent,
@@ -683,8 +684,8 @@ TEST(server_stops_reading_from_a_client_that_does_not_read)
                        sent += n > 0 ? (size_t)n : 0;
                        while (recv(fds[1], drop, sizeof(drop), 0) > 0) {
                        }
-                       rpc_server_get_stats(w.server, &f);
-                       f.calls == N &&f.calls_now == 0;
+                       rpc_server_get_stats(w.server, &stats);
+                       stats.calls == N &&stats.calls_now == 0;
     }));
     close(fds[1]);
 }
@@ -697,7 +698,7 @@ TEST(client_that_accepts_no_bytes_times_out)
 {
     static char key[500000];
     struct rpc_limits limits = w.limits;
-    struct rpc_stats f;
+    struct rpc_stats stats;
     struct raw_stream *s;
     int32_t id;
 
@@ -711,8 +712,8 @@ TEST(client_that_accepts_no_bytes_times_out)
     nghttp2_session_set_local_window_size(raw.session, 0, 0, 1 << 30);
     nghttp2_session_set_local_window_size(raw.session, 0, id, 1 << 30);
     raw_until(&raw, s->data.size > 65535);
-    world_until(&w, (rpc_server_get_stats(w.server, &f),
-                     f.connections_now == 0)); /* and it reads no more */
+    world_until(&w, (rpc_server_get_stats(w.server, &stats),
+                     stats.connections_now == 0)); /* and it reads no more */
 }
 
 /* A message of two bytes a field takes some twenty times as much decoded. */
@@ -847,10 +848,10 @@ TEST(error_text_is_sent_only_while_the_server_has_memory, .runs = 2)
 
 static uint64_t n_over_share(void)
 {
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
-    rpc_server_get_stats(w.server, &f);
-    return f.over_share;
+    rpc_server_get_stats(w.server, &stats);
+    return stats.over_share;
 }
 
 static void admit(struct world *world, struct rpc_call *c)
@@ -941,7 +942,7 @@ TEST(J5_unauthenticated_flood_closes_only_its_own_oldest_connections, .runs = 2)
     enum { N = 100 };
     static struct raw flood[N];
     struct rpc_limits limits = w.limits;
-    struct rpc_stats f;
+    struct rpc_stats stats;
     struct raw slow;
 
     teardown();
@@ -956,8 +957,8 @@ TEST(J5_unauthenticated_flood_closes_only_its_own_oldest_connections, .runs = 2)
     for (int i = 0; i < N; i++) {
         raw_open(&flood[i], &w);
         raw_until(&flood[i], flood[i].settings);
-        rpc_server_get_stats(w.server, &f);
-        ck_assert_uint_le(f.memory_bytes, memory.max);
+        rpc_server_get_stats(w.server, &stats);
+        ck_assert_uint_le(stats.memory_bytes, memory.max);
     }
     ck_assert(!is_served(&flood[0]));
     ck_assert(is_served(&flood[N - 1]));
@@ -1008,7 +1009,7 @@ TEST(one_search_for_large_clients_frees_memory_for_many_reads)
     enum { N = 200 };
     static struct raw large[N];
     struct budget *all = rpc_server_memory(w.server);
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
     raw_message(&body, "k", 1, 0);
     for (int i = 0; i < N; i++) {
@@ -1019,9 +1020,9 @@ TEST(one_search_for_large_clients_frees_memory_for_many_reads)
     }
     all->max = all->used;
     ck_assert(is_served(&raw));
-    rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_ge(f.evicted, 3);
-    ck_assert_uint_le(f.evicted, 4);
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_ge(stats.evicted, 3);
+    ck_assert_uint_le(stats.evicted, 4);
     for (int i = 0; i < N; i++) {
         raw_close(&large[i]);
     }

@@ -689,9 +689,9 @@ TEST(calls_of_clients_beyond_the_limit_are_rejected)
     ck_assert_str_eq(got.text, "pawl: too many client connections");
     rpc_channel_free(first);
     world_until(&w, ({
-        struct rpc_stats f;
-        rpc_server_get_stats(w.server, &f);
-        f.connections_now == 1;
+        struct rpc_stats stats;
+        rpc_server_get_stats(w.server, &stats);
+        stats.connections_now == 1;
     }));
     got = (struct result){.key = got.key};
     world_unary(&w, &got, "/test.T/Echo", "x", 0);
@@ -713,18 +713,18 @@ TEST(round_trip_is_measured_by_a_ping)
 
 TEST(server_counts_connections_and_calls)
 {
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
     world_unary(&w, &r, "/test.T/List", "0123456789", 100);
-    rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_eq(f.connections, 1);
-    ck_assert_uint_eq(f.connections_now, 1);
-    ck_assert_uint_eq(f.calls, 1);
-    ck_assert_uint_eq(f.calls_now, 0);
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_eq(stats.connections, 1);
+    ck_assert_uint_eq(stats.connections_now, 1);
+    ck_assert_uint_eq(stats.calls, 1);
+    ck_assert_uint_eq(stats.calls_now, 0);
     rpc_channel_free(w.channel);
     w.channel = NULL;
-    world_until(&w,
-                (rpc_server_get_stats(w.server, &f), f.connections_now == 0));
+    world_until(&w, (rpc_server_get_stats(w.server, &stats),
+                     stats.connections_now == 0));
 }
 
 int main(void)

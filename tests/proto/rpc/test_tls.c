@@ -138,7 +138,7 @@ TEST(many_handshakes_are_spread_over_several_iterations)
     static struct raw clients[N];
     struct tls_session *session = tls_connect(w.tls, "localhost");
     struct buffer hello = {0};
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
     tls_encrypt(session, NULL, 0, &hello);
     for (int i = 0; i < N; i++) {
@@ -148,14 +148,15 @@ TEST(many_handshakes_are_spread_over_several_iterations)
     for (int i = 0; i < N; i++) {
         raw_write(&clients[i], hello.data, hello.size);
     }
-    rpc_server_get_stats(w.server, &f);
+    rpc_server_get_stats(w.server, &stats);
     work_takes_time = true;
-    while (f.traffic.received < N * hello.size) {
-        uint64_t before = f.traffic.received;
+    while (stats.traffic.received < N * hello.size) {
+        uint64_t before = stats.traffic.received;
 
         world_iteration(&w);
-        rpc_server_get_stats(w.server, &f);
-        ck_assert_uint_lt((f.traffic.received - before) / hello.size, N / 4);
+        rpc_server_get_stats(w.server, &stats);
+        ck_assert_uint_lt((stats.traffic.received - before) / hello.size,
+                          N / 4);
     }
     for (int i = 0; i < N; i++) {
         raw_close(&clients[i]);

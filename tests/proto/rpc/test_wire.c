@@ -357,7 +357,7 @@ TEST(deadline_of_an_unread_response_resets_the_stream)
                              NULL};
     char key[1000];
     struct raw_stream *s;
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
     memset(key, 'k', sizeof(key));
     body.size = 0;
@@ -367,7 +367,8 @@ TEST(deadline_of_an_unread_response_resets_the_stream)
     raw_until(&raw, s->closed);
     ck_assert(s->reset);
     ck_assert_uint_eq(s->reset_code, NGHTTP2_CANCEL);
-    world_until(&w, (rpc_server_get_stats(w.server, &f), f.calls_now == 0));
+    world_until(&w,
+                (rpc_server_get_stats(w.server, &stats), stats.calls_now == 0));
 }
 
 TEST(client_reset_closes_the_handler)
@@ -534,7 +535,7 @@ TEST(reading_pauses_while_the_peer_does_not_read)
     enum { N = 100 };
     char key[2000];
     struct raw_stream *s[N];
-    struct rpc_stats f;
+    struct rpc_stats stats;
     size_t n_done = 0;
 
     restart_with_share(12000000);
@@ -559,8 +560,8 @@ TEST(reading_pauses_while_the_peer_does_not_read)
         }
         world_iteration(&w); /* nothing is received here */
     }
-    rpc_server_get_stats(w.server, &f);
-    ck_assert_uint_lt(f.calls, N);
+    rpc_server_get_stats(w.server, &stats);
+    ck_assert_uint_lt(stats.calls, N);
     raw_until(&raw, ({
         n_done = 0;
         for (int i = 0; i < N; i++) {
@@ -657,8 +658,8 @@ TEST(touched_call_sends_headers_and_one_ping_at_a_time)
     raw_until(&raw, w.n_held == 1);
     ck_assert_int_eq(s->n_blocks, 0);
     for (unsigned i = 1; i <= 3; i++) {
-        rpc_call_touch(w.held);
-        rpc_call_touch(w.held); /* as for another call of the connection */
+        rpc_call_ping_idle(w.held);
+        rpc_call_ping_idle(w.held); /* as for another call of the connection */
         raw_until(&raw, raw.n_pings >= i || s->n_data > 0);
         nghttp2_submit_ping(raw.session, 0, NULL);
         raw_until(&raw, raw.n_pongs == i);

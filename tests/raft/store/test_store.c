@@ -187,12 +187,12 @@ TEST(batches_of_one_write_are_applied_in_order)
     struct raft_store_batch batches[] = {{0, first, 2, &one, NULL},
                                          {2, second, 1, &two, NULL},
                                          {0, NULL, 0, NULL, NULL}};
-    struct raft_store_stats f;
+    struct raft_store_stats stats;
 
     open_ok();
     ck_assert_int_eq(raft_store_write(store, batches, 3), RAFT_STORE_OK);
-    raft_store_get_stats(store, &f);
-    ck_assert_uint_eq(f.transactions, 1);
+    raft_store_get_stats(store, &stats);
+    ck_assert_uint_eq(stats.transactions, 1);
     close_store();
     open_ok();
     load_ok();

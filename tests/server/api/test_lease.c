@@ -487,13 +487,13 @@ TEST(I8_change_of_the_members_cannot_be_fenced)
 /* The request is empty, so some methods reject it before they read the fence.
  */
 static void call_fenced(void *context, const struct rpc_method *m,
-                        const struct rpc_method_stats *f)
+                        const struct rpc_method_stats *stats)
 {
     ProtobufCMessage *rq = protobuf_c_message_unpack(m->request, NULL, 0, NULL);
     struct call r;
 
     (void)context;
-    (void)f;
+    (void)stats;
     call_with_old_token(&r, m->path, rq);
     ck_assert_msg(strstr(r.text, "fencing token") != NULL ||
                       r.code == GRPC_INVALID_ARGUMENT || r.code == GRPC_UNKNOWN,

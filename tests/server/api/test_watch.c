@@ -831,7 +831,7 @@ TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     struct stream s;
     uint8_t *value = mem_alloc(1, VALUE_BYTES);
     struct rpc_channel *channel;
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
     rpc_server_memory(one_node.server)->max = 32 << 20;
     slow_base = event_base_new();
@@ -844,10 +844,10 @@ TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     wait_until(s.n_responses > 0, slow_iteration());
     for (int i = 0; i < N; i++) {
         put_bytes("a", (ProtobufCBinaryData){VALUE_BYTES, value});
-        rpc_server_get_stats(one_node.server, &f);
-        ck_assert_uint_le(f.queued_bytes, 1000000);
+        rpc_server_get_stats(one_node.server, &stats);
+        ck_assert_uint_le(stats.queued_bytes, 1000000);
     }
-    ck_assert_uint_gt(f.queued_bytes, 0); /* it really did not read */
+    ck_assert_uint_gt(stats.queued_bytes, 0); /* it really did not read */
     persist();
     wait_until(s.n_events >= N, slow_iteration());
     ck_assert_int_eq(s.last_revision, 1 + N);
@@ -890,7 +890,7 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
 {
     enum { N = 2000 };
     static struct stream streams[N];
-    struct rpc_stats f;
+    struct rpc_stats stats;
 
     for (int i = 0; i < N; i++) {
         open_stream(&streams[i]);
@@ -903,7 +903,7 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
     one_node_put("a", "x", 0);
     one_node_iteration();
     one_node_until(
-        (rpc_server_get_stats(one_node.server, &f), f.calls_now == 0));
+        (rpc_server_get_stats(one_node.server, &stats), stats.calls_now == 0));
 }
 
 /* ---- without a leader ---------------------------------------------------- */

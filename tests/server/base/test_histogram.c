@@ -25,7 +25,7 @@ TEST(a_time_is_counted_in_the_first_bucket_that_holds_it)
 
 TEST(fine_buckets_begin_with_a_tenth_of_a_millisecond)
 {
-    struct histogram h = {.is_fine = true};
+    struct histogram h = {.has_fine_buckets = true};
 
     histogram_add(&h, 100);
     histogram_add(&h, 101);

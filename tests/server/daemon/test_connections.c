@@ -100,15 +100,16 @@ TEST(lack_of_memory_is_reported_with_the_memory_limit_flag)
 TEST(limit_of_streams_is_reported_once_a_minute)
 {
     struct connections_report r = {0};
-    struct rpc_stats f = {.last_at_streams_max = "10.0.0.7:1"};
+    struct rpc_stats stats = {.last_at_streams_max = "10.0.0.7:1"};
     char text[256];
 
-#define REPORT(ms) connections_report_streams(&r, &f, 8, ms, text, sizeof(text))
+#define REPORT(ms)                                                             \
+    connections_report_streams(&r, &stats, 8, ms, text, sizeof(text))
     ck_assert(!REPORT(1000));
-    f.at_streams_max++;
+    stats.at_streams_max++;
     ck_assert(REPORT(1000));
     ck_assert_ptr_nonnull(strstr(text, "10.0.0.7:1 reached the limit of 8 "));
-    f.at_streams_max++;
+    stats.at_streams_max++;
     ck_assert(!REPORT(60999));
     ck_assert(REPORT(61000));
     ck_assert(!REPORT(200000));

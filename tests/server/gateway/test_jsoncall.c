@@ -128,11 +128,11 @@ static const char *const methods_without_path[] = {
 };
 
 static void check_json_path(void *n_exempt, const struct rpc_method *m,
-                            const struct rpc_method_stats *f)
+                            const struct rpc_method_stats *stats)
 {
     bool is_exempt = false;
 
-    (void)f;
+    (void)stats;
     if (strncmp(m->path, "/pawl.v1.", strlen("/pawl.v1.")) != 0) {
         return;
     }

@@ -70,7 +70,7 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
     rs.member = o->has_data ? o->member : o->id;
     rs.has_data = o->has_data;
     rs.removed = o->reports_removal;
-    rs.is_requested = !o->waits;
+    rs.bootstrap_requested = !o->waits;
     listed.id = o->member;
     listed.client_urls = urls;
     listed.n_client_urls = o->member_ran ? 1 : 0;
@@ -128,7 +128,7 @@ static void prepare(raft_id self)
                                                   .n_peer_urls = 1};
     }
     identify = (struct identify){
-        .loop = loop, .options = &options, .is_requested = true};
+        .loop = loop, .options = &options, .bootstrap_requested = true};
     config = (struct join_config){.identify = &identify,
                                   .servers = initial_members,
                                   .n_servers = 3,
@@ -291,7 +291,7 @@ TEST(F6_joining_server_discards_the_responses_during_the_creators_query)
 {
     prepare(2);
     config.joins_existing = true;
-    identify.is_requested = false;
+    identify.bootstrap_requested = false;
     give_data(&others[0], 12, 0);
     others[0].after = create_again;
     ck_assert_int_eq(run(), JOIN_WAITING);
@@ -336,11 +336,11 @@ TEST(F6_cluster_is_created_only_on_request_by_any_member, .runs = 2)
 {
     prepare(3);
     config.joins_existing = _i == 1;
-    identify.is_requested = false;
+    identify.bootstrap_requested = false;
     others[0].waits = others[1].waits = true;
     ck_assert_int_eq(run(), JOIN_WAITING);
     assert_text(_i == 1 ? "existing cluster members" : "pawld --init");
-    identify.is_requested = true;
+    identify.bootstrap_requested = true;
     ck_assert_int_eq(run(), JOIN_DONE);
 }
 
@@ -349,7 +349,7 @@ TEST(server_with_state_existing_takes_part_in_a_requested_bootstrap)
 {
     prepare(2);
     config.joins_existing = true;
-    identify.is_requested = false;
+    identify.bootstrap_requested = false;
     ck_assert_int_eq(run(), JOIN_WAITING);
     give_data(&others[0], 2, OWN_KEY);
     others[0].lacks_leader = true;
@@ -447,7 +447,7 @@ TEST(server_that_two_clusters_list_joins_neither)
 {
     prepare(1);
     config.joins_existing = true;
-    identify.is_requested = false;
+    identify.bootstrap_requested = false;
     give_data(&others[0], 12, 0);
     give_data(&others[1], 13, 0);
     others[1].cluster = 1;

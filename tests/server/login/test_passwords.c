@@ -90,9 +90,9 @@ TEST(hash_that_is_not_bcrypt_matches_no_password)
         wait_for((int)i + 1);
         ck_assert_str_eq(hash, "");
     }
-    start(NULL, "", passwords_decoy(passwords));
+    start(NULL, "", passwords_dummy_hash(passwords));
     wait_for(n_done + 1);
-    ck_assert_str_ne(hash, passwords_decoy(passwords));
+    ck_assert_str_ne(hash, passwords_dummy_hash(passwords));
 }
 
 /* ---- many logins --------------------------------------------------------- */
@@ -112,8 +112,8 @@ static struct password_task *log_in(const char *client, const char *user,
     const struct password_login login = {client, user};
 
     *place = 0;
-    return passwords_hash(passwords, &login, "x", passwords_decoy(passwords),
-                          note_place, place);
+    return passwords_hash(passwords, &login, "x",
+                          passwords_dummy_hash(passwords), note_place, place);
 }
 
 /* Others try passwords, and a login comes after them. */

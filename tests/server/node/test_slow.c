@@ -32,13 +32,13 @@ TEST(healthy_cluster_counts_nothing_as_slow_or_failed)
         three_nodes_pass_ms(w, 1000);
     }
     for (raft_id id = 1; id <= THREE_NODES; id++) {
-        struct node_stats f = stats_of(w, id);
+        struct node_stats stats = stats_of(w, id);
 
-        ck_assert_uint_eq(f.slow_applies, 0);
-        ck_assert_uint_eq(f.late_heartbeats, 0);
-        ck_assert_uint_eq(f.slow_read_indexes, 0);
-        ck_assert_uint_eq(f.failed_read_indexes, 0);
-        ck_assert_uint_eq(f.failed_proposals, 0);
+        ck_assert_uint_eq(stats.slow_applies, 0);
+        ck_assert_uint_eq(stats.late_heartbeats, 0);
+        ck_assert_uint_eq(stats.slow_read_indexes, 0);
+        ck_assert_uint_eq(stats.failed_read_indexes, 0);
+        ck_assert_uint_eq(stats.failed_proposals, 0);
     }
     three_nodes_free(w);
 }

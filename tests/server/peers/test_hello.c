@@ -266,9 +266,9 @@ TEST(C11_member_without_a_list_asks_for_one_until_it_has_a_leader)
     start_node(&(struct raft_start){0});
     peers_set_members(me.peers, &two, 1);
     until(peers_is_linked(me.peers, 2));
-    ck_assert(peers_needs_introduction(me.peers));
+    ck_assert(peers_needs_member_list(me.peers));
     hear_leader();
-    ck_assert(!peers_needs_introduction(me.peers));
+    ck_assert(!peers_needs_member_list(me.peers));
 }
 
 /* The caller may be a leader that the connected member does not know either. */
@@ -276,11 +276,11 @@ TEST(member_asks_for_an_unknown_key_until_it_has_a_leader)
 {
     build_node(1);
     until(peers_is_linked(me.peers, 2));
-    ck_assert(!peers_needs_introduction(me.peers));
+    ck_assert(!peers_needs_member_list(me.peers));
     peers_connect_soon(me.peers);
-    ck_assert(peers_needs_introduction(me.peers));
+    ck_assert(peers_needs_member_list(me.peers));
     hear_leader();
-    ck_assert(!peers_needs_introduction(me.peers));
+    ck_assert(!peers_needs_member_list(me.peers));
 }
 
 /* ---- no leader, and why ----------------------------------------------------

@@ -379,12 +379,12 @@ TEST(J4_write_is_authorized_when_it_is_applied, .runs = ARRAY_LENGTH(rows),
 }
 
 static void check_has_row(void *context, const struct rpc_method *m,
-                          const struct rpc_method_stats *f)
+                          const struct rpc_method_stats *stats)
 {
-    bool has_row = access_rule(m->request) == ACCESS_ANYBODY;
+    bool has_row = access_rule(m->request) == ACCESS_PUBLIC;
 
     (void)context;
-    (void)f;
+    (void)stats;
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
         has_row |=
             rows[i].error != NULL && strcmp(rows[i].method, m->path) == 0;

@@ -20,10 +20,10 @@
 
 static struct rpc_stats stats(void)
 {
-    struct rpc_stats f;
+    struct rpc_stats rpc_stats;
 
-    rpc_server_get_stats(one_node.server, &f);
-    return f;
+    rpc_server_get_stats(one_node.server, &rpc_stats);
+    return rpc_stats;
 }
 
 /* The next event loop iteration completes the write. */

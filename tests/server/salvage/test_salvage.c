@@ -671,7 +671,7 @@ static void assert_complete(const char *members)
 /* Returns as check_backup(). */
 static size_t assert_loss(const char *members, const char *line)
 {
-    REQUIRE(salvage(members, false) == SALVAGE_NEEDS_CONSENT, line);
+    REQUIRE(salvage(members, false) == SALVAGE_NEEDS_CONFIRMATION, line);
     REQUIRE(logged(line), line);
     REQUIRE(salvage(members, true) == SALVAGE_OK && logged(line), line);
     return check_backup();
@@ -1047,12 +1047,12 @@ TEST(F2_false_cell_takes_no_more_memory_than_its_chain, .runs = 2)
 /* One of the three views of the file is intact. */
 TEST(F2_corruption_in_the_wal_of_the_state_loses_nothing, .runs = 3)
 {
-    struct wal_survey wal;
+    struct wal_summary wal;
     int fd;
 
     make_cluster((struct shape){1, .has_crashed = true});
     fd = open("1/state.db-wal", O_RDONLY);
-    wal = disk_survey_wal(fd);
+    wal = disk_summarize_wal(fd);
     close(fd);
     ck_assert_uint_gt(wal.n_valid, 1);
     /* A salt in the header; a checksum of the first frame; the last page. */
@@ -1170,7 +1170,7 @@ TEST(F2_corruption_in_the_last_write_of_the_log_is_reported)
 
     make_cluster((struct shape){1, .has_crashed = true});
     fd = open("1/raft.db-wal", O_RDONLY);
-    flip_bit("1/raft.db-wal", disk_survey_wal(fd).n_frames * FRAME_BYTES, 0);
+    flip_bit("1/raft.db-wal", disk_summarize_wal(fd).n_frames * FRAME_BYTES, 0);
     close(fd);
     (void)assert_loss("1", "truncated or corrupt");
 }
@@ -1658,7 +1658,7 @@ static void root_page(const char *directory)
 static void corrupt_wal(const char *path, size_t n_last)
 {
     int fd = open(path, O_RDONLY);
-    size_t end = 32 + (size_t)disk_survey_wal(fd).n_frames * FRAME_BYTES;
+    size_t end = 32 + (size_t)disk_summarize_wal(fd).n_frames * FRAME_BYTES;
     size_t at = end - 1 - below(MIN(end, n_last * FRAME_BYTES));
     unsigned dice = below(10);
 

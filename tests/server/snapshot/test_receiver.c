@@ -720,7 +720,7 @@ TEST(F1_copy_whose_sync_has_failed_does_not_count_as_corruption)
 TEST(F2_copy_of_a_corrupt_file_is_reported_and_not_sent)
 {
     char *path = mem_printf("%s/state.db", member_dir);
-    struct snapshots_stats f = {0};
+    struct snapshots_stats stats = {0};
     sqlite3 *db;
 
     send_header();
@@ -732,12 +732,12 @@ TEST(F2_copy_of_a_corrupt_file_is_reported_and_not_sent)
                      SQLITE_OK);
     ck_assert_int_eq(sqlite3_changes(db), 1);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
-    while (n_unsound == 0 && f.copies == 0) {
+    while (n_unsound == 0 && stats.copies == 0) {
         snapshots_send_requested(snapshots, SENDER, 1);
         turn();
-        snapshots_get_stats(snapshots, &f);
+        snapshots_get_stats(snapshots, &stats);
     }
-    ck_assert_uint_eq(f.copies, 0);
+    ck_assert_uint_eq(stats.copies, 0);
     free(path);
 }
 
@@ -819,7 +819,7 @@ TEST(F7_member_without_space_for_a_copy_rejects_a_snapshot_request)
 
 TEST(F7_copy_for_other_members_leaves_free_space)
 {
-    struct snapshots_stats f;
+    struct snapshots_stats stats;
     char outgoing[340];
     bool begun = false;
 
@@ -830,8 +830,8 @@ TEST(F7_copy_for_other_members_leaves_free_space)
         begun = begun || access(outgoing, F_OK) == 0;
         turn();
     }
-    snapshots_get_stats(snapshots, &f);
-    ck_assert_uint_eq(f.copies, 0);
+    snapshots_get_stats(snapshots, &stats);
+    ck_assert_uint_eq(stats.copies, 0);
 }
 
 int main(void)

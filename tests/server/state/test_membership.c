@@ -378,10 +378,10 @@ TEST(empty_invalid_or_duplicate_peer_urls_are_rejected)
     char *bad[] = {urls[0], (char *)(uintptr_t) "ftp://a:1"};
     char *twice[] = {urls[0], urls[0]};
 
-    ck_assert(membership_urls_are_good(urls, 2));
-    ck_assert(!membership_urls_are_good(urls, 0));
-    ck_assert(!membership_urls_are_good(bad, 2));
-    ck_assert(!membership_urls_are_good(twice, 2));
+    ck_assert(membership_urls_are_valid(urls, 2));
+    ck_assert(!membership_urls_are_valid(urls, 0));
+    ck_assert(!membership_urls_are_valid(bad, 2));
+    ck_assert(!membership_urls_are_valid(twice, 2));
 }
 
 /* ---- applied ------------------------------------------------------------- */

@@ -61,16 +61,16 @@ static uint64_t idle_ticks(const struct core_cluster *cl,
     const struct election *e = &r->election;
 
     if (!cl->options.lazy_clocks || n->n_reads > 0 ||
-        (n->n_jobs > 0 && r->config.disk_stall_ticks > 0)) {
+        (n->n_jobs > 0 && r->options.disk_stall_ticks > 0)) {
         return 1;
     }
     if (r->role == RAFT_LEADER) {
-        return r->heartbeat_elapsed < r->config.heartbeat_ticks
-                   ? r->config.heartbeat_ticks - r->heartbeat_elapsed
+        return r->heartbeat_elapsed < r->options.heartbeat_ticks
+                   ? r->options.heartbeat_ticks - r->heartbeat_elapsed
                    : 1;
     }
     return e->elapsed < e->timeout ? e->timeout - e->elapsed
-                                   : r->config.election_ticks / 2;
+                                   : r->options.election_ticks / 2;
 }
 
 static void set_alarm(struct core_cluster *cl, struct replica *n)

@@ -356,7 +356,7 @@ TEST(F2_corrupt_last_transaction_is_detected_after_an_empty_one,
     static struct wanted w;
     struct disk *d = disk_new(1, 4096);
     struct raft_store *s = open_ok(d);
-    struct raft_store_stats f;
+    struct raft_store_stats stats;
     uint64_t n;
     size_t begin, end;
 
@@ -371,11 +371,11 @@ TEST(F2_corrupt_last_transaction_is_detected_after_an_empty_one,
                      RAFT_STORE_OK);
     end = frame_at(n_frames(d));
     ck_assert_int_eq(raft_store_write_marker(s), RAFT_STORE_OK);
-    raft_store_get_stats(s, &f);
-    n = f.transactions;
+    raft_store_get_stats(s, &stats);
+    n = stats.transactions;
     ck_assert_int_eq(raft_store_write_marker(s), RAFT_STORE_OK); /* once */
-    raft_store_get_stats(s, &f);
-    ck_assert_uint_eq(f.transactions, n);
+    raft_store_get_stats(s, &stats);
+    ck_assert_uint_eq(stats.transactions, n);
     ck_assert(store_holds(s, &w));
     raft_store_close(s);
     disk_restart(d, false);

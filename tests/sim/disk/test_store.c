@@ -519,24 +519,24 @@ TEST(G3_wal_stays_within_its_limit)
     struct disk *d = disk_new(1, 4096);
     struct raft_store *s = open_ok(d);
     static struct wanted w;
-    struct raft_store_stats f;
+    struct raft_store_stats stats;
     uint64_t size;
 
     memset(&w, 0, sizeof w);
-    raft_store_get_stats(s, &f);
-    size = f.wal_bytes;
+    raft_store_get_stats(s, &stats);
+    size = stats.wal_bytes;
     ck_assert_uint_eq(size, 32 + 20 * FRAME_SIZE);
     for (int i = 0; i < 1000; i++) {
         ck_assert_int_eq(write_entries(s, &w, 0, 3, 1), RAFT_STORE_OK);
     }
-    raft_store_get_stats(s, &f);
-    ck_assert_uint_eq(f.wal_bytes, size);
-    ck_assert_uint_gt(f.checkpoints, 50);
-    ck_assert_uint_eq(f.entries_written, 3000);
+    raft_store_get_stats(s, &stats);
+    ck_assert_uint_eq(stats.wal_bytes, size);
+    ck_assert_uint_gt(stats.checkpoints, 50);
+    ck_assert_uint_eq(stats.entries_written, 3000);
     raft_store_close(s);
     s = open_ok(d); /* kept by close and open too */
-    raft_store_get_stats(s, &f);
-    ck_assert_uint_eq(f.wal_bytes, size);
+    raft_store_get_stats(s, &stats);
+    ck_assert_uint_eq(stats.wal_bytes, size);
     raft_store_close(s);
     disk_free(d);
 }
@@ -550,7 +550,7 @@ static uint64_t postpone_with_tail(raft_index tail)
     struct disk *d = disk_new(1, 4096);
     struct raft_store *s = open_ok(d);
     static struct wanted w;
-    struct raft_store_stats f;
+    struct raft_store_stats stats;
 
     memset(&w, 0, sizeof w);
     while (w.last_index < tail + 900) {
@@ -562,7 +562,7 @@ static uint64_t postpone_with_tail(raft_index tail)
                 RAFT_STORE_OK);
         }
     }
-    raft_store_get_stats(s, &f);
+    raft_store_get_stats(s, &stats);
     ck_assert_int_eq(raft_store_shrink(s, &(bool){0}), RAFT_STORE_OK);
     ck_assert_int_lt(disk_file_size(d, WAL), 2 * 16 * FRAME_SIZE);
     raft_store_close(s);
@@ -571,7 +571,7 @@ static uint64_t postpone_with_tail(raft_index tail)
     ck_assert(store_holds(s, &w));
     raft_store_close(s);
     disk_free(d);
-    return f.wal_bytes / FRAME_SIZE;
+    return stats.wal_bytes / FRAME_SIZE;
 }
 
 TEST(G3_checkpoints_are_postponed_up_to_a_limit_and_only_for_a_short_log)
@@ -586,7 +586,7 @@ TEST(G6_regularly_compacted_log_keeps_its_file_size)
     struct disk *d = disk_new(1, 4096);
     struct raft_store *s = open_ok(d);
     static struct wanted w;
-    struct raft_store_stats f;
+    struct raft_store_stats stats;
     uint64_t size = 0;
 
     memset(&w, 0, sizeof w);
@@ -600,10 +600,10 @@ TEST(G6_regularly_compacted_log_keeps_its_file_size)
             ck_assert_int_eq(compact(s, &w, w.last_index - 5, 10, &left),
                              RAFT_STORE_OK);
         }
-        raft_store_get_stats(s, &f);
-        size = i == 5 ? f.database_bytes : size;
+        raft_store_get_stats(s, &stats);
+        size = i == 5 ? stats.database_bytes : size;
     }
-    ck_assert_uint_le(f.database_bytes, size + 4 * 4096);
+    ck_assert_uint_le(stats.database_bytes, size + 4 * 4096);
     ck_assert(store_holds(s, &w));
     raft_store_close(s);
     disk_free(d);

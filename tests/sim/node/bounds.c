@@ -232,7 +232,7 @@ void bounds_tick(struct process *p)
 {
     const struct run_options *o = &p->cluster->options;
     const struct history *have = &p->durable, *want = &p->submitted;
-    unsigned limit = o->disk_stall_elections * o->raft.election_ticks;
+    unsigned limit = o->disk_stall_timeouts * o->raft.election_ticks;
     bool waits = have->last != want->last ||
                  have->hard_state.term != want->hard_state.term ||
                  have->hard_state.voted_for != want->hard_state.voted_for;

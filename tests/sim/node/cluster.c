@@ -836,15 +836,17 @@ static void check_liveness(struct cluster *c)
 
 /* ---- the run ------------------------------------------------------------- */
 
-static void sum_up_corruption(struct cluster_stats *f)
+static void sum_up_corruption(struct cluster_stats *stats)
 {
-    f->runs_with_corruption = f->bit_flips + f->misdirected + f->lost_writes +
-                                  f->disjoint + f->diverged >
-                              0;
-    f->changed_too =
-        f->runs_with_corruption > 0 &&
-        f->adds + f->removals + f->updates + f->swaps + f->rejoined > 0;
-    f->snapshots_too = f->diverged > 0 && f->installed > 0;
+    stats->runs_with_corruption = stats->bit_flips + stats->misdirected +
+                                      stats->lost_writes + stats->disjoint +
+                                      stats->diverged >
+                                  0;
+    stats->changed_too = stats->runs_with_corruption > 0 &&
+                         stats->adds + stats->removals + stats->updates +
+                                 stats->swaps + stats->rejoined >
+                             0;
+    stats->snapshots_too = stats->diverged > 0 && stats->installed > 0;
 }
 
 static void sum_up(struct cluster *c)

@@ -376,7 +376,7 @@ static void configure(struct process *p, struct daemon_config *config)
         nc->unwritten_bytes_max = 4000;
         nc->unapplied_bytes_max = 8000;
     }
-    nc->disk_stall_elections = o->disk_stall_elections;
+    nc->disk_stall_timeouts = o->disk_stall_timeouts;
     nc->compact_keep_ms = o->compact_keep_ms;
     /*
      * Some runs keep more history while there is space, as pawld does by
@@ -477,7 +477,7 @@ static bool survives_rejection(struct process *p, enum peers_rejection verdict)
                     "F6: n%" PRIu64 " takes the only cluster for a second one",
                     p->id);
         return false;
-    case PEERS_RUNS_TWICE:
+    case PEERS_DUPLICATE_MEMBER:
         oracle_fail(&c->oracle,
                     "n%" PRIu64 " ends for another process of its member, and "
                     "there is none",

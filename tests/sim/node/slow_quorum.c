@@ -36,7 +36,7 @@ void slow_quorum_draw(struct run_options *o)
     minority_set_base_options(o, rng_below(&g, 2) ? 3 : 5);
     o->has_slow_quorum = true;
     o->raft.election_ticks = (unsigned)(ELECTION_US / o->tick_us);
-    o->disk_stall_elections = STALL_ELECTIONS;
+    o->disk_stall_timeouts = STALL_ELECTIONS;
     o->n_clients = 3;
     o->length_us = 120 * ELECTION_US;
     o->fault_every_us = ELECTION_US / 2;

@@ -234,46 +234,48 @@ void scenario_show(const struct scenario *s, char *text, size_t size)
         s->shares_flags ? " shared-flags" : "");
 }
 
-void scenario_show_stats(const struct scenario_stats *f)
+void scenario_show_stats(const struct scenario_stats *stats)
 {
     (void)printf("operator: %" PRIu64 " forced clusters, %" PRIu64
                  " restores of a backup, %" PRIu64 " of a state.db, %" PRIu64
                  " freezes, %" PRIu64 " planned migrations, %" PRIu64
                  " members started with old data; %" PRIu64 " crashes, %" PRIu64
                  " during a start, %" PRIu64 " partitions\n",
-                 f->forces, f->restored_backups, f->restored_states, f->freezes,
-                 f->migrations, f->old_members, f->crashes,
-                 f->interrupted_starts, f->partitions);
+                 stats->forces, stats->restored_backups, stats->restored_states,
+                 stats->freezes, stats->migrations, stats->old_members,
+                 stats->crashes, stats->interrupted_starts, stats->partitions);
     (void)printf(
         "operator: %" PRIu64 " wipes (%" PRIu64 " of all members), %" PRIu64
         " split brains, %" PRIu64 " processes rejected; %" PRIu64
         " rollbacks, %" PRIu64 " initial members and %" PRIu64
         " sole voters rolled back, %" PRIu64
         " entries with the index and term of another\n",
-        f->wipes, f->total_losses, f->split_brains, f->rejections, f->rollbacks,
-        f->initial_member_rollbacks, f->sole_voter_rollbacks, f->forks);
+        stats->wipes, stats->total_losses, stats->split_brains,
+        stats->rejections, stats->rollbacks, stats->initial_member_rollbacks,
+        stats->sole_voter_rollbacks, stats->forks);
     (void)printf("operator: %" PRIu64
                  " recoveries during a membership change, %" PRIu64
                  " members added with their initial flags, %" PRIu64
                  " with shared flags, %" PRIu64 " forced beside a quorum\n",
-                 f->unfinished_changes, f->added_with_old_flags,
-                 f->joins_with_shared_flags, f->wrong_forces);
+                 stats->unfinished_changes, stats->added_with_old_flags,
+                 stats->joins_with_shared_flags, stats->wrong_forces);
     (void)printf("operator: %" PRIu64 " writes, %" PRIu64
                  " that a recovery may lose, %" PRIu64 " read again; %" PRIu64
                  " grants, %" PRIu64 " in recovered data, %" PRIu64
                  " not in it, %" PRIu64 " migrated; %" PRIu64
                  " old tokens and renewals refused\n",
-                 f->writes, f->lost_writes, f->checked_writes, f->grants,
-                 f->kept_grants, f->lost_grants, f->migrated_grants,
-                 f->old_tokens_rejected);
+                 stats->writes, stats->lost_writes, stats->checked_writes,
+                 stats->grants, stats->kept_grants, stats->lost_grants,
+                 stats->migrated_grants, stats->old_tokens_rejected);
     (void)printf("operator: %" PRIu64 " directories returned, %" PRIu64
                  " swapped, %" PRIu64 " empty ones called by a member\n",
-                 f->returns, f->swaps, f->calls_to_empty);
+                 stats->returns, stats->swaps, stats->calls_to_empty);
     (void)printf("operator: %" PRIu64 " uses of --init, %" PRIu64
                  " fresh starts, %" PRIu64 " restores of one member, %" PRIu64
                  " beside a quorum, %" PRIu64 " keys without a log, %" PRIu64
                  " history conflicts\n",
-                 f->inits, f->fresh_starts, f->lone_restores, f->wrong_restores,
-                 f->lost_logs, f->history_conflicts);
-    validate_locks_show_stats("operator", &f->locks_spec);
+                 stats->inits, stats->fresh_starts, stats->lone_restores,
+                 stats->wrong_restores, stats->lost_logs,
+                 stats->history_conflicts);
+    validate_locks_show_stats("operator", &stats->locks_spec);
 }

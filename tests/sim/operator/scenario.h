@@ -118,7 +118,7 @@ void scenario_free(struct scenario *s);
 /* The options of the run, as one line. */
 void scenario_show(const struct scenario *s, char *text, size_t size);
 /* Print the sums of many runs. */
-void scenario_show_stats(const struct scenario_stats *f);
+void scenario_show_stats(const struct scenario_stats *stats);
 
 /*
  * Run to the end. Returns false if an oracle failed; s->cluster->oracle.failure

@@ -324,7 +324,8 @@ static void put_in_order(struct calls *s, struct pair *pair, int direction,
 }
 
 /* Queue an unordered item, which may overtake others or get lost. */
-static void put_alone(struct calls *s, struct pair *pair, struct item item)
+static void put_without_txn(struct calls *s, struct pair *pair,
+                            struct item item)
 {
     const struct net_quality *q = &s->cluster->net.quality;
 
@@ -975,16 +976,16 @@ void rpc_channel_free(struct rpc_channel *ch)
     raft_mem_free(ch);
 }
 
-void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *f)
+void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *stats)
 {
     (void)s;
-    *f = (struct rpc_stats){0};
+    *stats = (struct rpc_stats){0};
 }
 
 void rpc_server_each_method(const struct rpc_server *s,
                             void (*each)(void *context,
                                          const struct rpc_method *m,
-                                         const struct rpc_method_stats *f),
+                                         const struct rpc_method_stats *stats),
                             void *context)
 {
     const struct rpc_method_stats none = {0};
@@ -1284,7 +1285,7 @@ static uint8_t *send_message(struct rpc_call *c, const ProtobufCMessage *m,
     }
     if (!c->is_server && pair->sent_first &&
         strcmp(pair->path, RAFT_PATH) == 0) {
-        put_alone(s, pair, item);
+        put_without_txn(s, pair, item);
     } else {
         put_in_order(s, pair, direction, item);
     }
@@ -1422,7 +1423,7 @@ bool rpc_call_has_space(const struct rpc_call *c, size_t bytes_max, size_t size)
            c->client_call->has_space(c->client_call);
 }
 
-void rpc_call_touch(struct rpc_call *c)
+void rpc_call_ping_idle(struct rpc_call *c)
 {
     (void)c;
 }

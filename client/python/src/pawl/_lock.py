@@ -210,8 +210,8 @@ class Lock(Writer):
         check()
         lease = self._lease or await connection.leases.grant(self._ttl, self._delay, self._notify)
         self._lease = lease
-        manner = "try_only" if self._timeout == 0 else "queue_only"
-        request = {**self._request, "lease": str(lease.id), manner: True}
+        wait_mode = "try_only" if self._timeout == 0 else "queue_only"
+        request = {**self._request, "lease": str(lease.id), wait_mode: True}
         response = await connection.call("pawl/lock/acquire", request, check=check)
         if "token" not in response:
             raise NotAcquired(f"lock {self.name!r} is already held")

@@ -174,12 +174,12 @@ class LoopThread:
         is_loop = isinstance(asyncio._get_running_loop(), _Loop)
         return not is_loop and _thread.get_ident() != self._hub
 
-    def _wait(self, done: threading.Lock, is_endless: bool = False) -> bool:
+    def _wait(self, done: threading.Lock, waits_forever: bool = False) -> bool:
         """Acquire `done`. Give up if the loop is blocked, for example on the caller's mutex."""
         iterations = None  # The loop's iteration count before the last wait.
         while self._may_block() and not self._loop.is_closed():
             is_blocked = iterations == self._loop.iterations
-            if is_blocked and not is_endless:
+            if is_blocked and not waits_forever:
                 break
             iterations = self._loop.iterations
             if done.acquire(timeout=self._stall_timeout * 1.1):

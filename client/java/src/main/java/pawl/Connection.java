@@ -100,7 +100,7 @@ final class Connection {
       boolean isOpenAndQuiet = channel.read(ByteBuffer.allocate(1)) == 0;
       channel.configureBlocking(true);
       boolean willClose = response.header("connection").equalsIgnoreCase("close");
-      return isOpenAndQuiet && !willClose && !response.hasSurplus();
+      return isOpenAndQuiet && !willClose && !response.hasTrailingData();
     } catch (IOException e) {
       return false;
     }

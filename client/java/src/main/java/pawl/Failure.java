@@ -138,7 +138,7 @@ record Failure(
   }
 
   /** Returns whether the request itself may be the cause, so that a quick retry is useless. */
-  boolean blamesRequest() {
+  boolean isCausedByRequest() {
     return code == INVALID_ARGUMENT || code == RESOURCE_EXHAUSTED;
   }
 

@@ -103,15 +103,15 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   public CompletableFuture<LockLostException> lost() {
     CompletableFuture<LockLostException> own = new CompletableFuture<>();
     Background background = client.transport.background;
-    Runnable tell = background.guarded(() -> tell(own));
+    Runnable notifyListener = background.guarded(() -> notifyListener(own));
     // A loss is reported only once, so each step that leads to the listener must survive an
     // OutOfMemoryError.
-    Runnable handOver = background.guarded(() -> background.losses.execute(tell));
-    notification.thenRun(notification.isDone() ? tell : handOver);
+    Runnable handOver = background.guarded(() -> background.losses.execute(notifyListener));
+    notification.thenRun(notification.isDone() ? notifyListener : handOver);
     return own;
   }
 
-  private void tell(CompletableFuture<LockLostException> listener) {
+  private void notifyListener(CompletableFuture<LockLostException> listener) {
     String why = notification.join();
     if (why == null) {
       listener.cancel(false);

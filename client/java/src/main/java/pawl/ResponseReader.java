@@ -139,7 +139,7 @@ final class ResponseReader {
   }
 
   /** Returns whether bytes have arrived after the body. They belong to no request. */
-  boolean hasSurplus() throws IOException {
+  boolean hasTrailingData() throws IOException {
     return in.available() > 0;
   }
 

@@ -10,7 +10,7 @@ final class Signal {
   /**
    * The last state that each listener received. Some listeners may lag after an OutOfMemoryError.
    */
-  private final List<Boolean> told = new ArrayList<>();
+  private final List<Boolean> delivered = new ArrayList<>();
 
   private final List<Consumer<Boolean>> listeners = new ArrayList<>();
   private final Executor executor;
@@ -21,7 +21,7 @@ final class Signal {
   }
 
   synchronized void listen(Consumer<Boolean> listener) {
-    told.add(true);
+    delivered.add(true);
     listeners.add(listener);
     set(state);
   }
@@ -30,9 +30,9 @@ final class Signal {
     state = now;
     for (int i = 0; i < listeners.size(); i++) {
       Consumer<Boolean> listener = listeners.get(i);
-      if (told.get(i) != now) {
+      if (delivered.get(i) != now) {
         executor.execute(() -> listener.accept(now));
-        told.set(i, now);
+        delivered.set(i, now);
       }
     }
   }

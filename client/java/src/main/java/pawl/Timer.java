@@ -11,7 +11,7 @@ import java.util.function.UnaryOperator;
 final class Timer {
   /** A scheduled task. */
   final class Alarm implements Comparable<Alarm> {
-    private final long number = ++alarmsMade; // This breaks ties between alarms with the same time.
+    private final long number = ++alarmCount; // This breaks ties between alarms with the same time.
     private final Deadline when;
     private final Runnable task;
 
@@ -34,7 +34,7 @@ final class Timer {
 
   private final TreeSet<Alarm> alarms = new TreeSet<>();
   private final Runnable loop;
-  private long alarmsMade;
+  private long alarmCount;
   private Alarm awaited; // The thread sleeps until this alarm is due, even if it is cancelled.
   private boolean isRunning = true;
   private boolean isClosed;

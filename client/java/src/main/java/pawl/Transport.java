@@ -123,8 +123,8 @@ final class Transport {
         recordServed();
         return response;
       }
-      boolean isStray = call.failure.name().isEmpty() && hasReached(call);
-      if (isStray || call.failure.isTemporary()) {
+      boolean isUnnamedError = call.failure.name().isEmpty() && hasReached(call);
+      if (isUnnamedError || call.failure.isTemporary()) {
         recordUnserved(began);
       } else {
         recordServed(); // A rejection shows that the member is serving requests.
@@ -133,7 +133,7 @@ final class Transport {
         end(call.failure::toException);
       }
       applyOutcome(call);
-      prepareRetry(call, token, isStray);
+      prepareRetry(call, token, isUnnamedError);
       backOff(call, failures);
     }
   }
@@ -156,16 +156,16 @@ final class Transport {
   }
 
   /** Drops the token or the member of a failed attempt. Throws if a retry would be useless. */
-  private void prepareRetry(Call call, String token, boolean isStray) {
+  private void prepareRetry(Call call, String token, boolean isUnnamedError) {
     Failure failure = call.failure;
     boolean hasUnknownOutcome = call.isWrite() && failure.outcome().equals("unknown");
     if (credentials != null && failure.needsLogin()) {
       authToken.compareAndSet(token, null);
     } else if (failure.isTemporary() || hasUnknownOutcome) {
       endpoints.failOver(call.member);
-    } else if (isStray) {
+    } else if (isUnnamedError) {
       endpoints.failOver(call.member);
-      if (failure.blamesRequest()) {
+      if (failure.isCausedByRequest()) {
         throw markTransient(failure.toException());
       }
     } else {

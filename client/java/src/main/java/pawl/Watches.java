@@ -20,7 +20,7 @@ import java.util.concurrent.Executor;
  */
 final class Watches {
   /** The minimum lifetime of a stream, so that many new watches are batched into one new stream. */
-  private static final Duration MIN_LIFE = Duration.ofMillis(50);
+  private static final Duration MIN_LIFETIME = Duration.ofMillis(50);
 
   private static final Duration CATCH_UP_HEARTBEAT = Duration.ofMillis(100);
 
@@ -157,7 +157,7 @@ final class Watches {
 
   /** Closes a stream that is outdated, or a catch-up stream whose watches have caught up. */
   private synchronized void replaceIfDue() {
-    boolean isOldEnough = openedAt != null && openedAt.plus(MIN_LIFE).hasPassed();
+    boolean isOldEnough = openedAt != null && openedAt.plus(MIN_LIFETIME).hasPassed();
     if (!isOldEnough || call.isCancelled) {
       return;
     }
@@ -232,7 +232,7 @@ final class Watches {
   private synchronized void receive(Json message) {
     if (openedAt == null) {
       openedAt = Deadline.now();
-      background.at(openedAt.plus(MIN_LIFE), this::replaceIfDue);
+      background.at(openedAt.plus(MIN_LIFETIME), this::replaceIfDue);
     }
     // A rejection has no ID, but the responses to create requests arrive in request order.
     long id = message.flag("created") ? uncreated.remove() : message.number("watch_id");

@@ -1,7 +1,7 @@
 /*
- * presence.c - compares the inodes of a database with those at its paths.
+ * inodes.c - compares the inodes of a database with those at its paths.
  */
-#include "server/base/presence.h"
+#include "server/base/inodes.h"
 
 #include <errno.h>
 #include <stdlib.h>
@@ -9,21 +9,21 @@
 
 #include "proto/base/base.h"
 
-static const char *const suffixes[PRESENCE_FILES] = {"", "-wal"};
+static const char *const suffixes[INODES_FILES] = {"", "-wal"};
 
-void presence_record(struct presence *p, const char *path)
+void inodes_record(struct inodes *p, const char *path)
 {
-    for (size_t i = 0; i < PRESENCE_FILES; i++) {
+    for (size_t i = 0; i < INODES_FILES; i++) {
         char *name = mem_printf("%s%s", path, suffixes[i]);
         struct stat st = {0};
         bool is_known = stat(name, &st) == 0;
 
-        p->files[i] = (struct presence_file){is_known, st.st_dev, st.st_ino};
+        p->files[i] = (struct file_inode){is_known, st.st_dev, st.st_ino};
         free(name);
     }
 }
 
-static bool is_lost(const struct presence_file *file, const char *name)
+static bool is_lost(const struct file_inode *file, const char *name)
 {
     struct stat st;
 
@@ -37,9 +37,9 @@ static bool is_lost(const struct presence_file *file, const char *name)
     return st.st_dev != file->device || st.st_ino != file->inode;
 }
 
-char *presence_find_lost(const struct presence *p, const char *path)
+char *inodes_find_lost(const struct inodes *p, const char *path)
 {
-    for (size_t i = 0; i < PRESENCE_FILES; i++) {
+    for (size_t i = 0; i < INODES_FILES; i++) {
         char *name = mem_printf("%s%s", path, suffixes[i]);
 
         if (is_lost(&p->files[i], name)) {

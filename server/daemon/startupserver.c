@@ -1,7 +1,7 @@
 /*
- * waiting.c - the thread that serves the client ports during startup.
+ * startupserver.c - the thread that serves the client ports during startup.
  */
-#include "server/daemon/waiting.h"
+#include "server/daemon/startupserver.h"
 
 #include <signal.h>
 #include <stdatomic.h>
@@ -28,19 +28,19 @@
         */
 #define LOG_MS 10000
 
-struct waiting {
+struct startup_server {
     struct job job; /* must be first; runs throughout startup */
     struct worker *worker;
     /* The servers of the main loop, which take the ports back after startup. */
-    struct rpc_server *successors[WAITING_PORTS];
+    struct rpc_server *successors[STARTUP_PORTS];
     /* The main thread sets this when startup is over, to stop the thread. */
     atomic_bool has_started;
 
     /* While the thread runs, only it may use the fields below. */
     struct event_base *base;
     struct rpc_loop *loop;
-    struct rpc_server *servers[WAITING_PORTS];
-    struct gateway *gateways[WAITING_PORTS];
+    struct rpc_server *servers[STARTUP_PORTS];
+    struct gateway *gateways[STARTUP_PORTS];
     struct budget memory;
     struct rejections rejected;
     /* How many of the servers have finished draining their connections. */
@@ -82,7 +82,7 @@ static const char *rejection_text(struct rpc_call *c)
 
 /* ---- the thread ---------------------------------------------------------- */
 
-static void log_progress(struct waiting *w)
+static void log_progress(struct startup_server *w)
 {
     struct startup_text now = startup_text();
 
@@ -95,7 +95,7 @@ static void log_progress(struct waiting *w)
 
 static void on_tick(void *context)
 {
-    struct waiting *w = context;
+    struct startup_server *w = context;
 
     exit_if_signaled();
     /* Watch the memory, because state.db may be too large to load. */
@@ -115,19 +115,19 @@ static void on_tick(void *context)
 
 static void start_accepting(void *context)
 {
-    struct waiting *w = context;
+    struct startup_server *w = context;
 
-    for (size_t i = 0; i < WAITING_PORTS; i++) {
+    for (size_t i = 0; i < STARTUP_PORTS; i++) {
         rpc_server_set_accepting(w->servers[i], true);
     }
 }
 
 static void on_drained(void *context)
 {
-    ((struct waiting *)context)->n_drained++;
+    ((struct startup_server *)context)->n_drained++;
 }
 
-static void run_iteration(struct waiting *w)
+static void run_iteration(struct startup_server *w)
 {
     event_base_loop(w->base, EVLOOP_ONCE);
     rpc_loop_flush(w->loop);
@@ -135,22 +135,22 @@ static void run_iteration(struct waiting *w)
 
 /* Connections end with a GOAWAY, from which a client learns that its last
  * requests were not applied. */
-static void drain(struct waiting *w)
+static void drain(struct startup_server *w)
 {
     uint64_t end_ms = clock_ms() + DRAIN_MS;
 
-    for (size_t i = 0; i < WAITING_PORTS; i++) {
+    for (size_t i = 0; i < STARTUP_PORTS; i++) {
         rpc_server_drain(w->servers[i], on_drained, w);
     }
     rpc_loop_flush(w->loop);
-    while (w->n_drained < WAITING_PORTS && clock_ms() < end_ms) {
+    while (w->n_drained < STARTUP_PORTS && clock_ms() < end_ms) {
         run_iteration(w);
     }
 }
 
 static void serve(void *context, const struct job_list *jobs)
 {
-    struct waiting *w = context;
+    struct startup_server *w = context;
     struct looptimer *tick = looptimer_new(w->base, on_tick, w);
     struct looptimer *delay = looptimer_new(w->base, start_accepting, w);
 
@@ -170,18 +170,18 @@ static void serve(void *context, const struct job_list *jobs)
 
 static void hand_over(struct job *j)
 {
-    struct waiting *w = (struct waiting *)j;
+    struct startup_server *w = (struct startup_server *)j;
 
     /* The first server is freed last, because the other shares its limit. */
-    for (size_t i = WAITING_PORTS; i-- > 0;) {
+    for (size_t i = STARTUP_PORTS; i-- > 0;) {
         rpc_server_free(w->servers[i]);
         gateway_free(w->gateways[i]);
         rpc_server_set_accepting(w->successors[i], true);
     }
 }
 
-static void take_over(struct waiting *w, size_t i,
-                      const struct waiting_port *port,
+static void take_over(struct startup_server *w, size_t i,
+                      const struct startup_port *port,
                       const struct rpc_limits *limits)
 {
     bool is_client_port = i == 0;
@@ -202,12 +202,13 @@ static void take_over(struct waiting *w, size_t i,
     gateway_serve(w->gateways[i], s);
 }
 
-struct waiting *waiting_new(struct event_base *main_base,
-                            const struct waiting_port ports[WAITING_PORTS],
-                            const struct rpc_limits *limits, uint64_t ram_bytes,
-                            struct notifier *notifier)
+struct startup_server *
+startup_server_new(struct event_base *main_base,
+                   const struct startup_port ports[STARTUP_PORTS],
+                   const struct rpc_limits *limits, uint64_t ram_bytes,
+                   struct notifier *notifier)
 {
-    struct waiting *w = mem_alloc(1, sizeof(*w));
+    struct startup_server *w = mem_alloc(1, sizeof(*w));
     struct rpc_limits own_limits = *limits;
     const struct worker_config config = {
         .name = "waiting", .run = serve, .context = w};
@@ -221,7 +222,7 @@ struct waiting *waiting_new(struct event_base *main_base,
     w->ram_bytes = ram_bytes;
     w->notifier = notifier;
     own_limits.memory = &w->memory;
-    for (size_t i = 0; i < WAITING_PORTS; i++) {
+    for (size_t i = 0; i < STARTUP_PORTS; i++) {
         take_over(w, i, &ports[i], &own_limits);
     }
     signal(SIGINT, on_signal);
@@ -232,7 +233,7 @@ struct waiting *waiting_new(struct event_base *main_base,
     return w;
 }
 
-void waiting_free(struct waiting *w)
+void startup_server_free(struct startup_server *w)
 {
     atomic_store(&w->has_started, true);
     worker_free(w->worker);

@@ -1,5 +1,5 @@
 /*
- * oldest.c - finds the live item of the index that was created first. The
+ * firstcreated.c - finds the live item of the index that was created first. The
  * search visits the child with the oldest bound first, and ends when no
  * remaining bound is older than the best item so far.
  */
