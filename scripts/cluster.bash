@@ -16,7 +16,7 @@
 #     member_has_ended DIR NAME            is its process gone?
 #     cluster_stop DIR                     stop all, wait until they have exited
 #     until_true COMMAND...                retry the command until it succeeds; false
-#                                          after two minutes, or PATIENCE_S seconds
+#                                          after two minutes, or WAIT_TIMEOUT_S seconds
 #
 # Tests source tests/lib.bash, which extends this file.
 
@@ -157,7 +157,7 @@ cluster_stop() {
 # The delay between retries grows up to delay_ms_max, which is below 1000. By default they stay
 # short, because benchmarks measure these waits.
 until_true() {
-    local end=$((SECONDS + ${PATIENCE_S:-120})) delay_ms=20 delay_s
+    local end=$((SECONDS + ${WAIT_TIMEOUT_S:-120})) delay_ms=20 delay_s
     until "$@"; do
         [ "$SECONDS" -lt "$end" ] || { echo "timed out: $*" >&2; return 1; }
         printf -v delay_s 0.%03d "$delay_ms"

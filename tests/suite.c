@@ -195,15 +195,15 @@ bool suite_remove_tree(const char *path)
     return nftw(path, remove_file, 8, FTW_DEPTH | FTW_PHYS) == 0;
 }
 
-uint64_t patience_ms = 120000;
+uint64_t wait_timeout_ms = 120000;
 
 /* Check's default limit for a test is 4 s. `make check` sets its own. */
 __attribute__((constructor)) static void set_limits(void)
 {
-    const char *text = getenv("PATIENCE_S");
+    const char *text = getenv("WAIT_TIMEOUT_S");
 
     if (text != NULL) {
-        patience_ms = strtoull(text, NULL, 10) * 1000;
+        wait_timeout_ms = strtoull(text, NULL, 10) * 1000;
     }
     setenv("CK_DEFAULT_TIMEOUT", "1200", 0);
 }

@@ -92,19 +92,20 @@ bool suite_remove_tree(const char *path);
 
 /*
  * The time for which a test waits for an event that must happen. It is far
- * longer than any event takes. PATIENCE_S=5 in the environment shortens it, to
- * see a test fail sooner.
+ * longer than any event takes. WAIT_TIMEOUT_S=5 in the environment shortens it,
+ * to see a test fail sooner.
  */
-extern uint64_t patience_ms;
-#define PATIENCE_MS patience_ms
+extern uint64_t wait_timeout_ms;
+#define WAIT_TIMEOUT_MS wait_timeout_ms
 
 /*
- * Run the statement `turn` repeatedly until x is true. Fails after PATIENCE_MS.
- * It sleeps now and then, so time passes even if the statement never sleeps.
+ * Run the statement `turn` repeatedly until x is true. Fails after
+ * WAIT_TIMEOUT_MS. It sleeps now and then, so time passes even if the statement
+ * never sleeps.
  */
 #define wait_until(x, turn)                                                    \
     do {                                                                       \
-        uint64_t end_ = clock_ms() + PATIENCE_MS;                              \
+        uint64_t end_ = clock_ms() + WAIT_TIMEOUT_MS;                          \
         for (unsigned turns_ = 1; !(x); turns_++) {                            \
             if (turns_ % 100 == 0) {                                           \
                 (void)poll(NULL, 0, 1);                                        \

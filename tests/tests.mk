@@ -213,7 +213,7 @@ check-units: $(addsuffix .ran,$(UNIT_TESTS)) # also for `make coverage`
 # twenty times slower, and select their own tags.
 ifeq ($(SAN)$(ALL),)
 check-units: export CK_EXCLUDE_TAGS ?= search slow
-check-units: export PATIENCE_S ?= 90
+check-units: export WAIT_TIMEOUT_S ?= 90
 check-units: export CK_DEFAULT_TIMEOUT ?= 110
 endif
 

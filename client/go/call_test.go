@@ -133,8 +133,9 @@ func (f *fake) wantPuts(t *testing.T, want string) {
 	}
 }
 
-// patient returns a context that ends after a minute. It has no deadline, which would shorten the attempts.
-func patient(t *testing.T) context.Context {
+// longTimeout returns a context that ends after a minute. It has no deadline, which would shorten
+// the attempts.
+func longTimeout(t *testing.T) context.Context {
 	ctx, cancel := context.WithCancel(t.Context())
 	time.AfterFunc(time.Minute, cancel)
 	return ctx

@@ -24,7 +24,7 @@ func TestAnUnresponsiveMemberIsLeftWithAllLanes(t *testing.T) {
 		c := f.connect(t, cfg)
 		calls, err := c.links.take(t.Context(), classCalls, time.Minute)
 		wantKind(t, err, nil)
-		_, err = c.Put(patient(t), "k", "v")
+		_, err = c.Put(longTimeout(t), "k", "v")
 		wantKind(t, err, nil)
 		f.wantPuts(t, "a/s/64 b/s/64")
 		if calls.liveCtx.Err() == nil {
@@ -45,7 +45,7 @@ func TestAWriteWithoutASequenceStaysAtAnUnresponsiveMember(t *testing.T) {
 		time.Sleep(100 * time.Millisecond) // The write would end now, which shows in no event.
 		close(f.revive)
 	}()
-	_, err = c.Put(patient(t), "k", "v")
+	_, err = c.Put(longTimeout(t), "k", "v")
 	wantKind(t, err, nil)
 	f.wantPuts(t, "a")
 }

@@ -213,7 +213,7 @@ static void on_done(void *context, struct request *r, enum outcome how)
 /* ---- the loop ------------------------------------------------------------ */
 
 /* Expire old requests, and reopen lost connections. */
-static void tend_connections(struct generator *g)
+static void maintain_connections(struct generator *g)
 {
     uint64_t timeout_ns = g->config.timeout_ms * NS_PER_MS;
     const char *reason;
@@ -266,7 +266,7 @@ static void run_until(struct generator *g, uint64_t end_ns, uint64_t requests)
     while (g->now_ns < end_ns && (requests == 0 || g->counted < requests)) {
         run_iteration(g, tick_ns < end_ns ? tick_ns : end_ns);
         if (g->now_ns >= tick_ns) {
-            tend_connections(g);
+            maintain_connections(g);
             tick_ns = g->now_ns + TICK_MS * NS_PER_MS;
         }
     }

@@ -35,11 +35,11 @@ TEST(quantile_is_at_most_one_percent_too_high)
         histogram_add(&h, v * 1000);
     }
     for (int percent = 1; percent <= 100; percent++) {
-        uint64_t truth = (uint64_t)percent * 1000 * 1000;
-        uint64_t said = histogram_quantile(&h, percent / 100.0);
+        uint64_t expected = (uint64_t)percent * 1000 * 1000;
+        uint64_t reported = histogram_quantile(&h, percent / 100.0);
 
-        ck_assert_uint_ge(said, truth);
-        ck_assert_uint_le(said, truth + truth / 100);
+        ck_assert_uint_ge(reported, expected);
+        ck_assert_uint_le(reported, expected + expected / 100);
     }
 }
 

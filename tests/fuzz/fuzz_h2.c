@@ -205,7 +205,8 @@ static void start_calls(struct rpc_channel *ch)
 /*
  * Send the peer's bytes and discard the responses, until both sides are idle.
  */
-static void converse(struct rpc_loop *loop, int fd, const struct buffer *b)
+static void exchange_bytes(struct rpc_loop *loop, int fd,
+                           const struct buffer *b)
 {
     char drop[65536];
     size_t sent = 0;
@@ -244,7 +245,7 @@ static void attack_server(struct rpc_loop *loop, int fd, int peer,
     s = rpc_server_new(loop, &limits);
     rpc_server_add(s, methods, ARRAY_LENGTH(methods), NULL);
     server_accept(s, fd, &address, NULL);
-    converse(loop, peer, b);
+    exchange_bytes(loop, peer, b);
     rpc_server_free(s);
 }
 
@@ -260,7 +261,7 @@ static void attack_channel(struct rpc_loop *loop, int fd, int peer,
     ch = rpc_channel_new(loop, &config);
     channel_adopt(ch, fd);
     start_calls(ch);
-    converse(loop, peer, b);
+    exchange_bytes(loop, peer, b);
     rpc_channel_free(ch);
 }
 

@@ -69,8 +69,8 @@ static const struct rpc_method methods[] = {
 
 /* Send the input in pieces, and run the event loop until both sides are
  * idle. */
-static void converse(struct rpc_loop *loop, int fd, const uint8_t *data,
-                     size_t size, size_t piece)
+static void exchange_bytes(struct rpc_loop *loop, int fd, const uint8_t *data,
+                           size_t size, size_t piece)
 {
     char drop[65536];
     size_t sent = 0;
@@ -114,7 +114,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         &(struct gateway_config){.origins = "http://a", .serves_json = true});
     gateway_serve(g, s);
     server_accept(s, fds[0], &address, NULL);
-    converse(loop, fds[1], data + 1, size - 1, data[0] > 0 ? data[0] : size);
+    exchange_bytes(loop, fds[1], data + 1, size - 1,
+                   data[0] > 0 ? data[0] : size);
     rpc_server_free(s);
     gateway_free(g);
     close(fds[1]);

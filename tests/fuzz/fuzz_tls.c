@@ -33,9 +33,9 @@ enum step {
     STEP_CUT,     /* of what is sent next, leave out the last bytes */
     STEP_REPEAT,  /* send again what was sent last */
     STEP_NEW_KEYS,
-    STEP_END,    /* close_notify */
-    STEP_DEAF,   /* stop reading */
-    STEP_LISTEN, /* read again */
+    STEP_END,          /* close_notify */
+    STEP_STOP_READING, /* stop reading */
+    STEP_LISTEN,       /* read again */
     STEPS,
 };
 
@@ -46,7 +46,7 @@ struct peer {
     struct slice alter; /* of the next output */
     size_t cut;
     struct buffer last; /* output */
-    bool is_deaf;
+    bool has_stopped_reading;
 };
 
 /* ---- the same random numbers for each input ------------------------------ */
@@ -189,7 +189,7 @@ static bool peer_flush(struct peer *p)
 static bool peer_continue(struct peer *p)
 {
     static char data[65536];
-    ssize_t n = p->is_deaf ? 0 : recv(p->fd, data, sizeof(data), 0);
+    ssize_t n = p->has_stopped_reading ? 0 : recv(p->fd, data, sizeof(data), 0);
 
     if (n > 0) {
         BIO_write(p->in, data, (int)n);
@@ -249,9 +249,9 @@ static void peer_step(struct peer *p, uint8_t step, const uint8_t *data,
     case STEP_END:
         (void)SSL_shutdown(p->ssl);
         break;
-    case STEP_DEAF:
+    case STEP_STOP_READING:
     case STEP_LISTEN:
-        p->is_deaf = step % STEPS == STEP_DEAF;
+        p->has_stopped_reading = step % STEPS == STEP_STOP_READING;
         break;
     case STEPS:
         break;
@@ -260,7 +260,7 @@ static void peer_step(struct peer *p, uint8_t step, const uint8_t *data,
 
 /* ---- both sides ---------------------------------------------------------- */
 
-static void converse(struct rpc_loop *loop, struct peer *p)
+static void exchange_bytes(struct rpc_loop *loop, struct peer *p)
 {
     for (int quiet = 0; quiet < 2; quiet++) {
         if (peer_continue(p)) {
@@ -278,7 +278,7 @@ static void follow_script(struct rpc_loop *loop, struct peer *p,
         size_t n = data[1] < size - 2 ? data[1] : size - 2;
 
         peer_step(p, data[0], data + 2, n);
-        converse(loop, p);
+        exchange_bytes(loop, p);
         data += 2 + n;
         size -= 2 + n;
     }

@@ -22,7 +22,7 @@ extern const size_t dictionary_length;
 /* These headers have an effect only if their value has a certain form. A header
  * and its companion are sent together. */
 static const struct {
-    struct wire_header header, companion;
+    struct wire_header header, second_header;
 } typical[] = {
     {.header = {"authorization", "Bearer a.b.c"}},
     {.header = {"client-api-version", "3.5"}},
@@ -134,7 +134,8 @@ static void draw_request_line(struct envelope *e, uint64_t *rng, bool is_route)
 static void draw_header(struct envelope *e, uint64_t *rng)
 {
     size_t i = draw(rng, ARRAY_LENGTH(typical));
-    struct wire_header h = typical[i].header, companion = typical[i].companion;
+    struct wire_header h = typical[i].header,
+                       second_header = typical[i].second_header;
     bool is_word = one_in(rng, 3);
     size_t n = 1;
 
@@ -146,8 +147,8 @@ static void draw_header(struct envelope *e, uint64_t *rng)
     while (n-- > 0) {
         envelope_add_header(e, h.name, h.value);
     }
-    if (!is_word && companion.name != NULL) {
-        envelope_add_header(e, companion.name, companion.value);
+    if (!is_word && second_header.name != NULL) {
+        envelope_add_header(e, second_header.name, second_header.value);
     }
 }
 

@@ -729,7 +729,7 @@ static void run_wave(uint64_t min_ms, uint64_t max_ms, bool has_quorum)
 /* Send n single requests, and return the one that was most expensive. */
 static struct flood find_costly_request(int64_t n, bool may_remove)
 {
-    struct flood costliest = draw_request(may_remove, false);
+    struct flood most_expensive = draw_request(may_remove, false);
     uint64_t most = 0, end = machine_total_work() + SAMPLES_WORK;
 
     for (int64_t i = 0; i < n && machine_total_work() < end && has_its_shape();
@@ -741,10 +741,10 @@ static struct flood find_costly_request(int64_t n, bool may_remove)
         run_wave(0, WAVE_MS, true);
         if (machine_total_work() - before > most) {
             most = machine_total_work() - before;
-            costliest = run.floods[0];
+            most_expensive = run.floods[0];
         }
     }
-    return costliest;
+    return most_expensive;
 }
 
 /* Run two floods together, so that watches and waiters coincide with writes. */
@@ -788,7 +788,7 @@ static void attack_with_envelopes(void)
     uint64_t ms = (uint64_t)(draw(&run.rng, 50) > 0
                                  ? SHORT_WAVE_MS
                                  : PICK(&run.rng, 300, LONG_WAVE_MS, 12000));
-    bool is_crowd = ms == SHORT_WAVE_MS && draw(&run.rng, 60) == 0;
+    bool has_many_clients = ms == SHORT_WAVE_MS && draw(&run.rng, 60) == 0;
     bool has_quorum =
         run.n_members == 1 || draw(&run.rng, ms > SHORT_WAVE_MS ? 2 : 20) > 0;
 
@@ -800,9 +800,9 @@ static void attack_with_envelopes(void)
         f->first_number = draw(&run.rng, run.shape->n_keys);
         f->n_requests = (size_t)PICK(&run.rng, 1, 1, 2, 6);
         f->n_streams = (size_t)PICK(&run.rng, 1, 1000);
-        f->n_connections =
-            is_crowd ? FLOOD_CONNECTIONS_MAX : (size_t)PICK(&run.rng, 1, 1, 3);
-        f->is_varied = !is_crowd;
+        f->n_connections = has_many_clients ? FLOOD_CONNECTIONS_MAX
+                                            : (size_t)PICK(&run.rng, 1, 1, 3);
+        f->is_varied = !has_many_clients;
         f->read_bytes = (size_t)PICK(&run.rng, 0, 1000, 1 << 20, 1 << 20);
     }
     run_wave(ms, ms, has_quorum);

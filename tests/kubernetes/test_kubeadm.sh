@@ -21,7 +21,7 @@ clean_up() {
 
 # $dir/NODE is the root of that node's files.
 kubeadm_on() { # NODE ARGUMENT...
-    timeout "${PATIENCE_S:-120}" kubeadm --rootfs "$dir/$1" "${@:2}" --config /kubeadm.yaml \
+    timeout "${WAIT_TIMEOUT_S:-120}" kubeadm --rootfs "$dir/$1" "${@:2}" --config /kubeadm.yaml \
         >>"$dir/kubeadm.log" 2>&1
 }
 

@@ -750,7 +750,8 @@ void cluster_lose(struct cluster *c, size_t i)
  * Is this a vote request of another server than the one that cluster_elect() is
  * electing?
  */
-static bool is_rival(const struct cluster *c, const struct raft_message *m)
+static bool is_competing_vote(const struct cluster *c,
+                              const struct raft_message *m)
 {
     return c->elected != 0 && m->from != c->elected &&
            (m->type == RAFT_PRE_VOTE || m->type == RAFT_REQUEST_VOTE);
@@ -762,7 +763,8 @@ enum raft_status cluster_deliver_copy(struct cluster *c, size_t i)
     struct server *s = cluster_at(c, m->to);
     enum raft_status st = RAFT_OK;
 
-    if (s->raft != NULL && !c->partitioned[m->from][m->to] && !is_rival(c, m)) {
+    if (s->raft != NULL && !c->partitioned[m->from][m->to] &&
+        !is_competing_vote(c, m)) {
         st = raft_step(s->raft, m);
         check_server(c, s);
     }

@@ -855,7 +855,7 @@ static bool would_vote_for(const struct cluster *c, raft_id voter, raft_id id)
 }
 
 /* A server can win: it is connected to a quorum whose logs are not newer. */
-static bool somebody_can_win(const struct cluster *c)
+static bool some_member_can_win(const struct cluster *c)
 {
     for (raft_id id = 1; id <= c->n; id++) {
         size_t n_votes = 0;
@@ -871,7 +871,7 @@ static bool somebody_can_win(const struct cluster *c)
 }
 
 /* Writes commit while the links stay as they are. */
-static void check_that_somebody_leads(struct cluster *c, unsigned graph)
+static void check_that_a_leader_exists(struct cluster *c, unsigned graph)
 {
     raft_index enough = c->applied_max + 20;
     unsigned n = 0;
@@ -909,9 +909,9 @@ TEST(A13_leader_is_elected_if_a_member_can_win, .runs = 4, .no_fixture = true)
         }
         cut_some_links(c, &g, 20 + (unsigned)rng_below(&g, 50));
         cluster_tick(c, 10); /* a leader without a quorum steps down */
-        if (somebody_can_win(c)) {
+        if (some_member_can_win(c)) {
             n_winnable++;
-            check_that_somebody_leads(c, graph);
+            check_that_a_leader_exists(c, graph);
         }
         cluster_free(c);
     }

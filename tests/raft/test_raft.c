@@ -378,11 +378,11 @@ TEST(every_status_has_a_text)
 /* ---- random messages ----------------------------------------------------- */
 
 /*
- * Invent a message with small numbers near those of the server, so that it is
+ * Generate a message with small numbers near those of the server, so that it is
  * often accepted.
  */
-static struct raft_message invent(struct rng *g, const struct raft *r,
-                                  struct raft_entry entries[8])
+static struct raft_message random_message(struct rng *g, const struct raft *r,
+                                          struct raft_entry entries[8])
 {
     static const uint8_t data[] = {1, 1, 0, 0, 0, 2, 0, 0, 0,
                                    0, 0, 0, 0, 1, 0, 0, 0, 0};
@@ -427,7 +427,7 @@ static struct raft_message invent(struct rng *g, const struct raft *r,
  * Make a random call of a driver: about a snapshot, a membership change or a
  * leadership transfer.
  */
-static void wish(struct rng *g, struct raft *r)
+static void random_driver_call(struct rng *g, struct raft *r)
 {
     static const char *const members[] = {"1 2 3", "1 2", "2 3", "1 4l",
                                           "2 4 5", "1",   "",    "3 2"};
@@ -462,7 +462,7 @@ TEST(no_message_stops_a_server, .runs = 4, .no_fixture = true)
     size_t taken = 0, led = 0;
 
     rng_init(&g, 0xbad + (uint64_t)_i);
-    for (unsigned life = 0; life < 50; life++) {
+    for (unsigned run = 0; run < 50; run++) {
         struct cluster_options o = {.n_voters = 3, .seed = rng_next(&g)};
         struct cluster *c = cluster_new(&o);
         struct raft *r = cluster_at(c, 1)->raft;
@@ -470,7 +470,7 @@ TEST(no_message_stops_a_server, .runs = 4, .no_fixture = true)
 
         for (unsigned i = 0; i < 1000; i++) {
             struct raft_entry entries[8];
-            struct raft_message m = invent(&g, r, entries);
+            struct raft_message m = random_message(&g, r, entries);
             struct raft_ready rd;
             raft_index index;
 
@@ -484,7 +484,7 @@ TEST(no_message_stops_a_server, .runs = 4, .no_fixture = true)
                 (void)raft_propose(r, "x", 1, &index);
             }
             if (rng_below(&g, 30) == 0) {
-                wish(&g, r);
+                random_driver_call(&g, r);
                 raft_compact(r, raft_last_applied(r) -
                                     rng_below(&g, raft_last_applied(r) + 1));
             }

@@ -5,7 +5,7 @@
 #     gate_in_network or gate_before    choose the moment
 #     freeze_holder COMMAND...          start the old holder, and freeze it at that moment
 #     (the next holder writes)
-#     thaw_holder                       let the old holder go on until it ends
+#     resume_holder                     let the old holder go on until it ends
 #
 # Each test also runs its recipe without the fence, and expects the corruption. That shows that
 # the chosen moment is one at which the fence matters.
@@ -135,7 +135,7 @@ has_ended() { [[ $(ps -o state= -p "$1") != [^Z] ]]; } # PID
 
 # `pawlctl lock` and its supervisor kill the job when they wake up. The worst case is that
 # the job runs first, so these two are thawed last.
-thaw_holder() {
+resume_holder() {
     local n_supervisors=0
     [ "$(ps -o comm= -p "${frozen[0]}")" != pawlctl ] || n_supervisors=2
     touch "$gate/open"

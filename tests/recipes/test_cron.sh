@@ -59,11 +59,11 @@ second=$!
 cron c '2031-05-08 02:00:07' &
 third=$!
 for pid in $second $third; do
-    PATIENCE_S=120 require "another machine ends" until_true has_ended "$pid"
+    WAIT_TIMEOUT_S=120 require "another machine ends" until_true has_ended "$pid"
     check "it succeeds" wait "$pid"
 done
 version=$(ctl get reports/current --print-value-only)
-thaw_holder
+resume_holder
 check "one of them has run the job" prints_line '^a [bc]$' xargs -a runs
 check "the table has one row, for this period" prints_exactly 2031-05-08 rows
 check "the old holder has published nothing" value_is reports/current "$version"

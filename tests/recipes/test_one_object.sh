@@ -28,7 +28,7 @@ overtake() {
     freeze_at "$1" "$2" || return
     next_holder "$python" "${next_program:-$program}" my-bucket "$object" new
     local status=$?
-    thaw_holder
+    resume_holder
     [ "$status" -eq 0 ] && prints_exactly "$3" value
 }
 

@@ -37,7 +37,7 @@ overtake() {
     freeze_at "$1" "$2" || return
     writes "$1" new
     local status=$?
-    thaw_holder
+    resume_holder
     [ "$status" -eq 0 ] && prints_exactly "$3" rows
 }
 
@@ -113,6 +113,6 @@ create_tables /idle_in_transaction/d
 freeze_at psql COMMIT
 writes psql new &
 waiter=$!
-PATIENCE_S=120 check "without the timeout, the next holder is blocked" until_true has_waited_too_long
-thaw_holder
+WAIT_TIMEOUT_S=120 check "without the timeout, the next holder is blocked" until_true has_waited_too_long
+resume_holder
 wait "$waiter"

@@ -31,7 +31,7 @@ overtake() {
         env PATH="$gate:$PATH" "$program" older "$store" reports/current || return
     publish new
     local status=$?
-    thaw_holder
+    resume_holder
     [ "$status" -eq 0 ] && reader_gets "$3"
 }
 

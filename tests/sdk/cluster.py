@@ -16,13 +16,13 @@ import urllib.request
 TOP = pathlib.Path(__file__).resolve().parents[2]
 BUILD = TOP / os.environ.get("B", "build/release")
 PAWLD = os.environ.get("PAWLD", BUILD / "pawld")
-PATIENCE_S = float(os.environ.get("PATIENCE_S", "120"))
+WAIT_TIMEOUT_S = float(os.environ.get("WAIT_TIMEOUT_S", "120"))
 NUMBERS = itertools.count()
 
 
 def until(condition):
     """Wait until condition() is true, and return its value."""
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + WAIT_TIMEOUT_S
     delay_s = 0.003
     while not (value := condition()):
         assert time.monotonic() < deadline, "the condition did not become true"

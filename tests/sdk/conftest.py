@@ -56,7 +56,7 @@ def stack():
 
 
 @pytest.fixture
-def dice():
+def rng():
     """The source of all random choices of a scenario."""
     seed = os.environ.get("SEED") or str(random.randrange(1 << 32))
     print(f"SEED={seed}")

@@ -8,7 +8,7 @@ import subprocess
 import threading
 import time
 
-from cluster import PATIENCE_S, TOP, clean_environment, is_stopped, until
+from cluster import WAIT_TIMEOUT_S, TOP, clean_environment, is_stopped, until
 
 PROGRAMS = {
     "c": "c/driver",
@@ -60,7 +60,7 @@ class Driver:
         self.trace(f"> {command}")
         self.process.stdin.write(command + "\n")
 
-    def receive(self, timeout_s=PATIENCE_S):
+    def receive(self, timeout_s=WAIT_TIMEOUT_S):
         """The next response: its words after "ok", or "error KIND" without the text."""
         line, self.received_at = self.responses.get(timeout=timeout_s)
         if line.startswith("error "):
@@ -107,7 +107,7 @@ class Driver:
     def exit(self):
         """End its input, and return its exit status."""
         self.process.stdin.close()
-        return self.process.wait(PATIENCE_S)
+        return self.process.wait(WAIT_TIMEOUT_S)
 
     def kill(self):
         self.process.kill()

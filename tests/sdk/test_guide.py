@@ -4,7 +4,7 @@ import re
 import subprocess
 
 import pytest
-from cluster import PATIENCE_S, TOP, clean_environment, example, until
+from cluster import WAIT_TIMEOUT_S, TOP, clean_environment, example, until
 from driver import DIRECTORY, NAMES
 
 LINES_MAX = {"python": 6, "go": 15, "java": 15}  # without imports and empty lines
@@ -26,7 +26,7 @@ def test_program_of_readme_writes_once_and_ends(language, cluster, tmp_path):
     subprocess.run(
         command_for(language, example("README.md", language), tmp_path),
         env=clean_environment() | {"PAWLCTL_ENDPOINTS": cluster.endpoints},
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
         check=True,
     )
     assert re.fullmatch(r"by \d+", cluster.get("reports/today"))
@@ -46,4 +46,4 @@ def test_job_of_the_guide_writes_until_its_lock_is_broken(language, cluster, sta
     stack.callback(job.kill)
     assert until(lambda: cluster.get("reports/today")) == f"by {cluster.queue('report')[0]}"
     cluster.ctl("lock-break", "report", "--reason", "enough")
-    job.wait(PATIENCE_S)
+    job.wait(WAIT_TIMEOUT_S)

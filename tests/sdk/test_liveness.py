@@ -1,13 +1,13 @@
 """A client leaves an unresponsive member, and stays at a busy or distant one.
 
-The timeout of a call is longer than the patience of a test, so no client is saved by it.
+The timeout of a call is longer than the wait timeout of a test, so no client is saved by it.
 bench.py measures the times.
 """
 
 import pytest
-from cluster import PATIENCE_S, until
+from cluster import WAIT_TIMEOUT_S, until
 
-TIMEOUT_S = 5 * PATIENCE_S
+TIMEOUT_S = 5 * WAIT_TIMEOUT_S
 # An overloaded machine can delay a health check beyond its wait. The wait then grows, so this is
 # rare.
 FALSE_SUSPICIONS_MAX = 3

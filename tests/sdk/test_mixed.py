@@ -55,30 +55,30 @@ class Worker:
         assert self.driver("unlock") == "ok"
 
 
-def inject(fault, dice, cluster, network, drivers):
+def inject(fault, rng, cluster, network, drivers):
     if fault == "kill the leader":
         leader = cluster.leader()
         leader.kill()
-        time.sleep(dice.random())
+        time.sleep(rng.random())
         leader.start()
     elif fault in ("pause a member", "pause a driver"):
-        process = dice.choice(cluster.members if fault == "pause a member" else drivers)
+        process = rng.choice(cluster.members if fault == "pause a member" else drivers)
         process.pause()
-        time.sleep(dice.random() * 2 * TTL_S)
+        time.sleep(rng.random() * 2 * TTL_S)
         process.resume()
     else:
         (network.cut if fault == "cut" else network.drop_responses)()
-        time.sleep(dice.random() * 1.5 * TTL_S)
+        time.sleep(rng.random() * 1.5 * TTL_S)
         network.heal()
     cluster.wait_until_healthy()
 
 
-def test_never_two_holders_and_no_lost_increment(start_driver, cluster, network, dice):
+def test_never_two_holders_and_no_lost_increment(start_driver, cluster, network, rng):
     faults = ("kill the leader", "pause a member", "pause a driver", "cut", "drop responses")
     for counter in (*LOCKS, "free"):
         cluster.ctl("put", f"count/{counter}", "0")
     drivers = [start_driver(name, timeout_s=60) for name in NAMES * (1 if len(NAMES) > 2 else 3)]
-    workers = [Worker(driver, dice.random()) for driver in drivers]
+    workers = [Worker(driver, rng.random()) for driver in drivers]
     stop = threading.Event()
     with concurrent.futures.ThreadPoolExecutor(len(workers)) as pool:
         runs = [pool.submit(worker.run, stop) for worker in workers]
@@ -95,7 +95,7 @@ def test_never_two_holders_and_no_lost_increment(start_driver, cluster, network,
                 wait_for_progress()
                 if not any(run.done() for run in runs):
                     print(f"fault: {fault}")
-                    inject(fault, dice, cluster, network, drivers)
+                    inject(fault, rng, cluster, network, drivers)
         finally:
             stop.set()
         for run in runs:

@@ -4,7 +4,7 @@ import subprocess
 import textwrap
 
 import pytest
-from cluster import PATIENCE_S, clean_environment, until
+from cluster import WAIT_TIMEOUT_S, clean_environment, until
 from driver import DIRECTORY, NAMES
 
 __test__ = "python" in NAMES
@@ -15,7 +15,7 @@ def run(cluster, program):
     subprocess.run(
         [DIRECTORY / "python/venv/bin/python", "-c", textwrap.dedent(program)],
         env=clean_environment() | {"PAWLCTL_ENDPOINTS": cluster.endpoints},
-        timeout=PATIENCE_S,
+        timeout=WAIT_TIMEOUT_S,
         check=True,
     )
 

@@ -40,8 +40,8 @@ class Thread:
 
 
 class Model:
-    def __init__(self, driver, name, cluster, dice):
-        self.cluster, self.dice = cluster, dice
+    def __init__(self, driver, name, cluster, rng):
+        self.cluster, self.rng = cluster, rng
         self.is_reentrant, self.can_cancel = name == "java", name != "python"
         self.threads = [Thread(driver, number) for number in range(THREADS)]
         self.queues = {lock: [] for lock in LOCKS}
@@ -54,13 +54,13 @@ class Model:
         return len(older) < CAPACITY[request.mode] and all(o.mode == request.mode for o in older)
 
     def take(self, thread):
-        lock = self.dice.choice(LOCKS)
-        mode = self.dice.choice([*CAPACITY, *(r.mode for r in self.queues[lock][:1] * 3)])
+        lock = self.rng.choice(LOCKS)
+        mode = self.rng.choice([*CAPACITY, *(r.mode for r in self.queues[lock][:1] * 3)])
         request = Request(lock, mode)
-        limit = self.dice.choice(("", "", "try"))
+        limit = self.rng.choice(("", "", "try"))
         if not limit and not self.holds(request):
             may_deadlock = thread.held and not self.can_cancel
-            limit = "timeout=100" if may_deadlock or self.dice.random() < 0.2 else ""
+            limit = "timeout=100" if may_deadlock or self.rng.random() < 0.2 else ""
         thread.send("take", lock, "ttl=600", mode, limit)
         own = next((r for r in thread.held if r.lock == lock), None)
         if own:
@@ -82,7 +82,7 @@ class Model:
             self.queues[request.lock].remove(request)
         thread.send("drop")
         granted = [t for t in self.threads if t.waits_for and self.holds(t.waits_for)]
-        if granted and self.can_cancel and self.dice.random() < 0.5:
+        if granted and self.can_cancel and self.rng.random() < 0.5:
             self.cancel(granted[0])  # races with the grant
         assert thread.result() == "dropped"
         self.compare(request.lock)
@@ -122,19 +122,19 @@ class Model:
                 assert thread.new_results() == [], "a wait has ended before its turn"
 
     def step(self):
-        thread = self.dice.choice([t for t in self.threads if self.can_cancel or not t.waits_for])
+        thread = self.rng.choice([t for t in self.threads if self.can_cancel or not t.waits_for])
         if thread.waits_for:
             self.cancel(thread)
-        elif self.dice.random() < len(thread.held) / 3:
+        elif self.rng.random() < len(thread.held) / 3:
             self.drop(thread)
         else:
             self.take(thread)
 
 
 @pytest.mark.cluster(size=1)
-def test_threads_hold_only_what_the_model_allows(start, name, cluster, dice):
+def test_threads_hold_only_what_the_model_allows(start, name, cluster, rng):
     client = start(endpoints=cluster.endpoints)
-    model = Model(client, name, cluster, dice)
+    model = Model(client, name, cluster, rng)
     for _ in range(STEPS):
         model.step()
     while model.reentries != {"same mode", "other mode"}:

@@ -56,8 +56,8 @@ struct event {
     uint64_t at_us;
     uint64_t number; /* set by events_put() */
     enum event_kind kind;
-    unsigned target; /* slot of the member or client */
-    uint64_t life;   /* only for this start of the member; 0: any */
+    unsigned target;     /* slot of the member or client */
+    uint64_t generation; /* only for this start of the member; 0: any */
     uint64_t value, attempt;
     struct raft_message *message; /* owned by the event */
 };

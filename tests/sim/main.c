@@ -161,7 +161,7 @@ static void show_core(const struct core_stats *stats)
                  stats->pauses + stats->pauses_between, stats->pauses_between,
                  stats->clocks, stats->partitions, stats->clogs,
                  stats->connection_losses, stats->bad_disks, stats->disk_errors,
-                 stats->disk_deaths, stats->failed_starts, stats->stalls);
+                 stats->fatal_disk_errors, stats->failed_starts, stats->stalls);
     (void)printf(
         "core: %" PRIu64 " elections, %" PRIu64
         " faults at new leaders, %" PRIu64 " transfers (%" PRIu64
@@ -195,7 +195,7 @@ static void show_node_faults(const struct cluster_stats *stats)
         " elections, %" PRIu64 " faults at new leaders\n",
         stats->kills, stats->power_failures, stats->stops, stats->pauses,
         stats->suspends, stats->clocks, stats->partitions, stats->breaks,
-        stats->bad_disks, stats->disk_errors, stats->disk_deaths,
+        stats->bad_disks, stats->disk_errors, stats->fatal_disk_errors,
         stats->failed_starts, stats->transfers, stats->isolating_transfers,
         stats->elections, stats->targeted_faults);
 }
@@ -237,7 +237,7 @@ static void show_node_locks(const struct cluster_stats *stats)
     (void)printf("node: %" PRIu64 " writes of locks replayed, %" PRIu64
                  " writes in the session of another user, %" PRIu64
                  " outcomes of failed writes (%" PRIu64 " comparison-failed)\n",
-                 stats->lock_replays, stats->intrusions, stats->outcomes,
+                 stats->lock_replays, stats->hijack_attempts, stats->outcomes,
                  stats->lost_comparisons);
     (void)printf("node: %" PRIu64 " plain writes to lock queues, %" PRIu64
                  " refused by their rules, %" PRIu64
@@ -287,7 +287,7 @@ static void show_node_storage(const struct cluster_stats *stats)
                  stats->bit_flips, stats->misdirected, stats->lost_writes,
                  stats->disjoint, stats->diverged, stats->repairs,
                  stats->exact_repairs, stats->states_given, stats->lost_tails,
-                 stats->states_anew, stats->scrub_finds, stats->divergences);
+                 stats->states_rebuilt, stats->scrub_finds, stats->divergences);
     (void)printf("cache: %" PRIu64 " cold values fetched, %" PRIu64
                  " iterations in which an entry waited for one\n",
                  stats->cache_misses, stats->cold_iterations);

@@ -75,7 +75,8 @@ static bool happens(struct net *net, uint32_t chance)
 static uint64_t draw_delay(struct net *net)
 {
     const struct net_quality *q = &net->quality;
-    uint64_t max = happens(net, q->detour) ? q->detour_max_us : q->delay_max_us;
+    uint64_t max =
+        happens(net, q->delay_spike) ? q->spike_max_us : q->delay_max_us;
 
     return q->delay_min_us + rng_below(&net->rng, max - q->delay_min_us + 1);
 }

@@ -15,8 +15,8 @@
 
 /* Probabilities are per million messages, and times are in microseconds. */
 struct net_quality {
-    uint32_t loss, duplication, detour; /* a detour: delayed much longer */
-    uint64_t delay_min_us, delay_max_us, detour_max_us;
+    uint32_t loss, duplication, delay_spike; /* a spike: a much longer delay */
+    uint64_t delay_min_us, delay_max_us, spike_max_us;
 };
 
 struct net {

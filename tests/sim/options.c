@@ -104,10 +104,10 @@ static void draw_net(struct run_options *o, struct rng *g)
 
     q->delay_min_us = between(g, 50, 1000);
     q->delay_max_us = q->delay_min_us + stretched(o, g, between(g, 0, 20000));
-    q->detour_max_us = q->delay_max_us + scaled(o, between(g, 100000, 3000000));
+    q->spike_max_us = q->delay_max_us + scaled(o, between(g, 100000, 3000000));
     q->loss = rng_below(g, 2) ? 0 : (uint32_t)between(g, 0, 300000);
     q->duplication = rng_below(g, 2) ? 0 : (uint32_t)between(g, 0, 500000);
-    q->detour = rng_below(g, 2) ? 0 : (uint32_t)between(g, 0, 50000);
+    q->delay_spike = rng_below(g, 2) ? 0 : (uint32_t)between(g, 0, 50000);
 }
 
 static void draw_disk(struct run_options *o, struct rng *g)
@@ -350,7 +350,7 @@ static void draw_slowdown(struct run_options *o, struct rng *g)
     o->client_timeout_us *= factor;
     o->fault_every_us *= factor;
     o->change_every_us *= factor;
-    o->net.detour_max_us *= factor;
+    o->net.spike_max_us *= factor;
     o->disk_stall_max_us *= factor;
     o->request_timeout_ms *= (unsigned)factor;
     o->ttl_max_s *= (int64_t)factor;
@@ -468,7 +468,7 @@ static void keep_only_outages(struct run_options *o)
     o->kills = o->power_failures = o->stops = o->pauses = o->suspends = 0;
     o->partitions = o->one_way = o->breaks = o->bad_disks = 0;
     o->transfers = o->isolating_transfers = o->leader_fault_percent = 0;
-    o->response_fault_chance = o->stream_break = o->net.detour = 0;
+    o->response_fault_chance = o->stream_break = o->net.delay_spike = 0;
 }
 
 /*
@@ -616,7 +616,7 @@ void options_show(const struct run_options *o, char *text, size_t size)
         "leader-fault=%u%%%s%s",
         o->n_nodes, o->n_clients, length, tick, o->raft.heartbeat_ticks,
         o->raft.election_ticks, o->net.loss / 10000, o->net.duplication / 10000,
-        o->net.detour / 10000, o->net.delay_max_us, o->disk_max_us,
+        o->net.delay_spike / 10000, o->net.delay_max_us, o->disk_max_us,
         o->disk_stall, o->wal_pages, o->fault_every_us / 1000, o->kills,
         o->power_failures, o->pauses, o->partitions, o->one_way, o->bad_disks,
         o->transfers, o->clocks, o->leader_fault_percent,

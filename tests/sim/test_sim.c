@@ -84,7 +84,7 @@ TEST(sample_has_every_kind_of_fault, .tags = "slow")
         {&sum.clocks, 50},         {&sum.partitions, 100},
         {&sum.clogs, 50},          {&sum.connection_losses, 50},
         {&sum.bad_disks, 50},      {&sum.stalls, 10},
-        {&sum.disk_errors, 5},     {&sum.disk_deaths, 5},
+        {&sum.disk_errors, 5},     {&sum.fatal_disk_errors, 5},
         {&sum.transfers, 50},      {&sum.isolating_transfers, 5},
         {&sum.elections, 100},     {&sum.targeted_faults, 20},
         {&sum.writes, 1000},       {&sum.reads, 1000},
@@ -137,10 +137,12 @@ TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_corruption, .tags = "slow")
 {
     struct cluster_stats sum = {0};
     const struct wanted wanted[] = {
-        {&sum.bit_flips, 50},    {&sum.misdirected, 10}, {&sum.lost_writes, 10},
-        {&sum.repairs, 10},      {&sum.lost_tails, 5},   {&sum.states_anew, 5},
-        {&sum.scrub_finds, 2},   {&sum.diverged, 2},     {&sum.divergences, 1},
-        {&sum.disjoint, 2},      {&sum.lost_votes, 1},   {&sum.changed_too, 2},
+        {&sum.bit_flips, 50},    {&sum.misdirected, 10},
+        {&sum.lost_writes, 10},  {&sum.repairs, 10},
+        {&sum.lost_tails, 5},    {&sum.states_rebuilt, 5},
+        {&sum.scrub_finds, 2},   {&sum.diverged, 2},
+        {&sum.divergences, 1},   {&sum.disjoint, 2},
+        {&sum.lost_votes, 1},    {&sum.changed_too, 2},
         {&sum.exact_repairs, 2}, {&sum.states_given, 2},
     };
 
@@ -292,7 +294,7 @@ TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
         {&sum.freezes, 3},
         {&sum.dead_machines, 1},
         {&sum.disk_errors, 3},
-        {&sum.disk_deaths, 1},
+        {&sum.fatal_disk_errors, 1},
         {&sum.transfers, 3},
         {&sum.settled_by_priority, 2},
         {&sum.failed_starts, 1},
@@ -332,7 +334,7 @@ TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
         {&sum.replays, 10},
         {&sum.monotonic_reads, 30},
         {&sum.lock_replays, 10},
-        {&sum.intrusions, 5},
+        {&sum.hijack_attempts, 5},
         {&sum.outcomes, 16},
         {&sum.watch_streams, 20},
         {&sum.events, 100},
@@ -430,7 +432,7 @@ TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
         {&sum.history_conflicts, 1},
         {&sum.inits, 1},
         {&sum.fresh_starts, 1},
-        {&sum.lone_restores, 1},
+        {&sum.single_restores, 1},
         {&sum.wrong_restores, 1},
         {&sum.lost_logs, 1},
         {&sum.crashes, 10},

@@ -6,7 +6,7 @@ const fs = require('fs');
 const path = require('path');
 const {chromium} = require(path.resolve(process.env.NODE_PATH, 'playwright-core'));
 
-const PATIENCE_MS = 1000 * (process.env.PATIENCE_S ?? 120); // ends a test that hangs
+const WAIT_TIMEOUT_MS = 1000 * (process.env.WAIT_TIMEOUT_S ?? 120); // ends a test that hangs
 const directory = process.env.CLUSTER;
 const addresses = fs.readFileSync(`${directory}/endpoints`, 'utf8').trim().split(',');
 let failed = 0;
@@ -14,12 +14,12 @@ let failed = 0;
 const sleep = ms => new Promise(resolve => setTimeout(resolve, ms));
 
 async function untilTrue(what, condition) {
-  for (const end = Date.now() + PATIENCE_MS; Date.now() < end; await sleep(10)) {
+  for (const end = Date.now() + WAIT_TIMEOUT_MS; Date.now() < end; await sleep(10)) {
     if (await condition()) {
       return;
     }
   }
-  throw new Error(`not within ${PATIENCE_MS / 1000} s: ${what}`);
+  throw new Error(`not within ${WAIT_TIMEOUT_MS / 1000} s: ${what}`);
 }
 
 function check(got, holds = got, wanted = true) {
@@ -75,7 +75,7 @@ async function runTests(run) {
 
   await run(async options => {
     const page = await browser.newPage(options);
-    page.setDefaultTimeout(PATIENCE_MS);
+    page.setDefaultTimeout(WAIT_TIMEOUT_MS);
     page.on('pageerror', error => errors.push(error.message));
     page.on('console', message => {
       if (/Content.Security.Policy/i.test(message.text())) {

@@ -272,7 +272,7 @@ TEST(loss_is_final_even_if_a_late_renewal_succeeds)
     fake_await_calls(&one, FAKE_RENEW, 1);
     forward_s = 600;
     fake_let_go(&one);
-    ck_assert(fd_is_readable(pawl_keepalive_fd(k), (int)PATIENCE_MS));
+    ck_assert(fd_is_readable(pawl_keepalive_fd(k), (int)WAIT_TIMEOUT_MS));
     ck_assert_int_eq(pawl_keepalive_status(k), PAWL_LOST);
     pawl_keepalive_stop(k);
 }

@@ -47,8 +47,8 @@ public class Client {
             Arrays.stream(System.getenv("PAWL_ENDPOINTS").split(","))
                     .map(endpoint -> (CERTS == null ? "http://" : "https://") + endpoint)
                     .toArray(String[]::new);
-    static final long PATIENCE_S =
-            Long.parseLong(System.getenv().getOrDefault("PATIENCE_S", "300"));
+    static final long WAIT_TIMEOUT_S =
+            Long.parseLong(System.getenv().getOrDefault("WAIT_TIMEOUT_S", "300"));
     static io.etcd.jetcd.Client client = connect();
     static boolean failed = false;
 
@@ -82,9 +82,9 @@ public class Client {
     // One that hangs ends the program.
     static void fact(String text, Test test) throws Exception {
         var timer = CompletableFuture.runAsync(() -> {
-            System.out.println("not ok " + text + ": still not done after " + PATIENCE_S + " s");
+            System.out.println("not ok " + text + ": still not done after " + WAIT_TIMEOUT_S + " s");
             Runtime.getRuntime().halt(1);
-        }, CompletableFuture.delayedExecutor(PATIENCE_S, TimeUnit.SECONDS));
+        }, CompletableFuture.delayedExecutor(WAIT_TIMEOUT_S, TimeUnit.SECONDS));
         try {
             test.run();
             System.out.println("ok " + text);

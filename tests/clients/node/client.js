@@ -17,7 +17,7 @@ const { ConnectionPool } = require('etcd3/lib/connection-pool')
 
 const endpoints = process.env.PAWL_ENDPOINTS.split(',')
 const certs = process.env.PAWL_CERTS // undefined: no TLS, no users
-const patience = Number(process.env.PATIENCE_S ?? 300)
+const waitTimeout = Number(process.env.WAIT_TIMEOUT_S ?? 300)
 const facts = []
 
 // test shows that text is true, or throws an error.
@@ -341,9 +341,9 @@ async function main() {
     let status = 0
     for (const [text, test] of facts) {
         const timer = setTimeout(() => {
-            console.log(`not ok ${text}: still not done after ${patience} s`)
+            console.log(`not ok ${text}: still not done after ${waitTimeout} s`)
             process.exit(1)
-        }, patience * 1000)
+        }, waitTimeout * 1000)
         try {
             await test()
             console.log('ok', text)

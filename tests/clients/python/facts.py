@@ -13,7 +13,7 @@ import traceback
 ENDPOINTS = [(host, int(port)) for host, port in (
     endpoint.split(":") for endpoint in os.environ["PAWL_ENDPOINTS"].split(","))]
 CERTS = os.environ.get("PAWL_CERTS")  # None: no TLS, no users
-PATIENCE_S = int(os.environ.get("PATIENCE_S", "300"))
+WAIT_TIMEOUT_S = int(os.environ.get("WAIT_TIMEOUT_S", "300"))
 CLIENTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__))) + os.sep
 FACTS = []
 FAILED = []
@@ -36,7 +36,7 @@ def with_users(text):
 def reported(text):
     """Reports text as true if the block raises no exception. One that hangs ends the
     program."""
-    timer = threading.Timer(PATIENCE_S, hangs, [text])
+    timer = threading.Timer(WAIT_TIMEOUT_S, hangs, [text])
     timer.daemon = True
     timer.start()
     try:
@@ -56,7 +56,7 @@ def reported(text):
 
 def hangs(text):
     faulthandler.dump_traceback()
-    print(f"not ok {text}: still not done after {PATIENCE_S} s", flush=True)
+    print(f"not ok {text}: still not done after {WAIT_TIMEOUT_S} s", flush=True)
     os._exit(1)
 
 

@@ -25,8 +25,8 @@ static void open_handle(void)
     const char *address = cluster_address(cluster, 0);
     char *list = mem_printf("127.0.0.1:1,%s,%s", address, address);
     struct pawl_options o = {.endpoints = list,
-                             .connect_timeout_ms = (uint32_t)PATIENCE_MS,
-                             .call_timeout_ms = (uint32_t)PATIENCE_MS,
+                             .connect_timeout_ms = (uint32_t)WAIT_TIMEOUT_MS,
+                             .call_timeout_ms = (uint32_t)WAIT_TIMEOUT_MS,
                              .endpoints_in_order = true};
 
     p = pawl_open(&o, NULL);
@@ -139,7 +139,7 @@ TEST(requested_progress_has_the_revision_of_the_store)
         struct pawl_watch_result *r;
 
         pawl_watch_request_progress(w);
-        assert_ok(pawl_watch_next(w, (int64_t)PATIENCE_MS, &r));
+        assert_ok(pawl_watch_next(w, (int64_t)WAIT_TIMEOUT_MS, &r));
         ck_assert_uint_eq(r->n_events, 0);
         ck_assert_int_eq(r->header.revision, revision);
         pawl_free(r);
@@ -152,7 +152,7 @@ static struct pawl_watch_result *next_of(struct pawl_watch *w)
 {
     struct pawl_watch_result *r;
 
-    ck_assert_int_eq(pawl_watch_next(w, (int64_t)PATIENCE_MS, &r), PAWL_OK);
+    ck_assert_int_eq(pawl_watch_next(w, (int64_t)WAIT_TIMEOUT_MS, &r), PAWL_OK);
     return r;
 }
 
@@ -285,7 +285,7 @@ static void await_loss_of(const struct pawl_hold *h)
     struct pollfd lost = {.fd = pawl_keepalive_fd(h->keepalive),
                           .events = POLLIN};
 
-    ck_assert_int_eq(poll(&lost, 1, (int)PATIENCE_MS), 1);
+    ck_assert_int_eq(poll(&lost, 1, (int)WAIT_TIMEOUT_MS), 1);
 }
 
 /* Returns -1 if the lease has ended. */
@@ -424,7 +424,7 @@ TEST(waiters_get_the_lock_in_their_order_unless_they_leave)
     for (size_t i = 1; i < 3; i++) {
         ck_assert(!wait_is_over(w[i], 0));
         assert_ok(pawl_hold_release(p, h));
-        ck_assert(wait_is_over(w[i], (int)PATIENCE_MS));
+        ck_assert(wait_is_over(w[i], (int)WAIT_TIMEOUT_MS));
         assert_ok(pawl_waiter_finish(p, w[i], &h));
     }
     assert_ok(pawl_election_leader(p, pawl_text("l"), &leader));
@@ -434,7 +434,7 @@ TEST(waiters_get_the_lock_in_their_order_unless_they_leave)
     /* A failure makes the descriptor readable, too. */
     assert_ok(pawl_lock_hold_start(
         p, pawl_text("l"), &(struct pawl_lock_options){.try_only = true}, w));
-    ck_assert(wait_is_over(w[0], (int)PATIENCE_MS));
+    ck_assert(wait_is_over(w[0], (int)WAIT_TIMEOUT_MS));
     ck_assert_int_eq(pawl_waiter_finish(p, w[0], &none), PAWL_NOT_ACQUIRED);
     ck_assert_ptr_nonnull(strstr(pawl_error(p), "the lock is held by"));
     assert_ok(pawl_hold_release(p, h));

@@ -376,7 +376,7 @@ static void verify_all_keys(struct writers *w, int64_t revision)
     char from[256] = "!";
     bool more = true;
 
-    links_open(&l, w->run, PATIENCE_MS, 0);
+    links_open(&l, w->run, WAIT_TIMEOUT_MS, 0);
     while (more) {
         struct answer first = page_of(w, l.clients[0], 0, from, revision);
 
@@ -416,7 +416,7 @@ static void verify_history(struct writers *w, const char *key)
     struct links l;
     int64_t revision = 0, version = 0;
 
-    links_open(&l, w->run, PATIENCE_MS, 0);
+    links_open(&l, w->run, WAIT_TIMEOUT_MS, 0);
     do {
         struct answer a = client_get(links_current(&l), key, revision, false);
 
@@ -448,15 +448,15 @@ static void verify_history(struct writers *w, const char *key)
     links_close(&l);
 }
 
-struct historian {
+struct recorder {
     struct writers *all;
     pthread_t thread;
     char key[32];
 };
 
-static void *run_historian(void *context)
+static void *run_recorder(void *context)
 {
-    struct historian *h = context;
+    struct recorder *h = context;
 
     verify_history(h->all, h->key);
     return NULL;
@@ -465,7 +465,7 @@ static void *run_historian(void *context)
 static void verify_histories(struct writers *w)
 {
     size_t n = SHARED_KEYS + w->n_writers;
-    struct historian *h = mem_alloc(n, sizeof(*h));
+    struct recorder *h = mem_alloc(n, sizeof(*h));
 
     for (size_t i = 0; i < n; i++) {
         h[i].all = w;
@@ -474,7 +474,7 @@ static void verify_histories(struct writers *w)
         } else {
             snprintf(h[i].key, sizeof(h[i].key), "c/%03zu", i - SHARED_KEYS);
         }
-        pthread_create(&h[i].thread, NULL, run_historian, &h[i]);
+        pthread_create(&h[i].thread, NULL, run_recorder, &h[i]);
     }
     for (size_t i = 0; i < n; i++) {
         pthread_join(h[i].thread, NULL);

@@ -88,7 +88,7 @@ static int save(struct cluster *c, size_t i, const char *file, char *output,
     const char *argv[] = {program,    "--endpoints", cluster_address(c, i),
                           "snapshot", "save",        file,
                           NULL};
-    int status = run_program(argv, PATIENCE_MS, output, size);
+    int status = run_program(argv, WAIT_TIMEOUT_MS, output, size);
 
     free(program);
     return status;
@@ -181,7 +181,7 @@ TEST(backup_on_standard_output_can_be_restored)
     const char *argv[] = {"/bin/bash", "-o", "pipefail", "-c", line, NULL};
     struct stat st;
 
-    ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
     ck_assert_int_eq(stat(file, &st), 0);
     ck_assert_int_eq(st.st_size % 512, 32); /* pages and the hash, no text */
     member_restore(c, MEMBERS, file, NULL);

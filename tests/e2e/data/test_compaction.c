@@ -96,7 +96,7 @@ static void assert_same_hash(int64_t compacted, int64_t revision)
         const Etcdserverpb__HashKVResponse *rs;
         struct answer a;
 
-        client_set_timeout(c, PATIENCE_MS);
+        client_set_timeout(c, WAIT_TIMEOUT_MS);
         a = client_call(c, "/etcdserverpb.Maintenance/HashKV", &rq.base,
                         &etcdserverpb__hash_kvresponse__descriptor);
         ck_assert_msg(a.code == GRPC_OK, "%s", a.text);

@@ -131,8 +131,8 @@ static off_t find_page(const char *path, const struct page_corruption *w)
     return (off_t)offset;
 }
 
-static void wear_out(struct cluster *c, size_t i,
-                     const struct page_corruption *w)
+static void corrupt_pages(struct cluster *c, size_t i,
+                          const struct page_corruption *w)
 {
     /* An impossible list of free bytes, or of free pages. */
     static const uint8_t bytes[2] = {0, 3};
@@ -167,7 +167,7 @@ TEST(F2_corruption_detected_by_a_write_is_repaired_at_the_next_start,
     cluster_settle(c);
     i = (cluster_leader(c) + 1) % 3;
     cluster_stop(c, i);
-    wear_out(c, i, w);
+    corrupt_pages(c, i, w);
     cluster_start(c, i);
     put_keys(c, n, 100);
     n += 100;
@@ -196,7 +196,7 @@ TEST(F2_single_node_repairs_corruption_detected_by_a_write,
 
     put_keys(c, 0, n);
     cluster_stop(c, 0);
-    wear_out(c, 0, w);
+    corrupt_pages(c, 0, w);
     cluster_start(c, 0);
     while (!cluster_log_has(c, 0, MALFORMED)) { /* maybe at once */
         n += put_key(c, 0, n) == GRPC_OK;
@@ -221,7 +221,7 @@ TEST(F2_corrupt_free_list_is_repaired_before_the_first_write,
     put_keys(c, 0, N_KEYS);
     cluster_settle(c);
     cluster_stop(c, 0);
-    wear_out(c, 0, w);
+    corrupt_pages(c, 0, w);
     cluster_start(c, 0);
     cluster_settle(c);
     ck_assert(cluster_log_has(c, 0, w->logged));
@@ -255,7 +255,7 @@ TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
         short_sleep();
     }
     cluster_stop(c, 0);
-    wear_out(c, 0, &w);
+    corrupt_pages(c, 0, &w);
     member_bootstrap_with(c, 0, 1, flags);
     (void)member_id(c, 0);
     (void)member_add(c, 0, 1, false);
@@ -297,7 +297,7 @@ TEST(F2_single_node_that_cannot_be_repaired_stays_down)
     }
     /* The remedy in the message works. */
     built_path(tool, sizeof(tool), "pawl-salvage");
-    ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
     free(log_file);
     free(out);
     cluster_free(c);

@@ -152,7 +152,7 @@ static bool contains(struct cluster *c, size_t i, const char *name,
 {
     char *path = file_of(c, i, name);
     const char *argv[] = {"/bin/grep", "-qF", text, path, NULL};
-    bool found = run_program(argv, PATIENCE_MS, NULL, 0) == 0;
+    bool found = run_program(argv, WAIT_TIMEOUT_MS, NULL, 0) == 0;
 
     free(path);
     return found;
@@ -168,7 +168,7 @@ static void copy_file(const char *from, const char *to)
 {
     const char *argv[] = {"/bin/cp", "-f", from, to, NULL};
 
-    ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
 }
 
 /* Copy raft.db and its WAL, to save them or to bring them back. */
@@ -470,9 +470,9 @@ TEST(F2_bits_flipped_in_state_are_detected)
     cluster_free(c);
 }
 
-static const struct rot {
+static const struct bit_rot {
     const char *file, *wal, *logged, *repaired;
-} rots[] = {
+} bit_rot_cases[] = {
     /*
      * The WAL of state.db then ends before the corruption, and the log has the
      * rest.
@@ -487,12 +487,12 @@ static const struct rot {
  * repairs it.
  */
 TEST(F2_scrub_detects_corruption_on_a_running_member,
-     .runs = ARRAY_LENGTH(rots))
+     .runs = ARRAY_LENGTH(bit_rot_cases))
 {
     static const char last[] = "value-000299-";
-    const struct rot *r = &rots[_i];
+    const struct bit_rot *r = &bit_rot_cases[_i];
     struct cluster *c = up(3);
-    uint64_t end_ms = clock_ms() + PATIENCE_MS;
+    uint64_t end_ms = clock_ms() + WAIT_TIMEOUT_MS;
     size_t i;
 
     put_keys(c, 0, N_KEYS);
@@ -661,7 +661,7 @@ TEST(F3_cluster_without_a_valid_state_asks_for_a_backup)
         sql(c, i, "state.db", "DELETE FROM state");
         stop_and_start_cut(c, i, NULL, NULL);
     }
-    deadline_ms = clock_ms() + PATIENCE_MS;
+    deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     for (size_t i = 0; i < 3; i++) {
         while (!cluster_log_has(c, i, "pawl-salvage")) {
             ck_assert_uint_lt(clock_ms(), deadline_ms);
@@ -682,7 +682,7 @@ TEST(D12_member_without_a_state_serves_no_reads_until_it_is_rebuilt)
                                        NULL};
     struct cluster *c = cluster_new(&(struct cluster_config){
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
-    uint64_t deadline_ms = clock_ms() + 2 * PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + 2 * WAIT_TIMEOUT_MS;
     struct client *client;
     unsigned rejected = 0;
     bool served = false;

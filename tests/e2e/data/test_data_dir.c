@@ -29,7 +29,7 @@ static void assert_start_fails(const char *const *argv, int status,
                                const char *text)
 {
     char output[4096];
-    int got = run_program(argv, PATIENCE_MS, output, sizeof(output));
+    int got = run_program(argv, WAIT_TIMEOUT_MS, output, sizeof(output));
 
     ck_assert_msg(got == status, "status %d and not %d: %s", got, status,
                   output);
@@ -187,7 +187,7 @@ TEST(state_of_another_member_is_set_aside)
     for (size_t i = 0; i < 3; i++) {
         cluster_stop(c, i);
     }
-    ck_assert_int_eq(run_program(mix_up, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(mix_up, WAIT_TIMEOUT_MS, NULL, 0), 0);
     for (size_t i = 0; i < 3; i++) {
         cluster_start(c, i);
     }
@@ -219,8 +219,8 @@ TEST(F6_copy_of_a_running_member_does_not_replace_it)
 
     step_put(c, 0, "k", "v");
     cluster_settle(c);
-    ck_assert_int_eq(run_program(make, PATIENCE_MS, NULL, 0), 0);
-    status = run_program(argv, PATIENCE_MS, output, sizeof(output));
+    ck_assert_int_eq(run_program(make, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    status = run_program(argv, WAIT_TIMEOUT_MS, output, sizeof(output));
     ck_assert_msg(
         strstr(output, "another process is running with the same member") !=
             NULL,

@@ -44,7 +44,7 @@ static char *backup_of(struct cluster *c, size_t i)
     char *to = mem_printf("%s/backup", cluster_dir(c));
     const char *argv[] = {"/bin/cp", "--", from, to, NULL};
 
-    ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
     free(from);
     return to;
 }
@@ -94,7 +94,7 @@ TEST(J07_corrupt_backup_and_a_start_after_it_are_rejected,
     good = backup_of(c, 0);
     bad = mem_printf("%s.bad", good);
     const char *argv[] = {"/bin/cp", "--", good, bad, NULL};
-    ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
     execute(bad, corruptions[_i]);
     member_restore_fails(c, 1, bad, "restore: ");
     assert_does_not_start(c, 1);
@@ -280,14 +280,14 @@ TEST(J07_leftover_wal_counts_as_existing_data)
     char *backup;
 
     cluster_kill(c, 0);
-    ck_assert_int_eq(run_program(make, PATIENCE_MS, NULL, 0), 0);
-    ck_assert_int_eq(run_program(leave, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(make, WAIT_TIMEOUT_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(leave, WAIT_TIMEOUT_MS, NULL, 0), 0);
     member_bootstrap(c, 0, 1);
     step_put_with_retries(c, 0, "k", "newest");
     cluster_stop(c, 0);
     backup = backup_of(c, 0);
     member_restore_fails(c, 1, backup, "it contains state.db-wal");
-    ck_assert_int_eq(run_program(clear, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(clear, WAIT_TIMEOUT_MS, NULL, 0), 0);
     member_restore(c, 1, backup, NULL);
     member_join(c, 1, 0);
     step_put_with_retries(c, 1, "k2", "x");
@@ -406,7 +406,7 @@ TEST(J08_force_new_cluster_without_a_log_reports_the_state)
 
     cluster_stop(c, 0);
     cluster_kill(c, 1);
-    ck_assert_int_eq(run_program(lose, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(lose, WAIT_TIMEOUT_MS, NULL, 0), 0);
     member_bootstrap_with(c, 0, 2, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 0), BEYOND_REPAIR_STATUS);
     ck_assert(cluster_log_has(c, 0, "pawl-salvage"));
@@ -422,7 +422,7 @@ TEST(J08_force_new_cluster_without_the_key_reports_the_state)
                           cluster_member_dir(c, 0), NULL};
 
     cluster_stop(c, 0);
-    ck_assert_int_eq(run_program(lose, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(lose, WAIT_TIMEOUT_MS, NULL, 0), 0);
     member_bootstrap_with(c, 0, 1, forced);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 1);
     ck_assert(cluster_log_has(c, 0, "has lost its member key"));

@@ -24,7 +24,7 @@
 #define PUBLISH PAWL__COMMAND__V1__COMMAND__CHANGE_MEMBER_PUBLISH
 #define REQUESTS_MAX 1000
 
-struct census {
+struct entry_counts {
     unsigned of_kind[KINDS]; /* by change_case */
     struct {
         uint64_t member, incarnation, request;
@@ -42,7 +42,7 @@ static void set_up(void)
     cluster_settle(cluster);
     for (size_t i = 0; i < MEMBERS; i++) {
         clients[i] = client_new(cluster_address(cluster, i));
-        client_set_timeout(clients[i], PATIENCE_MS);
+        client_set_timeout(clients[i], WAIT_TIMEOUT_MS);
     }
 }
 
@@ -56,7 +56,8 @@ static void tear_down(void)
 
 /* ---- the log of a member that is down ------------------------------------ */
 
-static void count(struct census *c, const Pawl__Command__V1__Command *command)
+static void count(struct entry_counts *c,
+                  const Pawl__Command__V1__Command *command)
 {
     ck_assert_uint_lt((unsigned)command->change_case, KINDS);
     c->of_kind[command->change_case]++;
@@ -88,11 +89,11 @@ static void count_entry(void *context, const struct logfile_entry *e)
     }
 }
 
-static void take_census(size_t i, struct census *out)
+static void count_entry_kinds(size_t i, struct entry_counts *out)
 {
     char path[512];
 
-    *out = (struct census){0};
+    *out = (struct entry_counts){0};
     snprintf(path, sizeof(path), "%s/raft.db", cluster_member_dir(cluster, i));
     logfile_read(path, count_entry, out);
 }
@@ -129,7 +130,7 @@ static struct fence granted(struct call *call)
 {
     struct fence f;
 
-    ck_assert(call_wait(call, PATIENCE_MS));
+    ck_assert(call_wait(call, WAIT_TIMEOUT_MS));
     ck_assert_msg(call->answer.code == GRPC_OK, "%s", call->answer.text);
     ck_assert(call->answer.acquire->acquired);
     f = fence_of(call->answer.acquire);
@@ -192,7 +193,7 @@ static void hand_a_lock_round(void)
 
 TEST(B11_each_command_is_one_log_entry)
 {
-    struct census census;
+    struct entry_counts entry_counts;
     char key[32];
 
     for (size_t i = 0; i < 60; i++) {
@@ -206,19 +207,19 @@ TEST(B11_each_command_is_one_log_entry)
         cluster_stop(cluster, i);
     }
     for (size_t i = 0; i < MEMBERS; i++) {
-        take_census(i, &census);
-        ck_assert_uint_eq(census.of_kind[PUT], 60 + MEMBERS);
-        ck_assert_uint_eq(census.of_kind[ACQUIRE], MEMBERS + 1);
-        ck_assert_uint_eq(census.of_kind[RELEASE], MEMBERS + 1);
-        ck_assert_uint_eq(census.of_kind[GRANT], 2 * MEMBERS + 1);
+        count_entry_kinds(i, &entry_counts);
+        ck_assert_uint_eq(entry_counts.of_kind[PUT], 60 + MEMBERS);
+        ck_assert_uint_eq(entry_counts.of_kind[ACQUIRE], MEMBERS + 1);
+        ck_assert_uint_eq(entry_counts.of_kind[RELEASE], MEMBERS + 1);
+        ck_assert_uint_eq(entry_counts.of_kind[GRANT], 2 * MEMBERS + 1);
         /*
          * A new leader proposes again the revokes that the old leader had
          * proposed.
          */
-        ck_assert_uint_ge(census.of_kind[REVOKE], MEMBERS);
-        ck_assert_uint_lt(census.of_kind[REVOKE], 2 * MEMBERS);
-        ck_assert_uint_eq(census.of_kind[PUBLISH], MEMBERS);
-        ck_assert_uint_eq(census.n_seen, 60 + 6 * MEMBERS + 3);
+        ck_assert_uint_ge(entry_counts.of_kind[REVOKE], MEMBERS);
+        ck_assert_uint_lt(entry_counts.of_kind[REVOKE], 2 * MEMBERS);
+        ck_assert_uint_eq(entry_counts.of_kind[PUBLISH], MEMBERS);
+        ck_assert_uint_eq(entry_counts.n_seen, 60 + 6 * MEMBERS + 3);
     }
 }
 

@@ -114,7 +114,7 @@ static enum grpc_code put_next(struct fixture *f, size_t i)
 /* Put values until a put returns the wanted code, or until the timeout. */
 static void put_until(struct fixture *f, size_t i, enum grpc_code wanted)
 {
-    uint64_t end_ms = clock_ms() + PATIENCE_MS;
+    uint64_t end_ms = clock_ms() + WAIT_TIMEOUT_MS;
     enum grpc_code code = put_next(f, i);
 
     while (code != wanted) {
@@ -183,7 +183,7 @@ static bool says_no_space(struct fixture *f, size_t i)
 
 static void wait_until_it_says(struct fixture *f, size_t i, bool no_space)
 {
-    uint64_t end_ms = clock_ms() + PATIENCE_MS;
+    uint64_t end_ms = clock_ms() + WAIT_TIMEOUT_MS;
 
     while (says_no_space(f, i) != no_space) {
         ck_assert_uint_lt(clock_ms(), end_ms);
@@ -207,7 +207,7 @@ TEST(F7_leader_with_a_full_disk_transfers_leadership)
     other = (leader + 1) % 3;
     disk_fill(dir_of(&f, leader), 0);
     wait_until_it_says(&f, leader, true);
-    end_ms = clock_ms() + PATIENCE_MS;
+    end_ms = clock_ms() + WAIT_TIMEOUT_MS;
     while (cluster_leader(f.c) == leader) {
         ck_assert_uint_lt(clock_ms(), end_ms);
         (void)put_next(&f, other); /* rejected, or taken by the next one */
@@ -394,7 +394,7 @@ static void grow_without_end(struct fixture *f, size_t i, const char *name)
 
 static void wait_for_reserve(struct fixture *f, size_t i)
 {
-    uint64_t end_ms = clock_ms() + PATIENCE_MS;
+    uint64_t end_ms = clock_ms() + WAIT_TIMEOUT_MS;
 
     while (!has_reserve(f, i)) {
         ck_assert_uint_lt(clock_ms(), end_ms);

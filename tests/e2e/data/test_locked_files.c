@@ -36,7 +36,8 @@ static sqlite3 *open_shell(struct cluster *c, const char *file)
     sqlite3 *shell;
 
     ck_assert_int_eq(sqlite3_open(path, &shell), SQLITE_OK);
-    ck_assert_int_eq(sqlite3_busy_timeout(shell, (int)PATIENCE_MS), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_busy_timeout(shell, (int)WAIT_TIMEOUT_MS),
+                     SQLITE_OK);
     free(path);
     return shell;
 }

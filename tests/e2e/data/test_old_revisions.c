@@ -158,7 +158,7 @@ static void stop_readers(struct past *p, struct reader *readers)
 /* Wait until each member has served n more reads. */
 static void read_more(struct reader *readers, long n)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
 
     for (size_t i = 0; i < READERS; i++) {
         long until = atomic_load(&readers[i].served) + n;

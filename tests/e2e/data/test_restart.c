@@ -140,7 +140,7 @@ TEST(pending_write_gets_a_response_before_the_server_stops)
         short_sleep();
     }
     atomic_store(&disk->stalled, 0);
-    ck_assert(call_wait(&call, PATIENCE_MS));
+    ck_assert(call_wait(&call, WAIT_TIMEOUT_MS));
     ck_assert_msg(call.answer.code == GRPC_OK, "%s", call.answer.text);
     answer_release(&call.answer);
     ck_assert_int_eq(cluster_wait_exit(c, 0), 0);

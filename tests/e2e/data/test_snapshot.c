@@ -66,7 +66,7 @@ static char *last_in_log(struct cluster *c, size_t i, const char *text)
 static void wait_for_log(struct cluster *c, size_t i, const char *text,
                          size_t times)
 {
-    uint64_t deadline_ms = clock_ms() + 2 * PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + 2 * WAIT_TIMEOUT_MS;
 
     while (step_count_in_log(c, i, text) < times) {
         ck_assert_msg(clock_ms() < deadline_ms, "member %zu never said: %s", i,

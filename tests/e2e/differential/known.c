@@ -90,10 +90,10 @@ struct difference {
     const char *what, *reason;
     enum known id;
     /*
-     * A KNOWN_RESPONSE has either excuses() or remove(). excuses() returns true
-     * if the responses count as equal.
+     * A KNOWN_RESPONSE has either tolerates() or remove(). tolerates() returns
+     * true if the responses count as equal.
      */
-    bool (*excuses)(const struct exchange *x);
+    bool (*tolerates)(const struct exchange *x);
     /* Remove the difference from both responses, in a transaction, too. */
     void (*remove)(const Etcdserverpb__RangeRequest *rq,
                    Etcdserverpb__RangeResponse *rs);
@@ -203,20 +203,20 @@ static const struct difference differences[] = {
          "etcd sorts each piece by itself, and continues and counts after "
          "its last key, so it repeats or misses pairs; pawl responds as to "
          "Range",
-     .excuses = is_long_stream_with_target},
+     .tolerates = is_long_stream_with_target},
     {.since = 306,
      .what = "HashKV of a revision that was compacted",
      .reason = "etcd keeps the hashes of its last ten compactions and returns "
                "them, with the compact revision before",
-     .excuses = is_hash_of_compaction},
+     .tolerates = is_hash_of_compaction},
     {.until = 305,
      .what = "which error a transaction gets, if several operations fail",
      .reason = "etcd 3.4 checks puts before ranges, and keys before leases",
-     .excuses = is_other_rejection},
+     .tolerates = is_other_rejection},
     {.until = 305,
      .what = "HashKV of just the compacted revision, and hash_revision",
      .reason = "new in etcd 3.6",
-     .excuses = is_old_hash},
+     .tolerates = is_old_hash},
 
     {.what = "more than 4096 operations at all levels of a transaction",
      .reason = "pawl refuses them, see --max-txn-ops; etcd has no such limit",
@@ -297,7 +297,7 @@ static void edit(const struct difference *d, const struct exchange *x)
     }
 }
 
-static bool is_excused(const struct exchange *x, int etcd_version)
+static bool is_tolerated(const struct exchange *x, int etcd_version)
 {
     for (size_t i = 0; i < ARRAY_LENGTH(differences); i++) {
         const struct difference *d = &differences[i];
@@ -305,7 +305,7 @@ static bool is_excused(const struct exchange *x, int etcd_version)
         if (!applies(d, etcd_version)) {
             continue;
         }
-        if (d->excuses != NULL && d->excuses(x)) {
+        if (d->tolerates != NULL && d->tolerates(x)) {
             return true;
         }
         if (d->remove != NULL) {
@@ -352,7 +352,7 @@ bool exchange_is_same(struct exchange *x, int etcd_version)
             clear_ids_and_times(x, x->answers[i].any);
         }
     }
-    if (is_excused(x, etcd_version)) {
+    if (is_tolerated(x, etcd_version)) {
         return true;
     }
     if (pawl->code != GRPC_OK || etcd->code != GRPC_OK) {

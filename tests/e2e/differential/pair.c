@@ -52,7 +52,7 @@ static pid_t start_process(const char *dir, const char *address)
 /* Wait until etcd responds, and return its version: "3.7.4" is 307. */
 static int wait_for_version(struct etcd *e)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     int major = 0, minor = 0;
     struct answer a;
 
@@ -129,7 +129,7 @@ struct exchange pair_call(struct pair *p, const char *path,
         call_start(&calls[i], p->clients[i], path, request, response, NULL, 0);
     }
     for (int i = 0; i < BOTH; i++) {
-        ck_assert(call_wait(&calls[i], CALL_MS + PATIENCE_MS));
+        ck_assert(call_wait(&calls[i], CALL_MS + WAIT_TIMEOUT_MS));
         x.answers[i] = calls[i].answer;
     }
     return x;

@@ -224,7 +224,7 @@ static bool fill_stores(struct run *r)
 
 static void wait_for_expiry(struct client *c, int64_t id)
 {
-    uint64_t end_ms = clock_ms() + PATIENCE_MS;
+    uint64_t end_ms = clock_ms() + WAIT_TIMEOUT_MS;
     int64_t ttl_s;
 
     do {
@@ -400,7 +400,7 @@ static void shrink(struct pair *p, struct sequence *s)
 {
     uint64_t end_ms = clock_ms() + SHRINK_MS;
 
-    watches_patience_ms = 3000;
+    watches_timeout_ms = 3000;
     for (size_t size = STEPS / 2; size > 0; size /= 2) {
         for (size_t i = 0; i < STEPS && clock_ms() < end_ms; i += size) {
             struct sequence shorter = *s;
@@ -437,7 +437,7 @@ TEST(random_requests_get_the_responses_of_etcd,
         struct sequence s = {.seed = program_seed() + 2 * done++,
                              .print = DIFFERENCES};
 
-        watches_patience_ms = PATIENCE_MS;
+        watches_timeout_ms = WAIT_TIMEOUT_MS;
         if (!run_sequence(&pair, &s)) {
             printf("SEED=0x%" PRIx64 " ROUNDS=1 repeats a difference:\n",
                    s.seed);

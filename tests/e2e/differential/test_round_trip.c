@@ -221,7 +221,8 @@ static void run(const char *const *argv)
 {
     char output[4096];
 
-    ck_assert_msg(run_program(argv, PATIENCE_MS, output, sizeof(output)) == 0,
+    ck_assert_msg(run_program(argv, WAIT_TIMEOUT_MS, output, sizeof(output)) ==
+                      0,
                   "%s %s: %s", argv[0], argv[1], output);
 }
 

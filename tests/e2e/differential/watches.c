@@ -17,7 +17,7 @@
  */
 #define FRAGMENT_BYTES_MAX (1572864 + (512 << 10))
 
-uint64_t watches_patience_ms;
+uint64_t watches_timeout_ms;
 
 /* ---- responses ----------------------------------------------------------- */
 
@@ -144,7 +144,7 @@ static bool has_all(const struct watches *w, const struct watch_side *side)
 
 static bool wait_for_all(struct watches *w)
 {
-    uint64_t end_ms = clock_ms() + watches_patience_ms;
+    uint64_t end_ms = clock_ms() + watches_timeout_ms;
 
     for (int i = 0; i < BOTH; i++) {
         struct watch_side *side = &w->sides[i];

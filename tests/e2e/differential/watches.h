@@ -80,7 +80,7 @@ bool watches_settle(struct watches *w, int64_t *revision);
 /* Compare all responses so far. With print, print the differences. */
 bool watches_are_same(struct watches *w, bool print);
 
-/* How long to wait; PATIENCE_MS at first. */
-extern uint64_t watches_patience_ms;
+/* How long to wait; WAIT_TIMEOUT_MS at first. */
+extern uint64_t watches_timeout_ms;
 
 #endif

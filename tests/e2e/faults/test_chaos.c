@@ -20,14 +20,14 @@
 #define PROGRESS 600
 
 struct counts {
-    unsigned leader_kills, follower_kills, leader_stops, lonely_leaders;
+    unsigned leader_kills, follower_kills, leader_stops, isolated_leaders;
 };
 
 /* Wait until PROGRESS more writes are acknowledged. */
 static void wait_for_progress(struct run *r, const char *when)
 {
     uint64_t start = atomic_load(&r->acknowledged);
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
 
     while (atomic_load(&r->acknowledged) < start + PROGRESS &&
            atomic_load(&r->findings) == 0) {
@@ -73,7 +73,7 @@ static void leave_leader_alone(struct run *r, size_t leader)
     cluster_start(r->cluster, leader);
 }
 
-static void strike(struct run *r, struct random *random, struct counts *n)
+static void inject_fault(struct run *r, struct random *random, struct counts *n)
 {
     size_t leader = cluster_leader(r->cluster);
     size_t size = cluster_size(r->cluster);
@@ -90,7 +90,7 @@ static void strike(struct run *r, struct random *random, struct counts *n)
                          "with a follower killed");
         break;
     case 2:
-        n->lonely_leaders++;
+        n->isolated_leaders++;
         leave_leader_alone(r, leader);
         break;
     default:
@@ -130,13 +130,13 @@ TEST(acknowledged_writes_survive_leader_failures)
     l = lock_clients_start(&r, 4);
     wait_for_progress(&r, "at the beginning");
     for (unsigned i = 0; i < rounds() && atomic_load(&r.findings) == 0; i++) {
-        strike(&r, &random, &n);
+        inject_fault(&r, &random, &n);
     }
     writers_stop(w);
     lock_clients_join(l);
     printf("blows: %u leaders killed, %u followers killed, %u leaders stopped, "
            "%u left alone and killed, in %.1f s\n",
-           n.leader_kills, n.follower_kills, n.leader_stops, n.lonely_leaders,
+           n.leader_kills, n.follower_kills, n.leader_stops, n.isolated_leaders,
            (double)(clock_ms() - start_ms) / 1000);
     cluster_settle(c);
     printf("terms: %" PRIu64 " to %" PRIu64 "\n", first_term, term_now(c));

@@ -128,7 +128,7 @@ TEST(I05_wall_clock_changes_extend_no_lease, .runs = 2)
         set_clock(i, _i == 0 ? -HOUR_S : HOUR_S);
     }
     while (is_there(KEY)) {
-        ck_assert_uint_lt(clock_boot_ms() - granted_ms, PATIENCE_MS);
+        ck_assert_uint_lt(clock_boot_ms() - granted_ms, WAIT_TIMEOUT_MS);
         short_sleep();
     }
     ck_assert_uint_ge(clock_boot_ms() - granted_ms, TTL_S * 1000);

@@ -111,7 +111,7 @@ static void *write_on(void *context)
     struct writing *w = context;
     struct client *client = client_new(w->address);
 
-    client_set_timeout(client, PATIENCE_MS);
+    client_set_timeout(client, WAIT_TIMEOUT_MS);
     while (!atomic_load(&w->stop) && !atomic_load(&w->rejected)) {
         uint64_t start_us = clock_us();
         struct answer a = client_put(client, "k", "", 0, NULL);
@@ -130,7 +130,7 @@ static void *write_on(void *context)
 
 static void wait_for_writes(struct writing *w, unsigned n, const char *when)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
 
     for (n += atomic_load(&w->written); atomic_load(&w->written) < n;) {
         ck_assert_msg(!atomic_load(&w->rejected), "a write %s was refused: %s",

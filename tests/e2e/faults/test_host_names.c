@@ -60,7 +60,7 @@ static void start(struct cluster *c, size_t i)
 
 static void wait_for_write(struct cluster *c, size_t i)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     struct client *client = client_new(cluster_address(c, i));
     enum grpc_code code;
 
@@ -95,7 +95,7 @@ static bool knows_all(const struct cluster *c, size_t i)
 
 static void wait_until_all_are_known(struct cluster *c)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
 
     for (size_t i = 0; i < N; i++) {
         while (!knows_all(c, i)) {

@@ -22,7 +22,7 @@ static const char heartbeat_ms[] = "30", election_ms[] = "300";
  */
 #define BOUND_ELECTIONS 6
 /* No election timer is longer than two timeouts. */
-#define CALM_MS (2 * ELECTION_MS + ELECTION_MS / 4)
+#define STABLE_MS (2 * ELECTION_MS + ELECTION_MS / 4)
 
 static struct network *net;
 static struct cluster *cluster;
@@ -49,8 +49,8 @@ static void down(void)
  * Send one put to each asked member at once. Returns false if no put was
  * acknowledged in time.
  */
-static bool somebody_writes(struct client **clients, const bool *asked,
-                            uint64_t timeout_ms)
+static bool some_member_writes(struct client **clients, const bool *asked,
+                               uint64_t timeout_ms)
 {
     Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
     struct call calls[CLUSTER_MAX];
@@ -91,8 +91,8 @@ static uint64_t until_written_ms(uint64_t start_ms, const bool *asked)
     for (size_t i = 0; i < cluster_size(cluster); i++) {
         clients[i] = client_new(cluster_address(cluster, i));
     }
-    while (!somebody_writes(clients, asked, 200)) {
-        ck_assert_msg(clock_ms() - start_ms < PATIENCE_MS, "no write");
+    while (!some_member_writes(clients, asked, 200)) {
+        ck_assert_msg(clock_ms() - start_ms < WAIT_TIMEOUT_MS, "no write");
     }
     end_ms = clock_ms();
     for (size_t i = 0; i < cluster_size(cluster); i++) {
@@ -126,11 +126,11 @@ static const bool all_members[CLUSTER_MAX] = {true, true, true, true, true};
  * No other member leads, and no term begins, for longer than any election
  * timer; and each write is acknowledged in that term, over the remaining links.
  */
-static void assert_calm(size_t at)
+static void assert_stable(size_t at)
 {
     struct client *client = step_connect(cluster, at);
     struct member_status before = step_status(cluster, at), after;
-    uint64_t end_ms = clock_ms() + CALM_MS;
+    uint64_t end_ms = clock_ms() + STABLE_MS;
     uint64_t waited_ms = cluster_waited_ms(cluster);
 
     while (clock_ms() < end_ms) {
@@ -192,7 +192,7 @@ TEST(A13_quorum_loss_elects_the_member_that_reaches_a_quorum, .runs = 2)
     }
     assert_writes_within_bound(all_members, "quorum loss");
     ck_assert_uint_eq(leader_as_seen_by(centre), centre);
-    assert_calm(centre);
+    assert_stable(centre);
     down();
 }
 
@@ -215,7 +215,7 @@ TEST(A13_constrained_election_elects_the_only_possible_leader, .runs = 2)
     }
     assert_writes_within_bound(asked, "constrained election");
     ck_assert_uint_eq(leader_as_seen_by(centre), centre);
-    assert_calm(centre);
+    assert_stable(centre);
     down();
 }
 
@@ -237,7 +237,7 @@ TEST(A13_chain_of_five_elects_one_leader, .runs = 3)
     assert_writes_within_bound(all_members, "chain");
     now = leader_as_seen_by(order[2]);
     ck_assert(now == order[1] || now == order[2] || now == order[3]);
-    assert_calm(order[2]);
+    assert_stable(order[2]);
     down();
 }
 
@@ -253,10 +253,10 @@ TEST(A13_three_members_with_one_dead_link_keep_a_leader, .runs = 2)
     both = 3 - a - b; /* the one that reaches the two */
     network_cut_both(net, a, b, true);
     assert_writes_within_bound(all_members, "one dead link of three");
-    assert_calm(both);
+    assert_stable(both);
     network_cut_both(net, a, b, false);
     assert_writes_within_bound(all_members, "and healed");
-    assert_calm(both);
+    assert_stable(both);
     cluster_settle(cluster);
     down();
 }
@@ -274,11 +274,11 @@ TEST(A12_member_returns_from_a_long_partition_without_an_election)
     lost = (leader + 1) % 3;
     before = step_status(cluster, leader);
     network_cut_from_all(net, lost, true);
-    assert_calm(leader);
-    assert_calm(leader);
+    assert_stable(leader);
+    assert_stable(leader);
     healed_ms = clock_ms();
     network_heal(net);
-    assert_calm(leader);
+    assert_stable(leader);
     cluster_settle(cluster);
     printf("back after %" PRIu64 " ms\n", clock_ms() - healed_ms);
     ck_assert_uint_eq(step_status(cluster, lost).term, before.term);
@@ -288,11 +288,12 @@ TEST(A12_member_returns_from_a_long_partition_without_an_election)
 
 /* ---- A14 ----------------------------------------------------------------- */
 
-static void cut_direction(size_t i, bool is_deaf)
+static void cut_direction(size_t i, bool drops_inbound)
 {
     for (size_t other = 0; other < cluster_size(cluster); other++) {
         if (other != i) {
-            network_cut(net, is_deaf ? other : i, is_deaf ? i : other, true);
+            network_cut(net, drops_inbound ? other : i,
+                        drops_inbound ? i : other, true);
         }
     }
 }
@@ -315,14 +316,14 @@ TEST(A14_leader_with_a_one_way_partition_is_replaced, .runs = 2)
     /* The old leader steps down by itself, or learns of the next term. */
     while (step_status(cluster, leader).leader ==
            step_status(cluster, leader).member) {
-        ck_assert_uint_lt(clock_ms() - start_ms, PATIENCE_MS);
+        ck_assert_uint_lt(clock_ms() - start_ms, WAIT_TIMEOUT_MS);
         short_sleep();
     }
     printf("%s leader: has given up after %" PRIu64 " ms\n",
            _i == 0 ? "deaf" : "mute", clock_ms() - start_ms);
-    assert_calm((leader + 1) % 3);
+    assert_stable((leader + 1) % 3);
     network_heal(net);
-    assert_calm((leader + 1) % 3);
+    assert_stable((leader + 1) % 3);
     cluster_settle(cluster);
     down();
 }
@@ -335,9 +336,9 @@ TEST(A14_follower_with_a_one_way_partition_causes_no_election, .runs = 2)
     leader = cluster_leader(cluster);
     other = (leader + 1) % 3;
     cut_direction(other, _i == 0);
-    assert_calm(leader);
+    assert_stable(leader);
     network_heal(net);
-    assert_calm(leader);
+    assert_stable(leader);
     cluster_settle(cluster);
     ck_assert_uint_eq(leader_as_seen_by(leader), leader);
     down();
@@ -364,7 +365,7 @@ static void start_all(struct call *calls, struct client *client)
  */
 static void assert_rejected(struct call *call, uint64_t start_ms)
 {
-    ck_assert(call_wait(call, PATIENCE_MS));
+    ck_assert(call_wait(call, WAIT_TIMEOUT_MS));
     printf("%s after %" PRIu64 " ms: %s\n",
            grpc_code_name((int)call->answer.code), clock_ms() - start_ms,
            call->answer.text);
@@ -417,7 +418,7 @@ TEST(A14_members_without_peers_reject_requests_in_time)
     clients[0] = client_new(cluster_address(cluster, leader));
     clients[1] = client_new(cluster_address(cluster, follower));
     for (size_t i = 0; i < 2; i++) {
-        client_set_timeout(clients[i], PATIENCE_MS);
+        client_set_timeout(clients[i], WAIT_TIMEOUT_MS);
         a = client_get(clients[i], "half", 0, true); /* it is connected */
         ck_assert_int_eq(a.code, GRPC_OK);
         answer_release(&a);

@@ -40,7 +40,7 @@ static void leave_one(struct minority *m, bool leader, bool kill)
     m->left = leader ? i : (i + 1) % 3;
     m->killed = kill;
     m->client = client_new(cluster_address(m->cluster, m->left));
-    client_set_timeout(m->client, 2 * PATIENCE_MS);
+    client_set_timeout(m->client, 2 * WAIT_TIMEOUT_MS);
     step_succeeds(client_put(m->client, "k", "old", 0, NULL));
     cluster_settle(m->cluster);
     for (i = 1; i < 3; i++) {
@@ -74,7 +74,7 @@ static void assert_unavailable(struct call *call, const char *what)
 {
     struct answer *a = &call->answer;
 
-    ck_assert(call_wait(call, PATIENCE_MS));
+    ck_assert(call_wait(call, WAIT_TIMEOUT_MS));
     printf("%s of a minority: %s \"%s\"\n", what, grpc_code_name((int)a->code),
            a->text);
     ck_assert_int_eq(a->code, GRPC_UNAVAILABLE);
@@ -141,7 +141,7 @@ TEST(one_of_three_members_rejects_writes_and_linearizable_reads)
 /* Most clients have a shorter timeout than the server. */
 TEST(read_without_a_quorum_fails_before_the_client_times_out)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     struct minority m;
     bool rejected = false;
 

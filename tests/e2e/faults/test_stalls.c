@@ -50,8 +50,8 @@ static uint64_t put(struct client *client)
  * Write through member `at` for ms milliseconds. Each write is acknowledged in
  * the old term: no write waited for a stalled member, and no other member led.
  */
-static void assert_calm(size_t at, const struct member_status *before,
-                        uint64_t ms)
+static void assert_stable(size_t at, const struct member_status *before,
+                          uint64_t ms)
 {
     uint64_t waited_ms = cluster_waited_ms(cluster);
     struct client *client = step_connect(cluster, at);
@@ -81,7 +81,7 @@ static void stall(size_t i, bool stalled)
 /* Wait until a sync of member i hangs. */
 static void wait_for_hung_sync(size_t i)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
 
     while (atomic_load(&cluster_disk(cluster, i)->waiting) == 0) {
         ck_assert_uint_lt(clock_ms(), deadline_ms);
@@ -99,7 +99,7 @@ static uint64_t until_replaced_ms(size_t at, const struct member_status *before)
     uint64_t start_ms = clock_ms();
 
     while (put(client) == before->term) {
-        ck_assert_uint_lt(clock_ms() - start_ms, PATIENCE_MS);
+        ck_assert_uint_lt(clock_ms() - start_ms, WAIT_TIMEOUT_MS);
         short_sleep();
     }
     client_free(client);
@@ -118,10 +118,10 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
     other = (leader + 1) % 3;
     before = step_status(cluster, other);
     stall(leader, true); /* a short stall does not replace the leader */
-    assert_calm(other, &before, 2 * ELECTION_MS);
+    assert_stable(other, &before, 2 * ELECTION_MS);
     wait_for_hung_sync(leader);
     stall(leader, false);
-    assert_calm(other, &before, ELECTION_MS);
+    assert_stable(other, &before, ELECTION_MS);
 
     stalled_ms = clock_boot_ms(); /* the members' time: real_clock.c */
     stall(leader, true);
@@ -135,9 +135,9 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
         (STALL_ELECTIONS + HAND_OVER_ELECTIONS) * ELECTION_MS + 1000,
         waited_ms);
     before = step_status(cluster, other);
-    assert_calm(other, &before, 3 * ELECTION_MS); /* it follows, and hangs */
+    assert_stable(other, &before, 3 * ELECTION_MS); /* it follows, and hangs */
     stall(leader, false);
-    assert_calm(other, &before, 2 * ELECTION_MS);
+    assert_stable(other, &before, 2 * ELECTION_MS);
     cluster_settle(cluster);
     cluster_free(cluster);
 }
@@ -152,10 +152,10 @@ TEST(F8_B12_follower_with_a_stalled_disk_delays_no_write_and_catches_up)
     follower = (leader + 1) % 3;
     before = step_status(cluster, leader);
     stall(follower, true);
-    assert_calm(leader, &before, (STALL_ELECTIONS + 2) * ELECTION_MS);
+    assert_stable(leader, &before, (STALL_ELECTIONS + 2) * ELECTION_MS);
     wait_for_hung_sync(follower);
     stall(follower, false);
-    assert_calm(leader, &before, 2 * ELECTION_MS);
+    assert_stable(leader, &before, 2 * ELECTION_MS);
     cluster_settle(cluster);
     cluster_free(cluster);
 }
@@ -180,7 +180,7 @@ static void write_in_burst(size_t at, uint64_t burst_ms)
                &etcdserverpb__put_response__descriptor, NULL, 0);
     ck_assert(!call_wait(&call, burst_ms));
     stall_all(false);
-    ck_assert(call_wait(&call, PATIENCE_MS));
+    ck_assert(call_wait(&call, WAIT_TIMEOUT_MS));
     ck_assert_msg(call.answer.code == GRPC_OK, "%s", call.answer.text);
     answer_release(&call.answer);
     client_free(client);
@@ -201,9 +201,9 @@ TEST(F9_slow_disks_below_the_bound_cause_no_election)
         atomic_store(&cluster_disk(cluster, i)->max_ms, 95);
         atomic_store(&cluster_disk(cluster, i)->min_ms, 10);
     }
-    assert_calm(leader, &before, 2000);
+    assert_stable(leader, &before, 2000);
     write_in_burst(leader, 3000);
-    assert_calm(leader, &before, 2000);
+    assert_stable(leader, &before, 2000);
     cluster_settle(cluster);
     cluster_free(cluster);
 }
@@ -227,9 +227,9 @@ TEST(A12_paused_leader_is_replaced_and_returns_without_an_election)
     cluster_assert_within(cluster, ms, UNRESPONSIVE_ELECTIONS * ELECTION_MS,
                           waited_ms);
     before = step_status(cluster, other);
-    assert_calm(other, &before, 2 * ELECTION_MS);
+    assert_stable(other, &before, 2 * ELECTION_MS);
     cluster_resume(cluster, leader);
-    assert_calm(other, &before, 3 * ELECTION_MS);
+    assert_stable(other, &before, 3 * ELECTION_MS);
     cluster_settle(cluster);
     cluster_free(cluster);
 }
@@ -267,9 +267,9 @@ TEST(A12_paused_follower_returns_without_an_election)
     other = (leader + 1) % 3;
     before = step_status(cluster, leader);
     cluster_pause(cluster, other);
-    assert_calm(leader, &before, 5 * ELECTION_MS);
+    assert_stable(leader, &before, 5 * ELECTION_MS);
     cluster_resume(cluster, other);
-    assert_calm(leader, &before, 3 * ELECTION_MS);
+    assert_stable(leader, &before, 3 * ELECTION_MS);
     cluster_settle(cluster);
     cluster_free(cluster);
 }
@@ -329,7 +329,7 @@ TEST(B13_forwarded_writes_do_not_delay_heartbeats)
     }
     start_ms = clock_ms();
     while (clock_ms() - start_ms < 3000 || atomic_load(&f.written) < 8) {
-        ck_assert_uint_lt(clock_ms() - start_ms, PATIENCE_MS);
+        ck_assert_uint_lt(clock_ms() - start_ms, WAIT_TIMEOUT_MS);
         short_sleep();
     }
     atomic_store(&f.stop, true);

@@ -87,7 +87,7 @@ static struct pawl *open_handle(size_t client)
         &(struct pawl_options){.endpoints = endpoints,
                                .user = token_ttl != NULL ? user : NULL,
                                .password = token_ttl != NULL ? "secret" : NULL,
-                               .call_timeout_ms = (uint32_t)PATIENCE_MS},
+                               .call_timeout_ms = (uint32_t)WAIT_TIMEOUT_MS},
         NULL);
 }
 
@@ -370,7 +370,7 @@ static char *token_flag(const char *key_file)
 
 /* ---- faults -------------------------------------------------------------- */
 
-enum fault { KILL, PAUSE, PARTITION, DEAF_THEN_KILLED, FAULTS };
+enum fault { KILL, PAUSE, PARTITION, DROP_INBOUND_THEN_KILL, FAULTS };
 
 static bool leads(struct pawl *p, size_t member)
 {
@@ -404,7 +404,8 @@ static void wait_for_progress(void)
 
 /* The deaf follower forwards writes, and does not learn that they are applied.
  */
-static void strike(enum fault fault, size_t victim, size_t leader, uint64_t ms)
+static void inject_fault(enum fault fault, size_t victim, size_t leader,
+                         uint64_t ms)
 {
     struct cluster *c = run.cluster;
 
@@ -435,7 +436,7 @@ static void strike(enum fault fault, size_t victim, size_t leader, uint64_t ms)
     wait_for_progress();
 }
 
-static void strike_for(uint64_t duration_ms)
+static void inject_faults_for(uint64_t duration_ms)
 {
     struct random random = random_stream(1);
     uint64_t start_ms = clock_ms();
@@ -444,14 +445,15 @@ static void strike_for(uint64_t duration_ms)
     for (enum fault f = FAULTS; f-- > 0; n++) {
         size_t leader = find_leader();
 
-        strike(f, leader, leader, 1000);
+        inject_fault(f, leader, leader, 1000);
     }
     while (clock_ms() < start_ms + duration_ms && run.findings == 0) {
         size_t leader = find_leader();
 
-        strike((enum fault)random_below(&random, FAULTS),
-               random_below(&random, 2) ? leader : random_below(&random, 3),
-               leader, random_below(&random, FAULT_MS_MAX));
+        inject_fault((enum fault)random_below(&random, FAULTS),
+                     random_below(&random, 2) ? leader
+                                              : random_below(&random, 3),
+                     leader, random_below(&random, FAULT_MS_MAX));
         pause_ms(random_below(&random, FAULT_MS_MAX / 2));
         if (++n % 10 == 0) {
             printf("%" PRIu64 " s: %u faults, %llu increments\n",
@@ -538,7 +540,7 @@ static uint64_t duration_ms(void)
 }
 
 TEST(J1_locks_and_counters_stay_exact_under_faults,
-     .timeout_s = (double)(duration_ms() + 10 * PATIENCE_MS) / 1000)
+     .timeout_s = (double)(duration_ms() + 10 * WAIT_TIMEOUT_MS) / 1000)
 {
     size_t n_holds = 0;
 
@@ -550,7 +552,7 @@ TEST(J1_locks_and_counters_stay_exact_under_faults,
     start_cluster();
     start_clients();
     wait_for_progress();
-    strike_for(duration_ms());
+    inject_faults_for(duration_ms());
     stop_clients();
     verify_counter();
     for (size_t i = 0; i < LOCKS; i++) {

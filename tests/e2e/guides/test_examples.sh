@@ -201,7 +201,7 @@ keeps_configuration() { # VARIABLE=VALUE
     script stale/app <<<'#!/bin/sh'
     echo old >"$dir/stale/app.conf"
     # The recipe ends where it would wait to retry.
-    env -C "$dir/stale" "$1" timeout "${PATIENCE_S:-120}" bash -c "sleep() { exit; }; $reload" \
+    env -C "$dir/stale" "$1" timeout "${WAIT_TIMEOUT_S:-120}" bash -c "sleep() { exit; }; $reload" \
         >"$dir/stale/output" 2>&1
     last_line_is stale/app.conf old
 }

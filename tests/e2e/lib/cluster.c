@@ -238,7 +238,7 @@ static void remove_tree(const char *dir)
 {
     const char *argv[] = {"/bin/rm", "-rf", "--", dir, NULL};
 
-    (void)run_program(argv, PATIENCE_MS, NULL, 0); /* errors are ignored */
+    (void)run_program(argv, WAIT_TIMEOUT_MS, NULL, 0); /* errors are ignored */
 }
 
 void cluster_free(struct cluster *c)
@@ -613,10 +613,10 @@ void cluster_resume(struct cluster *c, size_t i)
 int cluster_wait_exit(struct cluster *c, size_t i)
 {
     struct member *m = &c->members[i];
-    int status = wait_exit(m->pid, PATIENCE_MS);
+    int status = wait_exit(m->pid, WAIT_TIMEOUT_MS);
 
     ck_assert_msg(status != -1, "%s does not end: it runs after %" PRIu64 " s",
-                  m->name, PATIENCE_MS / 1000);
+                  m->name, WAIT_TIMEOUT_MS / 1000);
     m->pid = 0;
     return status;
 }
@@ -739,7 +739,7 @@ static void check_alive(struct cluster *c)
 
 size_t cluster_leader(struct cluster *c)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     size_t leader;
 
     while ((leader = find_leader(c)) == c->config.n) {
@@ -784,7 +784,7 @@ static bool reads(struct cluster *c, size_t i)
 
 void cluster_settle(struct cluster *c)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
 
     while (!reads(c, 0) || !is_settled(c)) {
         check_alive(c);

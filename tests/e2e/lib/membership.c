@@ -95,7 +95,7 @@ static void restore(struct cluster *c, size_t i, const char *file,
                           initial_cluster,
                           NULL};
     char output[4096];
-    int status = run_program(argv, PATIENCE_MS, output, sizeof(output));
+    int status = run_program(argv, WAIT_TIMEOUT_MS, output, sizeof(output));
 
     ck_assert_msg(status == wanted && strstr(output, text) != NULL,
                   "status %d: %s", status, output);
@@ -119,7 +119,7 @@ void member_wipe(struct cluster *c, size_t i)
 {
     const char *argv[] = {"/bin/rm", "-rf", "--", cluster_data_dir(c, i), NULL};
 
-    ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
 }
 
 struct answer cluster_ask(struct cluster *c, size_t via, const char *path,
@@ -129,7 +129,7 @@ struct answer cluster_ask(struct cluster *c, size_t via, const char *path,
     struct client *client = client_new(cluster_address(c, via));
     struct answer a;
 
-    client_set_timeout(client, PATIENCE_MS);
+    client_set_timeout(client, WAIT_TIMEOUT_MS);
     a = client_call(client, path, rq, rs);
     client_free(client);
     return a;
@@ -201,7 +201,7 @@ struct answer member_try_remove(struct cluster *c, size_t via, uint64_t id)
  */
 void member_remove(struct cluster *c, size_t via, uint64_t id)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     struct answer a = member_try_remove(c, via, id);
 
     while (a.code == GRPC_UNAVAILABLE && clock_ms() < deadline_ms &&
@@ -239,7 +239,7 @@ struct members_count members_count(struct cluster *c, size_t via, uint64_t id)
 
 void members_wait(struct cluster *c, size_t via, size_t voters)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     struct members_count n;
 
     while (n = members_count(c, via, 0),
@@ -253,7 +253,7 @@ void members_wait(struct cluster *c, size_t via, size_t voters)
 
 uint64_t member_id(struct cluster *c, size_t i)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     struct member_status s;
 
     while (!cluster_status(c, i, &s)) {
@@ -300,7 +300,7 @@ void member_assert_keeps_running(struct cluster *c, size_t i)
 {
     struct client *client = client_new(cluster_address(c, i));
 
-    client_set_timeout(client, PATIENCE_MS);
+    client_set_timeout(client, WAIT_TIMEOUT_MS);
     wait_until(put_with_short_lease(client, "expires"), short_sleep());
     wait_until(!has_key(client, "expires"), short_sleep());
     client_free(client);

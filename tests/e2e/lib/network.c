@@ -76,7 +76,8 @@ run_in(int space, const char *format, ...)
         argv[n++] = w;
     }
     go_to(space);
-    ck_assert_msg(run_program(argv, PATIENCE_MS, output, sizeof(output)) == 0,
+    ck_assert_msg(run_program(argv, WAIT_TIMEOUT_MS, output, sizeof(output)) ==
+                      0,
                   "%s %s ...: %s (iproute2 is needed, see scripts/deps)",
                   argv[0], argv[1], output);
 }

@@ -11,7 +11,7 @@ struct client *step_connect(struct cluster *c, size_t i)
 {
     struct client *client = client_new(cluster_address(c, i));
 
-    client_set_timeout(client, PATIENCE_MS);
+    client_set_timeout(client, WAIT_TIMEOUT_MS);
     return client;
 }
 
@@ -26,7 +26,7 @@ void step_put(struct cluster *c, size_t i, const char *key, const char *value)
 void step_put_with_retries(struct cluster *c, size_t i, const char *key,
                            const char *value)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     struct answer a;
 
     for (;;) {
@@ -57,7 +57,7 @@ void step_assert_answer(struct answer a, const char *value)
 void step_assert_value(struct cluster *c, size_t i, const char *key,
                        int64_t revision, const char *value)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     struct client *client = step_connect(c, i);
     struct answer a = client_get(client, key, revision, false);
 
@@ -82,7 +82,7 @@ struct member_status step_status(struct cluster *c, size_t i)
 
 void step_wait_for_log(struct cluster *c, size_t i, const char *text)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
 
     while (!cluster_log_has(c, i, text)) {
         ck_assert_msg(clock_ms() < deadline_ms, "member %zu never logged: %s",

@@ -15,7 +15,8 @@
         answer_release(&answer_);                                              \
     } while (0)
 
-/* A client of member i whose calls wait for PATIENCE_MS. The caller frees it.
+/* A client of member i whose calls wait for WAIT_TIMEOUT_MS. The caller frees
+ * it.
  */
 struct client *step_connect(struct cluster *c, size_t i);
 

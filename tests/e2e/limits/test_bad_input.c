@@ -196,10 +196,16 @@ TEST(client_port_does_not_serve_peers)
 
 /* ---- the peer port ------------------------------------------------------- */
 
-enum lie { WRONG_CLUSTER, WRONG_TO, WRONG_FROM, WRONG_VERSION, NO_HELLO };
+enum hello_fault {
+    WRONG_CLUSTER,
+    WRONG_TO,
+    WRONG_FROM,
+    WRONG_VERSION,
+    NO_HELLO
+};
 
 static const struct bad_peer {
-    enum lie lie;
+    enum hello_fault hello_fault;
     bool forward;
     const char *text;
 } bad_peers[] = {
@@ -219,8 +225,8 @@ static const struct bad_peer {
  * Messages are ignored if they come from a non-member that claims to lead in a
  * much later term.
  */
-static void speak(const struct bad_peer *s, Pawl__Peer__V1__Hello *h,
-                  struct call *call, struct client *c)
+static void send_as_leader(const struct bad_peer *s, Pawl__Peer__V1__Hello *h,
+                           struct call *call, struct client *c)
 {
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
     Pawl__Peer__V1__ForwardRequest forward =
@@ -233,7 +239,7 @@ static void speak(const struct bad_peer *s, Pawl__Peer__V1__Hello *h,
     raft_message_encode(&m, bytes);
     batch.messages = &message;
     batch.n_messages = 1;
-    if (s->lie != NO_HELLO) {
+    if (s->hello_fault != NO_HELLO) {
         batch.hello = h;
         forward.hello = h;
     }
@@ -251,8 +257,9 @@ TEST(unknown_member_on_the_peer_port_is_rejected,
 {
     const struct bad_peer *s = &bad_peers[_i];
     /* A member that is new may be known a moment later. */
-    enum grpc_code code =
-        s->lie == WRONG_FROM ? GRPC_UNAVAILABLE : GRPC_FAILED_PRECONDITION;
+    enum grpc_code code = s->hello_fault == WRONG_FROM
+                              ? GRPC_UNAVAILABLE
+                              : GRPC_FAILED_PRECONDITION;
     struct member_status here, there, later;
     Pawl__Peer__V1__Hello h = PAWL__PEER__V1__HELLO__INIT;
     struct client *c = client_new_outsider(cluster_peer_address(cluster, 0));
@@ -260,12 +267,12 @@ TEST(unknown_member_on_the_peer_port_is_rejected,
 
     ck_assert(cluster_status(cluster, 0, &here));
     ck_assert(cluster_status(cluster, 1, &there));
-    h.cluster = here.cluster + (s->lie == WRONG_CLUSTER);
-    h.to = here.member + (s->lie == WRONG_TO);
-    h.from = there.member + (s->lie == WRONG_FROM);
-    h.version = 1 + (s->lie == WRONG_VERSION);
-    speak(s, &h, &call, c);
-    ck_assert(call_wait(&call, PATIENCE_MS));
+    h.cluster = here.cluster + (s->hello_fault == WRONG_CLUSTER);
+    h.to = here.member + (s->hello_fault == WRONG_TO);
+    h.from = there.member + (s->hello_fault == WRONG_FROM);
+    h.version = 1 + (s->hello_fault == WRONG_VERSION);
+    send_as_leader(s, &h, &call, c);
+    ck_assert(call_wait(&call, WAIT_TIMEOUT_MS));
     ck_assert_msg(call.answer.code == code &&
                       strcmp(call.answer.text, s->text) == 0,
                   "code %d \"%s\" and not \"%s\"", (int)call.answer.code,
@@ -301,7 +308,7 @@ TEST(too_many_clients_leave_connections_for_peers, .setup = set_up_few_files)
     }
     buffer_release(&preface);
     cluster_pause(cluster, leader);
-    client_set_timeout(other, PATIENCE_MS);
+    client_set_timeout(other, WAIT_TIMEOUT_MS);
     assert_serves(other); /* needs the vote of the flooded member */
     for (size_t i = 0; i < ARRAY_LENGTH(flood); i++) {
         close(flood[i]);

@@ -301,7 +301,7 @@ TEST(many_lists_of_the_keys_of_a_lease_stay_within_the_limit)
             &etcdserverpb__lease_time_to_live_response__descriptor, NULL, 0);
     }
     for (size_t i = 0; i < ARRAY_LENGTH(calls); i++) {
-        ck_assert(call_wait(&calls[i], PATIENCE_MS));
+        ck_assert(call_wait(&calls[i], WAIT_TIMEOUT_MS));
         if (calls[i].answer.code == GRPC_OK) {
             ck_assert_uint_eq(calls[i].answer.time_to_live->n_keys, KEYS);
             n_listed++;

@@ -143,7 +143,7 @@ struct connection {
 
 static struct rpc_channel *channel_new(struct rpc_loop *loop)
 {
-    struct rpc_channel_config config = {.connect_timeout_ms = PATIENCE_MS};
+    struct rpc_channel_config config = {.connect_timeout_ms = WAIT_TIMEOUT_MS};
 
     config.address = cluster_address(cluster, leader);
     rpc_limits_defaults(&config.limits);
@@ -499,7 +499,7 @@ static size_t put_revisions(size_t n)
                        &etcdserverpb__put_response__descriptor, NULL, 0);
         }
         for (size_t i = 0; i < PUTS_AT_A_TIME; i++) {
-            ck_assert(call_wait(&calls[i], PATIENCE_MS));
+            ck_assert(call_wait(&calls[i], WAIT_TIMEOUT_MS));
             assert_ok(calls[i].answer.code, calls[i].answer.text);
             answer_release(&calls[i].answer);
         }
@@ -667,7 +667,7 @@ TEST(all_watchers_of_one_key_receive_each_event)
     watch.count = note_response;
     connection_open(&c);
     call = rpc_call_start(c.channel, watch.path, watch.response, NULL, 0,
-                          PATIENCE_MS, &events, &watch);
+                          WAIT_TIMEOUT_MS, &events, &watch);
     for (size_t i = 0; i < WATCHERS; i++) {
         create_watch(call, i, 0);
     }

@@ -82,7 +82,7 @@ static void call_many(struct client *client, int64_t n, start_call *start,
             start(&calls[i], client, from + i, end_ms);
         }
         for (int64_t i = 0; i < AT_A_TIME; i++) {
-            ck_assert(call_wait(&calls[i], PATIENCE_MS));
+            ck_assert(call_wait(&calls[i], WAIT_TIMEOUT_MS));
             ck_assert_msg(calls[i].answer.code == GRPC_OK, "%s",
                           calls[i].answer.text);
             answer_release(&calls[i].answer);
@@ -324,7 +324,7 @@ static void start_writes(struct call *writes, struct client *writer)
         call_start(&writes[i], writer, "/etcdserverpb.KV/Put", &rq.base,
                    &etcdserverpb__put_response__descriptor, NULL, 0);
     }
-    ck_assert(call_wait(&writes[0], PATIENCE_MS)); /* they are under way */
+    ck_assert(call_wait(&writes[0], WAIT_TIMEOUT_MS)); /* they are under way */
 }
 
 static void renew(struct client *owner, int64_t lease)
@@ -359,7 +359,7 @@ TEST(I13_keepalive_overtakes_writes, .runs = 2)
            _i == 0 ? "leader" : "follower", left, WRITES);
     ck_assert_uint_gt(left, WRITES / 4);
     for (size_t i = 0; i < WRITES; i++) {
-        ck_assert(call_wait(&writes[i], PATIENCE_MS));
+        ck_assert(call_wait(&writes[i], WAIT_TIMEOUT_MS));
         answer_release(&writes[i].answer);
     }
     client_free(writer);

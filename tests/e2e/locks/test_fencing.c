@@ -99,7 +99,8 @@ static struct fence granted(struct call *call)
 {
     struct fence f;
 
-    ck_assert_msg(call_wait(call, PATIENCE_MS), "a waiter is never granted");
+    ck_assert_msg(call_wait(call, WAIT_TIMEOUT_MS),
+                  "a waiter is never granted");
     assert_ok(&call->answer);
     ck_assert(call->answer.acquire->acquired);
     f = fence_of(call->answer.acquire);
@@ -156,7 +157,7 @@ TEST(I8_lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
            "was 1 s\n",
            waited_ms);
     ck_assert_uint_ge(waited_ms, 1000);
-    ck_assert_uint_le(waited_ms, PATIENCE_MS);
+    ck_assert_uint_le(waited_ms, WAIT_TIMEOUT_MS);
     cluster_settle(cluster);
     for (size_t i = 0; i < 3; i++) {
         struct answer a = client_get(clients[i], dead.key, 0, true);
@@ -177,25 +178,25 @@ TEST(I11_waiter_that_retries_at_another_member_keeps_its_place)
 {
     struct fence holder = acquire(clients[0], 5, LONG_TTL_S), f;
     size_t leader = cluster_leader(cluster);
-    size_t dies = (leader + 1) % 3, lives = (leader + 2) % 3;
+    size_t victim = (leader + 1) % 3, survivor = (leader + 2) % 3;
     struct call first, second, again;
 
     observer = leader;
-    start_waiting(&first, clients[dies], 6, LONG_TTL_S);
+    start_waiting(&first, clients[victim], 6, LONG_TTL_S);
     ck_assert(!call_wait(&first, 0));
     wait_for_waiters(1);
     start_waiting(&second, clients[leader], 7, LONG_TTL_S);
     wait_for_waiters(2);
-    cluster_kill(cluster, dies);
-    ck_assert(call_wait(&first, PATIENCE_MS));
+    cluster_kill(cluster, victim);
+    ck_assert(call_wait(&first, WAIT_TIMEOUT_MS));
     ck_assert_int_eq(first.answer.code, GRPC_UNAVAILABLE);
-    start_waiting(&again, clients[lives], 6, LONG_TTL_S);
+    start_waiting(&again, clients[survivor], 6, LONG_TTL_S);
     ck_assert(release(clients[leader], &holder));
     f = granted(&again);
     ck_assert(!call_wait(&second, 0));
     ck_assert(release(clients[leader], &f));
     ck_assert_int_gt(granted(&second).token, f.token);
-    cluster_start(cluster, dies);
+    cluster_start(cluster, victim);
 }
 
 TEST(I11_two_equal_calls_both_get_the_grant)
@@ -227,7 +228,7 @@ TEST(I7_waiter_with_a_revoked_lease_fails_and_leaves_the_queue)
     a = client_lease_revoke(clients[2], 6);
     assert_ok(&a);
     answer_release(&a);
-    ck_assert(call_wait(&call, PATIENCE_MS));
+    ck_assert(call_wait(&call, WAIT_TIMEOUT_MS));
     assert_failed(&call.answer, ST_LOCK_LOST);
     wait_for_waiters(0);
     ck_assert(is_held(&holder));
@@ -241,7 +242,7 @@ TEST(I7_waiter_with_an_expired_lease_fails_and_leaves_the_queue)
     do { /* the lease may expire before the call arrives */
         step_succeeds(client_lease_grant(clients[1], 6, 1));
         start_waiting(&call, clients[1], 6, 0);
-        ck_assert(call_wait(&call, PATIENCE_MS));
+        ck_assert(call_wait(&call, WAIT_TIMEOUT_MS));
     } while (strstr(call.answer.text, status_text(ST_LEASE_NOT_FOUND)) != NULL);
     assert_failed(&call.answer, ST_LOCK_LOST);
     wait_for_waiters(0);
@@ -267,7 +268,7 @@ TEST(I7_suspended_member_does_not_grant_a_lock_that_passed_on)
     ck_assert(release(clients[leader], &holder));
     next = acquire(clients[leader], 7, LONG_TTL_S);
     cluster_resume(cluster, sleeper);
-    ck_assert(call_wait(&waiter, PATIENCE_MS));
+    ck_assert(call_wait(&waiter, WAIT_TIMEOUT_MS));
     assert_failed(&waiter.answer, ST_LOCK_LOST);
     ck_assert(release(clients[leader], &next));
 }
@@ -308,7 +309,7 @@ TEST(fence_without_key_or_token_is_rejected)
 
         call_start(&call, clients[0], "/etcdserverpb.KV/Put", &rq.base,
                    &etcdserverpb__put_response__descriptor, &halves[i], 1);
-        ck_assert(call_wait(&call, PATIENCE_MS));
+        ck_assert(call_wait(&call, WAIT_TIMEOUT_MS));
         assert_failed(&call.answer, ST_INVALID_FENCE);
     }
 }

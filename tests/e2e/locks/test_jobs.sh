@@ -88,7 +88,7 @@ done
 
 # ---- --leave-daemons ------------------------------------------------------------
 leaves_daemon() { # SUBCOMMAND LAST_COMMAND
-    timeout "${PATIENCE_S:-120}" pawlctl --command-timeout 100s "$1" agent --ttl 1h --leave-daemons --quiet \
+    timeout "${WAIT_TIMEOUT_S:-120}" pawlctl --command-timeout 100s "$1" agent --ttl 1h --leave-daemons --quiet \
         -- sh -c 'setsid sleep 1000 >/dev/null 2>&1 & echo $! >>daemons; '"$2"
 }
 daemon_runs() { grep -qsE '^State:\s+[RSD]' "/proc/$(tail -n 1 daemons)/status"; }

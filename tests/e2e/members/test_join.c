@@ -39,7 +39,7 @@ static struct cluster *up(size_t n, size_t n_initial_members,
 
 static void put_one(struct client *client, const char *key, const char *value)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     struct answer a = client_put(client, key, value, 0, NULL);
 
     while (a.code == GRPC_UNAVAILABLE && clock_ms() < deadline_ms) {
@@ -117,7 +117,7 @@ TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
 /* Until state.db has all that is committed, so that compaction is over. */
 static void wait_for_state(struct cluster *c, size_t i)
 {
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
     char *path = mem_printf("%s/state.db", cluster_member_dir(c, i));
     struct member_status s;
     uint64_t applied = 0;

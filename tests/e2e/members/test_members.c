@@ -240,7 +240,7 @@ TEST(C10_learner_can_be_added_while_a_member_is_down)
     cluster_kill(c, cluster_leader(c) == 2 ? 1 : 2);
     step_put_with_retries(c, 0, "k", "v");
     /* A fourth voter would need three of four, and there are two. */
-    for (uint64_t end_ms = clock_ms() + PATIENCE_MS; clock_ms() < end_ms;) {
+    for (uint64_t end_ms = clock_ms() + WAIT_TIMEOUT_MS; clock_ms() < end_ms;) {
         struct answer a = member_try_add(c, 0, 3, false);
 
         if (a.code != GRPC_OK) {
@@ -309,7 +309,7 @@ TEST(A16_learner_serves_serializable_reads_only)
     struct client *client;
     struct answer a;
     uint64_t id = member_add(c, 0, 1, true);
-    uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
+    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
 
     member_join(c, 1, 1);
     member_wait_for_revision(c, 1, 2);

@@ -87,7 +87,7 @@ static struct result send_request(const char *address, struct tls *tls,
         .address = address,
         .tls = tls,
         /* In clear text the server never answers. */
-        .connect_timeout_ms = tls != NULL ? PATIENCE_MS : 1000};
+        .connect_timeout_ms = tls != NULL ? WAIT_TIMEOUT_MS : 1000};
     struct result r = {0};
     struct rpc_channel *channel;
     struct rpc_call *call;
@@ -98,7 +98,7 @@ static struct result send_request(const char *address, struct tls *tls,
                           strstr(path, "Identify") != NULL
                               ? &pawl__peer__v1__identify_response__descriptor
                               : &pawl__peer__v1__hello__descriptor,
-                          NULL, 0, PATIENCE_MS, &events, &r);
+                          NULL, 0, WAIT_TIMEOUT_MS, &events, &r);
     rpc_call_send(call, m);
     if (strstr(path, "Identify") != NULL || strstr(path, "Fetch") != NULL) {
         rpc_call_half_close(call);
@@ -118,8 +118,8 @@ static void assert_rejected(struct result r, enum status why)
 }
 
 /* Impersonate a member, with every method that begins with a Hello. */
-static void pretend(const char *address, const struct ids *ids,
-                    enum status expected)
+static void impersonate(const char *address, const struct ids *ids,
+                        enum status expected)
 {
     Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
     const struct raft_message m = {.type = RAFT_HEARTBEAT,
@@ -248,9 +248,9 @@ TEST(outsiders_are_rejected_by_every_method)
     struct ids ids = find_ids(c, other, leader);
     struct member_status s;
 
-    pretend(address, &ids, ST_MEMBER_KEY_MISMATCH);
+    impersonate(address, &ids, ST_MEMBER_KEY_MISMATCH);
     ids.from = 0xbad; /* it might be a member that was just added */
-    pretend(address, &ids, ST_UNKNOWN_MEMBER_KEY);
+    impersonate(address, &ids, ST_UNKNOWN_MEMBER_KEY);
     take_place(c, other, leader);
     ck_assert(cluster_log_has(c, leader, "rejected a connection from"));
     for (size_t i = 0; i < 3; i++) {
@@ -270,7 +270,7 @@ TEST(place_of_a_member_that_is_down_cannot_be_taken)
     struct ids ids = find_ids(c, other, leader);
 
     cluster_kill(c, other);
-    pretend(cluster_peer_address(c, leader), &ids, ST_MEMBER_KEY_MISMATCH);
+    impersonate(cluster_peer_address(c, leader), &ids, ST_MEMBER_KEY_MISMATCH);
     take_place(c, other, leader);
     cluster_start(c, other);
     ck_assert_uint_eq(member_id(c, other), id);
@@ -286,7 +286,7 @@ TEST(key_at_the_address_of_a_member_is_not_valid_for_another_member)
     cluster_kill(c, 2);
     occupy(cluster_peer_address(c, 2), ids.to);
     ids.from = 0xbad;
-    pretend(cluster_peer_address(c, 0), &ids, ST_UNKNOWN_MEMBER_KEY);
+    impersonate(cluster_peer_address(c, 0), &ids, ST_UNKNOWN_MEMBER_KEY);
     take_place(c, 1, 0);
     step_wait_for_log(c, 0, "did not present the key of member");
     cluster_free(c);

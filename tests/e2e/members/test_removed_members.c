@@ -101,7 +101,7 @@ TEST(C11_removed_member_is_notified_by_a_member_that_it_does_not_list)
 /* ---- before it got anything ---------------------------------------------- */
 
 /* Start a joining member that does not listen at its advertised address. */
-static void join_unheard(struct cluster *c, size_t i)
+static void join_unreachable(struct cluster *c, size_t i)
 {
     char *elsewhere = free_address();
     char *url = mem_printf("http://%s", elsewhere);
@@ -117,7 +117,7 @@ TEST(C11_member_removed_before_its_first_entry_stops, .runs = 2)
     struct cluster *c = members_up(2, 1);
     uint64_t id = member_add(c, 0, 1, _i != 0);
 
-    join_unheard(c, 1);
+    join_unreachable(c, 1);
     step_wait_for_log(c, 1, " started: member ");
     member_remove(c, 0, id);
     assert_ends(c, 1);
@@ -130,7 +130,7 @@ TEST(C11_member_removed_while_down_before_its_first_entry_stops, .runs = 2)
     struct cluster *c = members_up(2, 1);
     uint64_t id = member_add(c, 0, 1, _i != 0);
 
-    join_unheard(c, 1);
+    join_unreachable(c, 1);
     step_wait_for_log(c, 1, " started: member ");
     cluster_kill(c, 1);
     member_remove(c, 0, id);
@@ -146,7 +146,7 @@ TEST(C11_member_without_entries_resumes_its_join)
     struct cluster *c = members_up(2, 1);
     uint64_t id = member_add(c, 0, 1, false);
 
-    join_unheard(c, 1);
+    join_unreachable(c, 1);
     step_wait_for_log(c, 1, " started: member ");
     cluster_kill(c, 1);
     member_join(c, 1, 1);

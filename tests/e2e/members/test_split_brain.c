@@ -196,7 +196,7 @@ static void copy_directory(const char *from, const char *to)
 {
     const char *argv[] = {"/bin/cp", "-a", "--", from, to, NULL};
 
-    ck_assert_int_eq(run_program(argv, PATIENCE_MS, NULL, 0), 0);
+    ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
 }
 
 static void take_image(size_t i)

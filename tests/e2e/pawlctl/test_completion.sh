@@ -17,7 +17,7 @@ for key in app/db/port app/colour 'my key' user:anna 'evil$(date)' $'two\nlines'
 done
 pawlctl lock jobs/nightly --ttl 1h >>shell.log &
 until_true pawlctl lock-check jobs/nightly >>shell.log 2>&1 || exit
-patient='--command-timeout 2m' # a busy machine may need more than the usual second
+long_timeout='--command-timeout 2m' # a busy machine may need more than the usual second
 
 # What is typed before Tab, and the line afterwards.
 cases='sna|snapshot
@@ -36,7 +36,7 @@ snapshot status ba|snapshot status backup.db
 lock job -- cat ba|lock job -- cat backup.db
 nothing sa|nothing sa'
 # The commands that ask the server. echo removes the backslashes that the shell has added.
-cases+=$'\n'$(sed "s/^/$patient /; s/|/|$patient /" <<'END'
+cases+=$'\n'$(sed "s/^/$long_timeout /; s/|/|$long_timeout /" <<'END'
 get ba|get ba
 get ap|get app/
 del --prefix app/d|del --prefix app/db/

@@ -164,8 +164,8 @@ static void setup(void)
 {
     p = pawl_open(
         &(struct pawl_options){.endpoints = cluster_address(cluster, 0),
-                               .connect_timeout_ms = (uint32_t)PATIENCE_MS,
-                               .call_timeout_ms = (uint32_t)PATIENCE_MS},
+                               .connect_timeout_ms = (uint32_t)WAIT_TIMEOUT_MS,
+                               .call_timeout_ms = (uint32_t)WAIT_TIMEOUT_MS},
         NULL);
     snprintf(name, sizeof(name), "%llx", (unsigned long long)random_u64());
 }
@@ -233,7 +233,7 @@ static void await_input(int fd)
 {
     struct pollfd fds[] = {{fd, POLLIN, 0}, {ctl_end, POLLIN, 0}};
 
-    ck_assert_msg(poll(fds, 2, (int)PATIENCE_MS) > 0, "%s: nothing happens",
+    ck_assert_msg(poll(fds, 2, (int)WAIT_TIMEOUT_MS) > 0, "%s: nothing happens",
                   row);
     ck_assert_msg(fds[0].revents != 0, "%s: pawlctl has ended too early", row);
 }
@@ -242,8 +242,8 @@ static void assert_ctl_ends_with(int expected)
 {
     int status, code;
 
-    ck_assert_msg(is_readable(ctl_end, PATIENCE_MS), "%s: pawlctl does not end",
-                  row);
+    ck_assert_msg(is_readable(ctl_end, WAIT_TIMEOUT_MS),
+                  "%s: pawlctl does not end", row);
     ck_assert_int_eq(waitpid(ctl, &status, 0), ctl);
     code = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
     ck_assert_msg(code == expected, "%s: exit code %d, not %d", row, code,
@@ -316,7 +316,7 @@ static void assert_gets(const struct process *x, int expected)
     if (expected != 0) {
         await_input(x->fd);
     }
-    ck_assert_msg(is_readable(x->fd, PATIENCE_MS), "%s: a process goes on",
+    ck_assert_msg(is_readable(x->fd, WAIT_TIMEOUT_MS), "%s: a process goes on",
                   row);
     ck_assert_int_ge(read(x->fd, &got, 1), 0);
     ck_assert_msg(got == expected, "%s: signal %d, not %d", row, got, expected);

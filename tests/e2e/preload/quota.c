@@ -14,7 +14,7 @@
 /* The free space that statvfs() reports in addition to the real one. */
 #define EXTRA_SPACE_BYTES ((fsblkcnt_t)10 << 30)
 
-static ssize_t judge(ssize_t written)
+static ssize_t check_written(ssize_t written)
 {
     if (written < 0 && errno == ENOSPC) {
         errno = EDQUOT;
@@ -27,17 +27,17 @@ static ssize_t judge(ssize_t written)
 
 ssize_t write(int fd, const void *from, size_t size)
 {
-    return judge(REAL(write)(fd, from, size));
+    return check_written(REAL(write)(fd, from, size));
 }
 
 ssize_t pwrite(int fd, const void *from, size_t size, off_t at)
 {
-    return judge(REAL(pwrite)(fd, from, size, at));
+    return check_written(REAL(pwrite)(fd, from, size, at));
 }
 
 ssize_t pwrite64(int fd, const void *from, size_t size, off64_t at)
 {
-    return judge(REAL(pwrite64)(fd, from, size, at));
+    return check_written(REAL(pwrite64)(fd, from, size, at));
 }
 
 int posix_fallocate(int fd, off_t at, off_t size)

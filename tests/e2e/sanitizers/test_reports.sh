@@ -9,16 +9,16 @@ install "$build/tests/faulty" "$dir/bin"
 boot n1
 
 # shellcheck disable=SC2016 # for the other shell
-careless_test() { scripts/run-sanitized sh -c '"$@" >/dev/null 2>&1; true' sh "$@"; }
+ignores_failure() { scripts/run-sanitized sh -c '"$@" >/dev/null 2>&1; true' sh "$@"; }
 
 check_report() { # SANITIZER TEXT
-    check "$1: a report fails the test" fails_with "$2" careless_test "$dir/bin/faulty" "$1"
+    check "$1: a report fails the test" fails_with "$2" ignores_failure "$dir/bin/faulty" "$1"
     check "$1: so does one from another user on a machine with its own environment" \
-        fails_with "$2" careless_test "$dir/bin/ssh" "$(address_of n1)" \
+        fails_with "$2" ignores_failure "$dir/bin/ssh" "$(address_of n1)" \
         setpriv --reuid 901 --regid 901 --clear-groups faulty "$1"
 }
 
-check "a process may fail without a report" careless_test "$dir/bin/faulty"
+check "a process may fail without a report" ignores_failure "$dir/bin/faulty"
 check "a failed test fails without a report" fails scripts/run-sanitized false
 check "this test runs under run-sanitized" prints log_path= printenv ASAN_OPTIONS
 check "no test replaces the options of a sanitizer" \

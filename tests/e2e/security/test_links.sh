@@ -20,7 +20,7 @@ init() { pawld --data-dir "$1" --init; }
 salvage() { pawl-salvage --output "$1/member" "${2:-one.data}"; }
 
 as_user() { setpriv --reuid nobody --regid "$(id -g nobody)" --clear-groups "$@"; }
-plant() { as_user mkdir -p "${2%/*}" && as_user ln -s "$dir/$1" "$2"; } # TARGET LINK
+create_link() { as_user mkdir -p "${2%/*}" && as_user ln -s "$dir/$1" "$2"; } # TARGET LINK
 is_untouched() { prints_exactly '' find victim -mindepth 1; }
 belongs_to() { prints_exactly "$1" stat -c %U "$2"; } # USER FILE
 
@@ -35,14 +35,14 @@ ln -s absolute own
 while read -r command result; do
     for path in data own "$dir/data/below"; do
         start_over
-        plant victim "$path/member"
+        create_link victim "$path/member"
         check "$command: a planted link in $path is rejected" exits_with 1 'Permission denied' "$command" "$path"
         check "$command: its target is untouched" is_untouched
     done
 
     start_over
     chown daemon victim
-    plant victim data/below
+    create_link victim data/below
     check "$command: a link to a third user is rejected" exits_with 1 'Permission denied' "$command" data/below
     check "$command: its target is untouched" is_untouched
 
@@ -65,7 +65,7 @@ END
 while read -r command names; do
     for name in $names; do
         start_over
-        plant victim/file "data/member/$name"
+        create_link victim/file "data/member/$name"
         [ "$command" != restore ] || as_user touch data/member/restoring.db
         quietly "$command" data
         check "$command: nothing is written through $name" is_untouched
@@ -77,10 +77,10 @@ salvage temporary.db temporary.db-wal
 END
 
 start_over
-plant backup.gz data/latest
+create_link backup.gz data/latest
 check "restore: a link cannot have root's file copied" exits_with 1 'Permission denied' restore data data/latest
 start_over
-plant one.data data/old
+create_link one.data data/old
 check "salvage: a link cannot have root's files copied" exits_with 1 'Permission denied' salvage data data/old
 
 start_over

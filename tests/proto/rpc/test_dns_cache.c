@@ -77,7 +77,7 @@ static enum grpc_code echo(void)
     return r.code;
 }
 
-static void connect_anew(void)
+static void connect_again(void)
 {
     rpc_channel_free(w.channel);
     w.channel = world_channel(&w, name);
@@ -91,7 +91,7 @@ TEST(name_that_stops_resolving_uses_its_last_known_address, .first = FAILS,
 
     ck_assert_int_eq(echo(), GRPC_OK);
     resolver = (enum resolver)_i;
-    connect_anew();
+    connect_again();
     start_ms = clock_ms();
     ck_assert_int_eq(echo(), GRPC_OK);
     ck_assert_uint_eq(clock_ms() - start_ms, _i == HANGS ? 100 : 0);
@@ -150,7 +150,7 @@ TEST(late_response_is_kept_for_other_channels)
     w.channel = rpc_channel_new(w.loop, &config);
     ck_assert_int_eq(echo(), GRPC_UNAVAILABLE);
     ck_assert_ptr_nonnull(strstr(r.text, "DNS"));
-    connect_anew();
+    connect_again();
     resolver = WORKS;
     world_until(&w, dns_cache_find(rpc_loop_dns_cache(w.loop), name) != NULL);
     resolver = HANGS;

@@ -443,7 +443,7 @@ TEST(J5_new_connection_replaces_an_idle_one)
 {
     enum { N = 4 };
     struct rpc_limits limits = w.limits;
-    struct raw own, other, hoard[N - 1];
+    struct raw own, other, fillers[N - 1];
     struct rpc_stats stats;
     char name[CLIENT_NAME_BYTES];
     int32_t chat;
@@ -456,16 +456,16 @@ TEST(J5_new_connection_replaces_an_idle_one)
     chat = raw_post(&raw, "/test.T/Chat", body.data, body.size, false);
     raw_until(&raw, raw_stream(&raw, chat)->data.size > 0);
     for (int i = 0; i < N - 1; i++) {
-        raw_open(&hoard[i], &w);
-        ck_assert(is_served(&hoard[i]));
+        raw_open(&fillers[i], &w);
+        ck_assert(is_served(&fillers[i]));
     }
     raw_open(&own, &w);
     ck_assert(!is_served(&own)); /* all of these were idle for a moment only */
     raw_open_from(&other, &w, 2);
     ck_assert(is_served(&other));
-    raw_until(&hoard[0], hoard[0].eof);
-    ck_assert(hoard[0].goaway);
-    ck_assert(is_served(&hoard[1]));
+    raw_until(&fillers[0], fillers[0].eof);
+    ck_assert(fillers[0].goaway);
+    ck_assert(is_served(&fillers[1]));
     ck_assert(!raw.eof); /* the first of all, with an open call */
     rpc_server_get_stats(w.server, &stats);
     ck_assert_uint_eq(stats.rejected, 1);
@@ -473,7 +473,7 @@ TEST(J5_new_connection_replaces_an_idle_one)
     ck_assert_uint_eq(rpc_server_largest_client(w.server, name), N - 1);
     ck_assert_str_eq(name, "127.0.0.1");
     for (int i = 0; i < N - 1; i++) {
-        raw_close(&hoard[i]);
+        raw_close(&fillers[i]);
     }
     raw_close(&own);
     raw_close(&other);
@@ -512,7 +512,7 @@ TEST(J5_new_connection_replaces_the_connection_with_most_memory)
     enum { N = 3 };
     static char key[200000];
     struct rpc_limits limits = w.limits;
-    struct raw hoard[N], other;
+    struct raw fillers[N], other;
     struct rpc_stats stats;
 
     teardown();
@@ -523,11 +523,11 @@ TEST(J5_new_connection_replaces_the_connection_with_most_memory)
     for (int i = 0; i < N; i++) {
         size_t size = i == 1 ? 150000 : 1000, before = memory.used;
 
-        raw_open_from(&hoard[i], &w, 2 + i);
-        (void)raw_post(&hoard[i], "/test.T/Echo", body.data, size, false);
-        raw_until(&hoard[i], (rpc_server_get_stats(w.server, &stats),
-                              stats.calls_now == (size_t)i + 1 &&
-                                  memory.used >= before + size));
+        raw_open_from(&fillers[i], &w, 2 + i);
+        (void)raw_post(&fillers[i], "/test.T/Echo", body.data, size, false);
+        raw_until(&fillers[i], (rpc_server_get_stats(w.server, &stats),
+                                stats.calls_now == (size_t)i + 1 &&
+                                    memory.used >= before + size));
     }
     memory.max = memory.used; /* as if there were many more of them */
     body.size = 0;
@@ -536,9 +536,9 @@ TEST(J5_new_connection_replaces_the_connection_with_most_memory)
     ck_assert(is_served(&other));
     rpc_server_get_stats(w.server, &stats);
     ck_assert_uint_eq(stats.calls_now, N - 1);
-    raw_until(&hoard[1], hoard[1].eof);
+    raw_until(&fillers[1], fillers[1].eof);
     for (int i = 0; i < N; i++) {
-        raw_close(&hoard[i]);
+        raw_close(&fillers[i]);
     }
     raw_close(&other);
 }
@@ -905,7 +905,7 @@ static void open_chat(struct raw *r, bool with_message)
 TEST(new_connection_replaces_only_the_oldest_unauthenticated_one)
 {
     struct rpc_limits limits = w.limits;
-    struct raw member, old, young, late[3];
+    struct raw member, old, recent, late[3];
 
     teardown();
     limits.limits_unauthenticated = true;
@@ -918,8 +918,8 @@ TEST(new_connection_replaces_only_the_oldest_unauthenticated_one)
     open_chat(&member, true);
     raw_open_from(&old, &w, 2);
     open_chat(&old, false);
-    raw_open_from(&young, &w, 3);
-    open_chat(&young, false);
+    raw_open_from(&recent, &w, 3);
+    open_chat(&recent, false);
     for (int i = 0; i < 3; i++) {
         raw_open_from(&late[i], &w, 4 + i);
         open_chat(&late[i], true);
@@ -933,7 +933,7 @@ TEST(new_connection_replaces_only_the_oldest_unauthenticated_one)
     }
     raw_close(&member);
     raw_close(&old);
-    raw_close(&young);
+    raw_close(&recent);
 }
 
 /* Row 0: memory runs out. Row 1: connections do. */

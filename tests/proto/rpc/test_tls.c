@@ -38,7 +38,7 @@ static void start_with(uint64_t handshake_ms)
 
 static void start(void)
 {
-    start_with(PATIENCE_MS);
+    start_with(WAIT_TIMEOUT_MS);
 }
 
 static void stop(void)

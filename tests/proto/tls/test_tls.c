@@ -120,8 +120,8 @@ static void carry(struct tls_session *from, struct tls_session *to)
     buffer_release(&records);
 }
 
-static void shake_hands(struct pair *p, struct tls *server, struct tls *client,
-                        const char *host)
+static void run_handshake(struct pair *p, struct tls *server,
+                          struct tls *client, const char *host)
 {
     p->client = tls_connect(client, host);
     p->server = tls_accept(server);
@@ -169,7 +169,7 @@ TEST(client_checks_the_issuer_and_the_name_of_the_certificate,
         new_tls(&(struct tls_config){.check = TLS_CHECK_CA, .ca_file = ca});
     struct pair p;
 
-    shake_hands(&p, s, c, servers[_i].host);
+    run_handshake(&p, s, c, servers[_i].host);
     ck_assert_msg(is_up(p.client) == servers[_i].ok, "%s: %s", servers[_i].why,
                   tls_error(p.client));
     ck_assert((tls_error(p.client) == NULL) == servers[_i].ok);
@@ -197,7 +197,7 @@ TEST(server_rejects_clients_without_a_trusted_certificate)
             .cert = clients[i]->certificate, .key = clients[i]->key});
         struct pair p;
 
-        shake_hands(&p, s, c, "::1");
+        run_handshake(&p, s, c, "::1");
         ck_assert_int_eq(is_up(p.server), i == 0);
         /* The client received an alert. */
         ck_assert_int_eq(is_up(p.client), i == 0);
@@ -222,7 +222,7 @@ TEST(each_side_gets_the_key_of_the_other_side)
     struct pair p;
 
     for (int i = 0; i < 2; i++) { /* and it is the same the next time */
-        shake_hands(&p, s, c, "any");
+        run_handshake(&p, s, c, "any");
         ck_assert(is_up(p.client) && is_up(p.server));
         ck_assert(tls_peer_key(p.client, keys[2 * i]));
         ck_assert(tls_peer_key(p.server, keys[2 * i + 1]));
@@ -325,7 +325,7 @@ static char *try_client(struct tls *server, const struct cert *client)
     struct pair p;
     char *error;
 
-    shake_hands(&p, server, c, "any");
+    run_handshake(&p, server, c, "any");
     error =
         tls_error(p.server) != NULL ? mem_strdup(tls_error(p.server)) : NULL;
     ck_assert_int_eq(is_up(p.server), error == NULL);
@@ -441,7 +441,7 @@ static void get_key(struct tls *server, struct tls *client, uint8_t *hash)
 {
     struct pair p;
 
-    shake_hands(&p, server, client, "any");
+    run_handshake(&p, server, client, "any");
     ck_assert(is_up(p.client) && tls_peer_key(p.client, hash));
     pair_release(&p);
 }
@@ -700,7 +700,7 @@ TEST(peer_detects_the_end_of_the_session)
         new_tls(&(struct tls_config){.cert = i.certificate, .key = i.key});
     struct pair p;
 
-    shake_hands(&p, t, t, "a");
+    run_handshake(&p, t, t, "a");
     ck_assert(!tls_is_ended(p.server));
     tls_shutdown(p.client);
     carry(p.client, p.server);
@@ -740,7 +740,7 @@ TEST(changed_record_is_rejected, .runs = 2)
     struct pair p;
 
     server = new_tls(&(struct tls_config){.cert = a.certificate, .key = a.key});
-    shake_hands(&p, server, client, "a");
+    run_handshake(&p, server, client, "a");
     ck_assert_int_eq(send_text(p.client, p.server, 0), 5);
     ck_assert_int_eq(send_text(p.server, p.client, 0), 5);
     ck_assert_int_eq(send_text(p.client, p.server, 1), -1);

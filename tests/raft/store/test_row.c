@@ -294,10 +294,10 @@ TEST(log_without_entries_after_compaction_is_empty)
 /* F2: in the first two of three entries, each byte in turn. */
 TEST(F2_changed_byte_of_a_shared_row_is_detected, .runs = 2 * ENTRY_BYTES)
 {
-    raft_index hurt = 6 + (raft_index)(_i / ENTRY_BYTES);
+    raft_index corrupt_index = 6 + (raft_index)(_i / ENTRY_BYTES);
     char entry[24];
 
-    (void)snprintf(entry, sizeof entry, "entry %d ", (int)hurt);
+    (void)snprintf(entry, sizeof entry, "entry %d ", (int)corrupt_index);
     open_ok();
     append(1, 5, 3);
     append(6, 3, 3);

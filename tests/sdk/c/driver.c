@@ -412,16 +412,16 @@ static void do_queue(const struct command *c)
 
 /* ---- take, drop and cancel ----------------------------------------------- */
 
-static struct taker {
+static struct acquirer {
     struct background background;
     struct pawl_waiter *waiter;
     struct pawl_hold *holds[16];
     size_t n_holds;
-} takers[4];
+} acquirers[4];
 
 static void *finish_take(void *context)
 {
-    struct taker *t = context;
+    struct acquirer *t = context;
     struct pollfd fds[] = {{t->background.stop_fd, POLLIN, 0},
                            {pawl_waiter_fd(t->waiter), POLLIN, 0}};
     enum pawl_status st;
@@ -431,10 +431,10 @@ static void *finish_take(void *context)
     pthread_mutex_lock(&mutex);
     st = pawl_waiter_finish(handle, t->waiter, &t->holds[t->n_holds]);
     if (st == PAWL_OK) {
-        printf("event thread %td %" PRId64 "\n", t - takers,
+        printf("event thread %td %" PRId64 "\n", t - acquirers,
                t->holds[t->n_holds++]->fence.token);
     } else {
-        printf("event thread %td %s\n", t - takers,
+        printf("event thread %td %s\n", t - acquirers,
                st == PAWL_TIMEOUT && fds[0].revents != 0 ? "cancelled"
                                                          : kind_of(st));
     }
@@ -442,7 +442,7 @@ static void *finish_take(void *context)
     return NULL;
 }
 
-static void cancel(struct taker *t)
+static void cancel(struct acquirer *t)
 {
     pthread_mutex_unlock(&mutex);
     stop(&t->background);
@@ -451,7 +451,7 @@ static void cancel(struct taker *t)
 
 static void do_take(const struct command *c)
 {
-    struct taker *t = &takers[number(c, 1)];
+    struct acquirer *t = &acquirers[number(c, 1)];
     struct pawl_lock_options how = lock_options(c);
 
     cancel(t);
@@ -464,15 +464,15 @@ static void do_take(const struct command *c)
 
 static void do_drop(const struct command *c)
 {
-    struct taker *t = &takers[number(c, 1)];
+    struct acquirer *t = &acquirers[number(c, 1)];
 
     respond(pawl_hold_release(handle, t->holds[--t->n_holds]));
-    printf("event thread %td dropped\n", t - takers);
+    printf("event thread %td dropped\n", t - acquirers);
 }
 
 static void do_cancel(const struct command *c)
 {
-    cancel(&takers[number(c, 1)]);
+    cancel(&acquirers[number(c, 1)]);
     puts("ok");
 }
 
@@ -912,7 +912,7 @@ static void release_all(void)
 
     stop(&leader);
     (void)release();
-    for (struct taker *t = takers; t < takers + 4; t++) {
+    for (struct acquirer *t = acquirers; t < acquirers + 4; t++) {
         cancel(t);
         while (t->n_holds > 0) {
             (void)pawl_hold_release(handle, t->holds[--t->n_holds]);

@@ -57,7 +57,7 @@ public final class Driver {
   private final Client client;
   private final Queue<Lock> bulkLocks = new ConcurrentLinkedQueue<>();
   private final List<View> bulkViews = new ArrayList<>();
-  private final Taker[] takers = new Taker[4];
+  private final Acquirer[] acquirers = new Acquirer[4];
   private Registration registration;
   private volatile View lastView;
   private volatile Lock lastLeadership;
@@ -114,9 +114,9 @@ public final class Driver {
       case "listen" -> listen();
       case "gets" -> inParallel(Integer.parseInt(words[2]), () -> client.get(words[1]));
       case "bulk" -> bulk(words);
-      case "take" -> taker(words[1]).take(client.getLock(words[2], options(words, 3)));
-      case "drop" -> taker(words[1]).drop();
-      case "cancel" -> taker(words[1]).cancel();
+      case "take" -> acquirer(words[1]).take(client.getLock(words[2], options(words, 3)));
+      case "drop" -> acquirer(words[1]).drop();
+      case "cancel" -> acquirer(words[1]).cancel();
       default -> {
         return query(words);
       }
@@ -307,22 +307,22 @@ public final class Driver {
     return held + " " + views + " " + threads;
   }
 
-  private Taker taker(String word) {
+  private Acquirer acquirer(String word) {
     int number = Integer.parseInt(word);
-    if (takers[number] == null) {
-      takers[number] = new Taker("event thread " + number + " ");
+    if (acquirers[number] == null) {
+      acquirers[number] = new Acquirer("event thread " + number + " ");
     }
-    return takers[number];
+    return acquirers[number];
   }
 
   /** A thread that takes and drops reentrant locks. */
-  private static final class Taker {
+  private static final class Acquirer {
     private final ExecutorService thread = Executors.newSingleThreadExecutor(Driver::newThread);
     private final Deque<FencedLock> held = new ArrayDeque<>();
     private final String event;
     private CompletableFuture<Thread> taking;
 
-    Taker(String event) {
+    Acquirer(String event) {
       this.event = event;
     }
 

@@ -37,7 +37,7 @@ enum outcome { WORKS = 40, REJECTED, NOT_WRITTEN };
 static const char *const keys[] = {"a",     "b",     "gone",  "back",
                                    "job/1", "job/2", "job/3", "read/2"};
 
-static struct changeset *sound; /* the real state */
+static struct changeset *valid_state; /* the real state */
 static struct changeset_row *rows;
 static size_t n_rows;
 static struct rng rng;
@@ -90,16 +90,16 @@ static void setup(void)
     state_machine_add_user(&m, "anna", "a");
     state_machine_add_user(&m, AUTH_ROOT, "a");
     state_machine_enable_auth(&m);
-    sound = applier_take_changes(m.applier);
+    valid_state = applier_take_changes(m.applier);
     state_machine_release(&m);
-    while (changeset_next(sound, &at, &row)) {
+    while (changeset_next(valid_state, &at, &row)) {
         ARRAY_APPEND(rows, n_rows, row);
     }
 }
 
 static void teardown(void)
 {
-    changeset_free(sound);
+    changeset_free(valid_state);
     free(rows);
 }
 
@@ -194,9 +194,9 @@ static bool write_wrong_rows(const char *name, uint64_t n_changes)
     bool ok;
 
     arena_init(&arena);
-    c->index = sound->index;
-    c->revision = sound->revision;
-    c->compacted = sound->compacted;
+    c->index = valid_state->index;
+    c->revision = valid_state->revision;
+    c->compacted = valid_state->compacted;
     for (; n_changes > 0; n_changes--) {
         change_state(c, &arena);
     }

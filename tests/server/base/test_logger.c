@@ -122,18 +122,18 @@ TEST(last_line_of_log_die_is_written, .runs = 2)
     ck_assert_ptr_nonnull(strstr(text, "the end\n"));
 }
 
-static char sunk[2][32];
+static char captured[2][32];
 static jmp_buf after_die;
 
 static void sink_line(enum log_level level, const char *text)
 {
     ck_assert_int_eq(level, LOG_WARN);
-    (void)snprintf(sunk[0], sizeof(sunk[0]), "%s", text);
+    (void)snprintf(captured[0], sizeof(captured[0]), "%s", text);
 }
 
 static void sink_die(const char *text)
 {
-    (void)snprintf(sunk[1], sizeof(sunk[1]), "%s", text);
+    (void)snprintf(captured[1], sizeof(captured[1]), "%s", text);
     longjmp(after_die, 1);
 }
 
@@ -144,11 +144,11 @@ TEST(sink_gets_every_line_including_the_last)
     logger_set_sink(&sink);
     log_line(LOG_DEBUG, "below the level");
     log_line(LOG_WARN, "line %d", 1);
-    ck_assert_str_eq(sunk[0], "line 1");
+    ck_assert_str_eq(captured[0], "line 1");
     if (setjmp(after_die) == 0) {
         log_die("line %d", 2);
     }
-    ck_assert_str_eq(sunk[1], "line 2");
+    ck_assert_str_eq(captured[1], "line 2");
 }
 
 TEST(json_line_is_valid_whatever_the_text)

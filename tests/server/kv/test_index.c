@@ -9,20 +9,20 @@
 
 #define KEYS 3000u
 
-struct thing {
+struct element {
     struct index_item item;
     bool is_in;
     int64_t touched, created;
     char key[24];
 };
 
-static struct thing things[KEYS]; /* in key order */
+static struct element elements[KEYS]; /* in key order */
 static struct index *ix;
 static int64_t now;
 
 static struct slice key_of(unsigned i)
 {
-    return (struct slice){(uint8_t *)things[i].key, strlen(things[i].key)};
+    return (struct slice){(uint8_t *)elements[i].key, strlen(elements[i].key)};
 }
 
 static unsigned n_asked; /* calls of created() */
@@ -30,7 +30,7 @@ static unsigned n_asked; /* calls of created() */
 static int64_t created(const struct index_item *item)
 {
     n_asked++;
-    return ((const struct thing *)item)->created;
+    return ((const struct element *)item)->created;
 }
 
 static void setup(void)
@@ -40,10 +40,10 @@ static void setup(void)
     n_asked = 0;
     now = 0;
     for (unsigned i = 0; i < KEYS; i++) {
-        struct thing *t = &things[i];
+        struct element *t = &elements[i];
 
         /* Keys have different lengths, so that some are prefixes of others. */
-        *t = (struct thing){0};
+        *t = (struct element){0};
         snprintf(t->key, sizeof(t->key), i % 3 == 0 ? "k%05u" : "k%05u/%u",
                  i - i % 3, i % 3);
         t->item.key = (uint8_t *)t->key;
@@ -56,25 +56,25 @@ static size_t model_rank(unsigned end)
     size_t n = 0;
 
     for (unsigned i = 0; i < end; i++) {
-        n += things[i].is_in && things[i].item.live;
+        n += elements[i].is_in && elements[i].item.live;
     }
     return n;
 }
 
 static void insert(unsigned i, bool live)
 {
-    things[i].item.live = live;
-    things[i].is_in = true;
-    things[i].touched = ++now;
-    things[i].created = now / 3; /* some are equal */
-    index_insert(ix, &things[i].item);
-    index_touch(ix, &things[i].item, now);
+    elements[i].item.live = live;
+    elements[i].is_in = true;
+    elements[i].touched = ++now;
+    elements[i].created = now / 3; /* some are equal */
+    index_insert(ix, &elements[i].item);
+    index_touch(ix, &elements[i].item, now);
 }
 
 static void change_one(struct rng *g)
 {
     unsigned i = (unsigned)rng_below(g, KEYS);
-    struct thing *t = &things[i];
+    struct element *t = &elements[i];
 
     if (!t->is_in) {
         insert(i, rng_below(g, 2) == 0);
@@ -96,8 +96,8 @@ static void compare_walk(unsigned from, bool live_only)
     struct index_item *item = index_seek(ix, key_of(from), live_only, &c);
 
     for (unsigned i = from; i < KEYS; i++) {
-        if (things[i].is_in && (things[i].item.live || !live_only)) {
-            ck_assert_ptr_eq(item, &things[i].item);
+        if (elements[i].is_in && (elements[i].item.live || !live_only)) {
+            ck_assert_ptr_eq(item, &elements[i].item);
             item = index_next(&c);
         }
     }
@@ -116,9 +116,9 @@ static size_t compare_touched(unsigned from, int64_t since)
     size_t others = 0;
 
     for (unsigned i = from; i < KEYS; i++) {
-        bool expected = things[i].is_in && things[i].touched >= since;
+        bool expected = elements[i].is_in && elements[i].touched >= since;
 
-        if (item == &things[i].item) {
+        if (item == &elements[i].item) {
             others += !expected;
             item = index_next(&c);
         } else {
@@ -132,12 +132,12 @@ static size_t compare_touched(unsigned from, int64_t since)
 static void compare_oldest(unsigned from, unsigned to)
 {
     const struct slice end = key_of(to);
-    const struct thing *oldest = NULL;
+    const struct element *oldest = NULL;
 
     for (unsigned i = from; i < to; i++) {
-        if (things[i].is_in && things[i].item.live &&
-            (oldest == NULL || things[i].created < oldest->created)) {
-            oldest = &things[i];
+        if (elements[i].is_in && elements[i].item.live &&
+            (oldest == NULL || elements[i].created < oldest->created)) {
+            oldest = &elements[i];
         }
     }
     ck_assert_ptr_eq(index_oldest(ix, key_of(from), &end), oldest);
@@ -151,7 +151,7 @@ static void compare(struct rng *g)
     ck_assert_uint_eq(index_count(ix), model_rank(KEYS));
     ck_assert_uint_eq(index_rank(ix, key_of(i)), model_rank(i));
     ck_assert_ptr_eq(index_find(ix, key_of(i)),
-                     things[i].is_in ? &things[i].item : NULL);
+                     elements[i].is_in ? &elements[i].item : NULL);
     compare_walk(i, false);
     compare_walk(i, true);
     (void)compare_touched(i, now - (int64_t)rng_below(g, 500));
@@ -185,8 +185,8 @@ TEST(index_grows_and_shrinks_in_ascending_and_descending_key_order)
     }
     compare(&g);
     for (unsigned i = 0; i < KEYS; i++) {
-        index_remove(ix, &things[i].item);
-        things[i].is_in = false;
+        index_remove(ix, &elements[i].item);
+        elements[i].is_in = false;
         if (i % 100 == 0) {
             compare(&g);
         }
@@ -196,8 +196,8 @@ TEST(index_grows_and_shrinks_in_ascending_and_descending_key_order)
     }
     compare(&g);
     for (unsigned i = KEYS; i-- > 0;) {
-        index_remove(ix, &things[i].item);
-        things[i].is_in = false;
+        index_remove(ix, &elements[i].item);
+        elements[i].is_in = false;
     }
     compare(&g);
     ck_assert_uint_eq(index_count(ix), 0);
@@ -211,11 +211,11 @@ TEST(dead_items_are_found_but_not_counted)
     setup();
     insert(1, false);
     insert(2, true);
-    ck_assert_ptr_eq(index_find(ix, key_of(1)), &things[1].item);
+    ck_assert_ptr_eq(index_find(ix, key_of(1)), &elements[1].item);
     ck_assert_uint_eq(index_count(ix), 1);
     ck_assert_uint_eq(index_rank(ix, key_of(2)), 0);
-    ck_assert_ptr_eq(index_seek(ix, key_of(0), true, &c), &things[2].item);
-    ck_assert_ptr_eq(index_seek(ix, key_of(0), false, &c), &things[1].item);
+    ck_assert_ptr_eq(index_seek(ix, key_of(0), true, &c), &elements[2].item);
+    ck_assert_ptr_eq(index_seek(ix, key_of(0), false, &c), &elements[1].item);
     index_free(ix, NULL);
 }
 
@@ -226,10 +226,10 @@ TEST(a_walk_over_changes_visits_only_their_leaves)
     for (unsigned i = 0; i < KEYS; i++) {
         insert(i, true);
     }
-    index_touch(ix, &things[100].item, now + 1);
-    index_touch(ix, &things[2000].item, now + 2);
-    things[100].touched = now + 1;
-    things[2000].touched = now + 2;
+    index_touch(ix, &elements[100].item, now + 1);
+    index_touch(ix, &elements[2000].item, now + 2);
+    elements[100].touched = now + 1;
+    elements[2000].touched = now + 2;
     ck_assert_uint_le(compare_touched(0, now + 1), 190);
     ck_assert_uint_le(compare_touched(0, now + 2), 127);
     ck_assert_uint_le(compare_touched(0, now + 3), 64);
@@ -247,7 +247,7 @@ TEST(search_for_the_oldest_item_visits_few_leaves)
     for (unsigned n = 0; n < KEYS; n++) { /* in a random order */
         unsigned i = (unsigned)rng_below(&g, KEYS);
 
-        while (things[i].is_in) {
+        while (elements[i].is_in) {
             i = (i + 1) % KEYS;
         }
         insert(i, true);
@@ -284,7 +284,7 @@ TEST(search_among_items_of_one_revision_visits_few_leaves)
         insert(i, true);
     }
     n_asked = 0;
-    ck_assert_ptr_eq(index_oldest(ix, key_of(100), NULL), &things[100].item);
+    ck_assert_ptr_eq(index_oldest(ix, key_of(100), NULL), &elements[100].item);
     ck_assert_uint_le(n_asked, 64 * 4);
     index_free(ix, NULL);
 }

@@ -108,9 +108,9 @@ TEST(revisions_age_across_restarts_but_not_while_all_members_are_down)
     struct three_nodes *w = start(KEEP_MS, 0);
 
     write_for(w, 5);
-    for (int life = 0; life < 4; life++) {
+    for (int restarts = 0; restarts < 4; restarts++) {
         three_nodes_pass_ms(w, KEEP_MS / 3);
-        ck_assert(life == 3 || compacted(w, 1) == -1);
+        ck_assert(restarts == 3 || compacted(w, 1) == -1);
         for (raft_id id = 1; id <= THREE_NODES; id++) {
             w->members[id - 1].slept_ms += 10 * KEEP_MS;
             w->members[id - 1].state_writes = 0; /* it replays its log */

@@ -544,17 +544,17 @@ static size_t keys_at(const struct three_nodes *w, raft_id at)
 TEST(LEA8_a_revoke_returns_when_the_last_of_many_keys_is_gone)
 {
     struct three_nodes *w = three_nodes_with_large_lease(7);
-    raft_id asker = three_nodes_follower_of(three_nodes_leader_of(w, 1));
+    raft_id requester = three_nodes_follower_of(three_nodes_leader_of(w, 1));
     struct fake_write revoke, other;
 
-    three_nodes_propose(w, asker, &revoke, REVOKE_COMMAND(.id = 7));
-    three_nodes_propose(w, asker, &other, REVOKE_COMMAND(.id = 7));
+    three_nodes_propose(w, requester, &revoke, REVOKE_COMMAND(.id = 7));
+    three_nodes_propose(w, requester, &other, REVOKE_COMMAND(.id = 7));
     while (revoke.done == 0) {
-        ck_assert_uint_gt(keys_at(w, asker), 0);
+        ck_assert_uint_gt(keys_at(w, requester), 0);
         (void)three_nodes_step(w);
     }
     ck_assert_int_eq(revoke.st, ST_OK);
-    ck_assert_uint_eq(keys_at(w, asker), 0);
+    ck_assert_uint_eq(keys_at(w, requester), 0);
     three_nodes_settle(w);
     ck_assert_int_eq(other.done, 1);
     three_nodes_free(w);

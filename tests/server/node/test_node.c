@@ -67,24 +67,24 @@ TEST(B15_write_lost_with_its_leader_is_retried_once, .runs = 2)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_write put;
-    raft_id leader, asker;
+    raft_id leader, requester;
 
     leader = three_nodes_elect(w);
-    asker = _i == 0 ? leader : three_nodes_follower_of(leader);
-    if (asker == leader) {
+    requester = _i == 0 ? leader : three_nodes_follower_of(leader);
+    if (requester == leader) {
         three_nodes_isolate(w, leader,
                             true); /* appended there, never replicated */
-        three_nodes_start_put(w, asker, &put, "k", "v");
+        three_nodes_start_put(w, requester, &put, "k", "v");
         three_nodes_settle(w);
     } else {
-        three_nodes_start_put(w, asker, &put, "k", "v");
-        node_iteration(w->members[asker - 1].node); /* forwarded */
-        three_nodes_isolate(w, leader, true);       /* and lost on the way */
+        three_nodes_start_put(w, requester, &put, "k", "v");
+        node_iteration(w->members[requester - 1].node); /* forwarded */
+        three_nodes_isolate(w, leader, true); /* and lost on the way */
     }
     three_nodes_pass_ms(w, 3000);
     ck_assert_uint_ne(three_nodes_leader_of(w, three_nodes_follower_of(leader)),
                       0);
-    if (asker == leader) {
+    if (requester == leader) {
         ck_assert_int_eq(put.done, 0);
         three_nodes_isolate(w, leader, false);
         three_nodes_pass_ms(w, 1000);
@@ -172,12 +172,12 @@ TEST(B15_late_rejection_does_not_retry_a_write, .runs = 2)
     struct three_nodes *w = three_nodes_new();
     struct node *node;
     struct fake_write put;
-    raft_id leader, asker;
+    raft_id leader, requester;
 
     leader = three_nodes_elect(w);
-    asker = three_nodes_follower_of(leader);
-    node = w->members[asker - 1].node;
-    three_nodes_start_put(w, asker, &put, "k", "v");
+    requester = three_nodes_follower_of(leader);
+    node = w->members[requester - 1].node;
+    three_nodes_start_put(w, requester, &put, "k", "v");
     node_iteration(node);
     late.request = put.proposal.request;
     late.term = put.proposal.term;
@@ -194,7 +194,7 @@ TEST(B15_late_rejection_does_not_retry_a_write, .runs = 2)
     three_nodes_pass_ms(w, 1000);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
-    ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 1);
+    ck_assert_int_eq(three_nodes_version_of(w, requester, "k"), 1);
     three_nodes_free(w);
 }
 
@@ -225,14 +225,14 @@ TEST(write_that_the_dead_leader_committed_is_not_retried)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_write put;
-    raft_id leader, asker, third;
+    raft_id leader, requester, third;
 
     leader = three_nodes_elect(w);
-    asker = three_nodes_follower_of(leader);
+    requester = three_nodes_follower_of(leader);
     third = three_nodes_other_follower_of(leader);
-    three_nodes_start_put(w, asker, &put, "k", "v");
-    node_iteration(w->members[asker - 1].node);
-    w->disconnected[leader][asker] =
+    three_nodes_start_put(w, requester, &put, "k", "v");
+    node_iteration(w->members[requester - 1].node);
+    w->disconnected[leader][requester] =
         true; /* the member receives nothing from the leader */
     three_nodes_settle(w);
     ck_assert_int_eq(three_nodes_version_of(w, leader, "k"), 1);
@@ -241,7 +241,7 @@ TEST(write_that_the_dead_leader_committed_is_not_retried)
     three_nodes_pass_ms(w, 4000);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
-    ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 1);
+    ck_assert_int_eq(three_nodes_version_of(w, requester, "k"), 1);
     ck_assert_int_eq(three_nodes_version_of(w, third, "k"), 1);
     three_nodes_free(w);
 }
@@ -376,15 +376,15 @@ TEST(cancelled_requests_are_not_completed)
 TEST(I7_lost_write_without_a_deadline_is_completed)
 {
     struct three_nodes *w = three_nodes_new();
-    raft_id leader, asker;
+    raft_id leader, requester;
     struct fake_write put;
 
     leader = three_nodes_elect(w);
-    asker = three_nodes_follower_of(leader);
-    w->disconnected[asker][leader] = true;
-    three_nodes_put_without_deadline(w, asker, &put);
+    requester = three_nodes_follower_of(leader);
+    w->disconnected[requester][leader] = true;
+    three_nodes_put_without_deadline(w, requester, &put);
     three_nodes_settle(w);
-    w->disconnected[asker][leader] = false;
+    w->disconnected[requester][leader] = false;
     three_nodes_pass_ms(w, 6900);
     ck_assert_int_eq(put.done, 0);
     three_nodes_pass_ms(w, 200);
@@ -400,19 +400,19 @@ TEST(I7_rejected_write_without_a_deadline_is_retried)
 {
     Pawl__Peer__V1__ForwardResult busy = PAWL__PEER__V1__FORWARD_RESULT__INIT;
     struct three_nodes *w = three_nodes_new();
-    raft_id leader, asker;
+    raft_id leader, requester;
     struct fake_write put;
 
     leader = three_nodes_elect(w);
-    asker = three_nodes_follower_of(leader);
-    w->disconnected[asker][leader] = true;
-    three_nodes_put_without_deadline(w, asker, &put);
+    requester = three_nodes_follower_of(leader);
+    w->disconnected[requester][leader] = true;
+    three_nodes_put_without_deadline(w, requester, &put);
     three_nodes_settle(w);
-    w->disconnected[asker][leader] = false;
+    w->disconnected[requester][leader] = false;
     busy.request = put.proposal.request;
     busy.term = put.proposal.term;
     busy.status = PAWL__PEER__V1__FORWARD_STATUS__FORWARD_BUSY;
-    node_on_forward_result(w->members[asker - 1].node, &busy);
+    node_on_forward_result(w->members[requester - 1].node, &busy);
     ck_assert_int_eq(put.done, 0);
     three_nodes_pass_ms(w, 100);
     ck_assert_int_eq(put.done, 1);

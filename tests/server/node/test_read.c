@@ -79,37 +79,37 @@ TEST(E2_late_response_confirms_no_later_read)
     struct raft_message late = {.type = RAFT_READ_INDEX_RESPONSE};
     struct fake_write put;
     struct fake_read before, after;
-    raft_id leader, asker;
+    raft_id leader, requester;
 
     leader = three_nodes_elect(w);
-    asker = three_nodes_follower_of(leader);
-    three_nodes_start_read(w, asker, &before);
-    node_iteration(w->members[asker - 1].node);
+    requester = three_nodes_follower_of(leader);
+    three_nodes_start_read(w, requester, &before);
+    node_iteration(w->members[requester - 1].node);
     late.context = question_under_way(w);
     late.from = leader;
-    late.to = asker;
+    late.to = requester;
     late.term = raft_current_term(node_raft(w->members[leader - 1].node));
     late.log_index = raft_commit_index(node_raft(w->members[leader - 1].node));
     /* The test delivers that response later. All other messages of the leader
      * are lost. */
-    w->disconnected[leader][asker] = true;
+    w->disconnected[leader][requester] = true;
     three_nodes_start_put(w, leader, &put, "k", "v");
     three_nodes_settle(w);
     ck_assert_int_eq(put.done, 1);
-    three_nodes_start_read(w, asker, &after);
+    three_nodes_start_read(w, requester, &after);
     /* The first index is requested again, after the second. */
-    pass_ms_with_heartbeats(w, leader, asker, 500);
+    pass_ms_with_heartbeats(w, leader, requester, 500);
     ck_assert_int_eq(before.done + after.done, 0);
-    ck_assert_int_eq(node_step(w->members[asker - 1].node, &late), RAFT_OK);
+    ck_assert_int_eq(node_step(w->members[requester - 1].node, &late), RAFT_OK);
     three_nodes_settle(w);
     ck_assert_int_eq(before.done, 1);
     ck_assert_int_eq(after.done, 0);
-    ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 0);
-    w->disconnected[leader][asker] = false;
+    ck_assert_int_eq(three_nodes_version_of(w, requester, "k"), 0);
+    w->disconnected[leader][requester] = false;
     three_nodes_pass_ms(w, 1000);
     ck_assert_int_eq(after.done, 1);
     ck_assert_int_eq(after.st, ST_OK);
-    ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 1);
+    ck_assert_int_eq(three_nodes_version_of(w, requester, "k"), 1);
     three_nodes_free(w);
 }
 
@@ -120,22 +120,22 @@ TEST(slow_response_confirms_its_read)
     struct three_nodes *w = three_nodes_new();
     struct raft_message slow = {.type = RAFT_READ_INDEX_RESPONSE};
     struct fake_read read;
-    raft_id leader, asker;
+    raft_id leader, requester;
 
     leader = three_nodes_elect(w);
-    asker = three_nodes_follower_of(leader);
-    three_nodes_start_read(w, asker, &read);
-    node_iteration(w->members[asker - 1].node);
+    requester = three_nodes_follower_of(leader);
+    three_nodes_start_read(w, requester, &read);
+    node_iteration(w->members[requester - 1].node);
     slow.context = question_under_way(w);
     slow.from = leader;
-    slow.to = asker;
+    slow.to = requester;
     slow.term = raft_current_term(node_raft(w->members[leader - 1].node));
     slow.log_index = raft_commit_index(node_raft(w->members[leader - 1].node));
     /* No later request reaches the leader. */
-    w->disconnected[asker][leader] = true;
+    w->disconnected[requester][leader] = true;
     three_nodes_pass_ms(w, 700);
     ck_assert_int_eq(read.done, 0);
-    ck_assert_int_eq(node_step(w->members[asker - 1].node, &slow), RAFT_OK);
+    ck_assert_int_eq(node_step(w->members[requester - 1].node, &slow), RAFT_OK);
     three_nodes_settle(w);
     ck_assert_int_eq(read.done, 1);
     ck_assert_int_eq(read.st, ST_OK);
@@ -150,35 +150,35 @@ TEST(E2_response_to_an_earlier_process_confirms_no_read)
     struct raft_message late = {.type = RAFT_READ_INDEX_RESPONSE};
     struct fake_write put;
     struct fake_read before, after;
-    raft_id leader, asker;
+    raft_id leader, requester;
 
     leader = three_nodes_elect(w);
-    asker = three_nodes_follower_of(leader);
-    three_nodes_start_read(w, asker, &before);
-    node_iteration(w->members[asker - 1].node);
+    requester = three_nodes_follower_of(leader);
+    three_nodes_start_read(w, requester, &before);
+    node_iteration(w->members[requester - 1].node);
     late.context = question_under_way(w);
     late.from = leader;
-    late.to = asker;
+    late.to = requester;
     late.term = raft_current_term(node_raft(w->members[leader - 1].node));
     late.log_index = raft_commit_index(node_raft(w->members[leader - 1].node));
     three_nodes_settle(w);
-    three_nodes_restart(w, asker);
+    three_nodes_restart(w, requester);
     three_nodes_pass_ms(w, 200); /* it has received the leader's heartbeat */
-    w->disconnected[leader][asker] = true;
+    w->disconnected[leader][requester] = true;
     three_nodes_start_put(w, leader, &put, "k", "v");
     three_nodes_settle(w);
     ck_assert_int_eq(put.done, 1);
-    three_nodes_start_read(w, asker, &after);
+    three_nodes_start_read(w, requester, &after);
     three_nodes_settle(w);
-    ck_assert_int_eq(node_step(w->members[asker - 1].node, &late), RAFT_OK);
+    ck_assert_int_eq(node_step(w->members[requester - 1].node, &late), RAFT_OK);
     three_nodes_settle(w);
-    ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 0);
+    ck_assert_int_eq(three_nodes_version_of(w, requester, "k"), 0);
     ck_assert_int_eq(after.done, 0);
-    w->disconnected[leader][asker] = false;
+    w->disconnected[leader][requester] = false;
     three_nodes_pass_ms(w, 1000);
     ck_assert_int_eq(after.done, 1);
     ck_assert_int_eq(after.st, ST_OK);
-    ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 1);
+    ck_assert_int_eq(three_nodes_version_of(w, requester, "k"), 1);
     three_nodes_free(w);
 }
 

@@ -56,36 +56,37 @@ static void note_everything(void *context, const struct kv_change *changes,
 TEST(D10_write_that_a_snapshot_contains_is_not_retried)
 {
     struct three_nodes *w = three_nodes_new();
-    raft_id leader, asker, other;
+    raft_id leader, requester, other;
     struct fake_write put;
     struct fake_read read;
 
     leader = three_nodes_elect(w);
-    asker = three_nodes_follower_of(leader);
+    requester = three_nodes_follower_of(leader);
     other = three_nodes_other_follower_of(leader);
     everything_changed = 0;
-    node_listen(w->members[asker - 1].node, note_everything, NULL);
-    w->disconnected[leader][asker] = w->disconnected[other][asker] = true;
-    three_nodes_start_put(w, asker, &put, "k", "v");
+    node_listen(w->members[requester - 1].node, note_everything, NULL);
+    w->disconnected[leader][requester] = w->disconnected[other][requester] =
+        true;
+    three_nodes_start_put(w, requester, &put, "k", "v");
     three_nodes_settle(w);
     ck_assert_int_eq(three_nodes_version_of(w, leader, "k"), 1);
     ck_assert_int_eq(put.done, 0);
-    install(w, leader, asker);
-    ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 1);
+    install(w, leader, requester);
+    ck_assert_int_eq(three_nodes_version_of(w, requester, "k"), 1);
     ck_assert_int_eq(everything_changed, 1);
     three_nodes_isolate(w, leader,
-                        true); /* a newer term, at the asker as well */
-    w->disconnected[other][asker] = false;
+                        true); /* a newer term, at the requester as well */
+    w->disconnected[other][requester] = false;
     three_nodes_pass_ms(w, 5000);
-    ck_assert_uint_ne(three_nodes_leader_of(w, asker), 0);
-    three_nodes_start_read(w, asker, &read);
+    ck_assert_uint_ne(three_nodes_leader_of(w, requester), 0);
+    three_nodes_start_read(w, requester, &read);
     three_nodes_pass_ms(w, 5000);
     ck_assert_int_eq(read.st, ST_OK);
-    ck_assert_int_eq(three_nodes_version_of(w, asker, "k"), 1);
+    ck_assert_int_eq(three_nodes_version_of(w, requester, "k"), 1);
     ck_assert_int_eq(three_nodes_version_of(w, other, "k"), 1);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_TIMEOUT);
-    node_unlisten(w->members[asker - 1].node, note_everything, NULL);
+    node_unlisten(w->members[requester - 1].node, note_everything, NULL);
     three_nodes_free(w);
 }
 
@@ -241,18 +242,19 @@ TEST(D1_log_is_compacted_by_its_size_too)
 TEST(D10_write_without_a_deadline_is_completed_after_a_snapshot)
 {
     struct three_nodes *w = three_nodes_new();
-    raft_id leader, asker;
+    raft_id leader, requester;
     struct fake_write put;
 
     leader = three_nodes_elect(w);
-    asker = three_nodes_follower_of(leader);
-    three_nodes_isolate(w, asker, true);
-    w->disconnected[asker][leader] = false; /* it sends, but receives nothing */
-    three_nodes_put_without_deadline(w, asker, &put);
+    requester = three_nodes_follower_of(leader);
+    three_nodes_isolate(w, requester, true);
+    /* It sends, but receives nothing. */
+    w->disconnected[requester][leader] = false;
+    three_nodes_put_without_deadline(w, requester, &put);
     three_nodes_settle(w);
     ck_assert_int_eq(three_nodes_version_of(w, leader, "k"), 1);
     ck_assert_int_eq(put.done, 0);
-    install(w, leader, asker);
+    install(w, leader, requester);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_TIMEOUT);
     three_nodes_free(w);

@@ -363,11 +363,11 @@ static const struct rpc_call_events events = {
     .on_close = on_close,
 };
 
-static void call_saying(struct caller *x, raft_id from, uint64_t cluster,
-                        char *url)
+static void call_with_hello(struct caller *x, raft_id from, uint64_t cluster,
+                            char *url)
 {
     struct rpc_channel_config config = {.address = me.address,
-                                        .connect_timeout_ms = PATIENCE_MS};
+                                        .connect_timeout_ms = WAIT_TIMEOUT_MS};
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
     Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
 
@@ -391,7 +391,7 @@ static void call(struct caller *x, raft_id from, uint64_t cluster)
 {
     char url[] = "http://127.0.0.1:1";
 
-    call_saying(x, from, cluster, url);
+    call_with_hello(x, from, cluster, url);
 }
 
 static void assert_rejected(struct caller *x, enum status why)
@@ -464,7 +464,7 @@ TEST(C11_member_not_at_its_listed_address_is_tried_at_its_hello_address)
     memcpy(there, other_url, sizeof(there));
     snprintf(other_url, sizeof(other_url), "http://127.0.0.1:1");
     build_node(1);
-    call_saying(&x, 2, CLUSTER, there);
+    call_with_hello(&x, 2, CLUSTER, there);
     until(n_calls == RAFT_STREAMS);
     keep_members(); /* as old as before */
     until(peers_is_linked(me.peers, 2));

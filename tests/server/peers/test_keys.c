@@ -131,7 +131,7 @@ static const struct rpc_call_events events = {.on_close = on_close};
 static enum grpc_code call(struct tls *tls, struct rpc_channel **channel)
 {
     struct rpc_channel_config config = {
-        .address = address, .tls = tls, .connect_timeout_ms = PATIENCE_MS};
+        .address = address, .tls = tls, .connect_timeout_ms = WAIT_TIMEOUT_MS};
     const Pawl__Peer__V1__IdentifyRequest rq =
         PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
     struct outcome o = {0};
@@ -142,7 +142,7 @@ static enum grpc_code call(struct tls *tls, struct rpc_channel **channel)
     *channel = rpc_channel_new(loop, &config);
     c = rpc_call_start(*channel, CHECK_PATH,
                        &pawl__peer__v1__identify_response__descriptor, NULL, 0,
-                       PATIENCE_MS, &events, &o);
+                       WAIT_TIMEOUT_MS, &events, &o);
     rpc_call_send(c, &rq.base);
     rpc_call_half_close(c);
     while (!o.is_over) {

@@ -307,15 +307,15 @@ TEST(requests_that_waited_for_a_leader_are_sent_in_parts)
     wait_until(n_proposals == 5, iterate_without_time());
 }
 
-static bool welcome, turned_away;
+static bool hello_accepted, hello_rejected;
 static struct rpc_call *their_stream; /* as leader_calls() opened it */
 static uint64_t incarnation;          /* of the connecting process */
 
-static void on_welcome(struct rpc_call *c, const ProtobufCMessage *m)
+static void on_hello_accepted(struct rpc_call *c, const ProtobufCMessage *m)
 {
     (void)c;
     (void)m;
-    welcome = true;
+    hello_accepted = true;
 }
 
 static void on_turned_away(struct rpc_call *c, enum grpc_code code,
@@ -324,7 +324,7 @@ static void on_turned_away(struct rpc_call *c, enum grpc_code code,
     (void)c;
     (void)text;
     (void)maybe_processed;
-    turned_away = code == GRPC_FAILED_PRECONDITION;
+    hello_rejected = code == GRPC_FAILED_PRECONDITION;
 }
 
 /* The leader opens its stream to us. */
@@ -344,8 +344,8 @@ static void say_hello(void)
 
 static struct rpc_channel *leader_calls(struct rpc_server **server)
 {
-    static const struct rpc_call_events events = {.on_message = on_welcome,
-                                                  .on_close = on_turned_away};
+    static const struct rpc_call_events events = {
+        .on_message = on_hello_accepted, .on_close = on_turned_away};
     struct rpc_channel_config config = {.connect_timeout_ms = 10000};
     struct rpc_channel *channel;
     char address[40];
@@ -377,9 +377,9 @@ TEST(A10_member_that_reconnects_gets_a_connection_back_at_once)
     wait_until(put.proposal.state == PROPOSAL_WAITING,
                iterate_without_time()); /* the link has failed */
     leader_listens(leader_address);
-    welcome = false;
+    hello_accepted = false;
     channel = leader_calls(&server);
-    wait_until(welcome, iterate_without_time());
+    wait_until(hello_accepted, iterate_without_time());
     forward_report(); /* once: it is sent now, or never */
     wait_until(n_others == 1, iterate_without_time());
     rpc_channel_free(channel);
@@ -407,7 +407,7 @@ TEST(I13_keepalive_overtakes_forwarded_writes)
 
 /* ---- answers ------------------------------------------------------------- */
 
-struct asker {
+struct requester {
     unsigned n_hellos, n_answers;
 };
 
@@ -415,13 +415,13 @@ static void on_answer(struct rpc_call *c, const ProtobufCMessage *m)
 {
     const Pawl__Peer__V1__ForwardReply *reply =
         (const Pawl__Peer__V1__ForwardReply *)m;
-    struct asker *a = rpc_call_context(c);
+    struct requester *a = rpc_call_context(c);
 
     a->n_hellos += reply->hello != NULL;
     a->n_answers += (unsigned)reply->n_items;
 }
 
-static struct rpc_call *ask(struct rpc_channel *channel, struct asker *a)
+static struct rpc_call *ask(struct rpc_channel *channel, struct requester *a)
 {
     static const struct rpc_call_events events = {.on_message = on_answer};
     Pawl__Peer__V1__ForwardRequest request =
@@ -447,7 +447,7 @@ TEST(B15_responses_use_the_stream_of_the_requests)
     Pawl__Peer__V1__ForwardRequest again =
         PAWL__PEER__V1__FORWARD_REQUEST__INIT;
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
-    struct asker newer = {0}, older = {0};
+    struct requester newer = {0}, older = {0};
     struct rpc_server *server;
     struct rpc_channel *channel = leader_calls(&server);
     struct rpc_call *live = ask(channel, &newer), *given_up;
@@ -490,11 +490,11 @@ static bool is_accepted(uint64_t caller, struct rpc_channel **channel,
                         struct rpc_server **server)
 {
     incarnation = caller;
-    welcome = turned_away = false;
+    hello_accepted = hello_rejected = false;
     *channel = leader_calls(server);
-    wait_until(welcome || turned_away, iterate_without_time());
+    wait_until(hello_accepted || hello_rejected, iterate_without_time());
     incarnation = 0;
-    return welcome;
+    return hello_accepted;
 }
 
 /* A second process was started on a copy of the member's data directory. The
@@ -551,8 +551,8 @@ TEST(A19_impossible_term_of_a_member_is_rejected_and_logged_once)
     struct rpc_channel *channel = leader_calls(&server);
 
     logger_set_sink(&sink);
-    welcome = false;
-    wait_until(welcome, turn());
+    hello_accepted = false;
+    wait_until(hello_accepted, turn());
     hear_of_leader();
     batch.messages = messages;
     batch.n_messages = ARRAY_LENGTH(messages);
@@ -605,7 +605,7 @@ TEST(B13_leader_is_not_suspected_while_a_large_append_arrives)
     struct rpc_channel *channel = leader_calls(&server);
 
     leader_accepts_raft = true;
-    wait_until(welcome, iterate_without_time());
+    wait_until(hello_accepted, iterate_without_time());
     hear_of_leader();
     batch.messages = &message;
     batch.n_messages = 1;

@@ -555,7 +555,7 @@ static enum raft_store_status append_next(raft_index i)
  * process. That would repeat forever without a marker file for the next start.
  * Even a single member repairs this without peers.
  */
-static void write_log_anew(size_t n_initial_members)
+static void rewrite_log(size_t n_initial_members)
 {
     struct datadir_config config = corrupt_dir_config();
 
@@ -582,13 +582,13 @@ static void write_log_anew(size_t n_initial_members)
 TEST(F2_log_that_cannot_be_written_goes_into_a_new_file)
 {
     corrupt_dir_make();
-    write_log_anew(3);
+    rewrite_log(3);
 }
 
 TEST(F2_sole_member_rewrites_an_unwritable_log_without_peers)
 {
     corrupt_dir_make();
-    write_log_anew(1);
+    rewrite_log(1);
 }
 
 /* F4: the log is also outdated, which its valid content does not reveal. */

@@ -6,7 +6,7 @@
 
 #define MANY 1000
 
-static struct call greedy[MANY], modest;
+static struct call greedy[MANY], well_behaved;
 
 static void subscribe(struct call *c, const char *user, int block)
 {
@@ -39,11 +39,11 @@ TEST(one_iteration_serves_a_modest_client_and_a_part_of_a_greedy_one)
         subscribe(&greedy[i], "nina", 1 + i);
     }
     one_node_until(count_greedy_messages() == MANY);
-    subscribe(&modest, "anna", 1);
-    one_node_until(modest.n_messages == 1);
+    subscribe(&well_behaved, "anna", 1);
+    one_node_until(well_behaved.n_messages == 1);
     one_node.now_ms += 100;
     ck_assert(heartbeats_iteration(one_node.service->heartbeats));
-    wait_until(modest.n_messages == 2, deliver());
+    wait_until(well_behaved.n_messages == 2, deliver());
     ck_assert_int_lt(count_greedy_messages(), MANY + MANY / 2);
     one_node_until(count_greedy_messages() == 2 * MANY);
 }
@@ -52,15 +52,15 @@ TEST(heartbeats_keep_their_interval_after_a_late_iteration)
 {
     call_metadata[0] = "pawl-progress-ms";
     call_metadata[1] = "100";
-    subscribe(&modest, "anna", 1);
-    one_node_until(modest.n_messages == 1);
+    subscribe(&well_behaved, "anna", 1);
+    one_node_until(well_behaved.n_messages == 1);
     one_node.now_ms += 150;
-    one_node_until(modest.n_messages == 2);
+    one_node_until(well_behaved.n_messages == 2);
     one_node.now_ms += 49;
     one_node_settle();
-    ck_assert_int_eq(modest.n_messages, 2);
+    ck_assert_int_eq(well_behaved.n_messages, 2);
     one_node.now_ms += 1;
-    one_node_until(modest.n_messages == 3);
+    one_node_until(well_behaved.n_messages == 3);
 }
 
 int main(void)

@@ -207,23 +207,23 @@ static void write_randomly(int n)
         const char *key = TEXT("k%0*u", below(40) == 0 ? 1200 : 2, key_number);
         ProtobufCBinaryData prefix = text_bytes(TEXT("g%u/", below(6)));
         int64_t lease = SESSION + 1 + below(LEASES_MAX - SESSION - 1);
-        unsigned dice = below(100);
+        unsigned choice = below(100);
 
-        if (dice < 12) {
+        if (choice < 12) {
             (void)run(DELETE_COMMAND(.key = text_bytes(key)));
-        } else if (dice < 14) {
+        } else if (choice < 14) {
             (void)run(
                 DELETE_COMMAND(.key = text_bytes(key),
                                .range_end = text_bytes(TEXT("%.2s~", key))));
-        } else if (dice < 22) {
+        } else if (choice < 22) {
             toggle_user(TEXT("u%u", below(20)));
-        } else if (dice < 26) {
+        } else if (choice < 26) {
             (void)run(GUARD_COMMAND(.prefix = prefix,
                                     .lock = text_bytes(below(3) ? "l" : "")));
-        } else if (dice < 32 &&
+        } else if (choice < 32 &&
                    lease_exists(applier_leases(model.applier), lease)) {
             (void)run(REVOKE_COMMAND(.id = lease));
-        } else if (dice < 32) {
+        } else if (choice < 32) {
             (void)run(GRANT_COMMAND(.id = lease, .ttl = 60));
             put(key, 5, lease);
         } else {
@@ -1660,23 +1660,23 @@ static void corrupt_wal(const char *path, size_t n_last)
     int fd = open(path, O_RDONLY);
     size_t end = 32 + (size_t)disk_summarize_wal(fd).n_frames * FRAME_BYTES;
     size_t at = end - 1 - below(MIN(end, n_last * FRAME_BYTES));
-    unsigned dice = below(10);
+    unsigned choice = below(10);
 
     close(fd);
     if (at >= size_of(path)) {
         return; /* it was removed or truncated before */
     }
-    if (dice < 3) {
+    if (choice < 3) {
         flip_bit(path, at, below(8));
-    } else if (dice < 5) { /* in the header of the frame or of the WAL */
+    } else if (choice < 5) { /* in the header of the frame or of the WAL */
         unsigned bit = below(8);
 
         flip_bit(path, at < 32 ? at : at - (at - 32) % FRAME_BYTES + below(24),
                  bit);
-    } else if (dice < 8) {
+    } else if (choice < 8) {
         overwrite_randomly(path, at / 512 * 512,
                            MIN(512, end - at / 512 * 512));
-    } else if (dice < 9) {
+    } else if (choice < 9) {
         ck_assert_int_eq(truncate(path, (off_t)(at | 1)), 0);
     } else {
         files_remove_unsynced(path);

@@ -157,13 +157,13 @@ static void make_copy(const struct raft_entry *bootstrap)
     ck_assert_int_eq(fclose(f), 0);
 }
 
-static unsigned n_unsound;
+static unsigned n_corruption_reports;
 
 static void on_state_corrupt(void *context, const char *why)
 {
     (void)context;
     (void)why;
-    n_unsound++;
+    n_corruption_reports++;
 }
 
 static struct snapshots *new_snapshots(void)
@@ -684,7 +684,7 @@ TEST(F2_unreadable_copy_does_not_count_as_corruption)
         snapshots_send_requested(snapshots, SENDER, 1);
         turn();
     }
-    ck_assert_uint_eq(n_unsound, 0);
+    ck_assert_uint_eq(n_corruption_reports, 0);
 }
 
 static atomic_bool syncs_fail;
@@ -708,12 +708,12 @@ int fsync(int fd)
 TEST(F1_copy_whose_sync_has_failed_does_not_count_as_corruption)
 {
     syncs_fail = true;
-    while (n_failed_syncs < 2 && n_unsound == 0) {
+    while (n_failed_syncs < 2 && n_corruption_reports == 0) {
         snapshots_send_requested(snapshots, SENDER, 1);
         turn();
     }
     syncs_fail = false;
-    ck_assert_uint_eq(n_unsound, 0);
+    ck_assert_uint_eq(n_corruption_reports, 0);
 }
 
 /* A receiver checks neither the pages nor the old values again. */
@@ -732,7 +732,7 @@ TEST(F2_copy_of_a_corrupt_file_is_reported_and_not_sent)
                      SQLITE_OK);
     ck_assert_int_eq(sqlite3_changes(db), 1);
     ck_assert_int_eq(sqlite3_close(db), SQLITE_OK);
-    while (n_unsound == 0 && stats.copies == 0) {
+    while (n_corruption_reports == 0 && stats.copies == 0) {
         snapshots_send_requested(snapshots, SENDER, 1);
         turn();
         snapshots_get_stats(snapshots, &stats);
@@ -803,7 +803,7 @@ TEST(F2_corruption_that_a_backup_finds_is_reported_once)
     snapshot_copy_report_corruption(c, "a row is invalid");
     snapshot_copy_report_corruption(c, "a row is invalid");
     snapshot_copy_release(c);
-    ck_assert_uint_eq(n_unsound, 1);
+    ck_assert_uint_eq(n_corruption_reports, 1);
 }
 
 /* Otherwise the requesting member would wait forever, although other members

@@ -394,7 +394,7 @@ static void claim_another_hash(struct snapshot_header *h)
  * The header then matches the corrupt file, so only a check of the content
  * finds the corruption.
  */
-static void describe_anew(struct snapshot_header *h)
+static void recompute_header(struct snapshot_header *h)
 {
     struct snapshot_header anew = {0};
 
@@ -408,19 +408,19 @@ static void be_of_another_cluster(struct snapshot_header *h)
 {
     ck_assert_int_eq(statedb_set_cluster(copy_path, 1, error, sizeof(error)),
                      STATEDB_OK);
-    describe_anew(h);
+    recompute_header(h);
 }
 
 static void be_of_a_newer_version(struct snapshot_header *h)
 {
     run_sql(copy_path, "PRAGMA user_version = 99");
-    describe_anew(h);
+    recompute_header(h);
 }
 
 static void lose_a_lease(struct snapshot_header *h)
 {
     run_sql(copy_path, "DELETE FROM leases");
-    describe_anew(h);
+    recompute_header(h);
 }
 
 static void corrupt_a_page(struct snapshot_header *h)
@@ -431,7 +431,7 @@ static void corrupt_a_page(struct snapshot_header *h)
     ck_assert_int_eq(pwrite(fd, zeros, sizeof(zeros), STATEDB_PAGE_BYTES * 9),
                      sizeof(zeros));
     close(fd);
-    describe_anew(h);
+    recompute_header(h);
 }
 
 static void (*const corruptions[])(struct snapshot_header *h) = {

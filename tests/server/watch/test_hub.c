@@ -21,7 +21,7 @@
 #define KEYS 60u
 #define WATCHERS 40u
 #define CLIENTS 8u
-#define PLENTY ((size_t)1 << 30)
+#define UNLIMITED_BYTES ((size_t)1 << 30)
 #define CHANGES_MAX 40000
 
 struct seen {
@@ -261,7 +261,7 @@ static void change_a_subject(void)
         s->is_in = false;
     } else {
         c->is_full = below(2) == 0;
-        set_space(c, below(4) == 0 ? below(60000) : PLENTY);
+        set_space(c, below(4) == 0 ? below(60000) : UNLIMITED_BYTES);
         hub_resume(&c->stream);
     }
 }
@@ -308,7 +308,7 @@ static void settle(void)
 {
     for (size_t i = 0; i < CLIENTS; i++) {
         clients[i].is_full = false;
-        set_space(&clients[i], PLENTY);
+        set_space(&clients[i], UNLIMITED_BYTES);
         hub_resume(&clients[i].stream);
     }
     one_node_pass_ms(200);
@@ -708,25 +708,25 @@ TEST(H6_changes_in_an_installed_snapshot_are_sent)
 {
     struct three_nodes *w = three_nodes_new();
     struct subject *now = &subjects[0], *later = &subjects[1];
-    raft_id leader, asker;
+    raft_id leader, requester;
 
     leader = three_nodes_elect(w);
-    asker = three_nodes_follower_of(leader);
-    new_hub(w->members[asker - 1].node, send_events, NULL);
+    requester = three_nodes_follower_of(leader);
+    new_hub(w->members[requester - 1].node, send_events, NULL);
     put_at(w, leader, "2");
     watch_k(now, 3);
     watch_k(later, 5);
-    three_nodes_isolate(w, asker, true);
+    three_nodes_isolate(w, requester, true);
     put_at(w, leader, "3");
     put_at(w, leader, "4");
-    install(w, leader, asker);
+    install(w, leader, requester);
     three_nodes_settle(w);
     ck_assert_uint_eq(now->n, 2);
     ck_assert_str_eq(now->seen[0].value, "3");
     ck_assert_str_eq(now->seen[1].value, "4");
-    three_nodes_isolate(w, asker, false);
+    three_nodes_isolate(w, requester, false);
     three_nodes_pass_ms(w, 3000);
-    put_at(w, three_nodes_leader_of(w, asker), "5");
+    put_at(w, three_nodes_leader_of(w, requester), "5");
     ck_assert(now->n == 3 && later->n == 1);
     ck_assert_int_eq(later->seen[0].mod_revision, 5);
     new_hub(one_node.node, send_events, NULL);

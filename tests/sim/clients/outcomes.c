@@ -40,11 +40,11 @@ void outcomes_record(struct cluster *c, uint64_t attempt,
                     op_name(op->kind), a->op, c->model.index);
     }
     c->stats.lock_replays += result->is_replay && op->kind != OP_INCREMENT;
-    c->stats.intrusions += op->intrudes;
+    c->stats.hijack_attempts += op->is_hijack;
     if (!result->is_recorded || result->is_replay) {
         return;
     }
-    if (op->intrudes) {
+    if (op->is_hijack) {
         oracle_fail(&c->oracle,
                     "J4: entry %" PRIu64 " uses the session of another user",
                     c->model.index);

@@ -512,7 +512,7 @@ static void start_write(struct request *rq, const struct op *op)
         sequence.number = op->sequence;
         cmd.sequence = &sequence;
     }
-    if (op->intrudes) {
+    if (op->is_hijack) {
         cmd.user = "intruder"; /* all other commands have no user */
     }
     switch (op->kind) {

@@ -460,14 +460,15 @@ static void break_lock(struct cluster *c, unsigned k)
 }
 
 /* As another user, use the sequence number that a client is about to use. */
-static void intrude(struct cluster *c, unsigned k, const struct session *owner)
+static void hijack_session(struct cluster *c, unsigned k,
+                           const struct session *owner)
 {
     struct op *op = op_new(c, k, OP_PUT);
 
     (void)snprintf(op->key, sizeof op->key, "i/1");
     draw_value(c, op);
     use_session(c, op, owner);
-    op->intrudes = op->session != 0;
+    op->is_hijack = op->session != 0;
     op->sequence += 64;
     begin(c, op);
 }
@@ -591,7 +592,7 @@ static void use_counter(struct cluster *c, unsigned k)
         return;
     }
     if (draws(c, 5)) {
-        intrude(c, k, s);
+        hijack_session(c, k, s);
         return;
     }
     op = op_new(c, k, draws(c, 60) ? OP_INCREMENT : OP_MONOTONIC);
@@ -942,7 +943,7 @@ static void conclude(struct cluster *c, struct op *op)
     struct session *s = session_of(c, op);
     const struct op_answer *a = &op->answer;
 
-    if (a->status == ST_SESSION_ENDED && !op->intrudes) {
+    if (a->status == ST_SESSION_ENDED && !op->is_hijack) {
         forget_lease(s);
     }
     switch (op->kind) {

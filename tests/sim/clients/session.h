@@ -118,7 +118,7 @@ struct op {
      */
     int64_t session, sequence;
     raft_index granted_index, executed;
-    bool intrudes;    /* sent by a user who does not own the session */
+    bool is_hijack;   /* sent by a user who does not own the session */
     uint64_t attempt; /* the newest; see struct attempt */
     unsigned tries;
     struct op_answer answer;

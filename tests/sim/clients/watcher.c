@@ -148,10 +148,10 @@ static void on_progress(struct watcher *w,
     for (size_t i = 0; i < w->n_watches; i++) {
         struct watch *x = &w->watches[i];
         /* A response for the whole stream is about its running watches. */
-        bool is_meant =
+        bool is_addressed =
             rs->watch_id == -1 ? !x->is_compacted : rs->watch_id == x->id;
 
-        if (find(w, x->id) == x && is_meant) {
+        if (find(w, x->id) == x && is_addressed) {
             watch_check_progress(w->cluster, x, rs->header->revision);
         }
     }

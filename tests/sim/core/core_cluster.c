@@ -248,8 +248,8 @@ static void handle_node_event(struct core_cluster *cl, struct event *e)
 {
     struct replica *n = &cl->nodes[e->target];
 
-    if ((e->life != 0 && e->life != n->life) || happens_anyway(cl, n, e) ||
-        !replica_is_up(n) ||
+    if ((e->generation != 0 && e->generation != n->generation) ||
+        happens_anyway(cl, n, e) || !replica_is_up(n) ||
         (e->kind == EVENT_MESSAGE && !net_delivers(&cl->net, e->message))) {
         return;
     }

@@ -24,7 +24,7 @@ struct core_stats {
     uint64_t bad_disks, stalls, transfers, isolating_transfers,
         connection_losses, clocks;
     uint64_t elections, targeted_faults;
-    uint64_t failed_starts, disk_deaths;
+    uint64_t failed_starts, fatal_disk_errors;
     uint64_t writes, reads, rejected, given_up, applied;
     uint64_t changes, joint_changes, retired;
     uint64_t compactions, snapshots, installs, torn_installs, stale_snapshots,
@@ -38,7 +38,7 @@ struct core_stats {
 /* A snapshot in transit to another member. */
 struct transfer {
     raft_id from, to;
-    uint64_t from_life;
+    uint64_t from_generation;
     struct image image;
     bool is_told; /* the sender has, or will get, the result */
 };

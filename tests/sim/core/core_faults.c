@@ -193,7 +193,7 @@ static void transfer_and_isolate(struct core_cluster *cl, struct replica *n)
 {
     struct event e = {.kind = EVENT_TARGETED_FAULT,
                       .target = (unsigned)n->id - 1,
-                      .life = n->life,
+                      .generation = n->generation,
                       .value = TARGET_DEPOSED};
     const struct raft_configuration *c;
     raft_id to;
@@ -220,7 +220,8 @@ static void transfer_and_isolate(struct core_cluster *cl, struct replica *n)
 void core_inject_targeted_fault(struct core_cluster *cl, struct replica *n,
                                 const struct event *e)
 {
-    if (cl->faults_over || n->life != e->life || !replica_is_up(n)) {
+    if (cl->faults_over || n->generation != e->generation ||
+        !replica_is_up(n)) {
         return;
     }
     cl->stats.targeted_faults++;
@@ -253,7 +254,7 @@ void core_on_elected(struct core_cluster *cl, const struct replica *n)
     const struct run_options *o = &cl->options;
     struct event e = {.kind = EVENT_TARGETED_FAULT,
                       .target = (unsigned)n->id - 1,
-                      .life = n->life};
+                      .generation = n->generation};
 
     cl->stats.elections++;
     if (core_between(cl, 0, 99) < o->leader_fault_percent) {
@@ -273,7 +274,7 @@ void core_on_campaign(struct core_cluster *cl, const struct replica *n)
 {
     struct event e = {.kind = EVENT_TARGETED_FAULT,
                       .target = (unsigned)n->id - 1,
-                      .life = n->life,
+                      .generation = n->generation,
                       .value = TARGET_CANDIDATE,
                       .at_us = core_now(cl) + 1};
 

@@ -45,7 +45,7 @@ static void end_faults(struct core_cluster *cl)
 
     cl->faults_over = true;
     net_heal(&cl->net);
-    q->loss = q->duplication = q->detour = 0;
+    q->loss = q->duplication = q->delay_spike = 0;
     for (unsigned i = 0; i < cl->options.n_slots; i++) {
         struct replica *n = &cl->nodes[i];
 
@@ -59,7 +59,8 @@ static void end_faults(struct core_cluster *cl)
             replica_hold_clock(cl, n, core_now(cl));
         }
         if (!replica_is_up(n)) {
-            n->life++; /* cancels the scheduled start, which is too late */
+            /* Cancels the scheduled start, which is too late. */
+            n->generation++;
             replica_start(cl, n);
         }
     }
@@ -347,7 +348,7 @@ static uint64_t bound_us(const struct run_options *o)
     return LIVENESS_TIMEOUTS * (timeout_us + o->disk_max_us +
                                 o->net.delay_max_us + o->think_us) +
            10 * o->client_timeout_us + o->disk_stall_max_us +
-           o->net.detour_max_us + 10 * o->snapshot_max_us;
+           o->net.spike_max_us + 10 * o->snapshot_max_us;
 }
 
 void core_check_liveness(struct core_cluster *cl)

@@ -15,7 +15,7 @@
 
 void replica_init(struct replica *n, raft_id id, struct core_cluster *cl)
 {
-    *n = (struct replica){.id = id, .life = 1};
+    *n = (struct replica){.id = id, .generation = 1};
     n->disk = disk_new(rng_next(&cl->rng), cl->options.sector_size);
     n->clock.rate_ppm = core_draw_clock_rate(cl);
     history_init(&n->submitted);
@@ -81,7 +81,7 @@ static void set_alarm(struct core_cluster *cl, struct replica *n)
     uint64_t shows_us = clock_us(c, since);
     struct event e = {.kind = EVENT_TICK,
                       .target = (unsigned)n->id - 1,
-                      .life = n->life,
+                      .generation = n->generation,
                       .value = ++c->alarm};
 
     c->due = c->ticks + idle_ticks(cl, n);
@@ -160,7 +160,7 @@ static void start_later(struct core_cluster *cl, struct replica *n)
 {
     struct event e = {.kind = EVENT_START,
                       .target = (unsigned)n->id - 1,
-                      .life = n->life,
+                      .generation = n->generation,
                       .at_us =
                           core_now(cl) + core_draw_time(cl, 1000, 2000000)};
 
@@ -176,7 +176,7 @@ static void forget_process(struct core_cluster *cl, struct replica *n)
     n->store = NULL;
     n->n_jobs = n->n_running = 0;
     n->n_proposals = n->n_reads = 0;
-    n->life++;
+    n->generation++;
 }
 
 static void end_process(struct core_cluster *cl, struct replica *n,
@@ -215,7 +215,7 @@ static void die_of_disk(struct core_cluster *cl, struct replica *n,
         oracle_fail(&cl->oracle, "the disk is fine, and %s",
                     raft_store_error(n->store));
     }
-    cl->stats.disk_deaths++;
+    cl->stats.fatal_disk_errors++;
     forget_process(cl, n);
     disk_restart(n->disk, false);
     start_later(cl, n);
@@ -531,8 +531,9 @@ void replica_resume(struct core_cluster *cl, struct replica *n)
 
 void replica_work(struct core_cluster *cl, struct replica *n)
 {
-    struct event e = {
-        .kind = EVENT_RESUME, .target = (unsigned)n->id - 1, .life = n->life};
+    struct event e = {.kind = EVENT_RESUME,
+                      .target = (unsigned)n->id - 1,
+                      .generation = n->generation};
 
     pass_time(cl, n);
     if (cl->faults_over || !core_chance(cl, cl->options.pause_between)) {

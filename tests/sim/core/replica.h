@@ -74,9 +74,9 @@ struct replica {
     struct disk *disk;
     struct raft_store *store; /* NULL: the process is down */
     struct raft *raft;
-    uint64_t life;   /* counts starts from 1; 0 in an event matches any */
-    bool is_used;    /* it was started once */
-    bool is_retired; /* it was removed: permanently down */
+    uint64_t generation; /* counts starts from 1; 0 in an event matches any */
+    bool is_used;        /* it was started once */
+    bool is_retired;     /* it was removed: permanently down */
     uint64_t paused_until_us;
     uint64_t bad_disk_until_us;
     struct clock clock;

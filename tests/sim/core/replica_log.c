@@ -114,7 +114,7 @@ void replica_disk_goes(struct core_cluster *cl, struct replica *n)
 {
     struct event e = {.kind = EVENT_DISK,
                       .target = (unsigned)n->id - 1,
-                      .life = n->life,
+                      .generation = n->generation,
                       .at_us = core_now(cl) + replica_draw_disk_time(cl)};
 
     events_put(&cl->events, e);

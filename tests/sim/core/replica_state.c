@@ -35,7 +35,7 @@ static void put(struct core_cluster *cl, const struct replica *n,
 {
     struct event e = {.kind = kind,
                       .target = (unsigned)n->id - 1,
-                      .life = n->life,
+                      .generation = n->generation,
                       .at_us = core_now(cl) + after_us,
                       .value = value,
                       .attempt = ok};
@@ -117,7 +117,8 @@ void replica_send_snapshot(struct core_cluster *cl, struct replica *n,
 {
     const struct run_options *o = &cl->options;
     uint64_t takes_us = core_between(cl, 0, o->snapshot_max_us);
-    struct transfer t = {.from = n->id, .to = to, .from_life = n->life};
+    struct transfer t = {
+        .from = n->id, .to = to, .from_generation = n->generation};
     struct event e = {.kind = EVENT_SNAPSHOT,
                       .target = (unsigned)to - 1,
                       .at_us = core_now(cl) + takes_us,
@@ -161,7 +162,7 @@ static void tell_sender(struct core_cluster *cl, struct transfer *t, bool ok)
 {
     struct event e = {.kind = EVENT_SENT,
                       .target = (unsigned)t->from - 1,
-                      .life = t->from_life,
+                      .generation = t->from_generation,
                       .at_us =
                           core_now(cl) +
                           core_between(cl, 0, cl->options.net.delay_max_us),

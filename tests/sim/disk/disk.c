@@ -143,7 +143,10 @@ static void drop_changes(struct file *f)
     f->n_changes = 0;
 }
 
-/* Remember the platter's content in this range, before a write replaces it. */
+/*
+ * Remember the durable storage's content in this range, before a write replaces
+ * it.
+ */
 static void remember(struct file *f, size_t offset, size_t size)
 {
     struct overwritten *o = &f->overwritten[f->n_overwritten % REMEMBERED_MAX];
@@ -151,15 +154,15 @@ static void remember(struct file *f, size_t offset, size_t size)
     raft_mem_free(o->data);
     *o = (struct overwritten){offset, size, raft_mem_alloc(size, 1)};
     memset(o->data, 0, size);
-    if (offset < f->platter.size) {
-        size_t here = f->platter.size - offset;
+    if (offset < f->durable.size) {
+        size_t here = f->durable.size - offset;
 
-        memcpy(o->data, f->platter.data + offset, here < size ? here : size);
+        memcpy(o->data, f->durable.data + offset, here < size ? here : size);
     }
     f->n_overwritten++;
 }
 
-/* The probability that unsynced data reaches the platter. */
+/* The probability that unsynced data reaches the durable storage. */
 struct chance {
     unsigned percent; /* of the sectors */
     /* If set, every truncation is durable, whatever the percentage. */
@@ -173,7 +176,7 @@ static void settle_change(struct disk *d, struct file *f,
 
     if (c->data == NULL) {
         if (rng_below(&d->rng, 100) < chance.percent || chance.keeps_size) {
-            disk_bytes_resize(&f->platter, c->size);
+            disk_bytes_resize(&f->durable, c->size);
         }
         return;
     }
@@ -187,7 +190,7 @@ static void settle_change(struct disk *d, struct file *f,
             if (d->remembers) {
                 remember(f, at, end - at);
             }
-            disk_bytes_put(&f->platter, at, c->data + (at - c->offset),
+            disk_bytes_put(&f->durable, at, c->data + (at - c->offset),
                            end - at);
         }
         at = end;
@@ -205,7 +208,7 @@ static void settle_file(struct disk *d, struct file *f, struct chance chance)
 static bool is_in_use(const struct disk *d, const struct file *f)
 {
     for (size_t i = 0; i < NAMES_MAX; i++) {
-        if (d->names[i].seen == f || d->names[i].platter == f) {
+        if (d->names[i].seen == f || d->names[i].durable == f) {
             return true;
         }
     }
@@ -225,7 +228,7 @@ static void free_file(struct file *f)
         raft_mem_free(f->overwritten[i].data);
     }
     raft_mem_free(f->seen.data);
-    raft_mem_free(f->platter.data);
+    raft_mem_free(f->durable.data);
     raft_mem_free(f);
 }
 
@@ -248,7 +251,7 @@ static void free_unused(struct disk *d)
 static void settle_names(const struct renaming *r)
 {
     for (size_t i = 0; i < 2 && r->names[i] != NULL; i++) {
-        r->names[i]->platter = r->files[i];
+        r->names[i]->durable = r->files[i];
     }
 }
 
@@ -311,13 +314,13 @@ static void cut_power(struct disk *d, bool lose_all)
     }
     d->n_renamings = 0;
     for (size_t i = 0; i < NAMES_MAX; i++) {
-        d->names[i].seen = d->names[i].platter;
+        d->names[i].seen = d->names[i].durable;
     }
     free_unused(d);
     for (struct file *f = d->files; f != NULL; f = f->next) {
         settle_file(d, f,
                     (struct chance){lose_all ? 0 : draw_percent(d), false});
-        bytes_copy(&f->seen, &f->platter);
+        bytes_copy(&f->seen, &f->durable);
     }
 }
 
@@ -509,7 +512,7 @@ static int file_sync(sqlite3_file *base, int flags)
          */
         settle_file(d, h->file, (struct chance){draw_percent(d), true});
         if (rng_below(&d->rng, 2)) { /* some file systems forget the rest */
-            bytes_copy(&h->file->seen, &h->file->platter);
+            bytes_copy(&h->file->seen, &h->file->durable);
         }
         return rc;
     }
@@ -844,26 +847,26 @@ int disk_handle_size(void)
 }
 
 /* Return the file in the copy that corresponds to f. */
-static struct file *twin_of(struct disk *copy, const struct disk *d,
-                            const struct file *f)
+static struct file *counterpart_of(struct disk *copy, const struct disk *d,
+                                   const struct file *f)
 {
-    struct file *twin = copy->files;
+    struct file *counterpart = copy->files;
 
     if (f == NULL) {
         return NULL;
     }
     for (const struct file *g = d->files; g != f; g = g->next) {
-        ASSERT(g != NULL && twin != NULL); /* f is one of d's */
-        twin = twin->next;
+        ASSERT(g != NULL && counterpart != NULL); /* f is one of d's */
+        counterpart = counterpart->next;
     }
-    return twin;
+    return counterpart;
 }
 
 static void clone_file(struct file *to, const struct file *from)
 {
     to->is_log = from->is_log;
     bytes_copy(&to->seen, &from->seen);
-    bytes_copy(&to->platter, &from->platter);
+    bytes_copy(&to->durable, &from->durable);
     for (size_t k = 0; k < from->n_changes; k++) {
         add_change(to, from->changes[k].offset, from->changes[k].data,
                    from->changes[k].size);
@@ -886,15 +889,15 @@ struct disk *disk_clone(const struct disk *d, uint64_t seed)
     }
     for (size_t i = 0; i < NAMES_MAX; i++) {
         copy->names[i] = d->names[i];
-        copy->names[i].seen = twin_of(copy, d, d->names[i].seen);
-        copy->names[i].platter = twin_of(copy, d, d->names[i].platter);
+        copy->names[i].seen = counterpart_of(copy, d, d->names[i].seen);
+        copy->names[i].durable = counterpart_of(copy, d, d->names[i].durable);
     }
     for (size_t i = 0; i < d->n_renamings; i++) {
         struct renaming r = d->renamings[i];
 
         for (size_t k = 0; k < 2 && r.names[k] != NULL; k++) {
             r.names[k] = &copy->names[r.names[k] - d->names];
-            r.files[k] = twin_of(copy, d, r.files[k]);
+            r.files[k] = counterpart_of(copy, d, r.files[k]);
         }
         add_renaming(copy, &r);
     }

@@ -2,17 +2,18 @@
  * disk.h - one member's disk, in memory, with its own SQLite VFS.
  *
  * A file has two contents: what programs read (the page cache) and what is on
- * the platter. A write changes the first; xSync copies it to the second. At a
- * power failure each unsynced sector is kept or lost, by the seed, and reads
- * return the platter. When only the process dies, the page cache stays.
+ * the durable storage. A write changes the first; xSync copies it to the
+ * second. At a power failure each unsynced sector is kept or lost, by the seed,
+ * and reads return the durable storage. When only the process dies, the page
+ * cache stays.
  *
  * A sector is written completely or not at all. A write does not touch the
  * other bytes of its sector ("powersafe overwrite"), as SQLite assumes on Linux
  * too.
  *
  * After a failed sync the written pages count as clean: they never reach the
- * platter unless written again, even if a later sync succeeds. The page cache
- * keeps them or not, by the seed. Linux behaves like that.
+ * durable storage unless written again, even if a later sync succeeds. The page
+ * cache keeps them or not, by the seed. Linux behaves like that.
  */
 #ifndef TESTS_SIM_DISK_H
 #define TESTS_SIM_DISK_H

@@ -50,7 +50,7 @@ void disk_put_bytes(struct disk *d, const char *name, size_t offset,
 
     ASSERT(f != NULL && f->n_changes == 0);
     disk_bytes_put(&f->seen, offset, bytes, size);
-    disk_bytes_put(&f->platter, offset, bytes, size);
+    disk_bytes_put(&f->durable, offset, bytes, size);
 }
 
 void disk_flip_bit(struct disk *d, const char *name, size_t offset,
@@ -102,8 +102,8 @@ bool disk_take_back(struct disk *d, const char *name, size_t i)
     struct file *f = disk_find_file(d, name);
     struct overwritten o = *overwritten_at(f, i);
 
-    if (f->n_changes > 0 || o.offset + o.size > f->platter.size ||
-        memcmp(o.data, f->platter.data + o.offset, o.size) == 0) {
+    if (f->n_changes > 0 || o.offset + o.size > f->durable.size ||
+        memcmp(o.data, f->durable.data + o.offset, o.size) == 0) {
         return false;
     }
     disk_put_bytes(d, name, o.offset, o.data, o.size);
@@ -116,5 +116,5 @@ void disk_truncate_file(struct disk *d, const char *name, size_t size)
 
     ASSERT(f != NULL && f->n_changes == 0 && size <= f->seen.size);
     disk_bytes_resize(&f->seen, size);
-    disk_bytes_resize(&f->platter, size);
+    disk_bytes_resize(&f->durable, size);
 }

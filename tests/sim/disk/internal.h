@@ -21,7 +21,10 @@ struct bytes {
     size_t size, capacity;
 };
 
-/* A write, or with data NULL a truncation, that is not on the platter yet. */
+/*
+ * A write, or with data NULL a truncation, that is not on the durable storage
+ * yet.
+ */
 struct change {
     size_t offset, size; /* for a truncation, 0 and the new size */
     uint8_t *data;
@@ -41,7 +44,7 @@ struct handle;
 struct file {
     struct file *next;
     bool is_log; /* was created as raft.db */
-    struct bytes seen, platter;
+    struct bytes seen, durable;
     struct change *changes; /* since the last sync, in order */
     size_t n_changes, changes_capacity;
     struct overwritten overwritten[REMEMBERED_MAX]; /* a ring buffer */
@@ -50,15 +53,18 @@ struct file {
     void *shm[SHM_REGIONS_MAX]; /* shared memory, while a handle maps it */
 };
 
-/* A name, in the directory that programs see and in the one on the platter. */
+/*
+ * A name, in the directory that programs see and in the one on the durable
+ * storage.
+ */
 struct name {
     char text[NAME_MAX_SIZE];
-    struct file *seen, *platter; /* NULL: there is no such file */
+    struct file *seen, *durable; /* NULL: there is no such file */
 };
 
 /*
- * A change of names that is visible but not yet on the platter: one name was
- * set or removed, or two were changed at once by a rename.
+ * A change of names that is visible but not yet on the durable storage: one
+ * name was set or removed, or two were changed at once by a rename.
  */
 struct renaming {
     struct name *names[2]; /* the second may be NULL */

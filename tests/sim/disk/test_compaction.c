@@ -217,21 +217,21 @@ TEST(D11_entries_appended_during_compaction_stay)
 
     for (uint64_t n = 1; stopped; n += 3) {
         struct core_cluster *w = core_new(n);
-        bool lives = true;
+        bool is_alive = true;
         size_t left = 1;
 
         for (int i = 0; i < 4; i++) {
             ck_assert(append(w, 0, 30, 1));
         }
         disk_stop_at(w->disk, n);
-        for (raft_term term = 2; lives && left > 0; term++) {
-            lives = cut(w, 100, 9, &left) && append(w, 0, 4, term) &&
-                    append(w, w->after.last - 1, 3, term + 1);
+        for (raft_term term = 2; is_alive && left > 0; term++) {
+            is_alive = cut(w, 100, 9, &left) && append(w, 0, 4, term) &&
+                       append(w, w->after.last - 1, 3, term + 1);
         }
         stopped = disk_stopped(w->disk);
         if (!stopped) {
             disk_cancel_stop(w->disk);
-            ck_assert(lives);
+            ck_assert(is_alive);
         }
         lose_power(w, n % 2);
         assert_before_or_after(w);
@@ -302,22 +302,22 @@ TEST(D1_G4_log_and_state_are_complete_after_a_crash_during_compaction,
         struct core_cluster *w = core_new(n);
         struct raft_store_content c;
         struct state s;
-        bool lives = true;
+        bool is_alive = true;
 
         open_state(&s, w->disk);
         disk_stop_at(w->disk, n);
-        for (int round = 0; lives && round < 8; round++) {
+        for (int round = 0; is_alive && round < 8; round++) {
             raft_index index;
             size_t left;
 
-            lives = append(w, 0, 12, 1);
+            is_alive = append(w, 0, 12, 1);
             index = w->before.last - 3;
-            lives = lives && save(&s, index) &&
-                    cut(w, index - KEEP, 1 + n % 20, &left);
+            is_alive = is_alive && save(&s, index) &&
+                       cut(w, index - KEEP, 1 + n % 20, &left);
         }
         stopped = disk_stopped(w->disk);
         if (!stopped) {
-            ck_assert(lives);
+            ck_assert(is_alive);
             disk_stop_at(w->disk, 1); /* closing writes nothing */
         }
         close_state(&s);

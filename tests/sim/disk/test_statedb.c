@@ -15,12 +15,12 @@
 #include "tests/suite.h"
 
 /* The state of one process, from its start to its end. */
-struct life {
+struct instance {
     struct statedb *db;
     struct applier *applier;
 };
 
-static void begin(struct life *l, struct disk *d)
+static void begin(struct instance *l, struct disk *d)
 {
     char error[300] = "";
 
@@ -32,7 +32,7 @@ static void begin(struct life *l, struct disk *d)
 }
 
 /* Kill the process: closing the database writes nothing. */
-static raft_index end(struct life *l, struct disk *d, bool power_failure)
+static raft_index end(struct instance *l, struct disk *d, bool power_failure)
 {
     raft_index applied = applier_index(l->applier);
 
@@ -47,7 +47,7 @@ static raft_index end(struct life *l, struct disk *d, bool power_failure)
     return applied;
 }
 
-static enum statedb_status write_entry(struct life *l, struct raft_entry e)
+static enum statedb_status write_entry(struct instance *l, struct raft_entry e)
 {
     struct changeset *c;
     struct apply_result result;
@@ -65,12 +65,12 @@ static enum statedb_status write_entry(struct life *l, struct raft_entry e)
     return st;
 }
 
-static enum statedb_status write_one(struct life *l)
+static enum statedb_status write_one(struct instance *l)
 {
     return write_entry(l, (struct raft_entry){.type = RAFT_ENTRY_NOOP});
 }
 
-static enum statedb_status write_lease(struct life *l)
+static enum statedb_status write_lease(struct instance *l)
 {
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__LeaseGrant grant = PAWL__COMMAND__V1__LEASE_GRANT__INIT;
@@ -91,7 +91,7 @@ static enum statedb_status write_lease(struct life *l)
 
 static raft_index stored(struct disk *d)
 {
-    struct life l;
+    struct instance l;
 
     begin(&l, d);
     return end(&l, d, false);
@@ -100,7 +100,7 @@ static raft_index stored(struct disk *d)
 TEST(written_state_survives_a_power_failure, .runs = 10)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
-    struct life l;
+    struct instance l;
 
     begin(&l, d);
     for (int i = 0; i < 3; i++) {
@@ -113,13 +113,13 @@ TEST(written_state_survives_a_power_failure, .runs = 10)
 
 /*
  * F1: a sync fails and the process ends. The next process finds frames that
- * look valid but are not on the platter. The frames that it appends must not be
- * lost with them at a power failure.
+ * look valid but are not on the durable storage. The frames that it appends
+ * must not be lost with them at a power failure.
  */
 TEST(F1_writes_after_a_failed_sync_survive_a_power_failure, .runs = 20)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
-    struct life l;
+    struct instance l;
     raft_index applied;
 
     begin(&l, d);
@@ -137,13 +137,13 @@ TEST(F1_writes_after_a_failed_sync_survive_a_power_failure, .runs = 20)
 
 /*
  * A sync fails, and then the power fails before anything else is written. If
- * frames that are not on the platter were checkpointed, the older frames that
- * reappear would override only some pages of the file.
+ * frames that are not on the durable storage were checkpointed, the older
+ * frames that reappear would override only some pages of the file.
  */
 TEST(F1_transaction_of_a_failed_sync_is_atomic, .runs = 20)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
-    struct life l;
+    struct instance l;
 
     (void)stored(d); /* its WAL restarts, with few pages */
     begin(&l, d);
@@ -167,7 +167,7 @@ TEST(F1_start_whose_sync_fails_does_not_corrupt_the_file, .runs = 100)
 {
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
     char error[300];
-    struct life l;
+    struct instance l;
 
     begin(&l, d);
     ck_assert_int_eq(write_one(&l), STATEDB_OK);
@@ -193,7 +193,7 @@ TEST(F4_frames_after_a_lost_write_are_never_used, .runs = 4)
 {
     static const uint8_t nothing[24]; /* a frame header */
     struct disk *d = disk_new((uint64_t)_i, _i % 2 ? 512 : 4096);
-    struct life l;
+    struct instance l;
     long lost;
 
     begin(&l, d);
@@ -214,7 +214,8 @@ TEST(F4_frames_after_a_lost_write_are_never_used, .runs = 4)
 
 /* ---- packing ------------------------------------------------------------- */
 
-static void write_command(struct life *l, const Pawl__Command__V1__Command *c)
+static void write_command(struct instance *l,
+                          const Pawl__Command__V1__Command *c)
 {
     uint8_t *data =
         mem_alloc(1, pawl__command__v1__command__get_packed_size(c));
@@ -233,7 +234,7 @@ static struct disk *new_sparse_disk(void)
 {
     static uint8_t value[10000];
     struct disk *d = disk_new(1, 4096);
-    struct life l;
+    struct instance l;
 
     begin(&l, d);
     for (size_t i = 0; i < 200; i++) {
@@ -256,7 +257,7 @@ static struct disk *new_sparse_disk(void)
 }
 
 /* The hash covers all revisions, and checks each value. */
-static uint64_t hash_of(struct life *l)
+static uint64_t hash_of(struct instance *l)
 {
     struct statedb_hash h = {.revision = INT64_MAX};
 
@@ -267,7 +268,7 @@ static uint64_t hash_of(struct life *l)
 }
 
 /* A write follows each step. Returns the index of the last synced write. */
-static raft_index defragment(struct life *l)
+static raft_index defragment(struct instance *l)
 {
     raft_index synced = applier_index(l->applier);
     enum statedb_packing request = STATEDB_DEFRAGMENT;
@@ -290,7 +291,7 @@ TEST(G5_power_failure_during_packing_changes_no_value, .tags = "search")
         struct disk *d = disk_clone(sparse, n);
         uint64_t hash, bytes;
         raft_index synced;
-        struct life l;
+        struct instance l;
 
         begin(&l, d);
         ck_assert_int_eq(statedb_set_wal_pages(l.db, 48), STATEDB_OK);

@@ -52,7 +52,7 @@ TEST(A2_F5_write_interrupted_by_a_crash_is_atomic, .runs = 60)
 
     rng_init(&g, (uint64_t)_i * 7919);
     memset(&before, 0, sizeof before);
-    for (int life = 0; life < 12; life++) {
+    for (int restarts = 0; restarts < 12; restarts++) {
         struct raft_store *s;
         enum raft_store_status st;
 
@@ -75,7 +75,8 @@ TEST(A2_F5_write_interrupted_by_a_crash_is_atomic, .runs = 60)
             before = after;
             break;
         default:
-            ck_abort_msg("seed %d life %d: neither before nor after", _i, life);
+            ck_abort_msg("seed %d restart %d: neither before nor after", _i,
+                         restarts);
         }
     }
     disk_free(d);

@@ -109,7 +109,7 @@ static void check_log(struct process *p)
     if (p->has_maybe && history_is(&p->maybe, c)) {
         history_copy(&p->durable, &p->maybe);
     } else if (!history_is(&p->durable, c)) {
-        if (!p->corruption.begins_anew) {
+        if (!p->corruption.may_lose_tail) {
             oracle_fail(
                 o,
                 "O6: n%" PRIu64
@@ -121,7 +121,7 @@ static void check_log(struct process *p)
         }
         accept_lost_tail(p, c);
     }
-    p->corruption.begins_anew = p->corruption.metadata =
+    p->corruption.may_lose_tail = p->corruption.metadata =
         false; /* it is written again */
 
     p->log_prev = c->first_prev_index;
@@ -343,7 +343,7 @@ static void check_state(struct process *p)
                     p->id, applied);
     }
     if (is_unexpected_index(p, applied)) {
-        p->cluster->stats.states_anew++;
+        p->cluster->stats.states_rebuilt++;
     }
     p->corruption.rebuilt = false;
     p->corruption.stateless = applied < first_prev;
@@ -483,7 +483,7 @@ static void record_repair(struct process *p)
     TRACE(p->cluster, "n%" PRIu64 " is repaired %s", p->id,
           is_exact ? "exactly" : "without the end of its log");
     p->cluster->stats.exact_repairs += is_exact;
-    p->corruption.begins_anew |= !is_exact;
+    p->corruption.may_lose_tail |= !is_exact;
     p->is_replaced = true;
     maybe_stop(p);
 }

@@ -126,8 +126,9 @@ void cluster_name_request(struct cluster *c, uint64_t incarnation,
  */
 void cluster_schedule_targeted_fault(struct cluster *c, const struct process *p)
 {
-    struct event e = {
-        .kind = EVENT_TARGETED_FAULT, .target = p->slot, .life = p->life};
+    struct event e = {.kind = EVENT_TARGETED_FAULT,
+                      .target = p->slot,
+                      .generation = p->generation};
 
     e.at_us = cluster_now(c) + cluster_between(c, 0,
                                                2 * c->options.net.delay_max_us +
@@ -406,7 +407,7 @@ static void handle_at_process(struct cluster *c, struct event *e)
 {
     struct process *p = &c->processes[e->target];
 
-    if (e->life != 0 && e->life != p->life) {
+    if (e->generation != 0 && e->generation != p->generation) {
         return; /* that process is gone */
     }
     if (e->kind == EVENT_START) {
@@ -467,7 +468,7 @@ static void handle(struct cluster *c, struct event *e)
         }
         break;
     case EVENT_TARGETED_FAULT:
-        faults_inject_targeted(c, &c->processes[e->target], e->life);
+        faults_inject_targeted(c, &c->processes[e->target], e->generation);
         break;
     case EVENT_ISOLATE:
         if (!c->faults_over) {
@@ -525,7 +526,7 @@ static void end_faults(struct cluster *c)
     TRACE(c, "faults end");
     c->faults_over = true;
     net_heal(&c->net);
-    q->loss = q->duplication = q->detour = 0;
+    q->loss = q->duplication = q->delay_spike = 0;
     c->calls.break_chance = c->calls.corrupt_chance = 0;
     for (unsigned i = 0; i < c->n_slots; i++) {
         struct process *p = &c->processes[i];
@@ -536,7 +537,8 @@ static void end_faults(struct cluster *c)
         p->bad_disk_until_us = 0;
         disk_set_faults(p->disk, &none);
         if (!process_is_running(p)) {
-            p->life++; /* cancels the scheduled start, which is too late */
+            /* Cancels the scheduled start, which is too late. */
+            p->generation++;
             boot(p);
         }
     }
@@ -796,7 +798,7 @@ static void check_liveness(struct cluster *c)
             (timeout_us + o->disk_max_us + o->net.delay_max_us + o->think_us) +
         LIVENESS_LOOKUPS * o->lookup_us;
     uint64_t ttl_us = by_slowest_clock(c, (uint64_t)o->ttl_max_s * 1000000);
-    uint64_t last_detour_us = cluster_now(c) + o->net.detour_max_us;
+    uint64_t last_spike_us = cluster_now(c) + o->net.spike_max_us;
 
     end_faults(c);
     limits_check(c, bound_us + 8 * (o->client_timeout_us + 3000000));
@@ -812,7 +814,7 @@ static void check_liveness(struct cluster *c)
                   2000ull * o->request_timeout_ms,
               no_op_is_open);
     /* A delayed copy of a forwarded keepalive still renews its lease. */
-    run_until(c, last_detour_us, leases_are_gone);
+    run_until(c, last_spike_us, leases_are_gone);
     /*
      * Wait for the timeouts of operations, and then for the TTL, the clock
      * drift, the grace period of a new leader, and a second attempt to revoke

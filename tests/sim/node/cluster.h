@@ -43,7 +43,7 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     uint64_t thin_links, overtakes, freezes, dead_machines;
     uint64_t minority_faults, timed_requests, timed_grants; /* minority.h */
     uint64_t slow_failovers;                                /* slow_quorum.h */
-    uint64_t elections, failed_starts, disk_deaths, disk_errors;
+    uint64_t elections, failed_starts, fatal_disk_errors, disk_errors;
     uint64_t writes, reads, lease_ops, lock_ops, fenced, rejected, unknown,
         expiries, grants_of_locks, proclaims, late_proclaims, observed, txns,
         txns_else;
@@ -52,7 +52,7 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
     uint64_t increments, replays; /* executed; responses that were replayed */
     uint64_t monotonic_reads;
     /* Replayed writes of locks; writes in the session of another user. */
-    uint64_t lock_replays, intrusions;
+    uint64_t lock_replays, hijack_attempts;
     /* Outcomes that were checked; those of them that were "comparison-failed".
      */
     uint64_t outcomes, lost_comparisons;
@@ -80,7 +80,7 @@ struct cluster_stats { /* uint64_t only: they are added up as an array */
         joint, retired, lost_data_detected, entered, wipes, rejoined,
         bootstrapped_again;
     uint64_t applied, saves, compactions, messages, forwards;
-    uint64_t repairs, exact_repairs, states_given, lost_tails, states_anew,
+    uint64_t repairs, exact_repairs, states_given, lost_tails, states_rebuilt,
         scrub_finds, bit_flips, misdirected, lost_writes, disjoint, diverged,
         divergences;
     uint64_t lost_votes;

@@ -39,7 +39,7 @@ bool corruption_is_unrepaired(const struct process *p)
 {
     const struct corruption *w = &p->corruption;
 
-    return w->log || w->begins_anew || boot_must_abstain(p) || w->stateless ||
+    return w->log || w->may_lose_tail || boot_must_abstain(p) || w->stateless ||
            w->diverged || ((w->state || w->rebuilt) && needs_others(p));
 }
 
@@ -194,7 +194,7 @@ static size_t corruptible_size(const struct process *p, enum file f)
 /*
  * The version in a file's header is not corrupt, because no checksum covers it.
  */
-static bool is_spared(enum file f, size_t at, size_t size)
+static bool is_exempt(enum file f, size_t at, size_t size)
 {
     return (f == RAFT || f == STATE) && at < 72 && at + size > 60;
 }
@@ -260,7 +260,7 @@ static void flip_anywhere(struct process *p)
     for (unsigned i = 0; i < n; i++) {
         size_t at = draw_byte(p, f, size);
 
-        if (!is_spared(f, at, 1)) {
+        if (!is_exempt(f, at, 1)) {
             disk_flip_bit(p->disk, names[f], at,
                           (unsigned)cluster_between(c, 0, 7));
             record(p, f);
@@ -281,7 +281,7 @@ static bool draw_sector(struct process *p, enum file f, size_t size,
 
     for (int i = 0; i < TRIES && sectors > 0; i++) {
         *out = (size_t)cluster_between(p->cluster, 0, sectors - 1) * size;
-        if (!is_spared(f, *out, size)) {
+        if (!is_exempt(f, *out, size)) {
             return true;
         }
     }
@@ -329,7 +329,7 @@ static void lose(struct process *p)
         size_t k = (size_t)cluster_between(c, 0, n - 1);
 
         disk_overwritten(p->disk, names[f], k, &at, &size);
-        if (at + size <= corruptible_size(p, f) && !is_spared(f, at, size) &&
+        if (at + size <= corruptible_size(p, f) && !is_exempt(f, at, size) &&
             disk_take_back(p->disk, names[f], k)) {
             record(p, f);
             c->stats.lost_writes++;

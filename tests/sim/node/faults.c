@@ -153,9 +153,10 @@ void cluster_elected(struct cluster *c, const struct process *p)
 /*
  * Isolate, kill or pause the member while its last messages are in the network.
  */
-void faults_inject_targeted(struct cluster *c, struct process *p, uint64_t life)
+void faults_inject_targeted(struct cluster *c, struct process *p,
+                            uint64_t generation)
 {
-    if (c->faults_over || p->life != life || !process_is_up(p)) {
+    if (c->faults_over || p->generation != generation || !process_is_up(p)) {
         return;
     }
     c->stats.targeted_faults++;
@@ -210,13 +211,13 @@ enum fault {
     LOSE,
     DISJOINT,
     DIVERGE,
-    N_TROUBLES
+    N_FAULT_KINDS
 };
 
 static enum fault draw_fault(struct cluster *c)
 {
     const struct run_options *o = &c->options;
-    const unsigned weights[N_TROUBLES] = {
+    const unsigned weights[N_FAULT_KINDS] = {
         [KILL] = o->kills,          [POWER_CUT] = o->power_failures,
         [PAUSE] = o->pauses,        [PARTITION] = o->partitions,
         [ONE_WAY] = o->one_way,     [BAD_DISK] = o->bad_disks,
@@ -231,11 +232,11 @@ static enum fault draw_fault(struct cluster *c)
     };
     unsigned sum = 0, draw, which = 0;
 
-    for (size_t i = 0; i < N_TROUBLES; i++) {
+    for (size_t i = 0; i < N_FAULT_KINDS; i++) {
         sum += weights[i];
     }
     if (sum == 0) {
-        return N_TROUBLES;
+        return N_FAULT_KINDS;
     }
     for (draw = (unsigned)rng_below(&c->rng, sum); draw >= weights[which];) {
         draw -= weights[which++];
@@ -310,7 +311,7 @@ void faults_inject(struct cluster *c)
     case DIVERGE:
         corruption_inject(c, p, (enum corruption_kind)(which - BIT_FLIP));
         break;
-    case N_TROUBLES:
+    case N_FAULT_KINDS:
         break;
     }
 }

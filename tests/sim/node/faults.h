@@ -11,7 +11,7 @@
 void faults_inject(struct cluster *c);
 /* EVENT_TARGETED_FAULT: inject a fault, if it is still the same process. */
 void faults_inject_targeted(struct cluster *c, struct process *p,
-                            uint64_t life);
+                            uint64_t generation);
 /* EVENT_ISOLATE: cut the member off from all other members. */
 void faults_isolate(struct cluster *c, struct process *p);
 /* How fast a machine's clock may run, in ppm. */

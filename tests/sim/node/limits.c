@@ -19,7 +19,7 @@
  * without one would not report the change. */
 #define HUGE_BYTES UINT32_MAX
 /* The mean lifetime of a short-lived read replica. */
-#define REPLICA_LIFE_US 3000000
+#define REPLICA_LIFETIME_US 3000000
 /* The delay between two attempts of an operator's request. */
 #define RETRY_US 200000
 
@@ -179,7 +179,7 @@ bool limits_tick(struct process *p)
     /* A machine has no member id yet when its flags are set. */
     p->daemon->service->config.is_read_replica = true;
     if (c->faults_over || !p->limits.is_short_lived ||
-        cluster_between(c, 1, REPLICA_LIFE_US) > c->options.tick_us) {
+        cluster_between(c, 1, REPLICA_LIFETIME_US) > c->options.tick_us) {
         return true;
     }
     TRACE(c, "the read replica n%" PRIu64 " dies", p->id);
@@ -350,7 +350,7 @@ void limits_check(struct cluster *c, uint64_t bound_us)
     }
     c->requests_over = true;
     /* A write of a client that has given up may still be in the network. */
-    cluster_run_until(c, cluster_now(c) + c->options.net.detour_max_us, NULL);
+    cluster_run_until(c, cluster_now(c) + c->options.net.spike_max_us, NULL);
     cluster_expect(c, bound_us, is_settled, claim);
     if (is_a_voter_full(c)) {
         c->stats.quotas_freed++;

@@ -440,17 +440,18 @@ static void record(struct cluster *c, enum change_kind kind)
     ++*counters[kind];
 }
 
-/* End the request. sure is true if its outcome is known. */
-static void end(struct change_request *o, bool ok, bool sure, const char *text)
+/* End the request. is_certain is true if its outcome is known. */
+static void end(struct change_request *o, bool ok, bool is_certain,
+                const char *text)
 {
     struct cluster *c = o->cluster;
 
     o->over = true;
-    o->until_us = ok || sure ? 0 : cluster_now(c) + loss_detection_us(c);
+    o->until_us = ok || is_certain ? 0 : cluster_now(c) + loss_detection_us(c);
     TRACE(c, "the change %s: %s%s%s", change_names[o->kind],
-          ok     ? "done"
-          : sure ? "refused: "
-                 : "outcome unknown: ",
+          ok           ? "done"
+          : is_certain ? "refused: "
+                       : "outcome unknown: ",
           ok             ? ""
           : text != NULL ? text
                          : "",
@@ -458,13 +459,13 @@ static void end(struct change_request *o, bool ok, bool sure, const char *text)
     if (ok) {
         record(c, o->kind);
     }
-    if (o->moves != 0 && (ok || !sure)) {
+    if (o->moves != 0 && (ok || !is_certain)) {
         cluster_put(c, EVENT_MOVE, o->moved_slot,
                     cluster_between(c, 1000, 2000000), o->moves, 0);
     }
     if (o->slot >= 0) {
         c->processes[o->slot].promised = false;
-        if (!c->is_over && (ok || (!sure && cluster_chance(c, 500000)))) {
+        if (!c->is_over && (ok || (!is_certain && cluster_chance(c, 500000)))) {
             start_machine(c, (unsigned)o->slot);
         }
     }

@@ -143,7 +143,7 @@ static void record_batch(struct process *p, const struct raft_ready *rd)
         }
     }
     if (may_change_voters) {
-        staleness_doubt_reports(p, cluster_now(p->cluster));
+        staleness_suspect_reports(p, cluster_now(p->cluster));
     }
     bounds_record_log(p);
     if (rd->restore != NULL) {

@@ -23,7 +23,7 @@ static void put(struct process *p, enum event_kind kind, uint64_t after_us)
 {
     struct event e = {.kind = kind,
                       .target = p->slot,
-                      .life = p->life,
+                      .generation = p->generation,
                       .at_us = cluster_now(p->cluster) + after_us};
 
     events_put(&p->cluster->events, e);
@@ -45,7 +45,7 @@ static void new_disk(struct process *p)
 void process_init(struct process *p, unsigned slot, struct cluster *c)
 {
     *p = (struct process){
-        .cluster = c, .slot = slot, .life = 1, .rate_ppm = 1000000};
+        .cluster = c, .slot = slot, .generation = 1, .rate_ppm = 1000000};
     new_disk(p);
     history_init(&p->submitted);
     history_init(&p->durable);
@@ -100,7 +100,7 @@ static void clear(struct process *p)
     free_parts(p);
     p->is_over = false;
     p->iteration_due = p->failed = p->dying = p->gone = false;
-    p->life++;
+    p->generation++;
     threads_enter(NULL);
 }
 
@@ -147,7 +147,7 @@ void process_clean(struct process *p)
     p->id = p->saved = p->log_prev = 0;
     p->n_saving = 0;
     p->n_quarantined = 0;
-    p->life++;
+    p->generation++;
 }
 
 void process_start_within(struct process *p, uint64_t max_us)
@@ -221,7 +221,7 @@ void process_pause(struct process *p, uint64_t until_us, bool clock_stops)
         return;
     }
     p->paused_until_us = until_us;
-    staleness_doubt_reports(p, until_us);
+    staleness_suspect_reports(p, until_us);
     if (clock_stops) {
         process_set_clock(p, p->rate_ppm);
         if (until_us > p->since_us) {
@@ -273,8 +273,8 @@ void process_end(struct process *p, bool power_failure)
     forget_unfinished_log(p);
     if (power_failure) { /* a new boot, a new clock */
         process_set_clock(p, p->rate_ppm);
-        p->clock_us =
-            options_draw_boot_clock_us(p->cluster->options.seed ^ p->life);
+        p->clock_us = options_draw_boot_clock_us(p->cluster->options.seed ^
+                                                 p->generation);
     }
     start_later(p);
 }
@@ -307,7 +307,7 @@ static void die_of_disk(struct process *p, const char *error, bool corrupt,
         oracle_fail(&p->cluster->oracle,
                     "n%" PRIu64 ": the disk is fine, and %s", p->id, error);
     }
-    p->cluster->stats.disk_deaths++;
+    p->cluster->stats.fatal_disk_errors++;
     process_end(p, false);
 }
 

@@ -30,7 +30,7 @@ struct corruption {
     bool rebuilt;        /* its state was quarantined and is built again */
     bool metadata;       /* the metadata may be found corrupt */
     bool entry;          /* entries are corrupt; no other corruption is added */
-    bool begins_anew;    /* the log may be found to have lost its tail */
+    bool may_lose_tail;  /* the log may be found to have lost its tail */
     bool stateless;      /* it runs without a state, and needs a snapshot */
     raft_term sent_term; /* the highest term that a sent message depends on */
     raft_term abstain_term; /* of the last log that had lost its tail */
@@ -87,8 +87,8 @@ struct process {
     uint64_t n_timers;
     struct rpc_call *client_calls; /* see calls.h */
     char exit_message[300];
-    bool failed;   /* a disk error occurred during a clean stop */
-    uint64_t life; /* counts starts from 1; 0 in an event matches any */
+    bool failed;         /* a disk error occurred during a clean stop */
+    uint64_t generation; /* counts starts from 1; 0 in an event matches any */
     uint64_t incarnation;
     bool dying; /* its messages are not delivered any more */
     bool gone;  /* it does no more work */
@@ -131,7 +131,7 @@ struct process {
     raft_index applied;
     int64_t revision;
     struct index_times applied_times; /* since this start */
-    uint64_t reports_doubted_us;      /* see staleness_doubt_reports() */
+    uint64_t reports_suspect_us;      /* see staleness_suspect_reports() */
 };
 
 void process_init(struct process *p, unsigned slot, struct cluster *c);

@@ -44,15 +44,15 @@ static uint64_t by_slowest_clock(const struct cluster *c, uint64_t us)
     return (us + COARSE_US) * 100 / (100 - c->options.drift_percent);
 }
 
-void staleness_doubt_reports(struct process *p, uint64_t at_us)
+void staleness_suspect_reports(struct process *p, uint64_t at_us)
 {
-    p->reports_doubted_us = MAX(p->reports_doubted_us, at_us);
+    p->reports_suspect_us = MAX(p->reports_suspect_us, at_us);
 }
 
 void staleness_record_arrival(struct process *p, uint64_t sent_us)
 {
     if (sent_us + TRANSIT_US < cluster_now(p->cluster)) {
-        staleness_doubt_reports(p, cluster_now(p->cluster));
+        staleness_suspect_reports(p, cluster_now(p->cluster));
     }
 }
 
@@ -69,7 +69,7 @@ static bool is_behind_each_quorum(const struct process *p, uint64_t bound_us)
     raft_index next = applier_index(p->applier) + 1;
     size_t n_voters = 0, n_ahead = 0;
 
-    if (p->reports_doubted_us + age_us >= cluster_now(c)) {
+    if (p->reports_suspect_us + age_us >= cluster_now(c)) {
         return false;
     }
     for (size_t i = 0; i < config->n_servers; i++) {

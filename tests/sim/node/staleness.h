@@ -35,7 +35,7 @@ void index_times_release(struct index_times *t);
 
 /* The reports that p has may be older than usual, or come from other voters,
  * as of this time. */
-void staleness_doubt_reports(struct process *p, uint64_t at_us);
+void staleness_suspect_reports(struct process *p, uint64_t at_us);
 /* A message of another member arrives, which was sent at that time. */
 void staleness_record_arrival(struct process *p, uint64_t sent_us);
 

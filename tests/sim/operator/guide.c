@@ -16,7 +16,7 @@
 
 /* How long a step may take without faults. The longest TTL is half a minute,
  * and a lock may wait for several leases in a row. */
-#define PATIENCE_US (180 * SECOND_US)
+#define STEP_TIMEOUT_US (180 * SECOND_US)
 
 /* ---- waiting ------------------------------------------------------------- */
 
@@ -51,7 +51,7 @@ static void give_up(struct scenario *s, const char *claim)
 static void expect(struct scenario *s, bool (*done)(struct scenario *s),
                    const char *claim)
 {
-    if (!scenario_wait(s, PATIENCE_US, done)) {
+    if (!scenario_wait(s, STEP_TIMEOUT_US, done)) {
         give_up(s, claim);
     }
 }
@@ -61,7 +61,7 @@ static void retry_until_ok(struct scenario *s, unsigned set,
                            bool (*attempt)(struct machine *m, void *context),
                            void *context, const char *claim)
 {
-    uint64_t end_us = cluster_now(s->cluster) + PATIENCE_US;
+    uint64_t end_us = cluster_now(s->cluster) + STEP_TIMEOUT_US;
 
     while (!scenario_has_failed(s)) {
         struct machine *m = query_draw_machine(s, set);
@@ -464,7 +464,7 @@ static unsigned restore_among_empty(struct scenario *s, unsigned backup,
     unsigned empty =
         scenario_draw_set(s, ALL_MACHINES & ~set_of(m) & ~s->old_members, 2);
 
-    s->stats.lone_restores++;
+    s->stats.single_restores++;
     guide_restore_alone(s, backup, m, empty | set_of(m));
     FOR_MACHINES (other, s, empty) {
         pawld_wipe(other);

@@ -381,7 +381,7 @@ static void start_empty(struct scenario *s, unsigned set, unsigned listed)
  * must succeed, although most of them have been in contact with the last old
  * member.
  */
-static void start_afresh(struct scenario *s)
+static void start_new_cluster(struct scenario *s)
 {
     unsigned all = s->members, last = set_of(scenario_draw_machine(s, all));
 
@@ -612,7 +612,7 @@ bool scenario_run(struct scenario *s)
         shuffle_directories,
         shuffle_directories,
         lose_log,
-        start_afresh,
+        start_new_cluster,
         roll_back,
         roll_back_all,
         roll_back_initial_members,

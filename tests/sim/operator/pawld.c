@@ -466,7 +466,7 @@ void pawld_handle(struct machine *m, const struct event *e)
     struct process *p = m->process;
     bool survived = true;
 
-    if (e->life != 0 && e->life != p->life) {
+    if (e->generation != 0 && e->generation != p->generation) {
         return; /* that process is gone */
     }
     threads_enter(p);

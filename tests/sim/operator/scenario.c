@@ -274,7 +274,7 @@ void scenario_show_stats(const struct scenario_stats *stats)
                  " fresh starts, %" PRIu64 " restores of one member, %" PRIu64
                  " beside a quorum, %" PRIu64 " keys without a log, %" PRIu64
                  " history conflicts\n",
-                 stats->inits, stats->fresh_starts, stats->lone_restores,
+                 stats->inits, stats->fresh_starts, stats->single_restores,
                  stats->wrong_restores, stats->lost_logs,
                  stats->history_conflicts);
     validate_locks_show_stats("operator", &stats->locks_spec);

@@ -32,7 +32,7 @@ struct scenario_stats { /* uint64_t only: they are added up as an array */
     uint64_t crashes, partitions, interrupted_starts;
     uint64_t unfinished_changes, added_with_old_flags, wrong_forces;
     uint64_t joins_with_shared_flags;
-    uint64_t inits, lone_restores, wrong_restores, fresh_starts, lost_logs;
+    uint64_t inits, single_restores, wrong_restores, fresh_starts, lost_logs;
     uint64_t history_conflicts; /* exits due to a history conflict */
     uint64_t returns, swaps, calls_to_empty; /* see directories.h */
     uint64_t split_brains; /* clusters other than the real one */

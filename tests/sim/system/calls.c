@@ -250,8 +250,8 @@ static uint64_t draw_delay(struct calls *s)
     const struct net_quality *q = &s->cluster->net.quality;
     uint64_t delay_us = draw(s, q->delay_min_us, q->delay_max_us);
 
-    return happens(s, q->detour) ? delay_us + draw(s, 0, q->detour_max_us)
-                                 : delay_us;
+    return happens(s, q->delay_spike) ? delay_us + draw(s, 0, q->spike_max_us)
+                                      : delay_us;
 }
 
 /* The earliest time at which an item can leave that is sent now. */

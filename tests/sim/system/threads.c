@@ -67,7 +67,7 @@ static void put(struct process *p, enum event_kind kind, uint64_t after_us,
 {
     struct event e = {.kind = kind,
                       .target = p->slot,
-                      .life = p->life,
+                      .generation = p->generation,
                       .value = value,
                       .at_us = cluster_now(p->cluster) + after_us};
 

@@ -297,8 +297,8 @@ static enum pawl_status release(void)
 static const struct {
     const char *name;
     enum pawl_status (*run)(void);
-    bool is_once;    /* it must not take effect twice */
-    bool is_patient; /* it succeeds after all events up to TOKEN_EXPIRES */
+    bool is_once;        /* it must not take effect twice */
+    bool keeps_retrying; /* it succeeds after all events up to TOKEN_EXPIRES */
 } calls[] = {
     {"put", put, true, true},
     {"add_guard", add_guard, true, false},
@@ -330,7 +330,7 @@ static void reset(enum start start)
 }
 
 /* Returns what is wrong with the status, or NULL. */
-static const char *judge(size_t call, enum pawl_status st)
+static const char *find_status_error(size_t call, enum pawl_status st)
 {
     bool has_effect = model.applied > 0;
 
@@ -346,7 +346,7 @@ static const char *judge(size_t call, enum pawl_status st)
     if (st == PAWL_MAYBE_APPLIED && !model.was_unresponsive) {
         return "each attempt had a response";
     }
-    if (calls[call].is_patient && !model.was_unsafe && !ends_down) {
+    if (calls[call].keeps_retrying && !model.was_unsafe && !ends_down) {
         return "it has given up";
     }
     return NULL;
@@ -362,7 +362,7 @@ static void run_script(size_t call, enum start start)
     st = calls[call].run();
     now_ms = START_MS; /* the test library has the same clock */
     deliver_delayed();
-    fault = judge(call, st);
+    fault = find_status_error(call, st);
     for (size_t i = 0; fault != NULL && i < SCRIPT_MAX; i++) {
         snprintf(events + strlen(events), sizeof(events) - strlen(events),
                  "%s ", event_names[script[i]]);

@@ -60,9 +60,9 @@ async fn fact<F>(text: &str, test: F) -> bool
 where
     F: Future<Output = Outcome> + Send + 'static,
 {
-    let patience_s = std::env::var("PATIENCE_S").map_or(300, |s| s.parse().unwrap());
-    let Ok(outcome) = timeout(Duration::from_secs(patience_s), tokio::spawn(test)).await else {
-        println!("not ok {text}: still not done after {patience_s} s");
+    let wait_timeout_s = std::env::var("WAIT_TIMEOUT_S").map_or(300, |s| s.parse().unwrap());
+    let Ok(outcome) = timeout(Duration::from_secs(wait_timeout_s), tokio::spawn(test)).await else {
+        println!("not ok {text}: still not done after {wait_timeout_s} s");
         std::process::exit(1);
     };
     let error = match outcome {

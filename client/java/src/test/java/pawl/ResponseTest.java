@@ -352,8 +352,8 @@ class ResponseTest {
   @Test
   void readOfMalformedResponsesEndsAsUnavailable() {
     reply = sends("RTSP/1.0 200 OK\r\n" + LENGTH_AND_BODY);
-    try (Client hasty = builder().timeout(Duration.ofMillis(300)).connect()) {
-      assertThrows(UnavailableException.class, () -> hasty.get("k"));
+    try (Client shortTimeout = builder().timeout(Duration.ofMillis(300)).connect()) {
+      assertThrows(UnavailableException.class, () -> shortTimeout.get("k"));
     }
   }
 }
