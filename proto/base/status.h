@@ -138,7 +138,7 @@ enum status_class {
       "to the lease; delete the key, or use another lease")                    \
     X(INVALID_LOCK_NAME, INVALID_ARGUMENT, REJECTED,                           \
       "pawl: lock name is not provided")                                       \
-    X(INVALID_COMMAND, FAILED_PRECONDITION, BUSY,                              \
+    X(COMMAND_NOT_APPLIED, FAILED_PRECONDITION, BUSY,                          \
       "pawl: not applied: the command is not valid in the current state")      \
     X(MISSING_PEER_HELLO, FAILED_PRECONDITION, REJECTED,                       \
       "pawl: a peer stream must begin with a Hello message")                   \
@@ -217,7 +217,7 @@ enum status_class {
     X(UNKNOWN_MEMBER_KEY, UNAVAILABLE, BUSY,                                   \
       "pawl: unknown member key: it does not match the server at any "         \
       "member's peer URL")                                                     \
-    X(VALUES_TOO_LARGE, INVALID_ARGUMENT, REJECTED,                            \
+    X(TXN_READ_TOO_LARGE, INVALID_ARGUMENT, REJECTED,                          \
       "pawl: the transaction reads more than 8 MiB of stored values for "      \
       "comparisons or ignore_value; compare revisions instead, or split the "  \
       "transaction")                                                           \
@@ -260,10 +260,10 @@ enum status_class {
     X(SEQUENCE_TOO_OLD, FAILED_PRECONDITION, REJECTED,                         \
       "pawl: the session has already used a higher sequence number in this "   \
       "slot")                                                                  \
-    X(REUSED_SEQUENCE, FAILED_PRECONDITION, REJECTED,                          \
+    X(SEQUENCE_REUSED, FAILED_PRECONDITION, REJECTED,                          \
       "pawl: the session has already used this sequence number for a "         \
       "different request")                                                     \
-    X(RESPONSE_LOST, ALREADY_EXISTS, APPLIED,                                  \
+    X(RESULT_LOST, ALREADY_EXISTS, APPLIED,                                    \
       "pawl: the write was applied, but its response cannot be replayed")      \
     X(INVALID_MIN_REVISION, INVALID_ARGUMENT, REJECTED,                        \
       "pawl: pawl-min-revision must be a decimal number")                      \

@@ -319,7 +319,7 @@ static enum status change_one(struct changed *c,
     case INT_MAX:
         break;
     }
-    return ST_INVALID_COMMAND;
+    return ST_COMMAND_NOT_APPLIED;
 }
 
 enum status auth_apply(struct auth *a, struct auth_subject who,

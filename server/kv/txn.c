@@ -267,7 +267,7 @@ static void add_value(struct value_search *s, struct record *r)
     s->bytes += bytes;
     s->largest_bytes = MAX(s->largest_bytes, bytes);
     if (s->bytes - s->largest_bytes > TXN_VALUE_BYTES_MAX) {
-        s->status = ST_VALUES_TOO_LARGE;
+        s->status = ST_TXN_READ_TOO_LARGE;
     }
 }
 

@@ -33,7 +33,7 @@
  * except for the largest one, so a single value may have any size. The values
  * are in memory together, and the limit is the default cache of the smallest
  * member. It must be the same on all members. The message of
- * ST_VALUES_TOO_LARGE repeats it.
+ * ST_TXN_READ_TOO_LARGE repeats it.
  */
 #define TXN_VALUE_BYTES_MAX ((size_t)8 << 20)
 
@@ -197,7 +197,7 @@ struct txn_summary {
  * or read: all ranges and previous pairs are deferred.
  *
  * ST_COMPACTED        a range or previous pair was compacted
- * ST_REUSED_SEQUENCE  the summary is of another request
+ * ST_SEQUENCE_REUSED  the summary is of another request
  */
 enum status txn_replay(const struct kv *kv, const Etcdserverpb__TxnRequest *rq,
                        const struct txn_summary *summary, struct arena *arena,

@@ -219,7 +219,7 @@ enum status txn_replay(const struct kv *kv, const Etcdserverpb__TxnRequest *rq,
      */
     if (r.n_taken != summary->n_numbers ||
         moment(&r).revision != summary->revision_after) {
-        return ST_REUSED_SEQUENCE;
+        return ST_SEQUENCE_REUSED;
     }
     return r.is_compacted ? ST_COMPACTED : ST_OK;
 }

@@ -453,8 +453,9 @@ bool node_proposal_rejected(struct node *n,
                PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REJECTED) {
         bool is_known = item->why != ST_OK && item->why < STATUS_COUNT;
 
-        end_proposal(
-            n, p, is_known ? (enum status)item->why : ST_INVALID_COMMAND, NULL);
+        end_proposal(n, p,
+                     is_known ? (enum status)item->why : ST_COMMAND_NOT_APPLIED,
+                     NULL);
     }
     return true;
 }

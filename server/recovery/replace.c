@@ -146,7 +146,7 @@ char *replace_quarantine(const char *path)
     do {
         free(target);
         free(target_wal);
-        target = mem_printf("%s.damaged-%u", path, ++i);
+        target = mem_printf("%s.corrupt-%u", path, ++i);
         target_wal = mem_printf("%s-wal", target);
     } while (files_exist(has_file ? target : target_wal));
     error = move(path, target);

@@ -1,6 +1,6 @@
 /*
  * replace.h - a new SQLite file gets its name only when it is complete. A
- * corrupt file with that name is kept as PATH.damaged-N.
+ * corrupt file with that name is kept as PATH.corrupt-N.
  *
  *     PATH.repairing   the draft, still being written; dropped after a crash
  *     PATH.repaired    complete and synced; it is renamed to PATH as soon as
@@ -40,7 +40,7 @@ char *replace_overwrite(const char *path);
 char *replace_recover(const char *path);
 
 /*
- * Quarantine a file: rename it and then its WAL to PATH.damaged-N, durably,
+ * Quarantine a file: rename it and then its WAL to PATH.corrupt-N, durably,
  * without a replacement. Either may be missing.
  */
 char *replace_quarantine(const char *path);

@@ -112,7 +112,7 @@ static bool has_databases(const char *directory)
 
 static void add_source(struct salvage *s, const char *source)
 {
-    static const char *const names[] = {"state.db", "state.db.damaged-*[0-9]",
+    static const char *const names[] = {"state.db", "state.db.corrupt-*[0-9]",
                                         NULL};
     char *member_dir = options_member_dir(source), *why;
     const char *directory = has_databases(member_dir) ? member_dir : source;

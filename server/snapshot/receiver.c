@@ -419,7 +419,7 @@ static void remove_kept(void *context, const char *path)
  */
 static void reclaim_space(const struct incoming *in)
 {
-    static const char *const kept[] = {"state.db.damaged-*", NULL};
+    static const char *const kept[] = {"state.db.corrupt-*", NULL};
     char *copy = mem_strdup(in->owner->directory), *member_dir = dirname(copy);
     char ignored[SNAPSHOT_ERROR_BYTES];
     /* In addition to the quarantined files. */

@@ -184,13 +184,13 @@ enum status command_member_publish(struct applier *a, const command *c,
         out->text =
             arena_printf(arena, "pawl: not applied: member %llx not found",
                          (unsigned long long)rq->id);
-        return ST_INVALID_COMMAND;
+        return ST_COMMAND_NOT_APPLIED;
     }
     if (has_other_key(a, known, rq)) {
         out->text = arena_printf(
             arena, "pawl: not applied: member %llx has a different member key",
             (unsigned long long)rq->id);
-        return ST_INVALID_COMMAND;
+        return ST_COMMAND_NOT_APPLIED;
     }
     m = *known;
     m.name = rq->name;

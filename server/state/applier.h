@@ -233,7 +233,7 @@ bool applier_is_compacted(const struct applier *a);
  *                     LockAcquire without a name
  * ST_MISSING_LOCK_LEASE
  *                     LockAcquire without a lease id
- * ST_SESSION_ENDED, ST_SEQUENCE_TOO_OLD, ST_REUSED_SEQUENCE, ST_RESPONSE_LOST
+ * ST_SESSION_ENDED, ST_SEQUENCE_TOO_OLD, ST_SEQUENCE_REUSED, ST_RESULT_LOST
  *                     for a command with a sequence: see session.c
  * ST_INVALID_LOCK_MODE
  *                     a campaign whose value begins like a mode
@@ -241,10 +241,10 @@ bool applier_is_compacted(const struct applier *a);
  *                     it would break a rule of lock queues (lock.h)
  * ST_LOCK_LEASE_MISMATCH
  *                     LockAcquire whose key exists but is not a lock key
- * ST_INVALID_COMMAND  text says why: the command does not parse, is of a kind
- *                     that its level does not have, publishes for a member that
- *                     is unknown or with another key than it had (F6), or is an
- *                     expiry that the leader of another term had seen (I1)
+ * ST_COMMAND_NOT_APPLIED  text says why: the command does not parse, is of a
+ * kind that its level does not have, publishes for a member that is unknown or
+ * with another key than it had (F6), or is an expiry that the leader of another
+ * term had seen (I1)
  *
  * If a request caused a configuration entry, the entry sets member, incarnation
  * and request as a command does.

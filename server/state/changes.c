@@ -72,5 +72,5 @@ enum status command_reject(const char *why, struct arena *arena,
                            struct apply_result *out)
 {
     out->text = arena_printf(arena, "pawl: not applied: %s", why);
-    return ST_INVALID_COMMAND;
+    return ST_COMMAND_NOT_APPLIED;
 }

@@ -89,7 +89,8 @@ void applier_record_revision(struct applier *a, int64_t revision, size_t n);
 /* Process the new changes of keys: add them to the changeset, and update the
  * keys of leases and the lock queues. */
 void applier_record_keys(struct applier *a);
-/* Set the error message of `out` from `why`, and return ST_INVALID_COMMAND. */
+/* Set the error message of `out` from `why`, and return ST_COMMAND_NOT_APPLIED.
+ */
 enum status command_reject(const char *why, struct arena *arena,
                            struct apply_result *out);
 

@@ -152,7 +152,7 @@ enum status command_lease_revoke(struct applier *a, const command *c,
             "pawl: not applied: the lease expiry was proposed in term %llu, "
             "but the current term is %llu",
             (unsigned long long)rq->expiry_term, (unsigned long long)a->term);
-        return ST_INVALID_COMMAND;
+        return ST_COMMAND_NOT_APPLIED;
     }
     if (!lease_exists(a->leases, rq->id)) {
         return ST_LEASE_NOT_FOUND;

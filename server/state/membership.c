@@ -275,7 +275,8 @@ enum status membership_check(const struct membership_view *v,
     case PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REPLACE:
         return check_replace(v, change);
     default:
-        return ST_INVALID_COMMAND; /* a kind of change from a newer release */
+        return ST_COMMAND_NOT_APPLIED; /* a kind of change from a newer release
+                                        */
     }
 }
 

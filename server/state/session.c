@@ -40,7 +40,7 @@ static uint64_t hash_of(const command *c)
 static enum status without_response(const struct apply_result *result)
 {
     return result->has_failed_comparison ? ST_COMPARISON_FAILED
-                                         : ST_RESPONSE_LOST;
+                                         : ST_RESULT_LOST;
 }
 
 /* ---- recording ----------------------------------------------------------- */
@@ -136,7 +136,7 @@ static enum status replay(const struct applier *a, const command *c,
         st = kind->replay(&r, out);
         st = st == ST_COMPACTED ? without_response(out) : st;
     }
-    if (st == ST_RESPONSE_LOST) {
+    if (st == ST_RESULT_LOST) {
         out->text = arena_printf(arena, "%s: applied at revision %" PRId64,
                                  status_text(st), last->revision);
     } else if (st == ST_COMPARISON_FAILED) {
@@ -144,7 +144,7 @@ static enum status replay(const struct applier *a, const command *c,
             arena, "%s: the failure branch was executed at revision %" PRId64,
             status_text(st), last->revision);
     }
-    out->is_recorded = st != ST_REUSED_SEQUENCE;
+    out->is_recorded = st != ST_SEQUENCE_REUSED;
     return st;
 }
 
@@ -175,7 +175,7 @@ static enum status check(const struct applier *a, const command *c,
     }
     if (last != NULL && s->number == last->sequence &&
         hash_of(c) != last->request_hash) {
-        return ST_REUSED_SEQUENCE;
+        return ST_SEQUENCE_REUSED;
     }
     return ST_OK;
 }

@@ -26,7 +26,7 @@ OLD_TOKEN = (16, "INVALID_AUTH_TOKEN", "not-applied")
 NO_SESSION = (9, "SESSION_ENDED", "not-applied")
 FENCED = (9, "FENCED", "failed")
 MISMATCH = (9, "CLUSTER_ID_MISMATCH", "not-applied")
-APPLIED = (6, "RESPONSE_LOST", "applied")
+APPLIED = (6, "RESULT_LOST", "applied")
 NOT_SWAPPED = (9, "COMPARISON_FAILED", "comparison-failed")
 NO_METADATA = (3, "INVALID_FENCE", "")
 

@@ -193,7 +193,7 @@ TEST(state_of_another_member_is_set_aside)
     }
     cluster_settle(c);
     ck_assert(cluster_log_has(c, 0, "belongs to member"));
-    ck_assert(cluster_log_has(c, 0, "state.db.damaged-1"));
+    ck_assert(cluster_log_has(c, 0, "state.db.corrupt-1"));
     free(copy);
     free(original);
     cluster_free(c);

@@ -29,7 +29,7 @@ for release in tests/releases/*/; do
     check "a session of the log works" is_applied_once b
     check "it accepts writes" as_root put new x >/dev/null
     cluster_stop "$dir"
-    check "nothing was taken for corruption" prints_exactly '' find "$dir/kept.data" -name '*damaged*'
+    check "nothing was taken for corruption" prints_exactly '' find "$dir/kept.data" -name '*corrupt*'
     check "its file metadata needed no repair" fails logged kept /member/metadata
 
     rm -rf "$dir/kept.data"

@@ -36,7 +36,7 @@ check "a call without a source prints the usage" fails_with --output salvage out
 check "a running member is rejected" prints 'another pawld' salvage out "$dir/n1.data"
 cluster_stop "$dir"
 check "a file that waits for a snapshot is rejected" prints 'contains no data' restore new "$dir/n1.data/member/state.db"
-check "a restore names the command" prints pawl-salvage restore new "$dir/n1.data/member/state.db.damaged-1"
+check "a restore names the command" prints pawl-salvage restore new "$dir/n1.data/member/state.db.corrupt-1"
 files=$(hash_of_files)
 check "a source is rejected as the output" prints 'use an empty or new directory' salvage n1.data/member "$dir/n1.data"
 # The second source is a directory with the bare files.
@@ -60,7 +60,7 @@ fail_reads one "$file" "$(sqlite3 "$file" "SELECT (rootpage - 1) * page_size
 member_restart "$dir" one
 check "the member exits" until_true member_has_ended "$dir" one
 check "its log names the command" grep -q 'Input/output error.*pawl-salvage' "$dir/one.log"
-check "its file stays in place" test ! -e "$file.damaged-1"
+check "its file stays in place" test ! -e "$file.corrupt-1"
 rm "$dir/one.disk"
 member_restart "$dir" one
 check "the next start has all keys" until_true prints "$all" ctl get k --prefix

@@ -103,7 +103,7 @@ check "it does not restore the state.db" old_version_rejects "$dir/n3.data/membe
 rm "$dir/n3.data/member/level-$next"
 check "without the marker file, it finds the level in state.db" \
     old_version_exits n3 'was written by a newer version'
-check "and does not take it for corruption" test ! -e "$dir/n3.data/member/state.db.damaged-1"
+check "and does not take it for corruption" test ! -e "$dir/n3.data/member/state.db.corrupt-1"
 start n3 "$new"
 check "the new version writes the marker file again" until_true test -e "$dir/n3.data/member/level-$next"
 

@@ -78,7 +78,7 @@ TEST(status_numbers_do_not_change)
     ck_assert_int_eq(ST_OK, 0);
     ck_assert_int_eq(ST_NO_SPACE, 15);
     ck_assert_int_eq(ST_MEMBER_REMOVED, 36);
-    ck_assert_int_eq(ST_INVALID_COMMAND, 44);
+    ck_assert_int_eq(ST_COMMAND_NOT_APPLIED, 44);
     ck_assert_int_eq(ST_DUPLICATE_MEMBER, 51);
 }
 

@@ -373,9 +373,9 @@ TEST(comparisons_fetch_each_value_once_or_none_above_the_limit,
                        ETCDSERVERPB__COMPARE__COMPARE_RESULT__NOT_EQUAL, "x");
     }
     save_and_evict();
-    ck_assert_int_eq(txn_in_both(rq), ST_VALUES_TOO_LARGE);
+    ck_assert_int_eq(txn_in_both(rq), ST_TXN_READ_TOO_LARGE);
     restart();
-    ck_assert_int_eq(txn_in_both(rq), ST_VALUES_TOO_LARGE);
+    ck_assert_int_eq(txn_in_both(rq), ST_TXN_READ_TOO_LARGE);
     ck_assert_uint_eq(n_fetches, 0);
     rq->n_compare--;
     ck_assert_int_eq(txn_in_both(rq), ST_OK);

@@ -847,9 +847,9 @@ TEST(limit_of_values_counts_both_lists_but_not_the_largest_value)
     }
     ck_assert_int_eq(apply(new_txn(WHEN(), ops, DO())), ST_OK);
     check_rejected(new_txn(WHEN(value(key_of(0), EQUAL, "")), ops, DO()),
-                   ST_VALUES_TOO_LARGE);
+                   ST_TXN_READ_TOO_LARGE);
     ops[N] = in(NULL, put_again(key_of(N))); /* not executed */
-    check_rejected(new_txn(WHEN(), ops, DO()), ST_VALUES_TOO_LARGE);
+    check_rejected(new_txn(WHEN(), ops, DO()), ST_TXN_READ_TOO_LARGE);
 }
 
 int main(void)

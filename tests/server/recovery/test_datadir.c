@@ -217,8 +217,8 @@ TEST(F6_directory_that_is_not_empty_gets_no_new_member)
     static const char *const leftovers[] = {
         "metadata",          "diverged", "rejected",          "raft.db-wal",
         "snapshot",          "peerkey",  "addresses",         "state.db-wal",
-        "raft.db.rewrite",   "level-2",  "raft.db.damaged-1", "restoring.db",
-        "state.db.damaged-1"};
+        "raft.db.rewrite",   "level-2",  "raft.db.corrupt-1", "restoring.db",
+        "state.db.corrupt-1"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(leftovers); i++) {
         make_file(leftovers[i]);
@@ -315,11 +315,11 @@ TEST(F11_state_that_was_marked_as_diverged_is_set_aside)
     corrupt_dir_make();
     markers_write(suite_directory(), MARKER_DIVERGED, NULL);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
     ck_assert(!corrupt_dir_exists("diverged"));
     datadir_release(&dir);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    ck_assert(!corrupt_dir_exists("state.db.damaged-2"));
+    ck_assert(!corrupt_dir_exists("state.db.corrupt-2"));
 }
 
 TEST(F2_state_that_is_not_a_database_is_set_aside)
@@ -331,7 +331,7 @@ TEST(F2_state_that_is_not_a_database_is_set_aside)
     ck_assert_int_eq(files_replace(path, "rot", 3), 0);
     free(path);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
     assert_log(CORRUPT_DIR_ENTRIES, 2);
 }
 
@@ -340,7 +340,7 @@ TEST(F2_state_without_its_row_for_the_log_is_set_aside)
     corrupt_dir_make();
     corrupt_dir_sql_in("state.db", "DELETE FROM raft");
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
     assert_log(CORRUPT_DIR_ENTRIES, 2);
 }
 
@@ -499,7 +499,7 @@ TEST(F2_F10_failed_read_does_not_count_as_corruption)
         st = datadir_scan(&dir, suite_directory(), FAULTY_VFS);
         st = st == DATADIR_OK ? datadir_load(&dir, &config) : st;
         ck_assert_int_ne(st, DATADIR_CORRUPT);
-        ck_assert(!corrupt_dir_exists("state.db.damaged-1"));
+        ck_assert(!corrupt_dir_exists("state.db.corrupt-1"));
         ck_assert_msg(n < 1000, "%s", dir.error);
         fault = (struct fault){.after = -1};
         datadir_release(&dir);
@@ -570,13 +570,13 @@ static void rewrite_log(size_t n_initial_members)
                      DATADIR_OK);
     assert_log(CORRUPT_DIR_ENTRIES, 2);
     ck_assert(!abstains());
-    ck_assert(corrupt_dir_exists("raft.db.damaged-1"));
+    ck_assert(corrupt_dir_exists("raft.db.corrupt-1"));
     ck_assert(!corrupt_dir_exists("raft.db.rewrite"));
     ck_assert_int_eq(append_next(CORRUPT_DIR_ENTRIES + 1), RAFT_STORE_OK);
     datadir_release(&dir);
     ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
     ck_assert_uint_eq(dir.log.n_entries, CORRUPT_DIR_ENTRIES + 1);
-    ck_assert(!corrupt_dir_exists("raft.db.damaged-2"));
+    ck_assert(!corrupt_dir_exists("raft.db.corrupt-2"));
 }
 
 TEST(F2_log_that_cannot_be_written_goes_into_a_new_file)
@@ -689,7 +689,7 @@ TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
     make_unwritable_state();
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 5);
-    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
     ck_assert(!corrupt_dir_exists("state.db.rewrite"));
     state_machine_release(&machine);
     state_machine_init(&machine, NULL, NULL);
@@ -702,7 +702,7 @@ TEST(F2_state_that_cannot_be_written_goes_into_a_new_file)
     datadir_release(&dir);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 6);
-    ck_assert(!corrupt_dir_exists("state.db.damaged-2"));
+    ck_assert(!corrupt_dir_exists("state.db.corrupt-2"));
 }
 
 /* The last pages of the file then have this value, which a start skips. */
@@ -727,11 +727,11 @@ TEST(F2_state_whose_free_list_has_a_used_page_goes_into_a_new_file)
     state_machine_release(&machine);
     corrupt_dir_free_pages("state.db");
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    ck_assert(!corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(!corrupt_dir_exists("state.db.corrupt-1"));
     datadir_release(&dir);
     corrupt_dir_break_free_list("state.db", "revisions");
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
     ck_assert_uint_eq(applier_index(dir.applier), 5);
     ck_assert_int_eq(statedb_scrub(dir.statedb, 100), STATEDB_OK);
 }
@@ -762,7 +762,7 @@ TEST(F2_state_whose_header_counts_too_few_pages_is_never_written)
     ck_assert_int_eq(pwrite(fd, &count, 1, 31), 1);
     close(fd);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
     free(path);
 }
 
@@ -788,7 +788,7 @@ TEST(F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside)
     markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
-    ck_assert(corrupt_dir_exists("state.db.damaged-1"));
+    ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
     ck_assert(!corrupt_dir_exists("state.db.rewrite"));
 }
 
@@ -844,7 +844,7 @@ TEST(F2_log_whose_free_list_has_a_used_page_goes_into_a_new_file)
 TEST(F2_corrupt_log_is_kept_beside_the_repaired_one)
 {
     for (int i = 1; i <= 2; i++) { /* the second time under the next number */
-        char *name = mem_printf("raft.db.damaged-%d", i);
+        char *name = mem_printf("raft.db.corrupt-%d", i);
 
         if (i == 1) {
             corrupt_dir_make();
@@ -876,10 +876,10 @@ TEST(D4_repair_interrupted_between_two_renames_is_finished)
     /* The same, and the corrupt file's WAL is still there. */
     rename_here("raft.db", "raft.db.repaired");
     rename_here("raft.db-wal", "raft.db.other-wal");
-    rename_here("raft.db.damaged-1-wal", "raft.db-wal");
+    rename_here("raft.db.corrupt-1-wal", "raft.db-wal");
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     assert_log(CORRUPT_DIR_ENTRIES, 2);
-    ck_assert(corrupt_dir_exists("raft.db.damaged-1-wal"));
+    ck_assert(corrupt_dir_exists("raft.db.corrupt-1-wal"));
 }
 
 TEST(D4_repair_interrupted_before_the_renames_begins_again)

@@ -261,9 +261,9 @@ TEST(replay_of_compacted_pairs_reports_the_revision)
     ck_assert_status(send_with("3", KV "Txn", txn), ST_OK);
     compact_all();
     ck_assert_status(send_with("1", KV "Put", PUT_1), ST_OK);
-    ck_assert_status(send_with("3", KV "Txn", txn), ST_RESPONSE_LOST);
+    ck_assert_status(send_with("3", KV "Txn", txn), ST_RESULT_LOST);
     x = send_with("2", KV "Put", PUT_1_PREVIOUS);
-    ck_assert_status(x, ST_RESPONSE_LOST);
+    ck_assert_status(x, ST_RESULT_LOST);
     ck_assert_ptr_nonnull(strstr(x.text, "applied at revision 11"));
     ck_assert_int_eq(x.outcome, RPC_OUTCOME_APPLIED);
 }
@@ -293,7 +293,7 @@ TEST(outcome_of_a_huge_transaction_is_not_kept)
     ck_assert_status(send_with("1", KV "Txn", fits), ST_OK);
     ck_assert_status(send_with("2", KV "Txn", huge), ST_OK);
     ck_assert_status(send_with("1", KV "Txn", fits), ST_OK);
-    ck_assert_status(send_with("2", KV "Txn", huge), ST_RESPONSE_LOST);
+    ck_assert_status(send_with("2", KV "Txn", huge), ST_RESULT_LOST);
     ck_assert_int_eq(revision(), 11);
     free(fits);
     free(huge);
@@ -355,14 +355,14 @@ TEST(sequence_of_another_request_is_rejected)
     struct call x;
 
     ck_assert_status(send_with("1", KV "Put", "{\"key\":<b>}"), ST_OK);
-    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_REUSED_SEQUENCE);
+    ck_assert_status(send_with("1", KV "Put", PUT_1), ST_SEQUENCE_REUSED);
     /* Another method with the same bytes is another request. */
     ck_assert_status(send_with("1", KV "DeleteRange", "{\"key\":<b>}"),
-                     ST_REUSED_SEQUENCE);
+                     ST_SEQUENCE_REUSED);
     ck_assert_status(send_with("2", KV "DeleteRange", "{\"key\":<b>}"), ST_OK);
     /* This holds even if the command is of the same kind. */
     x = send_with("2", "/v3lockpb.Lock/Unlock", "{\"key\":<b>}");
-    ck_assert_str_eq(x.text, status_text(ST_REUSED_SEQUENCE));
+    ck_assert_str_eq(x.text, status_text(ST_SEQUENCE_REUSED));
 }
 
 TEST(J2_ended_session_is_rejected_even_if_its_id_returns)

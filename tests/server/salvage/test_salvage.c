@@ -802,7 +802,7 @@ TEST(F2_old_file_does_not_replace_a_newer_one, .runs = 3)
 {
     make_cluster(one);
     write_state(1, n_entries - 60, false);
-    copy_file("1/state.db", "1/state.db.damaged-1");
+    copy_file("1/state.db", "1/state.db.corrupt-1");
     undo_corruption(1);
     if (_i == 2) {
         files_remove_unsynced("1/state.db");

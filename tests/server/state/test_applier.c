@@ -155,11 +155,11 @@ TEST(I1_expiry_is_applied_only_in_the_term_in_which_it_was_detected)
     state_machine_grant(&m, 1, 10);
     state_machine_put(&m, "a", "", 1);
     m.term = 4;
-    ck_assert_int_eq(state_machine_revoke(&m, 1, 3), ST_INVALID_COMMAND);
+    ck_assert_int_eq(state_machine_revoke(&m, 1, 3), ST_COMMAND_NOT_APPLIED);
     ck_assert_ptr_nonnull(strstr(m.out.text, "term 3"));
     ck_assert(lease_exists(state_machine_leases(&m), 1));
     ck_assert_uint_eq(kv_count(state_machine_kv(&m)), 1);
-    ck_assert_int_eq(state_machine_revoke(&m, 1, 5), ST_INVALID_COMMAND);
+    ck_assert_int_eq(state_machine_revoke(&m, 1, 5), ST_COMMAND_NOT_APPLIED);
     ck_assert_int_eq(state_machine_revoke(&m, 1, 4), ST_OK);
     ck_assert_uint_eq(kv_count(state_machine_kv(&m)), 0);
     ck_assert_int_eq(state_machine_revoke(&m, 1, 4), ST_LEASE_NOT_FOUND);
@@ -179,7 +179,7 @@ TEST(I2_checkpoint_records_the_ends_of_leases_that_exist)
     ck_assert_int_eq(state_machine_checkpoint(&m, 6000, 1, 0), ST_OK);
     ck_assert_uint_eq(lease_checkpointed_expiry(ls, 1), 0);
     ck_assert_int_eq(state_machine_checkpoint(&m, UINT64_MAX, 1, 1),
-                     ST_INVALID_COMMAND);
+                     ST_COMMAND_NOT_APPLIED);
     ck_assert_int_eq(state_machine_checkpoint(&m, 6000, 1, UINT64_MAX), ST_OK);
     ck_assert_uint_gt(lease_checkpointed_expiry(ls, 1), 6000);
     ck_assert_uint_le(lease_checkpointed_expiry(ls, 1), INT64_MAX);
@@ -318,9 +318,9 @@ static void rejected(struct state_machine *other, const void *data, size_t size)
     uint64_t index = applier_index(m.applier);
 
     ck_assert_int_eq(state_machine_entry(&m, RAFT_ENTRY_COMMAND, data, size),
-                     ST_INVALID_COMMAND);
+                     ST_COMMAND_NOT_APPLIED);
     state_machine_entry(other, RAFT_ENTRY_COMMAND, data, size);
-    ck_assert_int_eq(other->out.status, ST_INVALID_COMMAND);
+    ck_assert_int_eq(other->out.status, ST_COMMAND_NOT_APPLIED);
     ck_assert_str_eq(m.out.text, other->out.text);
     ck_assert_uint_eq(applier_digest(m.applier), digest);
     ck_assert_uint_eq(applier_index(m.applier), index + 1);
@@ -413,7 +413,7 @@ TEST(members_come_from_the_configuration_and_publish_themselves)
     ck_assert_uint_eq(list[2].n_client_urls, 0);
     ck_assert_int_eq(state_machine_publish(&m, 3, "three", "http://c"), ST_OK);
     ck_assert_int_eq(state_machine_publish(&m, 9, "nine", "http://c"),
-                     ST_INVALID_COMMAND);
+                     ST_COMMAND_NOT_APPLIED);
     list = applier_members(m.applier, &n);
     ck_assert_str_eq(list[2].name, "three");
     ck_assert_str_eq(list[2].client_urls[0], "http://c");

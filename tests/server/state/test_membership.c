@@ -424,7 +424,7 @@ TEST(F06_key_that_was_published_first_counts)
     state_machine_configure(&m, 3);
     ms = applier_member_set(m.applier);
     ck_assert_int_eq(publish(&m, 2, 11), ST_OK);
-    ck_assert_int_eq(publish(&m, 2, 12), ST_INVALID_COMMAND);
+    ck_assert_int_eq(publish(&m, 2, 12), ST_COMMAND_NOT_APPLIED);
     ck_assert_uint_eq(members_find(ms, 2)->peer_key[0], 11);
     ck_assert_int_eq(publish(&m, 2, 11), ST_OK);
     state_machine_release(&m);

@@ -143,7 +143,7 @@ void counter_check(struct cluster *c)
             continue;
         }
         if (op->end == OP_DONE && (op->answer.status == ST_OK ||
-                                   op->answer.status == ST_RESPONSE_LOST)) {
+                                   op->answer.status == ST_RESULT_LOST)) {
             acknowledged++;
         } else {
             unknown += op->executed != 0;

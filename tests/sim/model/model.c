@@ -609,7 +609,7 @@ static void apply_revoke(struct model *m,
 {
     out->is_own = rq->expiry_term != 0;
     if (rq->expiry_term != 0 && rq->expiry_term != m->term) {
-        out->status = ST_INVALID_COMMAND;
+        out->status = ST_COMMAND_NOT_APPLIED;
     } else if (find_lease(m, rq->id) == NULL ||
                (rq->expiry_term != 0 &&
                 find_lease(m, rq->id)->granted_index > rq->applied_index)) {
@@ -661,7 +661,7 @@ static void apply_publish(struct model *m,
     out->is_own = true;
     if (known == NULL || (m->n_members > 1 && known->key != 0 && key != 0 &&
                           known->key != key)) {
-        out->status = ST_INVALID_COMMAND;
+        out->status = ST_COMMAND_NOT_APPLIED;
     } else if (key != 0) {
         known->key = key;
     }
@@ -765,7 +765,7 @@ static enum status replay(const struct model *m, const command *c,
 
     if (first->status == ST_OK && reads && first[-1].revision < m->compacted) {
         return first->has_failed_comparison ? ST_COMPARISON_FAILED
-                                            : ST_RESPONSE_LOST;
+                                            : ST_RESULT_LOST;
     }
     return first->status;
 }

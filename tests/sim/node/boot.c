@@ -275,7 +275,7 @@ static unsigned n_quarantined(const struct process *p)
     unsigned n = 0;
 
     do {
-        (void)snprintf(name, sizeof name, "state.db.damaged-%u", n + 1);
+        (void)snprintf(name, sizeof name, "state.db.corrupt-%u", n + 1);
     } while (disk_file_size(p->disk, name) >= 0 && ++n > 0);
     return n;
 }

@@ -164,7 +164,7 @@ static void look_at_names(struct process *p)
     const char *name;
 
     for (size_t i = 0; (name = disk_file_name(p->disk, i)) != NULL; i++) {
-        if (strstr(name, ".damaged-") == NULL && !is_allowed_file(p, name)) {
+        if (strstr(name, ".corrupt-") == NULL && !is_allowed_file(p, name)) {
             oracle_fail(&p->cluster->oracle,
                         "O12: n%" PRIu64 " is left with %s", p->id, name);
         }

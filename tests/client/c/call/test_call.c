@@ -485,8 +485,8 @@ TEST(write_is_retried_when_the_server_reports_not_applied)
 {
     reopen(one.address, two.address, 5000);
     fake_respond_with(&one, FAKE_PUT, FAKE_FAIL,
-                      status_code(ST_INVALID_COMMAND),
-                      status_text(ST_INVALID_COMMAND));
+                      status_code(ST_COMMAND_NOT_APPLIED),
+                      status_text(ST_COMMAND_NOT_APPLIED));
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_PUT), 1);
     ck_assert_uint_eq(fake_calls(&two, FAKE_PUT), 1);

@@ -29,7 +29,7 @@
     X(SERVED)                                                                  \
     X(NOT_SENT)                                                                \
     X(NO_LEADER)                                                               \
-    X(RESPONSE_LOST)                                                           \
+    X(RESULT_LOST)                                                             \
     X(DELAYED) /* no response; it arrives after the end of the call */         \
     X(TOKEN_EXPIRES)                                                           \
     X(SESSION_ENDS)                                                            \
@@ -241,7 +241,7 @@ void attempt_start(struct attempt *a)
     if (e == NOT_SENT) {
         a->outcome = (struct outcome){GRPC_UNAVAILABLE, "refused", false,
                                       .error = ST_OK};
-    } else if (e == RESPONSE_LOST || e == DELAYED || e == CANCELLED) {
+    } else if (e == RESULT_LOST || e == DELAYED || e == CANCELLED) {
         a->outcome =
             (struct outcome){GRPC_UNAVAILABLE, "lost", true, .error = ST_OK};
         model.was_unresponsive = true;

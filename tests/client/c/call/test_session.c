@@ -80,7 +80,7 @@ static const struct {
     {FAKE_FAIL, ST_CLUSTER_ID_MISMATCH, PAWL_MAYBE_APPLIED},
     {FAKE_RECORDED, ST_FENCED, PAWL_FENCED},
     {FAKE_RECORDED, ST_NO_SPACE, PAWL_LIMIT_EXCEEDED},
-    {FAKE_RECORDED, ST_RESPONSE_LOST, PAWL_RESULT_LOST},
+    {FAKE_RECORDED, ST_RESULT_LOST, PAWL_RESULT_LOST},
 };
 
 TEST(J2_only_a_recorded_error_settles_the_outcome_of_an_earlier_attempt,
@@ -96,7 +96,7 @@ TEST(J2_only_a_recorded_error_settles_the_outcome_of_an_earlier_attempt,
 
 /* After the last two, another client has used the session. */
 static const enum status ends[] = {ST_SESSION_ENDED, ST_SEQUENCE_TOO_OLD,
-                                   ST_REUSED_SEQUENCE};
+                                   ST_SEQUENCE_REUSED};
 
 TEST(write_that_was_only_rejected_gets_a_new_session,
      .runs = ARRAY_LENGTH(ends))

@@ -56,7 +56,7 @@ final class Session {
           return transport.call(call);
         } catch (NotAppliedException e) {
           // A write with an unknown outcome is never retried in another session.
-          if (!e.is("SESSION_ENDED", "SEQUENCE_TOO_OLD", "REUSED_SEQUENCE")) {
+          if (!e.is("SESSION_ENDED", "SEQUENCE_TOO_OLD", "SEQUENCE_REUSED")) {
             throw e;
           }
           session.lease().markGone();
