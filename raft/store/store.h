@@ -166,7 +166,7 @@ enum raft_store_status raft_store_write_ready(struct raft_store *s,
 
 /*
  * Write and sync an empty transaction, unless the last one was empty. If the
- * last write is corrupt later, recovery can distinguish it from an incomplete
+ * last write is corrupted later, recovery can distinguish it from an incomplete
  * write only if another transaction follows it. Call it from time to time when
  * idle.
  */

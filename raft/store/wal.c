@@ -247,7 +247,7 @@ static int scan_unused_wal(sqlite3_file *file, sqlite3_int64 size, bool *unused)
  * the rest, without an error. So one flipped bit could undo votes and
  * acknowledged entries. A transaction is synced before the next one starts, so
  * only the last one can be incomplete. If frames of another transaction follow
- * the invalid frame, that frame was synced and then corrupt.
+ * the invalid frame, that frame was synced and then corrupted.
  *
  * Corruption in the very last transaction looks like an incomplete write. So an
  * empty transaction is written after it: raft_store_write_marker(). SQLite

@@ -150,7 +150,7 @@ struct json_call {
     /* How many bytes of text have been sent since it was filled. */
     size_t text_start;
     /* The bytes of value that are counted as the client's memory. */
-    size_t held_bytes;
+    size_t charged_bytes;
 };
 
 /* Returns NULL if the request is not for the JSON API. */
@@ -247,12 +247,12 @@ static void count_memory(struct json_call *j)
 {
     size_t bytes = j->value.capacity;
 
-    if (bytes > j->held_bytes) {
-        (void)rpc_call_charge(j->call, bytes - j->held_bytes);
+    if (bytes > j->charged_bytes) {
+        (void)rpc_call_charge(j->call, bytes - j->charged_bytes);
     } else {
-        rpc_call_uncharge(j->call, j->held_bytes - bytes);
+        rpc_call_uncharge(j->call, j->charged_bytes - bytes);
     }
-    j->held_bytes = bytes;
+    j->charged_bytes = bytes;
 }
 
 /* Returns the part of the path after "/v3" or "/v3beta", or NULL if the path

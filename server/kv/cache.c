@@ -11,7 +11,7 @@
  *                                                  next entry wants the value
  *
  * UNSAVED values are in the order of their revisions, and SAVED ones in the
- * order of their last use. A value that RESIDENT is in no list.
+ * order of their last use. A RESIDENT value is in no list.
  */
 #include "server/kv/cache.h"
 

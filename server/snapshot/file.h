@@ -54,7 +54,7 @@ bool snapshot_describe(const char *path, struct snapshot_header *h, char *error,
  * Open the file that receives the snapshot with this header. If an earlier
  * transfer of the same copy was interrupted, *offset is where it resumes;
  * otherwise the file is new and *offset is 0. The last `unsynced` bytes of an
- * existing file are received again. If a power failure has corrupt more,
+ * existing file are received again. If a power failure has corrupted more,
  * snapshot_adopt() detects that. Returns a descriptor, or -1 on a failure or if
  * the disk has no space for the rest.
  */

@@ -7,7 +7,7 @@
 #     (the next holder writes)
 #     resume_holder                     let the old holder go on until it ends
 #
-# Each test also runs its recipe without the fence, and expects the corruption. That shows that
+# Each test also runs its recipe without the fence, and expects a stale write. That shows that
 # the chosen moment is one at which the fence matters.
 # shellcheck disable=SC2034,SC2154 # the variables are shared with lib.bash and the tests
 

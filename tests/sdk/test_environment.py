@@ -119,7 +119,7 @@ def unresponsive_address(stack, host="127.0.0.1", connects=False):
 
 @pytest.mark.parametrize("host", ["pawl.test", "pawl_1"])
 def test_each_address_of_a_name_is_tried(start, cluster, stack, tmp_path, host):
-    """The first address rejects, and the second hangs. Resolvers prefer both to the third."""
+    """The first address refuses, and the second hangs. Resolvers prefer both to the third."""
     member = cluster.members[0]
     hung, port = unresponsive_address(stack, "127.0.0.3")
     working = free_addresses(1)[0][0]

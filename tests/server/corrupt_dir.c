@@ -177,7 +177,7 @@ void corrupt_dir_make(void)
     ck_assert_int_eq(corrupt_dir_start(&d), DATADIR_OK);
     /*
      * Entries are written one at a time, so that each has its own row and can
-     * be corrupt alone.
+     * be corrupted alone.
      */
     for (raft_index i = 2; i <= CORRUPT_DIR_ENTRIES; i++) {
         const struct raft_entry entry = corrupt_dir_entry(i);

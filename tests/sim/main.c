@@ -279,7 +279,7 @@ static void show_node_storage(const struct cluster_stats *stats)
 {
     (void)printf("node: %" PRIu64 " bits flipped, %" PRIu64
                  " sectors misdirected, %" PRIu64 " writes lost, %" PRIu64
-                 " times entries damaged on several members, %" PRIu64
+                 " times entries corrupted on several members, %" PRIu64
                  " states changed in memory; %" PRIu64 " repairs, %" PRIu64
                  " exact, %" PRIu64 " snapshots for a lost state, %" PRIu64
                  " logs without their end, %" PRIu64 " states rebuilt, %" PRIu64
@@ -293,7 +293,7 @@ static void show_node_storage(const struct cluster_stats *stats)
                  stats->cache_misses, stats->cold_iterations);
     (void)printf(
         "damage: %" PRIu64 " votes lost, %" PRIu64 " runs with damage, %" PRIu64
-        " with different entries damaged on several members, %" PRIu64
+        " with different entries corrupted on several members, %" PRIu64
         " with membership changes too, %" PRIu64
         " with snapshots and a diverged state\n",
         stats->lost_votes, stats->runs_with_corruption, stats->disjoint_runs,

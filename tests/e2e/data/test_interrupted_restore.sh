@@ -14,7 +14,7 @@ restore_until() {
     CRASH_AT_SYNC=$1 LD_PRELOAD=$build/tests/e2e/preload/crash.so restore
 } 2>/dev/null
 
-start_is_refused() {
+start_is_rejected() {
     member_restart "$dir" n1
     until_true member_has_ended "$dir" n1 && tail -1 "$dir/n1.log" | grep -q restoring.db
 }
@@ -33,7 +33,7 @@ recovers() {
     if [[ ! -e $data/member/state.db ]]; then
         if [[ -e $data/member/restoring.db ]]; then
             n_unfinished=$((n_unfinished + 1))
-            start_is_refused || return
+            start_is_rejected || return
         else
             ((n_unfinished == 0)) || return
         fi

@@ -219,7 +219,7 @@ static void teardown(void)
 
 /* ---- tests --------------------------------------------------------------- */
 
-TEST(B15_write_is_sent_later_if_the_leader_rejects_the_connection)
+TEST(B15_write_is_sent_later_if_the_leader_refuses_the_connection)
 {
     leader_is_gone();
     hear_of_leader();

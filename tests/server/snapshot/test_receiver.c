@@ -385,7 +385,7 @@ static void send_bad(int kind)
     uint64_t good = snapshot_checksum(0, bytes, CHUNK);
 
     switch (kind) {
-    case 0: /* corrupt on the way */
+    case 0: /* corrupted on the way */
         send_chunk(0, CHUNK, good ^ 1);
         break;
     case 1: /* a gap */

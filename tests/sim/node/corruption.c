@@ -192,7 +192,8 @@ static size_t corruptible_size(const struct process *p, enum file f)
 }
 
 /*
- * The version in a file's header is not corrupt, because no checksum covers it.
+ * The version in a file's header is not corrupted, because no checksum covers
+ * it.
  */
 static bool is_exempt(enum file f, size_t at, size_t size)
 {
@@ -477,7 +478,7 @@ static void flip_bits(struct process *p)
 /*
  * Corrupt one entry of q. The candidates are every n-th entry from `from`
  * downward, as read from the log of p. Starting at a random candidate, the
- * first one that is in q's database file is corrupt.
+ * first one that is in q's database file is corrupted.
  */
 static bool corrupt_one_entry(struct cluster *c, const struct process *p,
                               struct process *q, raft_index from, unsigned n)

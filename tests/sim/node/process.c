@@ -341,11 +341,11 @@ static void on_state_corrupt(void *context, const char *why)
     if (p->dying) {
         return;
     }
-    TRACE(p->cluster, "n%" PRIu64 " has a state.db that is damaged: %s", p->id,
+    TRACE(p->cluster, "n%" PRIu64 " has a state.db that is corrupt: %s", p->id,
           why);
     if (!p->corruption.state) {
         oracle_fail(&p->cluster->oracle,
-                    "n%" PRIu64 " takes its state.db for damaged: %s", p->id,
+                    "n%" PRIu64 " takes its state.db for corrupt: %s", p->id,
                     why);
     }
     p->is_over = true;

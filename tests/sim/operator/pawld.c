@@ -114,7 +114,7 @@ static void on_state_corrupt(void *context, const char *why)
     struct machine *m = context;
 
     if (!m->process->dying) { /* all reads of a killed process fail */
-        SCENARIO_FAIL(m->scenario, "R4: n%u reports a damaged state.db: %s",
+        SCENARIO_FAIL(m->scenario, "R4: n%u reports a corrupt state.db: %s",
                       m->number, why);
     }
 }
