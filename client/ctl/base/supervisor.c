@@ -201,6 +201,7 @@ struct supervision {
     /* Whether to wait for the processes that the command leaves behind. It is
      * always true after a termination signal. */
     bool waits_for_all;
+    bool was_sent_reload; /* the command alone has received SIGHUP */
 };
 
 /* The command starts when pawlctl closes the other end of the pipe `gate`. */
@@ -291,6 +292,7 @@ static void deliver(struct supervision *s, int message)
         s->waits_for_all = true;
         signal_all(s, signal, has_job_received_it ? s->job : NO_GROUP);
     } else if (s->is_running) {
+        s->was_sent_reload |= signal == SIGHUP;
         kill(s->command, signal);
     } else {
         signal_orphans(signal);
@@ -314,9 +316,11 @@ static bool reap(struct supervision *s)
         if (s->is_running && pid == s->command) {
             s->is_running = false;
             s->has_failed = ctl_exit_code_of(status) != 0;
-            /* SIGHUP was not a reload then, so it terminates the whole job. */
-            if (WIFSIGNALED(status) && WTERMSIG(status) == SIGHUP) {
+            /* If SIGHUP terminates the command, it terminates the job. */
+            if (s->was_sent_reload &&
+                ctl_exit_code_of(status) == 128 + SIGHUP) {
                 signal_all(s, SIGHUP, NO_GROUP);
+                signal_all(s, SIGCONT, NO_GROUP);
             }
             send_number(s->socket, status);
         }
