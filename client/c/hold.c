@@ -599,7 +599,7 @@ static void report_lease_left(struct pawl_waiter *w)
     struct job *j = &w->job;
     enum pawl_status st =
         pawl_fail(j->engine->p, PAWL_MAYBE_APPLIED,
-                  "maybe applied: %s; its lease may not have been revoked: %s",
+                  "maybe applied: the lease may not have been revoked (%s): %s",
                   j->status == PAWL_OK ? "the lock was released" : j->error,
                   w->hold.keepalive->job.error);
 

@@ -316,7 +316,7 @@ static enum pawl_status await_response(struct pawl *p,
     job_wake(&r->job);
     if (!job_await(&r->job, ms)) {
         respond(r, PAWL_MAYBE_APPLIED,
-                "maybe applied: no server has accepted the value yet");
+                "maybe applied: no server has confirmed the write yet");
     }
     st = job_report(p, &r->job);
     job_unlock(&r->job);

@@ -78,7 +78,8 @@ enum raft_store_status store_put_compacted(struct raft_store *s,
     }
     return sql_bind_bytes(stmt, 4, c->configuration, c->configuration_size) &&
                    sql_bind_u64(stmt, 5, compacted_checksum(s, c))
-               ? store_run(s, SQL_PUT_COMPACTED, "write the log start record")
+               ? store_run(s, SQL_PUT_COMPACTED,
+                           "write the log compaction metadata")
                : store_fail_statement(s, "bind a value");
 }
 
@@ -88,14 +89,14 @@ enum raft_store_status store_get_compacted(struct raft_store *s)
     struct compacted *c = &s->compacted;
     bool found;
     enum raft_store_status st = store_fetch_row(
-        s, SQL_GET_COMPACTED, "read the log start record", &found);
+        s, SQL_GET_COMPACTED, "read the log compaction metadata", &found);
 
     if (st != RAFT_STORE_OK) {
         return st;
     }
     if (!found || !sql_row_is_well_typed(stmt, 1 << 3)) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the log start record is missing");
+                          "the log compaction metadata is missing");
     }
     c->index = sql_column_u64(stmt, 0);
     c->term = sql_column_u64(stmt, 1);
@@ -108,7 +109,7 @@ enum raft_store_status store_get_compacted(struct raft_store *s)
     }
     if (sql_column_u64(stmt, 4) != compacted_checksum(s, c)) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "the log start record is corrupt");
+                          "the log compaction metadata is corrupt");
     }
     return store_finish_row(s, SQL_GET_COMPACTED);
 }

@@ -441,11 +441,11 @@ static bool check_token(void *context, const struct kv_change *pair)
         return true;
     }
     arena_init(&arena);
-    log_die("restore: the keys \"%s\" and \"%s\" are queued for the same lock "
-            "with the same create revision, so both would hold it; delete one "
-            "and save a new backup, or restore without --keep-revisions",
-            arena_printable(&arena, first.key),
-            arena_printable(&arena, pair->key));
+    log_die(
+        "restore: the keys \"%s\" and \"%s\" are queued for the same lock with "
+        "the same create revision, so both would hold the lock; delete one of "
+        "the keys and save a new backup, or restore without --keep-revisions",
+        arena_printable(&arena, first.key), arena_printable(&arena, pair->key));
 }
 
 static void check_users(const struct rebuild *r, const struct auth *auth)

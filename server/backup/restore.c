@@ -101,14 +101,14 @@ void restore_backup(const struct options *o)
     }
     put_in_place(draft, state_path);
     if (o->keeps_revisions) {
-        log_line(
-            LOG_WARN,
-            "--keep-revisions: the new cluster continues after revision "
-            "%" PRId64
-            ". Start it only if the old cluster has accepted no writes since "
-            "the backup and never will again; otherwise revisions and fencing "
-            "tokens will be reused, and a lock may have two holders",
-            state.revision);
+        log_line(LOG_WARN,
+                 "--keep-revisions: the new cluster continues after revision "
+                 "%" PRId64
+                 ". Start the new cluster only if the old cluster has accepted "
+                 "no writes since the backup and never will again; otherwise "
+                 "revisions and fencing tokens will be reused, and a lock may "
+                 "have two holders",
+                 state.revision);
     }
     log_line(LOG_INFO, "created member %" PRIx64 " of a new cluster in %s: %s",
              o->member_id, o->data_dir,

@@ -124,10 +124,11 @@ void owner_become(const char *directory, char *const *inputs, size_t n_inputs)
         reads_all &= find_controlling_user(inputs[i]) != user;
     }
     if (!switch_user(user, reads_all)) {
-        log_die("cannot switch to user %u, who owns part of the path %s: %s; "
-                "run the command as that user",
+        log_die("cannot switch to user %u, who owns a component of the path "
+                "%s: %s; run the command as that user",
                 (unsigned)user, directory, strerror(errno));
     }
-    log_line(LOG_INFO, "running as user %u, who owns part of the path %s",
+    log_line(LOG_INFO,
+             "running as user %u, who owns a component of the path %s",
              (unsigned)user, directory);
 }

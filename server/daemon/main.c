@@ -504,8 +504,8 @@ static void log_split_brain(const char *member_dir)
         "this member has stopped to prevent a split brain: its data conflicts "
         "with that of other members. Keep %s, which may contain the only copy "
         "of some writes. To join the others, start with a new --data-dir, "
-        "--initial-cluster-state existing, and those members as well as this "
-        "one in --initial-cluster. To continue with this data instead, stop "
+        "--initial-cluster-state existing, and those members and the local "
+        "member in --initial-cluster. To continue with this data instead, stop "
         "the other members, run 'rm %s/rejected', and start once with "
         "--force-new-cluster if that leaves no quorum or a disk was rolled "
         "back. See docs/members.md, \"Split brain\"",
@@ -710,7 +710,7 @@ static int report_rejection(const struct pawld *p, enum peers_rejection why)
                  "another process is running with the same member ID (%" PRIx64
                  "), so one of the two data directories is a copy; exiting. If "
                  "%s is the copy, never use it again; otherwise, stop the "
-                 "other process before restarting this one",
+                 "other process before restarting this member",
                  p->options.member_id, p->options.data_dir);
         break;
     }

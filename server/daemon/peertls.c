@@ -74,7 +74,7 @@ static bool use_own_key(struct peertls *p, const struct options *o,
                          "--cluster-secret-file, or none"
                        : "the cluster secret is missing: the peer uses "
                          "--cluster-secret-file or --peer-trusted-ca-file, but "
-                         "this member does not";
+                         "the local member does not";
     if (ca != NULL) {
         config.check = TLS_CHECK_CA;
         config.ca = ca;

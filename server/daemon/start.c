@@ -330,7 +330,7 @@ static char *configure_from_restore(struct start *s, struct join_config *c)
     if (initial_members->n > 1 && o->force) {
         return mem_printf("--force-new-cluster: %s was restored as one of %zu "
                           "members, so forcing a new cluster would cause a "
-                          "split brain. Start it without the flag",
+                          "split brain. Start the member without the flag",
                           o->data_dir, initial_members->n);
     }
     list_servers_to_ask(s);

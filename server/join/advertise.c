@@ -59,7 +59,7 @@ void advertise_warn_unless_listening(const struct options *o,
         if (!listens_on(o, m->peer_urls[i])) {
             log_line(LOG_WARN,
                      "this member advertises the peer URL %s, but listens on "
-                     "%s; other members cannot connect to it unless that "
+                     "%s; other members cannot connect unless the advertised "
                      "address is forwarded",
                      m->peer_urls[i], o->listen_peer_urls);
         }

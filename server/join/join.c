@@ -324,8 +324,9 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
     if (c->restored.revision != 0) {
         bootstrap_add_token_key(&out->bootstrap);
     }
-    log_line(LOG_INFO, "creating cluster %" PRIx64 " with %zu member(s)",
-             out->cluster_id, j->initial_members.n);
+    log_line(LOG_INFO, "creating cluster %" PRIx64 " with %zu member%s",
+             out->cluster_id, j->initial_members.n,
+             j->initial_members.n == 1 ? "" : "s");
     return JOIN_DONE;
 }
 
@@ -356,7 +357,7 @@ static const char *find_obstacle(const struct joiner *j,
                "--initial-cluster-token";
     }
     if (rs->backup_hash != j->config.restored.backup_hash) {
-        return "it was not restored from the same backup as this member";
+        return "it was not restored from the same backup as the local member";
     }
     return rs->member != call->server->id || rs->key.len != PEER_KEY_BYTES
                ? "a different member is listening at this address"
@@ -567,15 +568,15 @@ static enum join_outcome evaluate_bootstrap(struct joiner *j,
         return become(j, f.own, j->config.self.id, out);
     }
     if (j->config.restored.revision != 0) {
-        return report(
-            out, JOIN_FAILED,
-            "this data directory was restored from a backup, but %s (%s) is a "
-            "member of cluster %" PRIx64
-            ". To join that cluster, start with an empty data directory. To "
-            "replace it, stop all its members, and restore the backup into a "
-            "new data directory on each of them; see docs/recovery.md",
-            f.with_data->server->name, f.with_data->address,
-            f.with_data->response->cluster);
+        return report(out, JOIN_FAILED,
+                      "this data directory was restored from a backup, but %s "
+                      "(%s) is a member of cluster %" PRIx64
+                      ". To join that cluster, start with an empty data "
+                      "directory. To replace that cluster, stop all its "
+                      "members, and restore the backup into a new data "
+                      "directory on each of them; see docs/recovery.md",
+                      f.with_data->server->name, f.with_data->address,
+                      f.with_data->response->cluster);
     }
     /*
      * With --initial-cluster-state existing, the operator intends to add this

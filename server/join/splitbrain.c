@@ -150,10 +150,10 @@ static bool is_suspicion_confirmed(const struct splitbrain *s)
     }
     if (is_foreign && !has_data(s)) {
         log_line(LOG_ERROR,
-                 "this cluster is empty, but member %" PRIx64
+                 "the local cluster is empty, but member %" PRIx64
                  " of cluster %" PRIx64
-                 " has data and lists this server as a member; this server has "
-                 "probably lost its data directory",
+                 " has data and lists the local server as a member; the local "
+                 "server has probably lost its data directory",
                  s->peer, s->peer_cluster);
         return true;
     }
@@ -161,7 +161,7 @@ static bool is_suspicion_confirmed(const struct splitbrain *s)
         log_line(LOG_ERROR,
                  "member %" PRIx64
                  " of this cluster has connected, but is missing from the "
-                 "local member list; this member's data was rolled back",
+                 "local member list; the local member's data was rolled back",
                  s->peer);
         return true;
     }
@@ -171,9 +171,10 @@ static bool is_suspicion_confirmed(const struct splitbrain *s)
 bool splitbrain_tick(struct splitbrain *s)
 {
     if (raft_has_history_conflict(node_raft(s->node))) {
-        log_line(LOG_ERROR, "this member's log has diverged from another "
-                            "member's: one of them has lost committed entries, "
-                            "which means that its disk was rolled back");
+        log_line(
+            LOG_ERROR,
+            "the local member's log has diverged from another member's: one of "
+            "the two has lost committed entries, so its disk was rolled back");
         return true;
     }
     if (clock_ms() - s->foreign_peer_ms >

@@ -88,7 +88,8 @@ static const char *duration_text(const struct health_check *c, int64_t s)
 {
     return s >= 2 * DAY_S    ? TEXT("%" PRId64 " days", s / DAY_S)
            : s >= 2 * HOUR_S ? TEXT("%" PRId64 " hours", s / HOUR_S)
-                             : TEXT("%" PRId64 " minutes", s / 60);
+           : s >= 120        ? TEXT("%" PRId64 " minutes", s / 60)
+                      : TEXT("%" PRId64 " second%s", s, s == 1 ? "" : "s");
 }
 
 static bool is_near_quota(uint64_t used, uint64_t quota)
@@ -200,8 +201,9 @@ static void check_other_clusters(struct health_check *c, raft_id id,
             TEXT("--initial-cluster on %s lists %s, which belongs to a "
                  "different cluster",
                  name_of(c, id), reported->foreign_server),
-            "The two clusters share no keys or locks. If that is intended, "
-            "correct the flag. If not, see docs/members.md, \"Split brain\".");
+            "The two clusters share no keys or locks. If they are meant to be "
+            "separate, correct the flag. If not, see docs/members.md, \"Split "
+            "brain\".");
     }
     if (reported->foreign_peer[0] != '\0') {
         add(c, SEVERITY(WARNING), "split-brain", id,
@@ -318,8 +320,8 @@ static void check_disk(struct health_check *c, raft_id id,
             TEXT("The data files of %s were deleted, moved or replaced, so it "
                  "is rejecting writes",
                  name_of(c, id)),
-            "The member still has the files open. Run 'pawlctl snapshot save "
-            "--stale FILE' against it before you stop it. Then see \"Deleted "
+            "The files are still open. Run 'pawlctl snapshot save --stale "
+            "FILE' against the member before you stop it. Then see \"Deleted "
             "files\" in docs/failures.md.");
     } else if (reported->is_disk_stalled) {
         add(c, SEVERITY(ERROR), "disk", id,

@@ -227,7 +227,7 @@ static void warn(const struct node *n)
 {
     if (raft_needs_snapshot(n->raft)) {
         log_line(LOG_ERROR,
-                 "waiting for a snapshot at entry %" PRIu64
+                 "waiting for a snapshot at index %" PRIu64
                  " or later, but no reachable member has one. Start all "
                  "members. If all of them have lost their state.db, stop them, "
                  "and run 'pawl-salvage' if the files were corrupt, or restore "
@@ -236,8 +236,8 @@ static void warn(const struct node *n)
     }
     if (raft_abstains(n->raft) && !raft_has_active_leader(n->raft)) {
         log_line(LOG_ERROR,
-                 "waiting for the other members to elect a leader: this member "
-                 "cannot vote, because its log lost its tail. Start all "
+                 "waiting for the other members to elect a leader: the local "
+                 "member cannot vote, because its log lost its tail. Start all "
                  "members. If the intact members do not form a quorum, as in a "
                  "two-member cluster, restart one of them with "
                  "--force-new-cluster; see docs/recovery.md");

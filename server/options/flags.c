@@ -327,7 +327,7 @@ static const char exit_statuses[] =
 "      keep this directory, and put the correct one back; see\n"
 "      docs/members.md\n"
 "   5  the member's state has diverged from the majority: restart the member\n"
-"      to rebuild it\n"
+"      to rebuild its state\n"
 "   6  a file is corrupt and no other member can repair it, or both copies\n"
 "      of the term and vote are lost: restore a backup, or replace the member,\n"
 "      as the last line of the log says; see docs/failures.md\n"
@@ -335,7 +335,8 @@ static const char exit_statuses[] =
 "      version, or the data has a different format: start the version that\n"
 "      wrote it; see docs/upgrading.md\n"
 "   8  the member is a learner, and the data does not fit into its memory,\n"
-"      quota or disk: raise the limit, or remove it; see docs/members.md\n"
+"      quota or disk: raise the limit, or remove the member; see\n"
+"      docs/members.md\n"
 "A service manager may restart pawld after 1 and 5. Other failures need an\n"
 "operator.\n";
 /* clang-format on */

@@ -287,13 +287,15 @@ struct tls *tlsoptions_load(const struct options *o)
 
 static void warn_of(void *context, const char *file, int64_t ends)
 {
-    int64_t days = (ends - (int64_t)time(NULL)) / DAY_S;
+    int64_t left_s = ends - (int64_t)time(NULL);
+    long long days = (left_s < 0 ? -left_s : left_s) / DAY_S;
 
     (void)context;
-    if (days <= WARN_DAYS) {
-        log_line(LOG_WARN, "%s: the certificate %s %lld days%s", file,
-                 days < 0 ? "expired" : "expires in",
-                 (long long)(days < 0 ? -days : days), days < 0 ? " ago" : "");
+    if (left_s < 0 || days <= WARN_DAYS) {
+        log_line(LOG_WARN, "%s: the certificate %s %s%lld day%s%s", file,
+                 left_s < 0 ? "expired" : "expires in",
+                 days == 0 ? "less than " : "", days == 0 ? 1 : days,
+                 days > 1 ? "s" : "", left_s < 0 ? " ago" : "");
     }
 }
 

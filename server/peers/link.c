@@ -311,7 +311,7 @@ static bool check_answer(struct rpc_call *c, const Pawl__Peer__V1__Hello *h)
         k->rejected_ms = clock_ms();
         log_line(LOG_WARN,
                  "the server at %s is not the expected member %s: %s; not "
-                 "sending messages to it",
+                 "sending messages to that server",
                  k->address, link_label(k).text,
                  peers_rejection_text(k, fault, rpc_call_arena(c)));
     }

@@ -109,12 +109,13 @@ static void describe(const struct quorum *q, FILE *out)
                                                                 : "no quorum",
             n_reached, n_voters);
     if (c->n_servers == 0 && n_voters == 0) {
-        fputs("; this member has no member list yet, so its --initial-cluster "
-              "must include a running member",
+        fputs("; the local member has no member list yet, so its "
+              "--initial-cluster must include a running member",
               out);
     }
     if (raft_abstains(node_raft(q->node))) {
-        fputs("; this member cannot vote, because its log lost its tail", out);
+        fputs("; the local member cannot vote, because its log lost its tail",
+              out);
     }
     for (size_t i = 0; peers_state_at(q->peers, i, &s); i++) {
         if (votes(c, s.id) && !is_reachable(q, &s)) {

@@ -67,7 +67,7 @@ static struct diagnosis rewrite_state(struct datadir *d)
     }
     log_line(
         LOG_WARN,
-        "state.db can be read but not written; copying its rows to a new file");
+        "state.db can be read but not written; rebuilding it in a new file");
     diag = diagnosis_from_error(replace_commit(d->state_path));
     return diag.kind == DIAG_OK ? inspect_open_state(d) : diag;
 }

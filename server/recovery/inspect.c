@@ -465,8 +465,9 @@ static struct diagnosis find_lost_writes(const struct datadir *d,
     if (applied > inspect_last_index(log) && !state_is_snapshot(d)) {
         return diagnosis_make(
             DIAG_LOG_CORRUPT,
-            "state.db is at entry %" PRIu64 ", but raft.db has only entries "
-            "%" PRIu64 " to %" PRIu64 ": one of the two files is an old copy",
+            "the applied index of state.db is %" PRIu64
+            ", but raft.db has only entries %" PRIu64 " to %" PRIu64
+            ": one of the two files is an old copy",
             applied, log->first_prev_index + 1, inspect_last_index(log));
     }
     return NO_FAULT;
@@ -521,9 +522,9 @@ struct diagnosis inspect_histories(struct datadir *d)
         DIAG_ERROR,
         "%s and raft.db have diverged at entry %" PRIu64
         ": one of the two files is a copy from a different point in time. Move "
-        "state.db* out of the data directory, and the member will rebuild it. "
-        "If there is no other member, restore state.db or a backup into a new "
-        "data directory instead",
+        "state.db* out of the data directory, and the member will rebuild "
+        "state.db. If there is no other member, restore state.db or a backup "
+        "into a new data directory instead",
         d->state_path, applier_index(d->applier));
 }
 
@@ -537,7 +538,7 @@ struct diagnosis inspect_compaction(struct datadir *d)
     find_others(d, &d->log);
     return diagnosis_make(
         DIAG_STATE_BEHIND_LOG,
-        "state.db is missing or too old: it is at entry %" PRIu64
+        "state.db is missing or too old: its applied index is %" PRIu64
         ", but raft.db starts at entry %" PRIu64,
         applied, d->log.first_prev_index + 1);
 }

@@ -141,9 +141,9 @@ static bool report_lost_file(const struct scrub *s, const struct statedb *db)
     }
     log_line(LOG_ERROR,
              "%s was deleted, moved or replaced, so this member is rejecting "
-             "writes. It still has the file open: run 'pawlctl snapshot save "
-             "--stale FILE' against it before you stop it, and then see "
-             "\"Deleted files\" in docs/failures.md",
+             "writes. The file is still open: run 'pawlctl snapshot save "
+             "--stale FILE' against the member before you stop it, and then "
+             "see \"Deleted files\" in docs/failures.md",
              path);
     free(path);
     return true;

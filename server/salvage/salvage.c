@@ -239,8 +239,8 @@ static enum salvage_status finish_verified(const struct salvage *s,
                                            const struct replayed *r,
                                            const char *path, bool accepts_loss)
 {
-    printf("Verified the state at entry %" PRIu64 " and revision %" PRId64
-           ". Authentication is %s.\n",
+    printf("Verified the state at applied index %" PRIu64
+           " and revision %" PRId64 ". Authentication is %s.\n",
            r->index, r->revision, r->is_auth_enabled ? "on" : "off");
     for (size_t i = 0; i < r->n_dropped; i++) {
         report_lost_key(r->dropped[i]);

@@ -392,8 +392,8 @@ static bool check_content(const char *path, const struct snapshot_header *h,
                   ", not to %" PRIx64,
                   path, found_id, cluster_id);
     } else if (ok && !snapshot_header_equal(&found, h)) {
-        ok = FAIL("%s: the snapshot is at entry %" PRIu64 " of term %" PRIu64
-                  ", not at the entry that the sender announced",
+        ok = FAIL("%s: the snapshot (index %" PRIu64 ", term %" PRIu64
+                  ") does not match the header that the sender announced",
                   path, found.index, found.term);
     }
     snapshot_header_release(&found);

@@ -497,7 +497,7 @@ static void transfer_tick(struct transfer *t, bool leading)
     }
     if (is_requested_by_raft(t) &&
         (!leading || raft_current_term(r) != t->term)) {
-        fail_transfer(t, "this member is no longer the leader");
+        fail_transfer(t, "the local member is no longer the leader");
     } else if (t->state == DELEGATED) {
         delegated_tick(t);
     } else if (t->state == WAITING) {

@@ -155,7 +155,7 @@ enum statedb_status statedb_rewrite(struct statedb *db, const char *path)
     }
     if (!sql_prepare(db->writer, "VACUUM INTO ?", &q) ||
         !sql_bind_text(q, 1, path, strlen(path)) || !sql_run(q)) {
-        st = statedb_fail(db, "copy the rows to a new file");
+        st = statedb_fail(db, "rebuild the database in a new file");
     }
     (void)sqlite3_finalize(q); /* repeats the error handled above */
     if (st == STATEDB_OK && !sync_file(path, db->vfs)) {

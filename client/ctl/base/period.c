@@ -131,7 +131,7 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
     if (text != NULL && strptime(text, START_FORMAT, &last) == NULL) {
         return ctl_error(ctl,
                          "the command was not run: the key '%s' does not "
-                         "contain a valid timestamp; delete it",
+                         "contain a valid timestamp; delete the key",
                          key);
     }
     tzset();
@@ -150,8 +150,8 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
     }
     if (periods_ahead >= 0) {
         fprintf(ctl->err,
-                "Skipping the command: it already succeeded at %s; to run it "
-                "again, delete the key '%s'\n",
+                "Skipping the command: a run that started at %s already "
+                "succeeded; to run the command again, delete the key '%s'\n",
                 text, key);
         return CTL_OK;
     }

@@ -636,10 +636,11 @@ static bool is_unused(struct ctl *ctl, const char *old_ca)
         if (info != NULL && info->uses != CERT_CA &&
             strcmp(info->issuer, ca->subject) == 0 &&
             !cert_is_revoked(text, lists)) {
-            ctl_error(ctl,
-                      "%s is still signed by the old CA; renew it, or remove "
-                      "the file if it is no longer needed",
-                      files.gl_pathv[i]);
+            ctl_error(
+                ctl,
+                "%s is still signed by the old CA; renew the certificate, or "
+                "remove the file if it is no longer needed",
+                files.gl_pathv[i]);
             is_unused = false;
         }
     }
@@ -707,11 +708,12 @@ static void describe_certificate(struct ctl_printer *p, const void *result)
     const struct shown *s = result;
     const struct cert_info *i = s->info;
     int64_t left_s = i->ends - (int64_t)time(NULL);
+    int64_t days = (left_s < 0 ? -left_s : left_s) / DAY_S;
     char fingerprint[96], date[DATE_BYTES];
     char *expiry = mem_printf(
-        "%s  %s (%" PRId64 " days %s)", left_s < 0 ? "EXPIRED" : "expires",
-        date_text(date, i->ends), (left_s < 0 ? -left_s : left_s) / DAY_S,
-        left_s < 0 ? "ago" : "left");
+        "%s  %s (%s%" PRId64 " day%s %s)", left_s < 0 ? "EXPIRED" : "expires",
+        date_text(date, i->ends), days == 0 ? "less than " : "",
+        days == 0 ? 1 : days, days > 1 ? "s" : "", left_s < 0 ? "ago" : "left");
     const struct ctl_field fields[] = {
         {"file", NULL, CTL_TEXT(s->path)},
         {"subject", NULL, CTL_TEXT(i->subject), .json = CTL_ALWAYS},
@@ -760,7 +762,7 @@ const struct ctl_subcommand ctl_cert_subcommands[] = {
      "'cert client root'. If the directory already has ca.crt and ca.key,\n"
      "that CA is used. Each server needs ca.crt, server.crt and server.key;\n"
      "each client needs ca.crt, root.crt and root.key. Keep ca.key off the\n"
-     "servers: anyone who has it can issue certificates that they accept.\n",
+     "servers: anyone who has it can issue trusted certificates.\n",
      .min = 1, .max = CTL_ANY,
      .expected = "the servers' host names or IP addresses", .is_local = true,
      .prepare = check_hosts, .run = run_all},
@@ -799,8 +801,8 @@ const struct ctl_subcommand ctl_cert_subcommands[] = {
     {"cert", "revoke", "FILE...", "revoke certificates",
      "Adds each certificate and all its renewals to ca.crl. Pass that file\n"
      "to the servers as --client-crl-file or --peer-crl-file. Within a\n"
-     "second after it changes, they close the connections that use a\n"
-     "revoked certificate.\n",
+     "second after the file changes, the servers close the connections that\n"
+     "use a revoked certificate.\n",
      .min = 1, .max = CTL_ANY, .expected = "the certificates to revoke",
      .is_local = true, .run = run_revoke},
     {"cert", "replace-ca", "", "start a CA rotation",

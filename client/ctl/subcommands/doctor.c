@@ -261,7 +261,8 @@ static const struct diagnosis {
          "Set --cacert to the certificate of the server's CA. Check that the "
          "endpoint uses the client port, not the peer port."},
     [SYMPTOM_BAD_CERTIFICATE] =
-        {"tls", "failed certificate verification",
+        {"tls",
+         "failed the TLS handshake because of a client or server certificate",
          "Check --cacert, --cert and --key. 'pawlctl cert show FILE' prints "
          "the issuer, the hosts and the expiry date of a certificate."},
     [SYMPTOM_TLS] =

@@ -225,10 +225,10 @@ static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
     }
     st = pawl_hold_release(ctl->pawl, hold);
     if (st != PAWL_OK && st != PAWL_LOST) {
-        fprintf(
-            ctl->err,
-            "Warning: the lock may remain held until its lease expires: %s\n",
-            pawl_error(ctl->pawl));
+        fprintf(ctl->err,
+                "Warning: the lock or its lease may remain until the lease "
+                "expires: %s\n",
+                pawl_error(ctl->pawl));
     }
 }
 
@@ -607,7 +607,7 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "With --listen, prints the current leader's key and value, and then\n"
      "each new leader or value. While there is no leader, both lines are\n"
      "empty, and a message is printed to standard error. If a server fails,\n"
-     "it fails over to another one.\n",
+     "pawlctl fails over to another server.\n",
      .min = 1, .max = 2,
      .expected = "an election name, an optional value, and an optional command "
                  "after --",

@@ -30,7 +30,7 @@ async function readGuards() {
 
 export const showGuards = (view, path, signal) => showList(view, path, signal, {
   title: 'Guards', noun: 'guard', read: readGuards, periodMs: PERIOD_MS,
-  about: 'Writes under a guarded prefix require a valid fencing token for its lock.',
+  about: 'Writes under a guarded prefix require a valid fencing token from the lock that guards the prefix.',
   columns: [
     {name: 'Prefix', cell: ({prefix}) => h('code', {}, textOf(prefix))},
     {name: 'Lock', cell: ({lock}) => h('a', {href: `#/locks/${pathOf(lock)}`}, h('code', {}, textOf(lock)))},

@@ -97,9 +97,9 @@ void node_digests_iteration(struct node *n)
     } else if (n_differ > 0 && !n->digests->has_logged) {
         n->digests->has_logged = true;
         log_line(LOG_ERROR,
-                 "this member's state differs from another member's at entry "
-                 "%" PRIu64 "; cannot tell which is correct, because neither "
-                 "state is shared by a majority",
+                 "the local member's state differs from another member's at "
+                 "entry %" PRIu64 "; cannot tell which is correct, because "
+                 "neither state is shared by a majority",
                  index);
     }
 }

@@ -87,14 +87,14 @@ static const struct page_corruption {
 } corruptions[] = {
     {"raft.db", "entry", LAST_LEAF, "raft.db was repaired"},
     {"raft.db", "entry", ROOT, "raft.db was repaired"},
-    {"state.db", "revisions", LAST_LEAF, "its rows to a new file"},
-    {"state.db", "revisions", ROOT, "its rows to a new file"},
+    {"state.db", "revisions", LAST_LEAF, "rebuilding it in a new file"},
+    {"state.db", "revisions", ROOT, "rebuilding it in a new file"},
 };
 
 /* The start finds this corruption itself. */
 static const struct page_corruption free_lists[] = {
     {"raft.db", "entry", FREE_LIST, "raft.db was repaired"},
-    {"state.db", "revisions", FREE_LIST, "its rows to a new file"},
+    {"state.db", "revisions", FREE_LIST, "rebuilding it in a new file"},
 };
 
 static int64_t number(sqlite3 *db, const char *sql)
@@ -238,7 +238,7 @@ TEST(F2_corrupt_free_list_is_repaired_before_the_first_write,
 TEST(F2_single_node_keeps_a_state_that_has_no_valid_copy)
 {
     static const struct page_corruption w = {
-        "state.db", "revisions", FIRST_LEAF, "its rows to a new file"};
+        "state.db", "revisions", FIRST_LEAF, "rebuilding it in a new file"};
     static const char *const flags[] = {"--snapshot-catchup-entries", "10",
                                         "--log-level", "debug", NULL};
     struct cluster *c = cluster_new(&(struct cluster_config){

@@ -355,7 +355,7 @@ TEST(F2_cluster_of_two_with_a_lost_log_end_needs_its_operator)
     cluster_start(c, 1);
     step_wait_for_log(c, 1, "--force-new-cluster");
     /* The status has the same text. */
-    wait_until(cluster_log_has(c, 1, "reachable; this member cannot vote"),
+    wait_until(cluster_log_has(c, 1, "reachable; the local member cannot vote"),
                short_sleep());
     cluster_free(c);
 }

@@ -71,7 +71,7 @@ for lost in 'raft.db raft.db-wal metadata' 'peerkey peerkey.copy'; do
 done
 wipe n1
 start n1 "${alone[@]}"
-advises n1 'those members as well as this one in --initial-cluster'
+advises n1 'those members and the local member in --initial-cluster'
 wipe n1
 start n1 --initial-cluster-state existing
 serves n1

@@ -24,7 +24,7 @@ check "the command gets the start of its period" exits_with 4 2031-05-06T02:00:0
     lock job --ttl 1h --once-per 1h -- sh -c 'echo $PAWL_PERIOD >&2; exit 4'
 check "a failure has the exit code of the command" exits_with 3 '' hourly 02:00:00 'exit 3'
 check "the next machine tries again" exits_with 0 '' hourly 02:00:04
-check "the third one skips the command" exits_with 0 'succeeded at 2031-05-06T02:' hourly 02:50:00
+check "the third one skips the command" exits_with 0 'a run that started at 2031-05-06T02:' hourly 02:50:00
 check "the next period begins on the hour" exits_with 0 '' hourly 03:00:00
 check "a machine that is late skips the previous period" exits_with 0 skipped hourly 02:00:00
 check "a success far in the future is an error" exits_with 1 'is in the future' hourly 01:50:00

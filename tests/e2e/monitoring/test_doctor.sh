@@ -224,9 +224,9 @@ cluster_up "$dir/member" n1 n2 n3
 use_endpoints n1
 cluster_enable_auth || exit
 unset ETCDCTL_USER # the certificate names root
-finds warning certificate 'server.crt of n2 expires in (9|10) days'
+finds warning certificate 'server.crt on n2 expires in (9|10) days'
 set_clock $((13 * 86400 + 600)) n1 n2 n3
-finds error certificate 'server.crt of n2 expired 3 days ago'
+finds error certificate 'server.crt on n2 expired 3 days ago'
 set_clock 0 n1 n2 n3
 finds error tls 'requires a client certificate' --cert '' --key ''
 finds error tls 'is not trusted' --endpoints "https://$PAWLCTL_ENDPOINTS" --cacert ''

@@ -589,7 +589,7 @@ static bool compare_key(void *context, const struct kv_change *want)
 /* Fails if the report is untrue. Returns the number of dropped keys. */
 static size_t check_backup(void)
 {
-    size_t index = reported("Verified the state at entry ");
+    size_t index = reported("Verified the state at applied index ");
     struct applier *want = model_at(index);
     struct comparison c = {0};
     struct statedb *db;
@@ -681,7 +681,8 @@ static size_t assert_loss(const char *members, const char *line)
 static void assert_ends_at(const char *members, raft_index index)
 {
     ck_assert_uint_eq(assert_loss(members, "lost: any later writes"), 0);
-    REQUIRE(reported("Verified the state at entry ") == index, "the entry");
+    REQUIRE(reported("Verified the state at applied index ") == index,
+            "the entry");
 }
 
 /* Returns the number of keys of member 1 that the export lacks, or has in
