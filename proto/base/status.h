@@ -230,9 +230,9 @@ enum status_class {
     X(OVERLOADED, UNAVAILABLE, BUSY,                                           \
       "pawl: this member is overloaded; try again later")                      \
     X(INVALID_LOCK_MODE, INVALID_ARGUMENT, REJECTED,                           \
-      "pawl: invalid lock mode: a lock can either be shared or have up to "    \
-      "1000000 permits; a campaign allows neither, and its value must not "    \
-      "begin with \"pawl-lock: \"")                                            \
+      "pawl: invalid lock mode: a lock cannot be both shared and a "           \
+      "semaphore, or have more than 1000000 permits; an election must be "     \
+      "exclusive, and its value must not begin with \"pawl-lock: \"")          \
     X(LOCK_MODE_MISMATCH, FAILED_PRECONDITION, REJECTED,                       \
       "pawl: this lease already holds or is waiting for the lock in a "        \
       "different mode; release the lock first, or use another lease")          \

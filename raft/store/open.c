@@ -205,8 +205,8 @@ static enum raft_store_status read_rows(struct raft_store *s)
     }
     if (s->last_index < s->compacted.index) {
         return store_fail(s, RAFT_STORE_CORRUPT,
-                          "invalid log range: the log ends at entry %" PRIu64
-                          ", but starts after entry %" PRIu64,
+                          "invalid log range: the last index %" PRIu64
+                          " is less than the compacted index %" PRIu64,
                           s->last_index, s->compacted.index);
     }
     return RAFT_STORE_OK;

@@ -67,8 +67,9 @@ static const struct flag flags[] = {
          "but bootstrap only after --init; existing: like wait, for a member "
          "that was added to a running cluster"),
     SWITCH(CLUSTER, init, "init",
-           "tell the empty member in --data-dir to bootstrap a new cluster, "
-           "and exit. The member may already be running"),
+           "mark the uninitialized member in --data-dir to bootstrap a new "
+           "cluster. This command exits immediately, and can be used while "
+           "the member is running"),
     FLAG(CLUSTER, initial_cluster_token, "initial-cluster-token", "TOKEN",
          "pawl-cluster",
          "token used to derive the member IDs; it distinguishes a new cluster "

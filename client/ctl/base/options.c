@@ -353,7 +353,7 @@ static const struct ctl_flag subcommand_flags[] = {
     {"permits", "N", &a_count, CTL_FLAG(permits),
      .help = "acquire a semaphore with N permits (1)"},
     {"delay", "TIME", &a_ttl, CTL_FLAG(delay_s),
-     .help = "lock delay after a holder's TTL expires (none)"},
+     .help = "how long an expired lock stays unavailable (none)"},
     {"once-per", "TIME", &a_ttl, CTL_FLAG(period_s),
      .help = "skip COMMAND if it has succeeded in this period"},
     {"leave-daemons", NULL, &a_switch, CTL_FLAG(leave_daemons),

@@ -252,10 +252,10 @@ const struct ctl_subcommand ctl_maintenance_subcommands[] = {
      .min = 1, .max = 1, .expected = "a revision", .prepare = parse_revision,
      .flags = {CTL_FLAG(physical)}, .run = run_compaction},
     {"defrag", NULL, "", "reclaim the free space in state.db",
-     "Defragments each of --endpoints in turn. pawld keeps serving\n"
-     "requests, and continues in the background if the timeout is too\n"
-     "short. It also reclaims space automatically when it reaches its quota\n"
-     "or the disk is full.\n",
+     "Defragments each endpoint in turn. pawld keeps serving requests. If\n"
+     "the command times out, defragmentation continues in the background.\n"
+     "pawld also reclaims space automatically when it reaches its quota or\n"
+     "the disk is full.\n",
      .flags = {CTL_FLAG(cluster)}, .run = run_defrag},
     {"move-leader", NULL, "MEMBER", "transfer leadership to another member",
      "MEMBER is the name or ID of a voter. One of --endpoints must be the\n"

@@ -89,7 +89,7 @@ const char *node_memory_full_message(const struct node *n, struct arena *arena)
     }
     return arena_printf(
         arena,
-        "the data uses %" PRIu64
+        "the memory quota has been reached: the data uses %" PRIu64
         " bytes of memory, and --quota-memory-bytes on member %s is %" PRIu64
         "; delete keys and run 'pawlctl compaction REVISION' until 5%% of the "
         "quota is free, or give that member more memory",
