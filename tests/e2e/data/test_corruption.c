@@ -270,7 +270,7 @@ TEST(A15_corrupt_member_that_was_removed_exits_without_a_repair)
     answer_release(&a);
     cluster_start(c, 1);
     ck_assert_int_eq(cluster_wait_exit(c, 1), 3);
-    ck_assert(cluster_log_has(c, 1, "; repairing it"));
+    ck_assert(cluster_log_has(c, 1, "; repairing the file"));
     ck_assert(!cluster_log_has(c, 1, "raft.db was repaired"));
     cluster_free(c);
 }
@@ -478,7 +478,7 @@ static const struct bit_rot {
      * rest.
      */
     {"state.db", "state.db-wal", "the integrity check of state.db", "pawld"},
-    {"raft.db", "raft.db-wal", "checking the Raft log", "; repairing it"},
+    {"raft.db", "raft.db-wal", "checking the Raft log", "; repairing the file"},
 };
 
 /*

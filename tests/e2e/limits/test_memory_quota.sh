@@ -28,7 +28,7 @@ check "the next one is rejected, with the way out" \
 check "the alarm is raised" prints NOSPACE ctl alarm list
 check "the status names the member" prints "(n3) allows" ctl endpoint status
 check "not healthy" prints "ALARM NOSPACE" http /health
-check "nor for pawlctl" exits_with 5 "unhealthy: the alarm NOSPACE" ctl endpoint health
+check "nor for pawlctl" exits_with 5 "unhealthy: the NOSPACE alarm" ctl endpoint health
 
 check "a member starts with more than its quota" restart_n3 500000
 check "it has the data" until_true prints big/9 at n3 ctl get big/9/ --prefix --keys-only

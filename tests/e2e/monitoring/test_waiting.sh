@@ -55,7 +55,7 @@ member_stop "$dir" n1
 lock_state n1
 member_restart "$dir" n1
 
-check "waits for the file" until_true fails_with "unlocks state.db" pawlctl endpoint status
+check "waits for the file" until_true fails_with "to unlock state.db" pawlctl endpoint status
 check "alive meanwhile" responds /livez 'ok? 200'
 check "a leader remains" until_true at "$n2,$n3" is_healthy
 check "pawlctl uses another member" writes_succeed at "$n1,$n2" ctl

@@ -137,9 +137,9 @@ static const struct {
     {AT(LEAF, 11), 99, "invalid header"}, /* its number of elements */
     {AT(LEAF, 15), 1, "invalid header"},  /* its overflow */
     {AT(LEAF, 16), 1, "invalid flags"},
-    {AT(LEAF, 23), 1, "outside"},
-    {AT(LEAF, 27), 1, "outside"},
-    {AT(LEAF, 31), 255, "outside"},
+    {AT(LEAF, 23), 1, "beyond its page"},
+    {AT(LEAF, 27), 1, "beyond its page"},
+    {AT(LEAF, 31), 255, "beyond its page"},
     {AT(BRANCH, 24), 99, "out of range"},
     {AT(BRANCH, 24), BRANCH, "not form a valid B+tree"},
     {AT(BRANCH, 24), LAST_LEAF, "out of order"},

@@ -551,7 +551,7 @@ TEST(newer_version_is_rejected)
     open_ok();
     tamper("PRAGMA user_version=99");
     ck_assert_int_eq(open_as(1, 2, true), RAFT_STORE_VERSION);
-    ck_assert_ptr_nonnull(strstr(error, "version is 99"));
+    ck_assert_ptr_nonnull(strstr(error, "format version 99"));
 }
 
 /* The check of the WAL depends on the size of its frames. */

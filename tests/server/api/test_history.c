@@ -142,8 +142,7 @@ static void put_at(int64_t time_s)
 
 #define UNCERTAIN                                                              \
     "pawl: cannot map the requested time to a revision, because a member's "   \
-    "clock "                                                                   \
-    "was wrong; specify a revision"
+    "clock was wrong; specify a revision instead"
 
 TEST(search_around_a_clock_that_was_behind_is_rejected)
 {

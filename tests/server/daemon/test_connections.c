@@ -88,7 +88,7 @@ TEST(lack_of_memory_is_reported_with_the_memory_limit_flag)
     ends[1] = come(base, s);
     ck_assert(connections_report(&r, s, 1000, text, sizeof(text)));
     ck_assert_ptr_nonnull(strstr(text, "--client-memory-bytes"));
-    ck_assert_ptr_nonnull(strstr(text, "10.0.0.7 uses"));
+    ck_assert_ptr_nonnull(strstr(text, "consumer is 10.0.0.7"));
     close(ends[0]);
     close(ends[1]);
     rpc_server_free(s);
