@@ -660,7 +660,8 @@ TEST(a_configuration_file_is_read_as_etcd_reads_it)
     ck_assert_uint_eq(o.progress_interval_ms, 5000);
     ck_assert_uint_eq(o.quota_bytes, 8589934592);
     ck_assert(o.force && !o.serves_json);
-    ck_assert_ptr_nonnull(strstr(printed, "name is heartbeat-interval"));
+    ck_assert_ptr_nonnull(
+        strstr(printed, "closest match is heartbeat-interval"));
     ck_assert_ptr_nonnull(strstr(printed, "of-another-program"));
     options_release(&o);
 }

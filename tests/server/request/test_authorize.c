@@ -509,15 +509,16 @@ TEST(J4_rejection_names_the_token_only_to_a_reader_of_the_lock)
     users_call(&x, put, "anna", "{\"key\":<a/2>}");
     ck_assert_ptr_nonnull(strstr(x.text, "the holder's token is 11"));
     users_call(&x, put, "willy", "{\"key\":<a/2>}");
-    ck_assert_str_eq(strstr(x.text, "refused"),
-                     "refused: prefix \"a/2\", lock \"a/lock\"");
+    ck_assert_str_eq(strstr(x.text, "rejected"),
+                     "rejected: prefix \"a/2\", lock \"a/lock\"");
 
     /* solo may read one key below the name of the lock "a". */
     memcpy(call_metadata, fence, sizeof(fence));
     users_call(&x, put, "anna", "{\"key\":<a/1>}");
     ck_assert_ptr_nonnull(strstr(x.text, "the holder's token is 10"));
     users_call(&x, put, "solo", "{\"key\":<a/1>}");
-    ck_assert_str_eq(strstr(x.text, "refused"), "refused: lock \"a\", token 1");
+    ck_assert_str_eq(strstr(x.text, "rejected"),
+                     "rejected: lock \"a\", token 1");
 }
 
 int main(void)

@@ -311,7 +311,7 @@ TEST(D3_full_disk_is_found_before_a_copy_begins)
     ck_assert(files_have_space(suite_directory(), 1, error, sizeof(error)));
     ck_assert(!files_have_space(suite_directory(), UINT64_MAX / 2, error,
                                 sizeof(error)));
-    ck_assert_ptr_nonnull(strstr(error, "free"));
+    ck_assert_ptr_nonnull(strstr(error, "MiB available"));
 }
 
 /* ---- adopting ------------------------------------------------------------ */

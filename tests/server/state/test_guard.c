@@ -7,7 +7,7 @@
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
-#define REJECTED "pawl: the key is below a guarded prefix: write refused: "
+#define REJECTED "pawl: the key is under a guarded prefix: write rejected: "
 
 static struct state_machine m;
 
