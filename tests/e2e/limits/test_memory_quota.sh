@@ -26,7 +26,7 @@ done
 check "the next one is rejected, with the way out" \
     prints "is 1000000; delete keys" ctl put small 1
 check "the alarm is raised" prints NOSPACE ctl alarm list
-check "the status names the member" prints "(n3) allows" ctl endpoint status
+check "the status names the member" prints "(n3) is 1000000" ctl endpoint status
 check "not healthy" prints "ALARM NOSPACE" http /health
 check "nor for pawlctl" exits_with 5 "unhealthy: the NOSPACE alarm" ctl endpoint health
 

@@ -26,7 +26,7 @@ check "a failure has the exit code of the command" exits_with 3 '' hourly 02:00:
 check "the next machine tries again" exits_with 0 '' hourly 02:00:04
 check "the third one skips the command" exits_with 0 'a run that started at 2031-05-06T02:' hourly 02:50:00
 check "the next period begins on the hour" exits_with 0 '' hourly 03:00:00
-check "a machine that is late skips the previous period" exits_with 0 skipped hourly 02:00:00
+check "a machine that is late skips the previous period" exits_with 0 Skipping hourly 02:00:00
 check "a success far in the future is an error" exits_with 1 'is in the future' hourly 01:50:00
 check "only these runs took place" runs_are '02:00:00 02:00:04 03:00:00'
 check "a holder that has lost the lock fails" fails_with 'lock' hourly 04:00:00 \
@@ -105,7 +105,7 @@ check "without a daemon, there is no warning" prints_exactly '' ctl lock agent -
 
 # ---- permissions ----------------------------------------------------------------
 require "authentication is enabled" cluster_enable_auth
-for outcome in ran skipped; do
+for outcome in ran Skipping; do
     check "a user with only the lock's prefix: $outcome" exits_with 0 $outcome \
         with_clock '2031-05-06 02:00' env ETCDCTL_USER=app:app pawlctl --command-timeout 100s \
         lock /app --ttl 1h --once-per 1d -- echo ran

@@ -103,7 +103,7 @@ for test in in_bash in_zsh in_zsh_from_fpath in_fish; do
 done
 
 check "each command is offered once" diff <(pawlctl __complete '' | cut -f1 | sort) \
-    <(pawlctl --help | sed '/^flags/,$d' | grep -oE '^  [a-z-]+' | tr -d ' ' | sort -u)
+    <(pawlctl --help | sed '/^global flags/,$d' | grep -oE '^  [a-z-]+' | tr -d ' ' | sort -u)
 
 offers() { # EXPECTED WORD...
     [ "$(pawlctl __complete --command-timeout 2m "${@:2}" 2>>shell.log | paste -sd' ')" = "$1" ]

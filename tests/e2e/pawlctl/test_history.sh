@@ -152,8 +152,8 @@ check "a diff of a compacted revision names the oldest one" \
     grep -q "^revision $last," <(reach diff app/ 2)
 check "so does a revert" grep -q "^revision $last," <(reach revert app/ --prefix --to 2)
 check "history says how far back it reaches" \
-    prints_exactly "revision $last, of ${times% *}." reach history app/colour
-check "doctor says the same" prints_exactly "revision $last, of ${times% *}." reach doctor
+    prints_exactly "revision $last, written at ${times% *}." reach history app/colour
+check "doctor says the same" prints_exactly "revision $last, written at ${times% *}." reach doctor
 check "an old key keeps its time" test "$(changes app/same .time)" '<' "${times% *}"
 ctl del app/same >/dev/null
 check "history --prefix has the keys that a compaction has left" \

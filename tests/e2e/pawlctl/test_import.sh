@@ -127,7 +127,7 @@ jq '. + [{key: "g", flags: 0, value: ""}]' both.json | ctl import >/dev/null
 check "flags in one item decide for all items" prints_exactly blue value f
 check "a word that is base64 by chance gets a warning" \
     prints_exactly "Warning: assuming --format pawlctl; if the values are base64-encoded, use --format consul
-nothing differs" ctl import <(ctl export f)
+no changes" ctl import <(ctl export f)
 for encoding in UTF-16 UTF-16LE UTF-16BE; do
     check "$encoding is rejected with advice" rejected "iconv -f" <(iconv -t $encoding both.json)
 done

@@ -23,7 +23,7 @@ page_has_all() {
     return "$missing"
 }
 check "pawld --help has at most 80 columns" test "$(pawld --help | wc -L)" -le 80
-commands=$(pawlctl --help | sed '/^flags/,$d' | grep -oE '^  [a-z-]+( [a-z-]+)*' | cut -c3-)
+commands=$(pawlctl --help | sed '/^global flags/,$d' | grep -oE '^  [a-z-]+( [a-z-]+)*' | cut -c3-)
 flags=$(xargs -L1 pawlctl help <<<"$commands" | grep -oE '^  (-., |    )--[a-z-]+' | cut -c7- | sort -u)
 check "pawlctl.1 has each command" page_has_all client/ctl/pawlctl.1 <<<"$commands"
 # grep -v: --restore-from is pawld's

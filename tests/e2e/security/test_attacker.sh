@@ -84,7 +84,7 @@ answered() {
 }
 truncated() {
     printf %b "$hello" >"/dev/tcp/127.0.0.1/$port"
-    until_true logged server "rejected: closed by the peer during the TLS handshake"
+    until_true logged server "rejected: connection closed by the peer during the TLS handshake"
 }
 check "a truncated handshake" truncated
 check "a record that is too large" answered '\x16\x03\x01\xff\xff\x01' "TLS: packet length"
