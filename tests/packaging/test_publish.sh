@@ -76,7 +76,7 @@ check "a missing name is rejected" \
     fails_with 'security is missing' set_names "$(grep -v ^security <<<"$first_names")"
 check "a repeated name is rejected" fails_with 'twice' set_names "$first_names"$'\n'"$first_names"
 sed -i 's/Write to/Mail/' SECURITY.md
-check "a missing place is rejected" fails_with 'SECURITY.md has no place' set_names "$first_names"
+check "a missing place is rejected" fails_with 'cannot find where to set security in SECURITY.md' set_names "$first_names"
 cp "$dir/original/SECURITY.md" .
 check "the rejections have changed no file" is_unchanged
 

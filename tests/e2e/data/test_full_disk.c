@@ -481,7 +481,7 @@ TEST(F7_kept_corrupt_file_is_removed_to_free_space_for_a_snapshot)
     disk_fill(dir_of(&f, 2), 60 << 20);
     cluster_start(f.c, 2);
     cluster_settle(f.c);
-    ck_assert(cluster_log_has(f.c, 2, "state.db.corrupt-1to free space"));
+    ck_assert(cluster_log_has(f.c, 2, "state.db.corrupt-1 to free space"));
     assert_all_there(&f, 2, f.n - 1);
     free(state);
     fixture_release(&f);

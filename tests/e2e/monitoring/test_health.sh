@@ -26,7 +26,7 @@ stays_healthy() { # TEXT: a part of the problem's title
 }
 
 is_unhealthy() { # ALARM
-    prints "ALARM $1" http /health && fails_with "alarm $1" pawlctl endpoint health &&
+    prints "ALARM $1" http /health && fails_with "$1 alarm" pawlctl endpoint health &&
         fails quietly post kv/put '{"key":"YQ=="}' -f
 }
 

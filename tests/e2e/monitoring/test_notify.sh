@@ -35,7 +35,7 @@ check "a member reports that it stops" until_true reported '^STOPPING=1|'
 lock_state n1
 start_n1
 check "a start that waits for its data extends the time limit" until_true reported \
-    'unlocks state.db|WATCHDOG=1|EXTEND_TIMEOUT_USEC=[1-9]'
+    'to unlock state.db|WATCHDOG=1|EXTEND_TIMEOUT_USEC=[1-9]'
 check "it is not ready" fails reported READY
 unlock_states
 check "a member with data is ready without a quorum" until_true reported \

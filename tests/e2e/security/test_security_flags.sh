@@ -60,5 +60,5 @@ check "--auto-tls works with a name of more than 64 bytes" until_true save_certi
 check "its certificate has the host of the metrics" \
     until_true curl -sf -o /dev/null --cacert auto.crt "https://localhost:${ports[2]}/health"
 check "the error names the flag that needs another one" \
-    grep -q -- "--peer-crl-file needs --peer-cert-file" \
+    grep -q -- "--peer-crl-file requires --peer-cert-file" \
     <(pawld --data-dir unused --peer-crl-file crl 2>&1)

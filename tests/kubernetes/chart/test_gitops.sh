@@ -89,7 +89,7 @@ step "one is saved" k wait --for=condition=complete --timeout=10m job/backup
 FILE=$(k logs job/backup | grep -om 1 'pawl-[0-9TZ]*\.db')
 export FILE
 ctl_as root put /shop/k later
-check "a restore over the old volumes is rejected" fails_with "no volume claims" restore
+check "a restore over the old volumes is rejected" fails_with "no existing volume claims" restore
 step "the cluster is removed" follow_the_document "Remove a cluster"
 step "the backup is restored" restore
 step "the sync is resumed" sync backup.claim=backups
