@@ -217,8 +217,8 @@ static const struct bad_peer {
      "pawl: unknown member key: it does not match the server at any member's "
      "peer URL"},
     {WRONG_VERSION, true, "pawl: unsupported peer protocol version"},
-    {NO_HELLO, false, "pawl: a peer stream must begin with a Hello"},
-    {NO_HELLO, true, "pawl: a peer stream must begin with a Hello"},
+    {NO_HELLO, false, "pawl: a peer stream must begin with a Hello message"},
+    {NO_HELLO, true, "pawl: a peer stream must begin with a Hello message"},
 };
 
 /*
