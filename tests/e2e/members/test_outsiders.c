@@ -374,7 +374,7 @@ TEST(F06_outsider_stops_only_an_initial_member_without_data)
 
     member_wipe(c, 0);
     cluster_start_with(c, 0, slow);
-    step_wait_for_log(c, 0, "wait for 100000 ms");
+    step_wait_for_log(c, 0, "requests for 100000 ms");
     ck_assert(!cluster_status(c, 0, &s));
     cluster_kill(c, 0); /* the next start waits again */
     cluster_start_with(c, 0, slow);
