@@ -270,12 +270,12 @@ char *claim_check_data_dir(const char *data_dir, const char *path)
      * subdirectory "member". So --data-dir is probably wrong. */
     static const char *const of_etcd[] = {"*.etcd", "wal", NULL};
     static const char *const of_pawl[] = {"*.pawl", NULL};
-    char *why;
+    char *why = check_absent(data_dir, misplaced, none, reject_layout);
 
-    if (is_complete(data_dir, path)) {
+    if (why != NULL && is_complete(data_dir, path)) {
+        free(why);
         return NULL;
     }
-    why = check_absent(data_dir, misplaced, none, reject_layout);
     if (why != NULL || files_exist(path)) {
         return why;
     }
