@@ -185,10 +185,12 @@ static void print_lag(struct buffer *out, const struct service *s,
     if (raft_role(raft) != RAFT_LEADER) {
         return;
     }
-    describe(out, "pawl_member_lag_entries", "gauge",
-             "Number of log entries that a member has not yet acknowledged. "
-             "Reported by the leader; absent if the member has been down since "
-             "the leader's process started. Label: member.");
+    describe(
+        out, "pawl_member_lag_entries", "gauge",
+        "Number of log entries that a member has not yet acknowledged. "
+        "Reported by the leader. For a member that is down, it is an upper "
+        "bound, and is absent if the member has been down since "
+        "the leader's process started. Label: member.");
     for (size_t i = 0; raft_progress_at(raft, i, &p); i++) {
         if (p.id != s->config.member_id && stats_lag_entries(stats, &p, &n)) {
             text_printf(

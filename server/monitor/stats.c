@@ -157,9 +157,10 @@ static void add_links(const struct member_stats *stats, struct arena *arena,
 
 /* ---- the stats of this member -------------------------------------------- */
 
-/* A new leader's match index for a member is 0 until that member responds,
- * which never happens if it is down. Then the applied index of its last report
- * is used: those entries are committed, so they are in this log too. */
+/* The match index of a member is 0 after an election or a lost connection,
+ * until that member responds, which never happens if it is down. Then the
+ * applied index of its last report is used: those entries are committed, so
+ * they are in this log too. */
 bool stats_lag_entries(const struct member_stats *stats,
                        const struct raft_progress *p, uint64_t *entries)
 {

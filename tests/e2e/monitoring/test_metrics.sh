@@ -172,6 +172,12 @@ check_metric pawl_fenced_writes_rejected_total 'v == 0'
 
 check_metric "pawl_member_lag_entries{member=\"$n3\"}" 'v == 0'
 check_metric "pawl_member_lag_seconds{member=\"$n3\"}" 'v == 0'
+# The lag of a member that is down is based on its last periodic report.
+reports_are_current() {
+    post pawl/maintenance/clusterstats '{}' |
+        jq -e '[.members[].stats.applied_index] | unique | length == 1' >/dev/null
+}
+require "n1 knows that all members have applied its log" until_true reports_are_current
 failures_before=$(metric "etcd_network_peer_sent_failures_total{To=\"$n3\"}")
 member_stop "$dir" n3
 for i in 1 2 3; do
