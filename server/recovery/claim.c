@@ -197,9 +197,9 @@ static char *reject_etcd(const char *path, const char *name)
 static char *reject_used(const char *path, const char *name)
 {
     return mem_printf(
-        "the data directory %s is incomplete: it contains %s, but other files "
-        "are missing. To start the existing member, put all of its files back. "
-        "To start a new member, use a new --data-dir or move these files away",
+        "the data directory %s is not empty: it contains %s. To start the "
+        "existing member, put back any of its files that are missing. To "
+        "start a new member, use a new --data-dir or move these files away",
         path, name);
 }
 

@@ -44,7 +44,7 @@ for asked in n1 n2; do
     check "$asked is asked while it runs" quietly init $asked
     require "there is a cluster" serves
     check "$asked has used up the request" test ! -e "$dir/$asked.data/member/init"
-    check "a member with data rejects another one" fails_with "is incomplete" init $asked
+    check "a member with data rejects another one" fails_with "is not empty" init $asked
     wipe n1 n2 n3
     start n1 n2 n3
     require "after the loss of all data, the members wait again" all_wait n1 n2 n3

@@ -22,4 +22,4 @@ check "none is ready" has_ready_pods 0
 step "the operator asks for a cluster" follow_the_document "Bootstrap a cluster"
 step "there are three voters" settles 3
 check "a second request is rejected" \
-    fails_with "is incomplete" follow_the_document "Bootstrap a cluster"
+    fails_with "is not empty" follow_the_document "Bootstrap a cluster"
