@@ -116,7 +116,8 @@ static struct cluster *run_cluster(uint64_t seed)
     struct cluster *c;
 
     options_draw_cluster(&o, seed);
-    if (o.length_us > o.slowdown * 20000000) {
+    /* The bound on a slow quorum's failover can exceed a shortened run. */
+    if (!o.has_slow_quorum && o.length_us > o.slowdown * 20000000) {
         o.length_us = o.slowdown * 20000000;
     }
     c = cluster_new(&o);
