@@ -38,7 +38,8 @@ static bool check_no_volume(const struct options *o, const char *path,
     }
     report_line(
         LOG_ERROR,
-        "this container has an etcd data volume at %s, but the data directory "
+        "this container has %s, where etcd would store its data, but the data "
+        "directory "
         "would be %s. To use that volume, set --data-dir or ETCD_DATA_DIR to "
         "%s; otherwise set it to another absolute path",
         path, o->data_dir, instead);
