@@ -249,7 +249,7 @@ TEST(forwarded_renewals_have_a_share_for_each_member)
 TEST(renewal_is_served_when_the_share_is_used_up)
 {
     struct budget *memory = rpc_server_memory(one_node.server);
-    static struct call r[20]; /* more than BUDGET_OWN_BYTES */
+    static struct call r[30]; /* more than BUDGET_OWN_BYTES, also with ASan */
 
     one_node_grant(1, 60);
     for (size_t i = 0; i < ARRAY_LENGTH(r); i++) {
