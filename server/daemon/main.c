@@ -493,7 +493,9 @@ static void exit_removed(void)
     log_line(LOG_ERROR,
              "this member was removed from its cluster; to rejoin, add a new "
              "member with 'pawlctl member add' and start it with a new "
-             "--data-dir and --initial-cluster-state existing");
+             "--data-dir and --initial-cluster-state existing. If the cluster "
+             "is lost, restore this member's state.db with --restore-from "
+             "into a new --data-dir");
     exit(EXIT_REMOVED);
 }
 

@@ -79,8 +79,8 @@ static bool measure(struct space *s, uint64_t *free_bytes, uint64_t *all_bytes)
 static void exit_if_unwritable(const struct space *s, int error)
 {
     if (error == EROFS || error == EACCES || error == EPERM) {
-        log_die("cannot write %s: %s; make the data directory writable, then "
-                "restart",
+        log_die("cannot write %s: %s; make the data directory and its files "
+                "writable, then restart",
                 s->path, strerror(error));
     }
 }

@@ -39,9 +39,8 @@ static bool check_no_volume(const struct options *o, const char *path,
     report_line(
         LOG_ERROR,
         "this container has %s, where etcd would store its data, but the data "
-        "directory "
-        "would be %s. To use that volume, set --data-dir or ETCD_DATA_DIR to "
-        "%s; otherwise set it to another absolute path",
+        "directory would be %s. To use etcd's location, set --data-dir or "
+        "ETCD_DATA_DIR to %s; otherwise set it to another absolute path",
         path, o->data_dir, instead);
     return false;
 }
