@@ -93,7 +93,7 @@ TEST(F2_pass_ends_although_the_member_restarts_after_each_step, .runs = 2)
         ck_assert_uint_ge(statedb_scrub_run_ms(dir.statedb), i * uptime_ms);
         ck_assert_int_eq(statedb_scrub_pass(dir.statedb).last_revision, 1751);
     }
-    /* The last step completes the pass, so the next process begins anew. */
+    /* The last step completes the pass, so the next process starts over. */
     step();
     ck_assert_uint_ne(statedb_scrubbed_ms(dir.statedb), 0);
     stop(is_crash);
