@@ -20,16 +20,21 @@
 
 /* ---- values in a stream of text ------------------------------------------ */
 
-static void scan_byte(struct json_scan *s, uint8_t byte)
+static void scan_string_byte(struct json_scan *s, uint8_t byte)
 {
     if (s->state == JSON_SCAN_ESCAPE) {
         s->state = JSON_SCAN_STRING;
-    } else if (s->state == JSON_SCAN_STRING) {
-        if (byte == '"') {
-            s->state = JSON_SCAN_VALUE;
-        } else if (byte == '\\') {
-            s->state = JSON_SCAN_ESCAPE;
-        }
+    } else if (byte == '"') {
+        s->state = JSON_SCAN_VALUE;
+    } else if (byte == '\\') {
+        s->state = JSON_SCAN_ESCAPE;
+    }
+}
+
+static void scan_byte(struct json_scan *s, uint8_t byte)
+{
+    if (s->state == JSON_SCAN_STRING || s->state == JSON_SCAN_ESCAPE) {
+        scan_string_byte(s, byte);
     } else if (byte == '"') {
         s->state = JSON_SCAN_STRING;
     } else if (byte == '{' || byte == '[') {

@@ -61,7 +61,7 @@ static const char *draw_word(uint64_t *rng)
 /* Repeat text until it has about this many bytes. */
 static const char *repeat(struct envelope *e, const char *text, int64_t bytes)
 {
-    size_t size = strlen(text), n = 1 + (size_t)bytes / size;
+    size_t size = strlen(text), n = 1 + (size_t)bytes / MAX(size, 1);
     char *all = arena_alloc(&e->arena, n * size + 1);
 
     for (size_t i = 0; i < n; i++) {

@@ -149,19 +149,20 @@ TEST(requests_are_counted_by_method_type_and_code)
 
 TEST(slow_request_holds_memory_and_is_timed_in_seconds)
 {
+    const int value_bytes = MIB / 2;
     struct call put;
 
     one_node_pass_ms(500); /* the member publishes its URLs */
     one_node.disk_hangs = true;
-    start_put(&put, "k", MIB / 2);
+    start_put(&put, "k", value_bytes);
     one_node_until(metric("etcd_server_proposals_pending") > 0);
-    check_metric("pawl_client_memory_bytes", >, MIB / 2);
+    check_metric("pawl_client_memory_bytes", >, value_bytes);
     check_metric("pawl_top_client_memory_bytes{client=\"127.0.0.1\"}", >,
-                 MIB / 2);
+                 value_bytes);
     test_clock_advance(3000);
     one_node.disk_hangs = false;
     ck_assert_int_eq(call_wait(&put), GRPC_OK);
-    check_metric("pawl_client_memory_bytes", <, MIB / 2);
+    check_metric("pawl_client_memory_bytes", <, value_bytes);
     check_metric("grpc_server_handling_seconds_bucket{" PUT_LABELS
                  ",le=\"2.5\"}",
                  ==, 0);
