@@ -18,7 +18,7 @@
 struct password_task {
     struct job job;
     struct passwords *passwords;
-    TAILQ_ENTRY(password_task) link;
+    TAILQ_ENTRY(password_task) link, login_link;
     char *address, *user; /* NULL: the task is not a login */
     /*
      * The number of other queued logins with the same address, plus the number
@@ -41,7 +41,13 @@ struct passwords {
     unsigned cost;                 /* the bcrypt cost of new hashes */
     struct password_task *running; /* the task on the worker thread, or NULL */
     TAILQ_HEAD(task_queue, password_task) queue; /* the oldest is first */
-    size_t n_logins;                             /* the logins in the queue */
+    /*
+     * The logins in the queue, in the same order. At most WAITING_MAX logins
+     * wait, but other tasks are not limited, so no operation may walk the whole
+     * queue.
+     */
+    struct task_queue logins;
+    size_t n_logins;
     struct crypt_data scratch; /* used only by the worker thread */
     /* The hash that is used for unknown users; see passwords_dummy_hash(). */
     char dummy_hash[CRYPT_OUTPUT_SIZE];
@@ -94,6 +100,7 @@ struct passwords *passwords_new(struct event_base *base, unsigned cost)
 
     p->cost = cost;
     TAILQ_INIT(&p->queue);
+    TAILQ_INIT(&p->logins);
     make_setting(p, p->dummy_hash);
     p->worker = worker_new(base, &config);
     return p;
@@ -126,17 +133,19 @@ static void enqueue(struct passwords *p, struct password_task *t)
 {
     struct password_task *other;
 
-    TAILQ_FOREACH(other, &p->queue, link)
-    {
-        if (t->address != NULL && other->address != NULL) {
-            size_t n = count_common(t, other);
-
-            t->n_related += n;
-            other->n_related += n;
-        }
-    }
-    p->n_logins += t->address != NULL;
     TAILQ_INSERT_TAIL(&p->queue, t, link);
+    if (t->address == NULL) {
+        return;
+    }
+    TAILQ_FOREACH(other, &p->logins, login_link)
+    {
+        size_t n = count_common(t, other);
+
+        t->n_related += n;
+        other->n_related += n;
+    }
+    TAILQ_INSERT_TAIL(&p->logins, t, login_link);
+    p->n_logins++;
 }
 
 static void dequeue(struct passwords *p, struct password_task *t)
@@ -144,19 +153,21 @@ static void dequeue(struct passwords *p, struct password_task *t)
     struct password_task *other;
 
     TAILQ_REMOVE(&p->queue, t, link);
-    p->n_logins -= t->address != NULL;
-    TAILQ_FOREACH(other, &p->queue, link)
+    if (t->address == NULL) {
+        return;
+    }
+    TAILQ_REMOVE(&p->logins, t, login_link);
+    p->n_logins--;
+    TAILQ_FOREACH(other, &p->logins, login_link)
     {
-        if (t->address != NULL && other->address != NULL) {
-            other->n_related -= count_common(t, other);
-        }
+        other->n_related -= count_common(t, other);
     }
 }
 
 /*
  * Returns the queued task that shares its address or user with the fewest other
  * logins (n_related). In a tie, returns the oldest task. For a task that is not
- * a login, n_related is 0.
+ * a login, n_related is 0, so the search never goes past the first such task.
  */
 static struct password_task *fewest_related(const struct passwords *p)
 {
@@ -164,6 +175,9 @@ static struct password_task *fewest_related(const struct passwords *p)
 
     TAILQ_FOREACH(t, &p->queue, link)
     {
+        if (t->n_related == 0) {
+            return t;
+        }
         if (t->n_related < best->n_related) {
             best = t;
         }
@@ -177,10 +191,9 @@ static struct password_task *most_related(const struct passwords *p)
 {
     struct password_task *worst = NULL, *t;
 
-    TAILQ_FOREACH(t, &p->queue, link)
+    TAILQ_FOREACH(t, &p->logins, login_link)
     {
-        if (t->address != NULL &&
-            (worst == NULL || t->n_related >= worst->n_related)) {
+        if (worst == NULL || t->n_related >= worst->n_related) {
             worst = t;
         }
     }

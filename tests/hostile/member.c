@@ -103,7 +103,7 @@ static void begin_start(struct pawld *m, size_t i, const char *directory,
     };
 
     if (options_parse(&m->options, ARRAY_LENGTH(argv), argv) != OPTIONS_RUN) {
-        log_die("the flags were refused");
+        log_die("the flags were rejected");
     }
     if (peer_key_load(&m->key, m->options.member_dir) != 0) {
         log_die("the member's key cannot be read");

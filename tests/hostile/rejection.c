@@ -252,7 +252,7 @@ static void check_request(struct trial *t, const struct cause *cause)
     }
     for (size_t i = 0; i < N_EFFECTS; i++) {
         if (after.effects[i] != before.effects[i]) {
-            t->run->fail("a refused request has changed %s from %" PRIu64
+            t->run->fail("a rejected request has changed %s from %" PRIu64
                          " to %" PRIu64,
                          effect_texts[i], before.effects[i], after.effects[i]);
         }
@@ -285,7 +285,7 @@ size_t rejections_check(const struct rejection_run *run)
         open_session(&t, i);
         for (int n = 0; n < TRIES_MIN || !is_covered(&t); n++) {
             if (n == TRIES_MAX) {
-                run->fail("no refusal of %s was checked", t.method->path);
+                run->fail("no rejection of %s was checked", t.method->path);
             }
             for (size_t j = 0; j < ARRAY_LENGTH(causes); j++) {
                 check_request(&t, &causes[j]);

@@ -106,6 +106,7 @@ static struct {
     size_t n_floods;
     bool wave_lacks_quorum;
     size_t iteration_work_max; /* as in struct attack */
+    bool limit_includes_input; /* see struct attack */
     bool is_staged;   /* the second flood waits until the first one is idle */
     size_t n_settled; /* floods that have become idle in this way */
 
@@ -285,6 +286,9 @@ static size_t iteration_work_max(void)
 {
     size_t bytes = 0;
 
+    if (run.limit_includes_input) {
+        return run.iteration_work_max;
+    }
     for (size_t i = run.n_settled; i < run.n_floods; i++) {
         bytes += run.floods[i].n_bytes;
     }
@@ -989,7 +993,7 @@ void search_rejections(uint64_t seed, const char *directory)
         .end_alarms = end_alarms,
         .fail = fail,
     });
-    printf("%zu refusals of %zu methods had no effect\n", n, run.n_methods);
+    printf("%zu rejections of %zu methods had no effect\n", n, run.n_methods);
 }
 
 static void add_flood(const struct attack *a)
@@ -1025,6 +1029,7 @@ void search_repeat(const struct attack *a, const char *directory)
         make_values_cold();
     }
     run.iteration_work_max = a->iteration_work_max;
+    run.limit_includes_input = a->limit_includes_input;
     run.is_staged = a->first != NULL;
     if (run.is_staged) {
         add_flood(a->first);

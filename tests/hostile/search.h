@@ -52,6 +52,7 @@ struct attack {
      * default of the search.
      */
     size_t iteration_work_max;
+    bool limit_includes_input; /* nothing is added to that limit for input */
     size_t n_ranges; /* not 0: the number of keys that its user may access */
     size_t n_block_leases; /* further leases, at the start of block 1 */
     /* If first is not NULL, its flood is sent first, and stays connected. */

@@ -216,11 +216,11 @@ static void hold(struct client_thread *c, struct lock *lock, enum mode mode,
     released = release(c, l);
     n_lost += !released;
     if (released && written == PAWL_FENCED) {
-        run_finding(&run, "the token %" PRId64 " of a holder was refused",
+        run_finding(&run, "the token %" PRId64 " of a holder was rejected",
                     l->token);
     }
     if (random_below(&c->random, 8) == 0 && write_fenced(c, l) != PAWL_FENCED) {
-        run_finding(&run, "the old token %" PRId64 " was not refused: %s",
+        run_finding(&run, "the old token %" PRId64 " was not rejected: %s",
                     l->token, pawl_error(c->pawl));
     }
     if (released) {
