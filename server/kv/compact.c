@@ -55,27 +55,23 @@ void kv_pin(struct kv *kv, struct kv_pin *pin)
 {
     pin->kv = kv;
     pin->compacted = kv->compacted;
-    LIST_INSERT_HEAD(&kv->pins, pin, link);
+    TAILQ_INSERT_TAIL(&kv->pins, pin, link);
 }
 
 void kv_unpin(struct kv_pin *pin)
 {
     if (pin->kv != NULL) {
-        LIST_REMOVE(pin, link);
+        TAILQ_REMOVE(&pin->kv->pins, pin, link);
         pin->kv = NULL;
     }
 }
 
 int64_t kv_removable(const struct kv *kv)
 {
-    int64_t revision = kv->compacted;
-    const struct kv_pin *pin;
+    /* The compacted revision only rises, so the oldest pin has the lowest. */
+    const struct kv_pin *oldest = TAILQ_FIRST(&kv->pins);
 
-    LIST_FOREACH(pin, &kv->pins, link)
-    {
-        revision = pin->compacted < revision ? pin->compacted : revision;
-    }
-    return revision;
+    return oldest != NULL ? oldest->compacted : kv->compacted;
 }
 
 void kv_skip_to(struct kv *kv, int64_t revision)

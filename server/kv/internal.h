@@ -187,7 +187,7 @@ struct kv {
     struct record *
         *compactable; /* the records with older changes, or deleted */
     size_t n_compactable, compactable_capacity;
-    LIST_HEAD(, kv_pin) pins;
+    TAILQ_HEAD(, kv_pin) pins; /* the oldest is first */
     /*
      * The current walk over compactable[] removes the changes that a compaction
      * at this revision makes obsolete.

@@ -37,6 +37,7 @@ struct kv *kv_new(void)
     kv->persisted = 1;
     kv->compacted = kv->trimmed = -1;
     kv->next_trim = INT64_MAX;
+    TAILQ_INIT(&kv->pins);
     return kv;
 }
 
@@ -58,8 +59,8 @@ static void free_unused(struct kv *kv)
 
 static void unpin_all(struct kv *kv)
 {
-    while (!LIST_EMPTY(&kv->pins)) {
-        kv_unpin(LIST_FIRST(&kv->pins));
+    while (!TAILQ_EMPTY(&kv->pins)) {
+        kv_unpin(TAILQ_FIRST(&kv->pins));
     }
 }
 

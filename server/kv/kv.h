@@ -218,7 +218,7 @@ enum status kv_compact(struct kv *kv, int64_t revision);
  * the store.
  */
 struct kv_pin {
-    LIST_ENTRY(kv_pin) link;
+    TAILQ_ENTRY(kv_pin) link;
     struct kv *kv; /* NULL once unpinned */
     int64_t compacted;
 };

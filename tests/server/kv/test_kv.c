@@ -972,6 +972,23 @@ TEST(oldest_is_the_live_pair_with_the_lowest_create_revision)
     ck_assert(slice_is(pair.key, "b/a"));
 }
 
+TEST(oldest_pin_decides_what_is_removable)
+{
+    struct kv_pin pins[3];
+
+    for (size_t i = 0; i < ARRAY_LENGTH(pins); i++) {
+        put("a", "1");
+        kv_pin(kv, &pins[i]);
+        ck_assert_int_eq(kv_compact(kv, kv_revision(kv)), ST_OK);
+    }
+    kv_unpin(&pins[1]);
+    ck_assert_int_eq(kv_removable(kv), -1);
+    kv_unpin(&pins[0]);
+    ck_assert_int_eq(kv_removable(kv), kv_compacted(kv) - 1);
+    kv_unpin(&pins[2]);
+    ck_assert_int_eq(kv_removable(kv), kv_compacted(kv));
+}
+
 /* Clients can make pins overlap without end. */
 TEST(pin_keeps_no_replaced_values_in_memory)
 {
