@@ -8,6 +8,7 @@
 #define uthash_fatal(text) abort()
 #include <uthash.h>
 
+#include "proto/base/array.h"
 #include "server/node/append.h"
 #include "server/node/internal.h"
 #include "server/node/level.h"
@@ -569,32 +570,39 @@ static enum status overdue_status(const struct node *n,
     return node_timeout_status(n, node_proposal_is_sent(p));
 }
 
-/* End one overdue proposal of the list, and return false if there is none. The
- * caller searches again from the start, because done() may change the lists. */
-static bool expire_one(struct node *n, struct proposal_list *list,
-                       uint64_t now_ms, const struct apply_result *in_progress)
+/*
+ * End the overdue proposals of the list. Their request numbers are collected
+ * first, because done() may end, cancel or move any other proposal.
+ */
+static void expire_list(struct node *n, const struct proposal_list *list,
+                        uint64_t now_ms, const struct apply_result *in_progress)
 {
+    uint64_t *requests = NULL;
+    size_t n_requests = 0, capacity = 0;
     struct node_proposal *p;
 
     TAILQ_FOREACH(p, list, link)
     {
         if (is_overdue(n, p, now_ms) &&
             (in_progress == NULL || p != proposal_of(n, in_progress))) {
-            end_proposal(n, p, overdue_status(n, p), NULL);
-            return true;
+            ARRAY_PUSH(requests, n_requests, capacity, p->request);
         }
     }
-    return false;
+    for (size_t i = 0; i < n_requests; i++) {
+        p = find_proposal(n->proposals, requests[i]);
+        if (p != NULL && is_overdue(n, p, now_ms)) {
+            end_proposal(n, p, overdue_status(n, p), NULL);
+        }
+    }
+    free(requests);
 }
 
 void node_proposals_tick(struct node *n, uint64_t now_ms,
                          const struct apply_result *in_progress)
 {
-    while (expire_one(n, &n->proposals->queued, now_ms, in_progress)) {
-    }
-    while (expire_one(n, &n->proposals->waiting, now_ms, in_progress) ||
-           expire_one(n, &n->proposals->sent, now_ms, in_progress)) {
-    }
+    expire_list(n, &n->proposals->queued, now_ms, in_progress);
+    expire_list(n, &n->proposals->waiting, now_ms, in_progress);
+    expire_list(n, &n->proposals->sent, now_ms, in_progress);
 }
 
 /* Fails all proposals of the list, because the node is stopping. */

@@ -297,6 +297,35 @@ TEST(unsent_write_ends_before_the_client_timeout)
     three_nodes_free(w);
 }
 
+/* The first half of the writes has no client timeout. A search that restarts
+ * after each expiry needs minutes for this test. */
+TEST(many_unsent_writes_expire_behind_others_that_still_wait)
+{
+    const size_t n = 200000;
+    struct three_nodes *w = three_nodes_new();
+    struct fake_write *writes = mem_alloc(n, sizeof(*writes));
+    Etcdserverpb__PutRequest put = ETCDSERVERPB__PUT_REQUEST__INIT;
+    struct arena arena; /* shared by all writes, to save memory */
+    size_t n_wrong = 0;
+
+    arena_init(&arena);
+    three_nodes_isolate(w, 1, true);
+    for (size_t i = 0; i < n; i++) {
+        fake_write_init(&writes[i]);
+        node_propose(w->members[0].node, &writes[i].proposal,
+                     COMMAND_WITH(PUT, put, &put), &arena, false);
+        writes[i].proposal.give_up_ms = i < n / 2 ? 0 : w->now_ms + 1;
+    }
+    three_nodes_pass_ms(w, 100);
+    for (size_t i = 0; i < n; i++) {
+        n_wrong += writes[i].done != (i < n / 2 ? 0 : 1);
+    }
+    ck_assert_uint_eq(n_wrong, 0);
+    three_nodes_free(w);
+    arena_release(&arena);
+    free(writes);
+}
+
 /* A follower does not forward it either: the message could end the stream. */
 TEST(write_above_the_size_of_an_entry_is_rejected, .first = 1,
      .runs = THREE_NODES)
