@@ -55,9 +55,11 @@ check "-d is --discovery-srv" fails_with "cannot be used with --endpoints" ./etc
 
 # A waiter reads the last write of the previous holder at its ETCD_LOCK_REV.
 has_two_keys() { [ "$(ctl get job/ --prefix --keys-only | grep -c job/)" = 2 ]; }
+lease=7 # `lease grant` would print an ID with leading zeros, which a lock key must not have.
 for program in etcdctl ./etcdctl; do
-    lease=$(ctl lease grant 1h | awk '{ print $2 }')
+    quietly post lease/grant "{\"ID\": $lease, \"TTL\": 3600}"
     quietly ctl put "job/$lease" '' --lease "$lease"
+    require "the lock is held before $program asks for it" prints "job/$lease" ctl lock-check job
     "$program" --endpoints "$PAWLCTL_ENDPOINTS" --dial-timeout 100s --command-timeout 100s \
         lock job --ttl 3600 printenv ETCD_LOCK_KEY ETCD_LOCK_REV >variables 2>/dev/null &
     require "$program lock waits" until_true has_two_keys
