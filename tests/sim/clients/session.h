@@ -121,6 +121,9 @@ struct op {
     bool is_hijack;   /* sent by a user who does not own the session */
     uint64_t attempt; /* the newest; see struct attempt */
     unsigned tries;
+    /* After partial responses to a renewal: when the first of those attempts
+     * arrived (minority.c). Otherwise 0. */
+    uint64_t unconfirmed_since_us;
     struct op_answer answer;
 };
 

@@ -23,6 +23,8 @@
 /* A pause of about this length ends during the election that it causes. */
 #define SUSPECT_US 300000
 #define CATCH_UP_US 1000000
+/* STALL_MS in server/api/pawllease.c. */
+#define RENEW_STALL_US 200000
 
 void minority_set_base_options(struct run_options *o, unsigned n_nodes)
 {
@@ -151,14 +153,27 @@ static uint64_t held_since_us(struct cluster *c, const struct op *op)
     return cluster_now(c);
 }
 
+/*
+ * Returns true if a Renew call has stalled, for example during a failover, and
+ * has therefore reported its lease as not confirmed. The client retries it.
+ */
+static bool is_partial_renewal(const struct op *op, const struct attempt *a,
+                               uint64_t took_us)
+{
+    return op->kind == OP_RENEW && a->answer.ttl_s < 0 &&
+           took_us >= RENEW_STALL_US;
+}
+
 void minority_check(struct process *p, uint64_t attempt, uint64_t arrived_us)
 {
     struct cluster *c = p->cluster;
     const struct attempt *a = &c->attempts[attempt];
-    const struct op *op = &c->ops[a->op];
+    struct op *op = &c->ops[a->op];
     bool has_failed = a->answer.not_applied || a->answer.unknown;
-    uint64_t from_us = arrived_us;
+    uint64_t from_us =
+        op->unconfirmed_since_us != 0 ? op->unconfirmed_since_us : arrived_us;
 
+    op->unconfirmed_since_us = 0; /* a retry at a faulty member is not timed */
     if (c->minority_since_us == 0 || arrived_us < c->minority_since_us ||
         arrived_us < p->minority_fault.recovered_us) {
         return;
@@ -167,6 +182,9 @@ void minority_check(struct process *p, uint64_t attempt, uint64_t arrived_us)
         uint64_t held_us = held_since_us(c, op);
 
         from_us = MAX(from_us, held_us);
+    } else if (is_partial_renewal(op, a, cluster_now(c) - arrived_us)) {
+        op->unconfirmed_since_us = from_us;
+        has_failed = false;
     }
     c->stats.timed_requests++;
     if (has_failed || cluster_now(c) - from_us > BOUND_US) {

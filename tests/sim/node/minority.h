@@ -2,7 +2,8 @@
  * minority.h - runs whose only fault is a paused or slow minority, and their
  * liveness invariant (O12): at all other members, each request succeeds within
  * two seconds. For a lock request that waits, that time begins when its key
- * holds the lock in the committed log.
+ * holds the lock in the committed log. A renewal that gets a partial response
+ * is timed together with its retries.
  */
 #ifndef TESTS_SIM_MINORITY_H
 #define TESTS_SIM_MINORITY_H
