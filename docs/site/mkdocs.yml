@@ -80,3 +80,4 @@ nav:
       - Lock protocol: docs/lock-protocol.md
       - How etcd behaves: docs/etcd-behaviour.md
       - Release notes: NEWS.md
+      - How this release was tested: docs/release-testing.md
