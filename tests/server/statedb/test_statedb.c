@@ -3,8 +3,8 @@
  * holds a prefix of the changes, together with the applied index of exactly
  * that prefix.
  */
+#include <limits.h>
 #include <pthread.h>
-#include <semaphore.h>
 #include <sqlite3.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -496,12 +496,35 @@ TEST(F2_corruption_in_a_checkpointed_wal_does_not_change_the_file)
     free(copy);
 }
 
+static int sleep_in_real_time(sqlite3_vfs *vfs, int us)
+{
+    (void)vfs;
+    usleep((useconds_t)us); /* the test clock does not replace this call */
+    return us;
+}
+
+static int set_busy_timeout(sqlite3 *db, char **message, const void *api)
+{
+    (void)message;
+    (void)api;
+    return sqlite3_busy_timeout(db, INT_MAX);
+}
+
+/*
+ * Call this before opening a database that several threads use. A reader that
+ * races with a commit briefly takes the write lock of the WAL, so connections
+ * need a busy handler, as in pawld. SQLite must sleep in real time, because the
+ * test clock stands still while the other threads run.
+ */
+static void wait_for_locks_in_real_time(void)
+{
+    sqlite3_vfs_find(NULL)->xSleep = sleep_in_real_time;
+    ck_assert_int_eq(sqlite3_auto_extension((void (*)(void))set_busy_timeout),
+                     SQLITE_OK);
+}
+
 static struct statedb *fetched_db;
 static atomic_bool fetches_end;
-/* Each write allows more fetches than it takes time for. So the threads pause
- * only if SQLite makes the writer sleep, and then the clock can advance. */
-static sem_t fetches_allowed;
-#define FETCHES_PER_WRITE 500
 
 static void *keep_fetching(void *who)
 {
@@ -509,20 +532,13 @@ static void *keep_fetching(void *who)
     Mvccpb__KeyValue pair;
 
     arena_init(&arena);
-    while (sem_wait(&fetches_allowed) == 0 && !fetches_end) {
+    while (!fetches_end) {
         ASSERT(statedb_fetch(fetched_db, *(enum statedb_fetcher *)who, 2, 0,
                              &arena, &pair));
         arena_reset(&arena);
     }
     arena_release(&arena);
     return NULL;
-}
-
-static void allow_fetches(void)
-{
-    for (int i = 0; i < FETCHES_PER_WRITE; i++) {
-        ASSERT(sem_post(&fetches_allowed) == 0);
-    }
 }
 
 /* The fetches overlap, so the WAL has a reader at almost any time. */
@@ -534,27 +550,26 @@ TEST(G3_the_wal_restarts_while_several_threads_fetch)
     char *wal = mem_printf("%s-wal", path);
     struct stat st;
 
+    wait_for_locks_in_real_time();
     ck_assert_int_eq(
         statedb_open(path, NULL, 1, 2, &fetched_db, error, sizeof(error)),
         STATEDB_OK);
     ck_assert_int_eq(statedb_set_wal_pages(fetched_db, 16), STATEDB_OK);
-    ck_assert_int_eq(sem_init(&fetches_allowed, 0, 0), 0);
     memset(value, 'x', sizeof(value) - 1);
     for (int i = 0; i < 40; i++) {
-        allow_fetches();
         state_machine_put(&m, "a", value, 0);
         ck_assert_int_eq(write_all(fetched_db), STATEDB_OK);
+        /* Check after each write, because an oversized WAL is truncated. */
+        ck_assert_int_eq(stat(wal, &st), 0);
+        ck_assert_int_lt(st.st_size, 1000000); /* of 5 MB */
         for (size_t k = 0; i == 0 && k < ARRAY_LENGTH(who); k++) {
             pthread_create(&threads[k], NULL, keep_fetching, &who[k]);
         }
     }
     fetches_end = true;
-    allow_fetches();
     for (size_t k = 0; k < ARRAY_LENGTH(who); k++) {
         pthread_join(threads[k], NULL);
     }
-    ck_assert_int_eq(stat(wal, &st), 0);
-    ck_assert_int_lt(st.st_size, 1000000); /* of 5 MB */
     free(wal);
     statedb_close(fetched_db);
 }
@@ -667,11 +682,13 @@ static bool fetch_newest(struct writing *w)
 
 TEST(a_thread_fetches_while_the_state_thread_writes)
 {
-    struct writing w = {.db = open_db()};
+    struct writing w = {0};
     char *value = mem_alloc(50001, 1);
     pthread_t thread;
     void *result;
 
+    wait_for_locks_in_real_time();
+    w.db = open_db();
     memset(value, 'x', 50000);
     for (size_t i = 0; i < ARRAY_LENGTH(w.changes); i++) {
         for (int k = 0; k < 10; k++) {
