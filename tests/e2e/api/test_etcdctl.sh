@@ -497,13 +497,16 @@ check_failover() { # PREFIX
     until_true is_healthy
 }
 
-# All members have the same keys and values.
+# All members have the same keys and values. They are read at one revision, because the lease of
+# check_failover may expire between two reads.
 check_agreement() {
-    local client first=
+    local client revision first=
+    revision=$(json revision get kept/1)
     for client in ${all//,/ }; do
         endpoint=$client
-        etcd_ctl get "" --prefix -w json --consistency=l | sed 's/.*"kvs"//' \
-            >"$dir/now"
+        etcd_ctl get "" --prefix -w json --consistency=l --rev "$revision" |
+            sed 's/.*"kvs"//' >"$dir/now"
+        check "a member returns its keys" grep -q '"mod_revision"' "$dir/now"
         [ -n "$first" ] || cp "$dir/now" "$dir/first"
         first=no
         check_equal "the same keys and revisions" "$(md5sum <"$dir/first")" \
