@@ -17,8 +17,10 @@ done
 check "a metric has the end of the scrub" \
     until_true prints_line '^[1-9]' metric pawl_last_scrub_timestamp_seconds
 for i in 1 2 3; do
-    until_true prints k9 sqlite3 -readonly "$dir/n$i.data/member/state.db" 'SELECT key FROM revisions' || exit
+    # The compaction needs a checkpoint, so wait for it first: a reader could postpone the
+    # checkpoint until the next write.
     until_true grep -q 'compacting the Raft log' "$dir/n$i.log" || exit
+    until_true prints k9 sqlite3 -readonly "$dir/n$i.data/member/state.db" 'SELECT key FROM revisions' || exit
 done
 until_true prints OK ctl put k-last 'probably only in raft.db' || exit
 all=$(ctl get k --prefix)

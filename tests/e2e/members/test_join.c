@@ -4,7 +4,6 @@
  * the first start (D8, F6).
  */
 #include <inttypes.h>
-#include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -114,32 +113,20 @@ TEST(D8_member_that_joins_after_log_compaction_gets_a_snapshot_and_votes)
     cluster_free(c);
 }
 
-/* Until state.db has all that is committed, so that compaction is over. */
+/*
+ * Wait until state.db has all that is applied, so that compaction is over.
+ * HashKV waits for that write. Polling the file instead could block the
+ * checkpoint that the compaction needs.
+ */
 static void wait_for_state(struct cluster *c, size_t i)
 {
-    uint64_t deadline_ms = clock_ms() + WAIT_TIMEOUT_MS;
-    char *path = mem_printf("%s/state.db", cluster_member_dir(c, i));
-    struct member_status s;
-    uint64_t applied = 0;
+    Etcdserverpb__HashKVRequest rq = ETCDSERVERPB__HASH_KVREQUEST__INIT;
+    struct client *client = step_connect(c, i);
 
-    ck_assert(cluster_status(c, i, &s));
-    while (applied < s.commit) {
-        sqlite3_stmt *stmt;
-        sqlite3 *db;
-
-        ck_assert_int_eq(sqlite3_open_v2(path, &db, SQLITE_OPEN_READONLY, NULL),
-                         SQLITE_OK);
-        if (sqlite3_prepare_v2(db, "SELECT applied_index FROM state", -1, &stmt,
-                               NULL) == SQLITE_OK &&
-            sqlite3_step(stmt) == SQLITE_ROW) {
-            applied = (uint64_t)sqlite3_column_int64(stmt, 0);
-        }
-        sqlite3_finalize(stmt);
-        sqlite3_close(db);
-        ck_assert_uint_lt(clock_ms(), deadline_ms);
-        short_sleep();
-    }
-    free(path);
+    step_succeeds(client_call(client, "/etcdserverpb.Maintenance/HashKV",
+                              &rq.base,
+                              &etcdserverpb__hash_kvresponse__descriptor));
+    client_free(client);
 }
 
 /*
