@@ -210,6 +210,7 @@ struct statedb {
      */
     FILE *preallocated;
     bool preallocation_failed; /* statedb_fail() reports and clears this */
+    bool is_disk_full;         /* the last write failed for lack of space */
     uint64_t page_bytes;
     struct statedb_hash scrub; /* the position of the current scrub pass */
     uint64_t scrub_step_bytes; /* each step of that pass reads more than this */

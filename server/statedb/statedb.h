@@ -95,7 +95,7 @@ uint64_t statedb_scrubbed_ms(const struct statedb *db);
  * thread. */
 uint64_t statedb_scrub_run_ms(const struct statedb *db);
 /* Returns the size of the WAL if a reader in another process has made it grow
- * beyond its usual size, and otherwise 0. Any thread. */
+ * beyond its usual size or fill the disk, and otherwise 0. Any thread. */
 uint64_t statedb_pinned_wal_bytes(const struct statedb *db);
 
 /* The state of a scrub pass, from which a later process can resume it. */

@@ -244,14 +244,20 @@ static bool is_oversized(const struct statedb *db, int frames)
     return frames > 2 * db->wal_pages + WAL_SPARE_PAGES;
 }
 
-/* Record whether a reader has kept the last checkpoint from emptying an
- * oversized WAL. */
+/*
+ * Record whether a reader has kept the last checkpoint from emptying an
+ * oversized WAL. On a full disk the WAL cannot grow that large, so it is enough
+ * that a checkpoint is due. The report lasts until a checkpoint completes.
+ */
 static void report_pinned_wal(struct statedb *db)
 {
-    bool is_pinned = is_oversized(db, db->wal_frames);
+    bool is_due = db->wal_frames >= db->wal_pages;
+    bool was_pinned = db->pinned_wal_bytes > 0;
+    bool is_pinned = is_oversized(db, db->wal_frames) ||
+                     (is_due && (db->is_disk_full || was_pinned));
     char reader[64];
 
-    if (is_pinned && db->pinned_wal_bytes == 0) {
+    if (is_pinned && !was_pinned) {
         lockwait_describe_holder(db->path, reader, sizeof(reader));
         log_line(LOG_WARN,
                  "%s: a reader in %s is blocking checkpoints, so the WAL keeps "
@@ -580,6 +586,7 @@ enum statedb_status statedb_write(struct statedb *db,
     db->committed.origin_sum = db->origin_sum;
     if (!write_all(db, changes, n)) {
         st = statedb_fail(db, "write");
+        db->is_disk_full = st == STATEDB_FULL;
         db->rows_sum = db->committed.rows_sum;
         db->origin_sum = db->committed.origin_sum;
         db->has_unfinished = true;
@@ -589,6 +596,7 @@ enum statedb_status statedb_write(struct statedb *db,
         }
         return st;
     }
+    db->is_disk_full = false;
     db->is_removing = false;
     if (needs_checkpoint || db->wal_frames >= db->wal_pages) {
         st = statedb_checkpoint(db);

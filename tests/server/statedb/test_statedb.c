@@ -496,6 +496,46 @@ TEST(F2_corruption_in_a_checkpointed_wal_does_not_change_the_file)
     free(copy);
 }
 
+/* The disk fills up before the WAL is large enough to be reported for its size.
+ * Without a reader (_i is 0), none must be reported. */
+TEST(F7_reader_is_reported_when_a_small_wal_fills_the_disk, .runs = 2)
+{
+    static char value[100001];
+    bool has_reader = _i == 1;
+    const char *query = has_reader ? "BEGIN; SELECT * FROM state" : "";
+    struct statedb *db;
+    struct changeset *c;
+    sqlite3 *other;
+
+    memset(value, 'x', sizeof(value) - 1);
+    ck_assert_int_eq(open_with(FAULTY_VFS, &db), STATEDB_OK);
+    ck_assert_int_eq(statedb_set_wal_pages(db, 16), STATEDB_OK);
+    ck_assert_int_eq(sqlite3_open(path, &other), SQLITE_OK);
+    ck_assert_int_eq(sqlite3_exec(other, query, NULL, NULL, NULL), SQLITE_OK);
+    state_machine_put(&m, "a", value, 0);
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    ck_assert_uint_eq(statedb_pinned_wal_bytes(db), 0);
+
+    state_machine_put(&m, "b", value, 0);
+    c = applier_take_changes(m.applier);
+    fault = (struct fault){
+        .kinds = FAULT_WRITE, .always = true, .code = SQLITE_FULL};
+    ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_FULL);
+    ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_FULL); /* the retry */
+    ck_assert_int_eq(statedb_pinned_wal_bytes(db) > 0, has_reader);
+
+    fault = (struct fault){.after = -1};
+    ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
+    ck_assert_int_eq(statedb_pinned_wal_bytes(db) > 0, has_reader);
+
+    sqlite3_close(other);
+    state_machine_put(&m, "c", "x", 0);
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    ck_assert_uint_eq(statedb_pinned_wal_bytes(db), 0);
+    changeset_free(c);
+    statedb_close(db);
+}
+
 static int sleep_in_real_time(sqlite3_vfs *vfs, int us)
 {
     (void)vfs;
