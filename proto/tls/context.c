@@ -154,13 +154,6 @@ static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
     return ok;
 }
 
-static int accept_any(X509_STORE_CTX *store, void *context)
-{
-    (void)store;
-    (void)context;
-    return 1;
-}
-
 /*
  * A server prefers HTTP/1.1 in ALPN. HTTP/2 is for gRPC only, whose clients
  * offer nothing else. Clients that offer both, such as browsers and curl, want
@@ -188,6 +181,27 @@ static int choose_protocol(SSL *ssl, const unsigned char **out,
 }
 
 /*
+ * Only the key exchanges that etcd supports are enabled. OpenSSL's defaults
+ * include finite-field groups, with which one ClientHello costs the server over
+ * 100 ms (CVE-2002-20001). The first list that this OpenSSL accepts is used.
+ */
+static void set_groups(SSL_CTX *ctx)
+{
+    static const char *const lists[] = {
+        "*X25519MLKEM768/*X25519:P-256/P-384:P-521",     /* since OpenSSL 3.5 */
+        "X25519:P-256:P-384:P-521", "P-256:P-384:P-521", /* in FIPS mode */
+    };
+
+    ERR_set_mark();
+    for (size_t i = 0; i < ARRAY_LENGTH(lists); i++) {
+        if (SSL_CTX_set1_groups_list(ctx, lists[i]) == 1) {
+            break;
+        }
+    }
+    ERR_pop_to_mark();
+}
+
+/*
  * No session is resumed: a resumed one would not check the certificate again,
  * which may have expired. Connections live long, so this costs little.
  */
@@ -196,6 +210,11 @@ static void set_options(SSL_CTX *ctx, const struct tls *t)
     SSL_CTX_set_options(ctx, SSL_OP_NO_TICKET | SSL_OP_NO_RENEGOTIATION |
                                  SSL_OP_NO_COMPRESSION |
                                  SSL_OP_CIPHER_SERVER_PREFERENCE);
+#ifdef SSL_OP_NO_RX_CERTIFICATE_COMPRESSION
+    /* tls_screen_certificates() cannot read a compressed message. */
+    SSL_CTX_set_options(ctx, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
+#endif
+    set_groups(ctx);
     /* Prefer the suites of TLS 1.3 in etcd's order, the fastest first. */
     SSL_CTX_set_ciphersuites(ctx,
                              "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"
@@ -215,7 +234,7 @@ static void set_check(SSL_CTX *ctx, const struct tls *t)
     SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
                        NULL);
     SSL_CTX_set_cert_verify_callback(
-        ctx, t->check == TLS_CHECK_KEY ? accept_any : tls_verify,
+        ctx, t->check == TLS_CHECK_KEY ? tls_verify_key : tls_verify,
         (void *)(uintptr_t)t); /* the cast is safe: the callback only reads t */
 }
 

@@ -198,11 +198,40 @@ static struct tls_session *new_session(struct tls *t, bool is_client)
     return s;
 }
 
+/*
+ * This is OpenSSL's only callback between receiving a client's certificates and
+ * parsing them. It cannot return an error, so it erases a rejected message,
+ * which makes the handshake fail immediately.
+ */
+static void on_message(int is_sent, int version, int type, const void *data,
+                       size_t size, SSL *ssl, void *context)
+{
+    struct tls_session *s = SSL_get_app_data(ssl);
+    uint8_t *message = (uint8_t *)(uintptr_t)data;
+    const char *reason;
+
+    (void)context;
+    if (is_sent || type != SSL3_RT_HANDSHAKE || size < SSL3_HM_HEADER_LENGTH ||
+        message[0] != SSL3_MT_CERTIFICATE) {
+        return;
+    }
+    message += SSL3_HM_HEADER_LENGTH;
+    size -= SSL3_HM_HEADER_LENGTH;
+    reason = tls_screen_certificates((struct slice){message, size},
+                                     version == TLS1_3_VERSION);
+    if (reason != NULL) {
+        memset(message, 0, size);
+        free(s->error);
+        s->error = mem_strdup(reason);
+    }
+}
+
 struct tls_session *tls_accept(struct tls *t)
 {
     struct tls_session *s = new_session(t, false);
 
     SSL_set_accept_state(s->ssl);
+    SSL_set_msg_callback(s->ssl, on_message);
     return s;
 }
 
@@ -261,6 +290,9 @@ static const char *explain_certificate(long verified)
         return "has been revoked";
     case TLS_ERROR_COMMON_NAME:
         return "has a common name that is not allowed";
+    case TLS_ERROR_LARGE_KEY:
+        return "has a key of more than 8192 bits, or an RSA exponent of more "
+               "than 31 bits";
     case TLS_ERROR_NO_SERVER:
         return "is only valid for clients: a member requires serverAuth, or a "
                "name in --peer-cert-allowed-cn";
@@ -361,7 +393,7 @@ static bool continue_handshake(struct tls_session *s)
         s->error = mem_strdup(TLS_PEER_PORT_ERROR);
         return false;
     }
-    if (n != 1) {
+    if (n != 1 || s->error != NULL) {
         return check_result(s, n);
     }
     cert = SSL_get0_peer_certificate(s->ssl);

@@ -4,6 +4,7 @@
  * names, and the rules in which Go differs from OpenSSL: certificates that work
  * with etcd work here.
  */
+#include <openssl/core_names.h>
 #include <openssl/err.h>
 #include <stdlib.h>
 #include <string.h>
@@ -37,6 +38,89 @@ char *tls_common_name(X509 *cert)
     }
     OPENSSL_free(utf8);
     return name;
+}
+
+/* ---- expensive certificates ---------------------------------------------- */
+
+#define CERTIFICATES_MAX 16
+/* These two limits are those of etcd. */
+#define KEY_BITS_MAX 8192
+#define EXPONENT_BITS_MAX 31
+
+static bool is_from_client(const X509_STORE_CTX *store)
+{
+    return SSL_is_server(X509_STORE_CTX_get_ex_data(
+        store, SSL_get_ex_data_X509_STORE_CTX_idx()));
+}
+
+/*
+ * Take a vector whose length has length_bytes from the start of in (RFC 8446
+ * §3.4). The result ends early if in does.
+ */
+static struct slice take_vector(struct slice *in, size_t length_bytes)
+{
+    struct slice vector = {0};
+
+    for (; length_bytes > 0 && in->size > 0; length_bytes--, in->size--) {
+        vector.size = vector.size << 8 | *in->data++;
+    }
+    vector = (struct slice){in->data, MIN(vector.size, in->size)};
+    in->data += vector.size;
+    in->size -= vector.size;
+    return vector;
+}
+
+/*
+ * OpenSSL decodes the keys of all certificates before it verifies any. That
+ * takes up to a millisecond for a standard key, and 100 ms for a key that
+ * defines its own elliptic curve, which RFC 5480 §2.1.1 forbids.
+ */
+const char *tls_screen_certificates(struct slice body, bool is_tls_1_3)
+{
+    /* The OID id-fieldType, with which the definition of a curve begins. */
+    static const uint8_t field_type[] = {0x2a, 0x86, 0x48, 0xce, 0x3d, 0x01};
+    struct slice list;
+
+    /* RFC 8446 §4.4.2 adds a context and extensions to the older format. */
+    (void)take_vector(&body, is_tls_1_3 ? 1 : 0);
+    list = take_vector(&body, 3);
+    for (size_t n = 1; list.size > 0; n++) {
+        struct slice der = take_vector(&list, 3);
+
+        if (n > CERTIFICATES_MAX) {
+            return "the client sent a chain of more than 16 certificates";
+        }
+        if (memmem(der.data, der.size, field_type, sizeof(field_type))) {
+            return "the client sent a certificate with explicit elliptic curve "
+                   "parameters; only named curves are supported";
+        }
+        (void)take_vector(&list, is_tls_1_3 ? 2 : 0);
+    }
+    return NULL;
+}
+
+static bool is_too_large(const EVP_PKEY *key)
+{
+    BIGNUM *exponent = NULL; /* only an RSA key has one */
+    bool has_large_exponent =
+        EVP_PKEY_get_bn_param(key, OSSL_PKEY_PARAM_RSA_E, &exponent) == 1 &&
+        BN_num_bits(exponent) > EXPONENT_BITS_MAX;
+
+    BN_free(exponent);
+    return has_large_exponent || EVP_PKEY_get_bits(key) > KEY_BITS_MAX;
+}
+
+int tls_verify_key(X509_STORE_CTX *store, void *context)
+{
+    const EVP_PKEY *key = X509_get0_pubkey(X509_STORE_CTX_get0_cert(store));
+
+    (void)context;
+    /* OpenSSL itself rejects a key that it could not decode. */
+    if (is_from_client(store) && key != NULL && is_too_large(key)) {
+        X509_STORE_CTX_set_error(store, TLS_ERROR_LARGE_KEY);
+        return 0;
+    }
+    return 1;
 }
 
 /* ---- the chain ----------------------------------------------------------- */
@@ -102,9 +186,7 @@ static bool allows_use(X509 *cert, uint32_t use)
 static bool chain_allows_use(X509_STORE_CTX *store)
 {
     STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
-    const SSL *ssl =
-        X509_STORE_CTX_get_ex_data(store, SSL_get_ex_data_X509_STORE_CTX_idx());
-    uint32_t use = SSL_is_server(ssl) ? XKU_SSL_CLIENT : XKU_SSL_SERVER;
+    uint32_t use = is_from_client(store) ? XKU_SSL_CLIENT : XKU_SSL_SERVER;
 
     for (int i = 0; i < sk_X509_num(chain); i++) {
         if (!allows_use(sk_X509_value(chain, i), use)) {
@@ -267,7 +349,7 @@ int tls_verify(X509_STORE_CTX *store, void *context)
     X509 *cert = X509_STORE_CTX_get0_cert(store);
     int error = X509_V_OK;
 
-    if (X509_verify_cert(store) != 1) {
+    if (tls_verify_key(store, context) != 1 || X509_verify_cert(store) != 1) {
         return 0;
     }
     if (!chain_allows_use(store)) {
