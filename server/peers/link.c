@@ -1,8 +1,7 @@
 /*
  * link.c - the four streams that this member opens to another member: for
  * appends, for the other Raft messages, for forwarded requests, and for leases.
- * A stream is opened when there is something to send, and again after it is
- * lost.
+ * peers.h says when they are opened.
  */
 #include <stdio.h>
 #include <stdlib.h>
@@ -805,12 +804,16 @@ static void send_forward_hello(struct peer_stream *s, struct rpc_call *call)
     rpc_call_send(call, &request.base);
 }
 
-/* Requests wait until the other member has sent its Hello. */
+/*
+ * Requests wait until the other member has sent its Hello. The stream is opened
+ * before its first request, because a flood of handshakes at the other member
+ * could delay a new connection for longer than a lease lasts.
+ */
 static void flush_forwards(struct peer_stream *s)
 {
     struct rpc_call *call;
 
-    if (s->batch->n == 0) {
+    if (s->batch->n == 0 && (s->call != NULL || !s->link->raft.up)) {
         return;
     }
     call = stream_get_call(s, &forward_events);

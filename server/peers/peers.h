@@ -17,9 +17,9 @@
  * The two Raft connections are always open, between followers too. If one is
  * lost, it is opened again every reconnect_ms; every 100 ms while there are
  * messages to send; and immediately when the other member connects. The other
- * two are opened for their first request. While a connection is down, Raft
- * messages are dropped. node_on_forward_unsent() reports the requests that
- * certainly were not sent.
+ * two are opened as soon as the member has responded, or for a request. While a
+ * connection is down, Raft messages are dropped. node_on_forward_unsent()
+ * reports the requests that certainly were not sent.
  *
  *     MEMBER --- not in the list, and removed ---> REMOVED
  *       |  ^                                          |

@@ -386,6 +386,13 @@ TEST(A10_member_that_reconnects_gets_a_connection_back_at_once)
     rpc_server_free(server);
 }
 
+TEST(streams_for_requests_are_open_before_the_first_request)
+{
+    leader_accepts_raft = true;
+    wait_until(n_hellos == 2, tick());
+    ck_assert_uint_eq(n_proposals + n_keepalives, 0);
+}
+
 /* A keepalive is useless if it arrives after its lease has expired. */
 TEST(I13_keepalive_overtakes_forwarded_writes)
 {
