@@ -13,14 +13,29 @@
 /* Each kind of wrong credentials is logged at most once in this interval. */
 #define REJECTED_LOG_MS 60000
 
+/*
+ * Only a new signing key can make an invalid token valid, so it is not checked
+ * again until then. Otherwise all requests with forged tokens that wait for one
+ * read index would have their signatures checked in one event loop iteration.
+ */
 static enum status find_user_of_token(struct rpc_call *c, struct arena *arena,
                                       struct auth_subject *who)
 {
     const struct service *s = service_of(c);
+    struct slice key = auth_token_key(service_auth(c));
+    struct caller *g = caller_of(c);
+    enum status st;
 
-    return tokens_identify(s->tokens, service_auth(c),
-                           caller_of(c)->metadata.token,
-                           caller_clock_for_tokens(s), arena, who);
+    if (g->has_invalid_token && slice_equal(g->token_key, key)) {
+        return ST_INVALID_AUTH_TOKEN;
+    }
+    st = tokens_identify(s->tokens, service_auth(c), g->metadata.token,
+                         caller_clock_for_tokens(s), arena, who);
+    if (st == ST_INVALID_AUTH_TOKEN) {
+        g->has_invalid_token = true;
+        g->token_key = arena_copy_slice(rpc_call_arena(c), key);
+    }
+    return st;
 }
 
 struct caller *caller_of(struct rpc_call *c)

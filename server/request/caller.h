@@ -20,6 +20,9 @@ struct caller {
     /* The user, and the auth revision of the credentials. */
     struct auth_subject who;
     enum status identity; /* why the token is invalid; or ST_OK */
+    /* The token was found invalid, and the state's signing key at that time. */
+    bool has_invalid_token;
+    struct slice token_key;
     /* The rest belongs to authorize.c. */
     struct node_read *held; /* the request waits for this read index; or NULL */
     enum status rejection;  /* why the request is held or rejected; or ST_OK */
