@@ -13,6 +13,8 @@
 
 /* The longest content type that is echoed in the response. */
 #define SUBTYPE_BYTES_MAX 64
+/* Decoding a message of up to this size takes a few milliseconds at worst. */
+#define SMALL_MESSAGE_BYTES ((size_t)8 << 10)
 
 /* ---- the interceptor ----------------------------------------------------- */
 
@@ -26,6 +28,17 @@ static bool may_pass(struct rpc_call *c, const ProtobufCMessage *m)
 
     return s->interceptor == NULL ||
            s->interceptor->decide(s->interceptor_context, c, m) == RPC_PASS;
+}
+
+bool rpc_call_may_decode(struct rpc_call *c, size_t size)
+{
+    const struct rpc_server *s = c->connection->server;
+
+    if (size > SMALL_MESSAGE_BYTES && c->connection->is_unauthenticated &&
+        s->interceptor != NULL && s->interceptor->check_credentials != NULL) {
+        s->interceptor->check_credentials(s->interceptor_context, c);
+    }
+    return !call_has_ended(c);
 }
 
 void rpc_call_pass(struct rpc_call *c)
@@ -412,6 +425,13 @@ static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
     size_t available = budget_available(rpc_call_memory(c)) + BUDGET_OWN_BYTES;
     ProtobufCMessage *message;
 
+    if (!rpc_call_may_decode(c, size)) {
+        return NULL;
+    }
+    if (c->connection->is_unauthenticated &&
+        c->connection->server->limits.limits_unauthenticated) {
+        available = MIN(available, RPC_UNAUTHENTICATED_MESSAGE_BYTES);
+    }
     arena_limit_allocator(arena, available + DECODE_FACTOR * size);
     message = call_decode(c, arena, data, size);
     if (message == NULL && arena->was_rejected && available < DECODE_BYTES) {

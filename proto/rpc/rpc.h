@@ -220,6 +220,11 @@ struct rpc_interceptor {
      * every caller is known.
      */
     bool (*is_known)(void *context, struct rpc_call *c);
+    /*
+     * Called before a large message on an unauthenticated connection is
+     * decoded. It aborts the call if the caller lacks credentials. May be NULL.
+     */
+    void (*check_credentials)(void *context, struct rpc_call *c);
     enum rpc_verdict (*decide)(void *context, struct rpc_call *c,
                                const ProtobufCMessage *m);
     /*
@@ -411,6 +416,11 @@ void rpc_call_set_user(struct rpc_call *c, const char *name);
  */
 #define RPC_UNAUTHENTICATED_MESSAGE_BYTES ((size_t)256 << 10)
 void rpc_call_admit(struct rpc_call *c);
+/*
+ * Ask before decoding a message of size bytes, which cannot be interrupted.
+ * Returns false if the call has ended; see check_credentials.
+ */
+bool rpc_call_may_decode(struct rpc_call *c, size_t size);
 /* Pass a request to its method after RPC_HOLD. */
 void rpc_call_pass(struct rpc_call *c);
 /* The request of a call that has a single one; NULL until it is complete. */

@@ -347,6 +347,9 @@ static void pass_message(struct json_call *j)
     struct buffer message = {0};
     char error[JSON_ERROR_BYTES];
 
+    if (!rpc_call_may_decode(j->call, j->value.size)) {
+        return;
+    }
     buffer_reserve(&message, GRPC_PREFIX_BYTES);
     message.size = GRPC_PREFIX_BYTES;
     j->has_request = true;

@@ -98,8 +98,8 @@ static bool has_permissions(struct authorizer *a)
 
 /* ---- logs ---------------------------------------------------------------- */
 
-/* Adds a line to the audit log. m is NULL if a client-streaming call was
- * rejected when it was opened. */
+/* Adds a line to the audit log. m is NULL if the call was rejected before a
+ * message was decoded. */
 static void record(struct rpc_call *c, const ProtobufCMessage *m,
                    enum grpc_code code, const char *text)
 {
@@ -208,8 +208,8 @@ static enum status explain_denial(struct rpc_call *c, const ProtobufCMessage *m)
 
 /* ---- requests ------------------------------------------------------------ */
 
-/* Ends the call with an error, even if its handler holds it. m is NULL when a
- * client-streaming call is opened. */
+/* Ends the call with an error, even if its handler holds it. m is NULL if no
+ * message was decoded. */
 static void reject(struct authorizer *a, struct rpc_call *c,
                    const ProtobufCMessage *m, enum status why)
 {
@@ -403,6 +403,25 @@ static bool is_known(void *context, struct rpc_call *c)
 }
 
 /*
+ * Decoding a large message can take 100 ms, so a caller without credentials
+ * gets its error before that, and thus without a read index.
+ */
+static void check_credentials(void *context, struct rpc_call *c)
+{
+    struct authorizer *a = context;
+    const struct caller *g = caller_identify(c);
+    enum status st = g->metadata.has_token ? g->identity : ST_USER_EMPTY;
+
+    if (g->metadata.is_for_other_cluster) {
+        reject_other_cluster(a->service, c);
+    } else if (auth_is_enabled(service_auth(c)) && has_permissions(a) &&
+               g->who.user == NULL && st != ST_NOT_CAUGHT_UP) {
+        authorizer_record_rejection(c, NULL, st);
+        reject(a, c, NULL, st);
+    }
+}
+
+/*
  * Every request begins here. m is NULL when a client-streaming call is opened.
  */
 static enum rpc_verdict decide(void *context, struct rpc_call *c,
@@ -469,7 +488,11 @@ static void on_end(void *context, struct rpc_call *c, enum grpc_code code,
 void authorizer_start(struct authorizer *a, struct service *s)
 {
     static const struct rpc_interceptor authorize = {
-        .is_known = is_known, .decide = decide, .on_end = on_end};
+        .is_known = is_known,
+        .check_credentials = check_credentials,
+        .decide = decide,
+        .on_end = on_end,
+    };
 
     a->service = s;
     find_unapplied_auth_change(a);

@@ -369,7 +369,8 @@ static bool is_write_row(int i)
 TEST(J4_write_is_authorized_when_it_is_applied, .runs = ARRAY_LENGTH(rows),
      .only_if = is_write_row)
 {
-    static const struct rpc_interceptor open = {NULL, pass, ignore_end};
+    static const struct rpc_interceptor open = {.decide = pass,
+                                                .on_end = ignore_end};
     const struct row *row = &rows[_i];
     struct call x;
 
