@@ -33,6 +33,11 @@
 /* The limits are checked after each slice of input of this size. */
 #define SLICE_BYTES ((size_t)16 << 10)
 /*
+ * The slices of a throttled connection are small, because with header
+ * compression a request of 13 bytes can require a signature check.
+ */
+#define THROTTLED_SLICE_BYTES ((size_t)64)
+/*
  * A connection is not read while it holds more than this many bytes of
  * pipelined requests. After HELD_MS, http1.c drops them and reads again.
  */
@@ -69,6 +74,7 @@ static void release(struct h2 *c)
     if (c->queue != NULL) {
         TAILQ_REMOVE(c->queue, c, queue_link);
     }
+    h2_stop_waiting(c);
     TAILQ_REMOVE(&c->loop->all, c, loop_link);
     event_free(c->readable);
     event_free(c->writable);
@@ -185,7 +191,9 @@ static void hold_input(struct h2 *c, const uint8_t *data, size_t size)
 static bool feed(struct h2 *c, const uint8_t *data, size_t size)
 {
     while (size > 0) {
-        size_t slice = size < SLICE_BYTES ? size : SLICE_BYTES;
+        size_t slice_max =
+            c->config.throttle != NULL ? THROTTLED_SLICE_BYTES : SLICE_BYTES;
+        size_t slice = MIN(size, slice_max);
         ssize_t n;
 
         if (c->server && !c->window_blocked && h2_is_backed_up(c)) {
@@ -202,6 +210,12 @@ static bool feed(struct h2 *c, const uint8_t *data, size_t size)
         }
         data += slice;
         size -= slice;
+        if (size > 0 && c->config.throttle != NULL &&
+            h2_is_turn_over(c->loop)) {
+            buffer_append(&c->held, data, size);
+            h2_wait_for_turn(c);
+            break;
+        }
     }
     if (nghttp2_session_want_write(c->session) ||
         !nghttp2_session_want_read(c->session)) {
@@ -256,7 +270,7 @@ static void receive_first(struct h2 *c, const uint8_t *data, size_t size)
     size_t n = PREFACE_BYTES - seen;
 
     n = MIN(n, size);
-    if (memcmp(data, &preface[seen], n) != 0) {
+    if (c->config.is_http1_only || memcmp(data, &preface[seen], n) != 0) {
         if (seen > 0 || looks_like_http1(data, size)) {
             receive_http1(c, seen, data, size);
         } else if (data[0] == TLS_FIRST_BYTE) {
@@ -393,16 +407,39 @@ static void read_input(struct h2 *c)
     }
 }
 
+/* Call handle(c), which may free c, and then the owner's hook. */
+static void handle_input(struct h2 *c, void (*handle)(struct h2 *c))
+{
+    struct h2_hook after_io = c->config.after_io;
+
+    handle(c);
+    if (after_io.call != NULL) {
+        after_io.call(after_io.context);
+    }
+}
+
+void h2_take_turn(struct h2 *c)
+{
+    struct h2_loop *l = c->loop;
+
+    ASSERT(c->config.throttle != NULL && c->turn_queue == NULL);
+    h2_begin_turn(l);
+    handle_input(c, read_input);
+    h2_end_turn(l);
+}
+
 static void on_readable(evutil_socket_t fd, short what, void *context)
 {
     struct h2 *c = context;
-    struct h2_hook after_io = c->config.after_io;
 
     (void)fd;
     (void)what;
-    read_input(c); /* may free c */
-    if (after_io.call != NULL) {
-        after_io.call(after_io.context);
+    if (c->config.throttle == NULL) {
+        handle_input(c, read_input);
+    } else if (h2_may_begin_turn(c->loop)) {
+        h2_take_turn(c);
+    } else {
+        handle_input(c, h2_wait_for_turn);
     }
 }
 

@@ -32,12 +32,35 @@ struct h2;
 
 TAILQ_HEAD(h2_list, h2);
 
+/* Connections that have input and wait for a turn, oldest first. */
+struct h2_turn_queue {
+    struct h2_list waiting;
+    TAILQ_ENTRY(h2_turn_queue) link; /* in the loop, unless waiting is empty */
+};
+
+/*
+ * The throttle for the unauthenticated connections of one server. A few bytes
+ * can cost milliseconds in OpenSSL, nghttp2 or a handler, so the limit is on
+ * time, whatever it is spent on: all throttled connections of a loop take
+ * turns, for a few milliseconds of each iteration. Other connections are read
+ * in every iteration.
+ *
+ * The queues of all throttles are served round-robin. So a flood hardly delays
+ * other ports, addresses with few new connections, or, if it consists of TLS
+ * handshakes, connections that are past theirs. A zeroed struct is ready for
+ * use.
+ */
+struct h2_throttle {
+    /* Indexed by "is in the TLS handshake", and by is_one_of_many. */
+    struct h2_turn_queue queues[2][2];
+};
+
 struct h2_loop {
     struct event_base *base;
     struct h2_list all;    /* connections with may_fill come first */
     struct h2_list dirty;  /* connections that have output, or must be closed */
     struct h2_list late;   /* dirty connections that wait for the next flush */
-    struct event *again;   /* wakes the event base for that flush */
+    struct event *again;   /* wakes the event base for that flush, and turns */
     uint8_t *read_buffer;  /* shared: used while one socket is read */
     uint8_t *write_buffer; /* shared: used while one socket is written */
     uint8_t *tls_buffer; /* shared: encrypted input, while one socket is read */
@@ -48,12 +71,9 @@ struct h2_loop {
      * input: since the last flush, and in the previous iteration.
      */
     size_t n_bulk_readers, n_bulk_readers_before;
-    /*
-     * The time spent on server handshakes since the last flush, indexed by
-     * shares_input and is_one_of_many. So the handshakes of members do not wait
-     * for those of clients, and a flood does not delay other addresses.
-     */
-    uint64_t handshakes_us[2][2];
+    TAILQ_HEAD(, h2_turn_queue) turn_queues; /* the first has the next turn */
+    uint64_t turn_start_us;   /* when the current turn began, on clock_us() */
+    uint64_t turns_us;        /* the time spent on turns since the last flush */
     void *callbacks, *option; /* nghttp2's callbacks and options */
 };
 
@@ -282,10 +302,13 @@ struct h2_config {
      */
     const char *tls_host;
     const struct h2_http1 *http1; /* server; NULL: HTTP/1 requests get 400 */
+    bool is_http1_only;           /* server: the HTTP/2 preface gets 400 */
     /* the maximum number of streams that the peer may open */
     size_t streams_max;
     size_t header_bytes_max;
     bool shares_input, has_large_window; /* see struct rpc_limits */
+    /* Server: applies until h2_unthrottle(). Borrowed; may be NULL. */
+    struct h2_throttle *throttle;
     bool is_one_of_many; /* server: its address has many new connections */
     /*
      * Server: send nothing to grpc-go until h2_drain(). That library then
@@ -327,6 +350,9 @@ void h2_free(struct h2 *c);
  * on_lost is called. Do not call this from inside an event of c, or of a flush.
  */
 void h2_evict(struct h2 *c);
+
+/* The peer has authenticated, so its input no longer waits for a turn. */
+void h2_unthrottle(struct h2 *c);
 
 void *h2_owner(const struct h2 *c);
 /*

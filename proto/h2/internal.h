@@ -8,6 +8,7 @@
  *     session.c  nghttp2's session
  *     stream.c   streams and their output
  *     ping.c     keepalive, drain
+ *     turns.c    the order in which throttled connections are read
  *     socket.c   reads and writes, with or without TLS
  */
 #ifndef PAWL_H2_INTERNAL_H
@@ -137,6 +138,8 @@ struct h2 {
     /* The list that c is in: loop->dirty, loop->late, or NULL. */
     struct h2_list *queue;
     TAILQ_ENTRY(h2) queue_link;
+    struct h2_turn_queue *turn_queue; /* NULL: it does not wait for a turn */
+    TAILQ_ENTRY(h2) turn_link;
     TAILQ_ENTRY(h2) loop_link; /* in loop->all */
 };
 
@@ -147,6 +150,8 @@ struct h2 {
  * c.
  */
 void h2_fail(struct h2 *c, const char *reason);
+/* Handle the input of a throttled connection for one turn. This may free c. */
+void h2_take_turn(struct h2 *c);
 
 /* ---- session.c ----------------------------------------------------------- */
 
@@ -201,6 +206,23 @@ void h2_on_ping_response(struct h2 *c, const uint8_t *data);
  * have arrived.
  */
 void h2_finish_drain(struct h2 *c);
+
+/* ---- turns.c ------------------------------------------------------------- */
+
+/* Returns true if this iteration has time left, and no connection waits. */
+bool h2_may_begin_turn(const struct h2_loop *l);
+void h2_begin_turn(struct h2_loop *l);
+bool h2_is_turn_over(const struct h2_loop *l);
+void h2_end_turn(struct h2_loop *l);
+/* Stop reading c until its turn. If it waits already, it keeps its place. */
+void h2_wait_for_turn(struct h2 *c);
+/* If c waits for a turn, take it out of its queue and resume reading. */
+void h2_stop_waiting(struct h2 *c);
+/*
+ * Take the next connection out of its queue. Returns NULL if none waits, or if
+ * this iteration has no time left.
+ */
+struct h2 *h2_next_turn(struct h2_loop *l);
 
 /* ---- socket.c ------------------------------------------------------------ */
 

@@ -129,7 +129,7 @@ void h2_loop_flush(struct h2_loop *l)
     l->busy = true;
     l->n_bulk_readers_before = l->n_bulk_readers;
     l->n_bulk_readers = 0;
-    memset(l->handshakes_us, 0, sizeof(l->handshakes_us));
+    l->turns_us = 0;
     while ((c = TAILQ_FIRST(&l->dirty)) != NULL) {
         TAILQ_REMOVE(&l->dirty, c, queue_link);
         c->queue = NULL;
@@ -150,7 +150,7 @@ void h2_loop_flush(struct h2_loop *l)
         c->queue = NULL;
         h2_mark_dirty(c);
     }
-    if (!TAILQ_EMPTY(&l->dirty)) {
+    if (!TAILQ_EMPTY(&l->dirty) || !TAILQ_EMPTY(&l->turn_queues)) {
         event_add(l->again, &now);
     }
     l->busy = false;
@@ -197,13 +197,19 @@ void h2_loop_check_certificates(struct h2_loop *l)
     }
 }
 
-/* Only wakes the event base: the flush after each event loop iteration does the
- * work. */
-static void on_again(evutil_socket_t fd, short what, void *context)
+/*
+ * Give the waiting connections their turns. Pending output needs nothing here,
+ * because a flush follows each event loop iteration.
+ */
+static void on_again(evutil_socket_t fd, short what, void *loop)
 {
+    struct h2 *c;
+
     (void)fd;
     (void)what;
-    (void)context;
+    while ((c = h2_next_turn(loop)) != NULL) {
+        h2_take_turn(c);
+    }
 }
 
 void h2_loop_init(struct h2_loop *l, struct event_base *base)
@@ -212,6 +218,7 @@ void h2_loop_init(struct h2_loop *l, struct event_base *base)
     TAILQ_INIT(&l->all);
     TAILQ_INIT(&l->dirty);
     TAILQ_INIT(&l->late);
+    TAILQ_INIT(&l->turn_queues);
     l->again = evtimer_new(base, on_again, l);
     if (l->again == NULL) {
         abort();
@@ -225,6 +232,7 @@ void h2_loop_init(struct h2_loop *l, struct event_base *base)
 void h2_loop_release(struct h2_loop *l)
 {
     ASSERT(TAILQ_EMPTY(&l->dirty) && TAILQ_EMPTY(&l->late));
+    ASSERT(TAILQ_EMPTY(&l->turn_queues));
     event_free(l->again);
     free(l->read_buffer);
     free(l->tls_buffer);

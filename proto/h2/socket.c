@@ -13,8 +13,6 @@
 /* One client reads at most this much in an iteration: about 1000 small
  * requests. */
 #define CLIENT_READ_BYTES ((size_t)32 << 10)
-/* The time that one iteration may spend on TLS handshakes. */
-#define HANDSHAKES_US 3000
 
 void h2_enqueue(struct h2 *c, struct h2_list *queue)
 {
@@ -40,7 +38,7 @@ static void ask_kernel_for_socket_bytes(struct h2 *c)
 /* Count the memory, with the socket's buffers as they were last measured. */
 static void count_memory(struct h2 *c)
 {
-    bool is_unread = c->paused || c->held.size > 0;
+    bool is_unread = c->paused || c->held.size > 0 || c->turn_queue != NULL;
     size_t tls_bytes = c->tls != NULL ? tls_session_bytes(c->tls) : 0;
     size_t overhead = c->socket_bytes + tls_bytes;
 
@@ -87,6 +85,9 @@ static size_t read_bytes_max(const struct h2 *c)
                    : l->n_bulk_readers + 1;
     size_t share = READ_BYTES / n;
 
+    if (c->config.throttle != NULL) {
+        return OWN_READ_BYTES; /* TLS cannot stop in the middle of a read */
+    }
     if (!c->config.shares_input) {
         return READ_BYTES;
     }
@@ -107,8 +108,9 @@ static ssize_t socket_read(struct h2 *c, uint8_t *data)
             c->config.traffic->received += (uint64_t)n;
         }
         c->unmeasured_bytes += (size_t)n;
-        c->loop->n_bulk_readers +=
-            c->config.shares_input && (size_t)n >= OWN_READ_BYTES;
+        c->loop->n_bulk_readers += c->config.shares_input &&
+                                   c->config.throttle == NULL &&
+                                   (size_t)n >= OWN_READ_BYTES;
         return n;
     }
     if (n < 0 && (errno == EAGAIN || errno == EWOULDBLOCK)) {
@@ -145,42 +147,12 @@ static ssize_t tls_socket_read(struct h2 *c)
     return n;
 }
 
-/*
- * Read during a server's TLS handshake. A handshake costs a server up to
- * several milliseconds, but costs nothing for a client that replays its first
- * message. So an iteration has a limited time for handshakes. The input of
- * further handshakes stays in their sockets.
- */
-static ssize_t handshake_read(struct h2 *c)
-{
-    uint64_t *of_port = c->loop->handshakes_us[c->config.shares_input];
-    uint64_t *used_us = &of_port[c->config.is_one_of_many];
-    uint64_t start_us;
-    ssize_t n;
-    int error;
-
-    if (*used_us >= HANDSHAKES_US) {
-        /* The input that stays in the socket must be counted. */
-        if (c->socket_bytes == 0) {
-            h2_measure_socket(c);
-        }
-        return 0;
-    }
-    start_us = clock_us();
-    n = tls_socket_read(c);
-    error = errno;
-    *used_us += clock_us() - start_us;
-    errno = error;
-    return n;
-}
-
 ssize_t h2_read(struct h2 *c)
 {
     if (c->tls == NULL || c->state == H2_LINGER) {
         return socket_read(c, c->loop->read_buffer);
     }
-    return c->server && c->state == H2_HANDSHAKE ? handshake_read(c)
-                                                 : tls_socket_read(c);
+    return tls_socket_read(c);
 }
 
 void h2_resume_input(struct h2 *c)

@@ -132,6 +132,8 @@ struct rpc_limits {
     /* Server: stricter rules for unauthenticated connections; see
      * rpc_call_admit(). */
     bool limits_unauthenticated;
+    /* Server: it serves only the routes of rpc_server_set_http(). */
+    bool is_http1_only;
     /*
      * Ping a peer after this time without input; 0: never. A channel pings only
      * while it has calls.
@@ -405,7 +407,8 @@ void rpc_call_set_user(struct rpc_call *c, const char *name);
 /*
  * A new connection is unauthenticated until it is admitted, which happens at
  * the first call of a known caller. Unauthenticated connections are closed
- * first if memory or connections run out; admission.c has the rules.
+ * first if memory or connections run out; admission.c has the rules. They also
+ * share a limited part of each event loop iteration (struct h2_throttle).
  *
  * With limits_unauthenticated, only rpc_call_admit() admits. An unauthenticated
  * connection may then send only small messages, and is closed after

@@ -68,7 +68,8 @@ struct rpc_server {
      * address.
      */
     struct clients clients, unauthenticated;
-    struct budget *memory; /* used if limits.memory is NULL */
+    struct h2_throttle throttle; /* for those that are not yet admitted */
+    struct budget *memory;       /* used if limits.memory is NULL */
     /*
      * This server, or that of rpc_server_share_limit(). Only the main server
      * uses the next five fields, for the unauthenticated connections and the

@@ -82,6 +82,7 @@ connections_new_metrics_server(struct rpc_loop *loop,
     own.connections_max = METRICS_CONNECTIONS_MAX;
     (void)bound(&own, METRICS_PERCENT);
     own.charges_sockets = false; /* the client port's server counts them */
+    own.is_http1_only = true;
     s = rpc_server_new(loop, &own);
     rpc_server_share_limit(s, clients);
     return s;

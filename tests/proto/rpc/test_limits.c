@@ -252,7 +252,9 @@ TEST(busy_clients_share_the_input_limit_of_an_iteration,
     start(limits);
     for (int i = 0; i < n; i++) {
         raw_open(&clients[i], &w);
-        raw_until(&clients[i], clients[i].settings);
+        /* A call admits the connection, so that it is not throttled. */
+        (void)raw_post(&clients[i], "/test.T/Chat", "", 0, false);
+        raw_until(&clients[i], clients[i].settings && w.n_opened > i);
     }
     rpc_server_get_stats(w.server, &stats);
     end = stats.traffic.received + (uint64_t)n_frames * sizeof(frame);
