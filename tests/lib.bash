@@ -18,6 +18,7 @@ test_begin() {
     dir=$(mktemp -d "${TMPDIR:-/tmp}/pawl-e2e-XXXXXX")
     PATH=$build:$PATH
     unset "${!PAWLCTL_@}" "${!ETCDCTL_@}"
+    export OPENSSL_CONF=/dev/null # see scripts/run-test
     passed=0 failed=0 failures=
     trap test_end EXIT
 }

@@ -31,7 +31,8 @@ E2E_PRELOADS := $(patsubst %.c,$(B)/%.so,$(wildcard tests/e2e/preload/*.c))
 E2E_PROGRAMS := $(patsubst %.c,$(B)/%,$(call test_files,e2e,c))
 # tests/e2e/README.md explains why these tests cannot run with sanitizers.
 E2E_UNSANITIZED := $(patsubst %,tests/e2e/%.sh,limits/test_hostile_callers \
-	limits/test_small_container sites/test_small_third security/test_hardening)
+	limits/test_small_container limits/test_unauthenticated sites/test_small_third \
+	security/test_hardening)
 IS_SANITIZED := $(findstring -fsanitize=,$(SAN))
 E2E_TESTS := $(filter-out $(if $(IS_SANITIZED),$(E2E_UNSANITIZED),tests/e2e/sanitizers/%),\
 	$(E2E_PROGRAMS) $(call test_files,e2e,sh))
@@ -337,7 +338,7 @@ check-spec: ## model-check the specifications with Spin (minutes); QUICK=1 runs 
 # keep their data in /dev/shm, if it has 4 GiB free and allows programs to run.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
-check-differential check-disks check-e2e check-large check-mutants check-sdk check-stress: export TMPDIR ?= $(TEST_TMPDIR)
+check-differential check-disks check-e2e check-floods check-large check-mutants check-sdk check-stress: export TMPDIR ?= $(TEST_TMPDIR)
 
 e2e-programs: $(PROGRAMS) $(LIBRARIES) $(B)/tinylock $(B)/tests/next/pawld $(E2E_PRELOADS) \
 	$(call selected,$(E2E_PROGRAMS)) $(if $(IS_SANITIZED),$(B)/tests/faulty)
@@ -443,7 +444,7 @@ replay-fuzz: $(FUZZERS)
 		$$f $(B)/corpus/$$name || exit 1; done
 	@echo '$(words $(FUZZERS)) passed, 0 failed'
 
-FUZZ_SERVERS := hostile hostile-asan containers
+FUZZ_SERVERS := hostile hostile-asan containers unauthenticated
 FUZZ = $(FUZZ_SERVERS) $(patsubst tests/fuzz/fuzz_%.c,%,$(wildcard tests/fuzz/fuzz_*.c))
 FUZZ_PARSERS = $(filter-out $(FUZZ_SERVERS),$(FUZZ))
 FUZZ_SECONDS = $(shell echo '$(or $(TIME),10m)' | sed 's/h/*3600/; s/m/*60/; s/s//')
@@ -460,6 +461,16 @@ fuzz-hostile-asan build-search-hostile-asan: %-asan:
 fuzz-containers: $(PROGRAMS)
 	@scripts/deps python3
 	@tests/hostile/containers.py $(B) $(or $(SEED),$$(date +%s)000) $$(($(FUZZ_SECONDS)))
+
+build-search-unauthenticated: $(PROGRAMS) $(B)/tests/e2e/preload/iterations.so
+	@scripts/deps openssl python3
+
+fuzz-unauthenticated: build-search-unauthenticated
+	@tests/hostile/unauthenticated.py $(B) $(or $(SEED),$$(date +%s)000) $$(($(FUZZ_SECONDS)))
+
+check-floods: TIME = 1m
+check-floods: build-search-unauthenticated ## flood three members without credentials while a client holds a lock; TIME=1m for each input
+	@tests/hostile/unauthenticated.py $(B) --members 3 --seconds $$(($(FUZZ_SECONDS)))
 
 build-search-parsers:
 	+@$(MAKE) --no-print-directory CC=clang B=build/fuzz \
@@ -511,5 +522,6 @@ bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
-	check-findings check-musl fuzz-hostile-asan search test-programs unit-programs \
+	check-findings check-floods check-musl fuzz-hostile-asan fuzz-unauthenticated search \
+	test-programs unit-programs build-search-unauthenticated \
 	$(addprefix build-search-,containers differential hostile hostile-asan parsers sim stress)

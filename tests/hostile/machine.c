@@ -25,6 +25,7 @@
 #define ROW_NS 1000 /* a step of an SQL statement, or a directory entry */
 
 static uint64_t main_ns, workers_ns, slept_ns;
+static uint64_t workers_cpu_us; /* real CPU time */
 static uint64_t limit_ns = UINT64_MAX;
 static void (*on_limit)(void);
 
@@ -45,6 +46,15 @@ uint64_t machine_work(void)
 uint64_t machine_total_work(void)
 {
     return (main_ns + workers_ns) / 1000;
+}
+
+uint64_t machine_cpu_us(void)
+{
+    struct timespec t;
+
+    /* The C library's function is replaced below. */
+    (void)syscall(SYS_clock_gettime, CLOCK_THREAD_CPUTIME_ID, &t);
+    return (uint64_t)(t.tv_sec * 1000000 + t.tv_nsec / 1000) - workers_cpu_us;
 }
 
 void machine_limit_work(uint64_t units, void (*exceeded)(void))
@@ -228,13 +238,14 @@ static bool has_work(const struct worker *w)
 static void run_next_batch(struct worker *w)
 {
     struct job *j;
-    uint64_t before_ns, cost_ns, main_limit_ns = limit_ns;
+    uint64_t before_ns, before_cpu_us, cost_ns, main_limit_ns = limit_ns;
 
     while ((j = STAILQ_FIRST(&w->batch)) != NULL) {
         STAILQ_REMOVE_HEAD(&w->batch, link);
         j->done(j);
     }
     before_ns = main_ns;
+    before_cpu_us = machine_cpu_us();
     limit_ns = UINT64_MAX;
     if (w->has_background) {
         w->has_background = w->config.background(w->config.context);
@@ -248,6 +259,7 @@ static void run_next_batch(struct worker *w)
     main_ns = before_ns;
     limit_ns = main_limit_ns;
     workers_ns += cost_ns;
+    workers_cpu_us += machine_cpu_us() - before_cpu_us;
     w->busy_until_us = clock_us() + cost_ns / 1000;
 }
 

@@ -31,6 +31,8 @@ uint64_t draw(uint64_t *state, uint64_t n);
  */
 uint64_t machine_work(void);
 uint64_t machine_total_work(void);
+/* The real CPU time of the main thread so far, in microseconds. */
+uint64_t machine_cpu_us(void);
 /*
  * Call exceeded() from within the code that makes the main thread do more than
  * `units` further units. 0 means no limit.

@@ -13,6 +13,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "proto/base/sanitizer.h"
 #include "server/gateway/gateway.h"
 #include "server/kv/cache.h"
 #include "server/node/state.h"
@@ -28,6 +29,11 @@
  * reads of the previous iteration. A request can be as small as five bytes.
  */
 #define ITERATION_WORK_MAX 40000
+/*
+ * The counted work leaves out most of the time in libraries, so there is also a
+ * limit on real CPU time: an election timeout. Sanitizers would falsify it.
+ */
+#define ITERATION_CPU_MS_MAX 1000
 #define INPUT_BYTES_MAX ((size_t)512 << 10)
 #define INPUT_UNIT_BYTES 5
 /* The extra half allows for caches and log entries. */
@@ -118,7 +124,7 @@ static struct {
     uint64_t sampled_work; /* when the memory was measured */
     size_t wave_peak_bytes;
     struct {
-        uint64_t iteration_work, wait_ms;
+        uint64_t iteration_work, iteration_cpu_ms, wait_ms;
         size_t held_bytes;
     } worst;
 } run;
@@ -310,6 +316,14 @@ static void on_long_iteration(void)
          iteration_work_max());
 }
 
+static void check_cpu_time(uint64_t ms)
+{
+    run.worst.iteration_cpu_ms = MAX(run.worst.iteration_cpu_ms, ms);
+    if (!HAS_SANITIZER && ms > ITERATION_CPU_MS_MAX) {
+        fail("an iteration has taken %" PRIu64 " ms of CPU time", ms);
+    }
+}
+
 /*
  * Run one iteration of each member and of the quiet client. Returns true if a
  * member is busy.
@@ -322,6 +336,7 @@ static bool step(void)
         struct pawld *m = &run.members[i];
         bool has_started = m->daemon != NULL;
         uint64_t before = machine_work(), work;
+        uint64_t before_us = machine_cpu_us();
 
         if (run.is_alone && m != run.target) {
             continue;
@@ -330,6 +345,7 @@ static bool step(void)
                            on_long_iteration);
         is_busy |= member_iteration(m);
         machine_limit_work(0, NULL);
+        check_cpu_time(has_started ? (machine_cpu_us() - before_us) / 1000 : 0);
         work = has_started ? machine_work() - before : 0;
         is_busy |= work > 100;
         run.worst.iteration_work =
@@ -882,11 +898,12 @@ static void start_cluster(const char *directory, bool has_users,
 
 static void print_worst(size_t n_waves)
 {
-    printf("%s, %zu members, %zu waves: at most %" PRIu64
-           " units in an iteration, "
+    printf("%s, %zu members, %zu waves: at most %" PRIu64 " units and %" PRIu64
+           " ms of CPU time in an iteration, "
            "%zu MiB held, %" PRIu64 " ms waited\n",
            run.shape->name, run.n_members, n_waves, run.worst.iteration_work,
-           run.worst.held_bytes >> 20, run.worst.wait_ms);
+           run.worst.iteration_cpu_ms, run.worst.held_bytes >> 20,
+           run.worst.wait_ms);
 }
 
 static void start_random_cluster(uint64_t seed, const struct shape *shape,
