@@ -4,6 +4,7 @@
 #include "server/login/jwt.h"
 
 #include <json-c/json.h>
+#include <math.h>
 #include <openssl/crypto.h>
 #include <openssl/ec.h>
 #include <openssl/err.h>
@@ -365,12 +366,65 @@ char *jwt_encode(const struct jwt_key *k, const struct jwt_claims *claims)
     return (char *)b.data;
 }
 
+/* A zero byte, even an escaped one, would cut a name short: the user
+ * "root\u0000x" would be root. json.data ends with an additional zero byte. */
+static bool has_zero_byte(struct slice json)
+{
+    const char *text = (const char *)json.data;
+
+    for (size_t i = 0; i < json.size; i += text[i] == '\\' ? 2 : 1) {
+        if (text[i] == '\0' || strncmp(&text[i], "\\u0000", 6) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Returns NULL unless text is one JSON value in base64url. */
 static struct json_object *parse(struct slice text, struct arena *arena)
 {
     struct slice json = decode_base64(text, arena);
+    struct json_tokener *tokener;
+    struct json_object *value;
 
-    return json.data != NULL ? json_tokener_parse((const char *)json.data)
-                             : NULL;
+    if (json.data == NULL || has_zero_byte(json)) {
+        return NULL;
+    }
+    tokener = json_tokener_new();
+    if (tokener == NULL) {
+        abort(); /* out of memory */
+    }
+    json_tokener_set_flags(tokener, JSON_TOKENER_STRICT);
+    value = json_tokener_parse_ex(tokener, (const char *)json.data, -1);
+    json_tokener_free(tokener);
+    return value;
+}
+
+/* Returns true for a number that fits into int64_t, and so not for NaN. */
+static bool is_number(const struct json_object *value)
+{
+    return (json_object_is_type(value, json_type_int) ||
+            json_object_is_type(value, json_type_double)) &&
+           fabs(json_object_get_double(value)) < 9e18;
+}
+
+/* Reads an optional time, and returns false if it is malformed. As in etcd,
+ * exactly 0 means that there is no limit, so no other time may round to 0. */
+static bool read_time(const struct json_object *json, const char *name,
+                      int64_t *unix_s)
+{
+    struct json_object *value;
+
+    if (!json_object_object_get_ex(json, name, &value)) {
+        return true;
+    }
+    if (!is_number(value)) {
+        return false;
+    }
+    if (json_object_get_double(value) != 0) {
+        *unix_s = MAX(json_object_get_int64(value), 1);
+    }
+    return true;
 }
 
 /*
@@ -382,16 +436,14 @@ static bool read_claims(const struct jwt_key *k, struct slice head,
                         struct jwt_claims *claims)
 {
     struct json_object *header = parse(head, arena), *json = parse(body, arena);
-    struct json_object *method, *user, *revision, *index, *time;
+    struct json_object *method, *user, *revision, *index;
     bool ok = json_object_object_get_ex(header, "alg", &method) &&
               json_object_is_type(method, json_type_string) &&
               strcmp(json_object_get_string(method), k->method->name) == 0 &&
               json_object_object_get_ex(json, "username", &user) &&
               json_object_is_type(user, json_type_string) &&
               json_object_object_get_ex(json, "revision", &revision) &&
-              (json_object_is_type(revision, json_type_int) ||
-               json_object_is_type(revision, json_type_double)) &&
-              json_object_get_int64(revision) >= 0;
+              is_number(revision) && json_object_get_int64(revision) >= 0;
 
     *claims = (struct jwt_claims){0};
     if (ok) {
@@ -400,9 +452,8 @@ static bool read_claims(const struct jwt_key *k, struct slice head,
         if (json_object_object_get_ex(json, "index", &index)) {
             claims->index = json_object_get_uint64(index);
         }
-        if (json_object_object_get_ex(json, "exp", &time)) {
-            claims->expires_s = json_object_get_int64(time);
-        }
+        ok = read_time(json, "exp", &claims->expires_s) &&
+             read_time(json, "nbf", &claims->not_before_s);
     }
     json_object_put(header);
     json_object_put(json);

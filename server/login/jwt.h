@@ -21,6 +21,8 @@ struct jwt_claims {
     /* The login's index in the Raft log; 0: the token has no index. */
     uint64_t index;
     int64_t expires_s; /* Unix time; 0: the token has no expiry */
+    /* Unix time; 0: valid from the start. jwt_encode() ignores it. */
+    int64_t not_before_s;
 };
 
 /*
@@ -36,8 +38,9 @@ void jwt_key_free(struct jwt_key *k); /* NULL is fine */
 /* Returns a token that the caller frees, or NULL if the key cannot sign. */
 char *jwt_encode(const struct jwt_key *k, const struct jwt_claims *claims);
 /*
- * Returns false if the token was not signed with this key and method, or does
- * not have a claim. Times are not checked. claims->user is in the arena.
+ * Returns false if the token was not signed with this key and method, or if a
+ * claim is missing or malformed. Times are not compared with the clock.
+ * claims->user is in the arena.
  */
 bool jwt_decode(const struct jwt_key *k, struct slice token,
                 struct arena *arena, struct jwt_claims *claims);

@@ -327,11 +327,13 @@ char *tokens_issue(struct tokens *t, const struct auth *a,
 }
 
 /* A login that this member has not applied yet counts as new. */
-static bool has_expired(const struct tokens *t, const struct auth *a,
-                        const struct jwt_claims *claims, struct tokens_time now)
+static bool is_outside_lifetime(const struct tokens *t, const struct auth *a,
+                                const struct jwt_claims *claims,
+                                struct tokens_time now)
 {
     if (!t->is_simple) {
-        return claims->expires_s != 0 && now.unix_s >= claims->expires_s;
+        return now.unix_s < claims->not_before_s ||
+               (claims->expires_s != 0 && now.unix_s >= claims->expires_s);
     }
     return claims->index <= now.applied_index &&
            !auth_has_login(a, claims->index);
@@ -378,7 +380,7 @@ enum status tokens_identify(struct tokens *t, const struct auth *a,
     } else if (t->key == NULL || !jwt_decode(t->key, token, arena, &claims)) {
         return ST_INVALID_AUTH_TOKEN;
     }
-    if (has_expired(t, a, &claims, now) || !is_current(a, &claims)) {
+    if (is_outside_lifetime(t, a, &claims, now) || !is_current(a, &claims)) {
         return ST_INVALID_AUTH_TOKEN;
     }
     if (t->is_simple) {
