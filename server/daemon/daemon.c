@@ -431,6 +431,7 @@ static void build_service(struct daemon *d)
                     .quota_bytes = o->quota_bytes,
                     .leases_max = o->memory_bytes_max / LEASE_SHARE_BYTES,
                     .is_read_replica = o->is_read_replica,
+                    .certificates_name_users = o->certificates_name_users,
                     .election_ms = d->config.node.election_ms,
                     .self = &d->self,
                     .statedb = s->dir.statedb,

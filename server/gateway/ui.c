@@ -14,6 +14,7 @@
 #include "proto/base/text.h"
 #include "proto/base/url.h"
 #include "proto/json/json.h"
+#include "server/request/caller.h"
 #include "server/state/members.h"
 
 #define EMBED(symbol, file) EMBED_FILE(symbol, "server/gateway/ui/" file)
@@ -144,7 +145,7 @@ static void respond(struct http_request *r, const struct file *f)
 static const char *certificate_user(const struct http_request *r)
 {
     const struct auth *auth = applier_auth(r->service->applier);
-    const char *name = rpc_call_tls_name(r->call);
+    const char *name = caller_certificate_user(r->service, r->call);
 
     return name != NULL && auth_is_enabled(auth) &&
                    auth_find_user(auth, name) != NULL

@@ -118,10 +118,11 @@ static const struct flag flags[] = {
     FLAG(CLIENT_TLS, key_file, "key-file", "FILE", NULL,
          "private key for --cert-file"),
     SWITCH(CLIENT_TLS, client_cert_auth, "client-cert-auth",
-           "require a client certificate that is signed by --trusted-ca-file "
-           "(mTLS)"),
+           "authenticate a client as the user in the common name of its "
+           "certificate; requires --trusted-ca-file"),
     FLAG(CLIENT_TLS, trusted_ca_file, "trusted-ca-file", "FILE", NULL,
-         "CA certificates for verifying clients; implies --client-cert-auth"),
+         "require a client certificate that is signed by one of these CAs "
+         "(mTLS); see also --client-cert-auth"),
     FLAG(CLIENT_TLS, client_crl_file, "client-crl-file", "FILE", NULL,
          "revocation list for client certificates, in PEM or DER format; "
          "reloaded when it changes"),
@@ -178,7 +179,8 @@ static const struct flag flags[] = {
          "auth token type: simple, or "
          "jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m"),
     FLAG(AUTH, auth_token_ttl, "auth-token-ttl", "S", "300",
-         "idle time after which a simple auth token expires"),
+         "idle time after which a simple auth token expires; expiry may be "
+         "late by a quarter of this time plus 2 seconds"),
     FLAG(AUTH, bcrypt_cost_text, "bcrypt-cost", "N", "10",
          "bcrypt cost for password hashing, from 4 to 31; each increment "
          "doubles the hashing time"),

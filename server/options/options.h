@@ -80,6 +80,7 @@ struct options {
     size_t cache_bytes_max;      /* 0: ram_plan() derives it */
     uint64_t auth_token_ttl_s;
     unsigned bcrypt_cost;
+    bool certificates_name_users; /* --client-cert-auth */
     enum log_level level;
     bool cluster_given; /* --initial-cluster was set by the user */
     /* --initial-advertise-peer-urls was set by the user. */

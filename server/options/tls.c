@@ -145,9 +145,9 @@ static bool check_needs_ca(const struct options *o, const char *flag,
            report_bad(flag, value, "requires --trusted-ca-file");
 }
 
-static bool check_client_auth(const struct options *o, bool required)
+static bool check_client_auth(const struct options *o)
 {
-    if (required && !text_is_set(o->trusted_ca_file)) {
+    if (o->certificates_name_users && !text_is_set(o->trusted_ca_file)) {
         return report_bad("client-cert-auth", o->client_cert_auth,
                           "requires --trusted-ca-file, the CA that signs "
                           "client certificates");
@@ -167,14 +167,12 @@ static bool check_client_auth(const struct options *o, bool required)
 
 bool options_check_tls(const struct options *o)
 {
-    bool client_auth, automatic;
+    bool automatic;
     unsigned long years;
 
-    if (!gonumber_parse_switch("client-cert-auth", o->client_cert_auth,
-                               &client_auth) ||
-        !gonumber_parse_switch("auto-tls", o->auto_tls, &automatic) ||
+    if (!gonumber_parse_switch("auto-tls", o->auto_tls, &automatic) ||
         !check_versions(o) || !parse_years(o, &years) ||
-        !check_client_auth(o, client_auth)) {
+        !check_client_auth(o)) {
         return false;
     }
     if (text_is_set(o->cert_file) != text_is_set(o->key_file)) {

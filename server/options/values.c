@@ -271,7 +271,9 @@ static bool parse_auth(struct options *o)
 
     if (!parse_number("auth-token-ttl", o->auth_token_ttl, 1, 1ul << 32,
                       &ttl_s) ||
-        !parse_bcrypt_cost(o)) {
+        !parse_bcrypt_cost(o) ||
+        !gonumber_parse_switch("client-cert-auth", o->client_cert_auth,
+                               &o->certificates_name_users)) {
         return false;
     }
     o->auth_token_ttl_s = ttl_s;

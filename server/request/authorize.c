@@ -131,12 +131,28 @@ void authorizer_record_rejection(struct rpc_call *c, const ProtobufCMessage *m,
     record(c, m, status_code(why), status_text(why));
 }
 
-static void log_if_invalid_token(struct authorizer *a, const struct rpc_call *c,
-                                 enum status why)
+#define CERTIFICATE_IGNORED                                                    \
+    "the client has not logged in, and its certificate identifies a user "     \
+    "only if pawld runs with --client-cert-auth"
+
+/* Returns true if the call has no user only because --client-cert-auth is off.
+ */
+static bool lacks_client_cert_auth(const struct authorizer *a,
+                                   const struct rpc_call *c, enum status why)
+{
+    return why == ST_USER_EMPTY &&
+           !a->service->config.certificates_name_users &&
+           rpc_call_tls_name(c) != NULL;
+}
+
+static void log_bad_credentials(struct authorizer *a, const struct rpc_call *c,
+                                enum status why)
 {
     if (why == ST_INVALID_AUTH_TOKEN) {
         caller_log_rejection(&a->invalid_tokens, c,
                              "the auth token is invalid or has expired");
+    } else if (lacks_client_cert_auth(a, c, why)) {
+        caller_log_rejection(&a->ignored_certificates, c, CERTIFICATE_IGNORED);
     }
 }
 
@@ -215,14 +231,17 @@ static void reject(struct authorizer *a, struct rpc_call *c,
 {
     if (why == ST_PERMISSION_DENIED && m != NULL) {
         why = explain_denial(c, m);
-    } else if (why == ST_USER_EMPTY && rpc_call_ignores_certificate(c) &&
-               rpc_call_tls(c) != NULL) {
+    } else if (lacks_client_cert_auth(a, c, why)) {
+        rpc_call_set_detail(c, CERTIFICATE_IGNORED);
+    } else if (why == ST_USER_EMPTY &&
+               a->service->config.certificates_name_users &&
+               rpc_call_ignores_certificate(c) && rpc_call_tls(c) != NULL) {
         rpc_call_set_detail(
             c, "log in at /v3/auth/authenticate. To authenticate with your "
                "client certificate instead, send the header 'Pawl-Client: "
                "NAME' with any name (required as CSRF protection)");
     }
-    log_if_invalid_token(a, c, why);
+    log_bad_credentials(a, c, why);
     rpc_call_set_status(c, why);
     rpc_call_abort(c, service_error_code(c, why), status_text(why));
 }
@@ -322,7 +341,7 @@ static enum rpc_verdict decide_message(struct authorizer *a, struct rpc_call *c,
     }
     /* A transient error ends the stream, so that the client reconnects. */
     if (method->reject_message != NULL && st != ST_NOT_CAUGHT_UP) {
-        log_if_invalid_token(a, c, st);
+        log_bad_credentials(a, c, st);
         method->reject_message(c, st);
     } else {
         reject(a, c, m, st);

@@ -50,8 +50,21 @@ struct caller *caller_of(struct rpc_call *c)
     return g;
 }
 
-/* The token names the user. Without a token, the user is the common name of the
- * client's certificate, if a CA of --trusted-ca-file signed it (AUT3). */
+/* A grpc-gateway proxy marks the requests that it forwards. Its certificate
+ * says nothing about who sent them. */
+const char *caller_certificate_user(const struct service *s,
+                                    const struct rpc_call *c)
+{
+    struct slice value;
+
+    if (!s->config.certificates_name_users ||
+        rpc_call_metadata(c, "grpcgateway-accept", &value)) {
+        return NULL;
+    }
+    return rpc_call_tls_name(c);
+}
+
+/* A token takes precedence over the client's certificate (AUT3). */
 struct caller *caller_identify(struct rpc_call *c)
 {
     struct caller *g = caller_of(c);
@@ -60,7 +73,7 @@ struct caller *caller_identify(struct rpc_call *c)
     if (g->is_identified || !auth_is_enabled(service_auth(c))) {
         return g;
     }
-    name = rpc_call_tls_name(c);
+    name = caller_certificate_user(service_of(c), c);
     g->is_identified = true;
     g->identity = ST_OK;
     g->who = (struct auth_subject){0};

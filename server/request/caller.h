@@ -30,6 +30,10 @@ struct caller {
 
 /* Returns the caller. The first use for a call parses its metadata. */
 struct caller *caller_of(struct rpc_call *c);
+/* Returns the user name that the client's certificate gives to this call, or
+ * NULL. The user need not exist. The string belongs to the connection. */
+const char *caller_certificate_user(const struct service *s,
+                                    const struct rpc_call *c);
 /* As caller_of(), and also finds the user if authentication is on. */
 struct caller *caller_identify(struct rpc_call *c);
 /* Returns the user of the call. The result is all zero while authentication is

@@ -40,6 +40,7 @@ struct service_config {
     size_t leases_max;    /* the limit for all clients together; 0: no limit */
     bool is_read_replica; /* this learner serves clients as a follower does */
     unsigned election_ms; /* the election timeout */
+    bool certificates_name_users; /* --client-cert-auth */
     /* The name, client URLs and key that this member publishes. */
     const struct member *self;
     struct statedb *statedb;

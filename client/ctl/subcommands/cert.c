@@ -780,9 +780,9 @@ const struct ctl_subcommand ctl_cert_subcommands[] = {
      .prepare = check_hosts, .flags = {CTL_FLAG(days), CTL_FLAG(out)},
      .run = run_server},
     {"cert", "client", "USER", "create a client certificate",
-     "USER is the certificate's common name. If authentication is enabled,\n"
-     "the client is authenticated as that user. Creates USER.crt and\n"
-     "USER.key. Requires ca.crt and ca.key.\n",
+     "USER is the certificate's common name. If authentication is enabled\n"
+     "and pawld has --client-cert-auth, the client is authenticated as that\n"
+     "user. Creates USER.crt and USER.key. Requires ca.crt and ca.key.\n",
      .min = 1, .max = 1, .expected = "exactly one user name", .is_local = true,
      .flags = {CTL_FLAG(days), CTL_FLAG(out)}, .run = run_client},
     {"cert", "renew", "FILE...", "renew certificates or the CA",

@@ -244,7 +244,8 @@ static const struct diagnosis {
     [SYMPTOM_NO_USER] =
         {"access", "requires authentication",
          "Set --user, or use a client certificate whose common name is a user "
-         "name. No particular role is required."},
+         "name (pawld needs --client-cert-auth for that). No particular role "
+         "is required."},
     [SYMPTOM_BAD_LOGIN] = {"access", "rejected the login",
                            "Check --user and its password."},
     [SYMPTOM_DENIED] = {"access", "rejected this user",

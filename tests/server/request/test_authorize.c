@@ -488,6 +488,11 @@ TEST(certificate_names_the_user_of_a_request_without_token,
     };
     struct call x;
 
+    users_call(&x, KV "Range", NULL, "{\"key\":<a/1>}");
+    ck_assert_int_eq(x.code, status_code(ST_USER_EMPTY));
+    ck_assert_ptr_nonnull(strstr(x.text, "--client-cert-auth"));
+
+    one_node.service->config.certificates_name_users = true;
     for (size_t i = 0; i < ARRAY_LENGTH(with_certificate); i++) {
         const struct row *row = &with_certificate[i];
 
