@@ -391,6 +391,7 @@ build-search-differential check-differential: $(PROGRAMS) $(DIFFERENTIAL)/test_d
 		$(DIFFERENTIAL)/test_round_trip $(if $(ETCD),,$(ETCD_3_7) $(ETCDUTL_3_7))
 check-differential: ## compare pawld with etcd 3.7 on 10,000 random request sequences and 60 round-trip migrations (half an hour); ROUNDS=100 STORES=6
 	@set -e; $(if $(ETCD),,export ETCD=$(CURDIR)/$(ETCD_3_7) ETCDUTL=$(CURDIR)/$(ETCDUTL_3_7);) \
+		B=$(B) tests/e2e/differential/test_credentials.sh; \
 		STORES=$(or $(STORES),60) $(DIFFERENTIAL)/test_round_trip; \
 		ROUNDS=$(or $(ROUNDS),10000) $(DIFFERENTIAL)/test_differential
 
