@@ -104,7 +104,7 @@ void keepalive_update(struct pawl_keepalive *k)
 static void set_valid(struct pawl_keepalive *k, uint64_t sent_ms, int64_t ttl_s)
 {
     ASSERT(k->state == LEASE_RENEWING);
-    k->ttl_ms = (uint64_t)MAX(ttl_s - k->delay_s, 1) * 1000;
+    k->ttl_ms = (uint64_t)(ttl_s > k->delay_s ? ttl_s - k->delay_s : 1) * 1000;
     k->due_ms = sent_ms + k->ttl_ms / 3;
     k->valid_ms = sent_ms + k->ttl_ms;
     job_set_status(&k->job, PAWL_OK, "");

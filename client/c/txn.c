@@ -102,7 +102,8 @@ void pawl_txn_if_value(struct pawl_txn *t, struct pawl_bytes key,
 void txn_add_range_compare(struct pawl_txn *t, const struct range *range,
                            int64_t revision)
 {
-    pawl_txn_if(t, PAWL_KEY_MOD_REVISION, range->key, PAWL_LESS, revision + 1);
+    pawl_txn_if(t, PAWL_KEY_MOD_REVISION, range->key, PAWL_LESS,
+                revision_after(revision));
     t->compares[t->n_compares - 1]->range_end = keep(t, bytes_to(range->end));
 }
 

@@ -215,10 +215,10 @@ static void take_progress(struct pawl_watch *w,
                      revision >= MAX(w->wanted_revision, w->created_revision);
     bool is_periodic = m->watch_id >= 0;
 
-    if (revision < w->next_revision - 1) {
+    if (revision_after(revision) < w->next_revision) {
         return; /* this member is behind what the watch has received */
     }
-    w->next_revision = revision + 1;
+    w->next_revision = revision_after(revision);
     if (is_wanted) {
         w->wanted_revision = 0;
     }
@@ -241,7 +241,7 @@ static void take_created(struct pawl_watch *w, int64_t revision)
     w->created_revision = revision;
     w->token_rejections = 0;
     if (w->next_revision <= 0) {
-        w->next_revision = revision + 1;
+        w->next_revision = revision_after(revision);
     }
     job_set_status(&w->job, PAWL_OK, "");
     job_wake(&w->job);
@@ -276,7 +276,8 @@ static bool take_events(void *context, const ProtobufCMessage *message)
     } else if (m->created) {
         take_created(w, revision);
     } else if (m->n_events > 0) {
-        w->next_revision = m->events[m->n_events - 1]->kv->mod_revision + 1;
+        w->next_revision =
+            revision_after(m->events[m->n_events - 1]->kv->mod_revision);
         enqueue(w, result_from(m));
     } else {
         take_progress(w, m, revision);
@@ -304,7 +305,7 @@ static void on_watch_reply(struct job *j, struct reply *reply)
     if (keys != NULL) {
         reply->result = NULL; /* the queue owns it from now on */
         w->has_begun = true;
-        w->next_revision = keys->header.revision + 1;
+        w->next_revision = revision_after(keys->header.revision);
         set_current(w);
         enqueue(w, keys);
     } else if (w->stop != STOP_NONE) {

@@ -203,11 +203,12 @@ static void on_delete(struct rpc_call *c, const ProtobufCMessage *m)
     rpc_call_reply(c, &to.base);
 }
 
-static void send_event_without_key(struct rpc_call *c,
-                                   Etcdserverpb__WatchResponse to)
+static void send_event(struct rpc_call *c, Etcdserverpb__WatchResponse to,
+                       Mvccpb__KeyValue *kv)
 {
     Mvccpb__Event event = MVCCPB__EVENT__INIT, *events[] = {&event};
 
+    event.kv = kv;
     to.events = events;
     to.n_events = 1;
     rpc_call_send(c, &to.base);
@@ -223,6 +224,7 @@ static void on_watch(struct rpc_call *c, const ProtobufCMessage *m)
     (void)m;
     if (begin(c, FAKE_WATCH)) {
         to.header = &h;
+        h.revision = f->watch_revision != 0 ? f->watch_revision : h.revision;
         if (f->confirms_watches) {
             to.created = true;
             rpc_call_send(c, &to.base);
@@ -230,7 +232,13 @@ static void on_watch(struct rpc_call *c, const ProtobufCMessage *m)
         }
         if (f->garbles_watch) {
             f->garbles_watch = false;
-            send_event_without_key(c, to);
+            send_event(c, to, NULL);
+        }
+        if (f->watch_revision != 0) {
+            Mvccpb__KeyValue kv = MVCCPB__KEY_VALUE__INIT;
+
+            kv.mod_revision = f->watch_revision;
+            send_event(c, to, &kv);
         }
         rpc_call_send(c, &to.base);
     }

@@ -77,6 +77,8 @@ struct fake {
     _Atomic bool has_sessions;     /* else Open is not implemented */
     _Atomic bool confirms_watches; /* with the response "created" */
     _Atomic bool garbles_watch; /* the next one gets an event without a key */
+    /* If not 0, the revision of a watch's responses, which include an event. */
+    _Atomic int64_t watch_revision;
     _Atomic bool lists_locks; /* Subscribe completes its list, which is empty */
 
     /* the one pair that it stores */

@@ -168,6 +168,11 @@ const struct pawl_kv *kv_or_null(void *result, Mvccpb__KeyValue *from)
     return from != NULL ? kvs_from(result, &from, 1) : NULL;
 }
 
+int64_t revision_after(int64_t revision)
+{
+    return revision < INT64_MAX ? revision + 1 : INT64_MAX;
+}
+
 ProtobufCBinaryData bytes_to(struct pawl_bytes b)
 {
     return (ProtobufCBinaryData){

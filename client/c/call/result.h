@@ -43,6 +43,9 @@ const struct pawl_kv *kv_or_null(void *result, Mvccpb__KeyValue *from);
 const struct pawl_kv *kvs_from(void *result, Mvccpb__KeyValue *const *from,
                                size_t n);
 
+/* Returns revision + 1, or INT64_MAX if a faulty server has sent that value. */
+int64_t revision_after(int64_t revision);
+
 /* These convert between types of bytes; nothing is copied. */
 ProtobufCBinaryData bytes_to(struct pawl_bytes b);
 struct slice slice_from(struct pawl_bytes b);

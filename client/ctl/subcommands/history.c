@@ -3,6 +3,7 @@
  */
 #include <inttypes.h>
 
+#include "client/c/call/result.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/diff.h"
 #include "client/ctl/subcommands/kv.h"
@@ -76,7 +77,8 @@ static enum pawl_status read_changes(struct ctl *ctl, struct history *h,
                                      struct pawl_bytes key)
 {
     struct pawl_history_options o = {
-        .before = h->header.revision > 0 ? h->header.revision + 1 : 0};
+        .before =
+            h->header.revision > 0 ? revision_after(h->header.revision) : 0};
     const size_t first = h->n, limit = (size_t)ctl->options.limit;
     struct pawl_history_result *r;
 

@@ -146,6 +146,23 @@ TEST(watch_goes_on_in_a_new_stream_after_an_event_without_a_key)
     pawl_watch_stop(w);
 }
 
+/* An overflow fails this test in the build with sanitizers. */
+TEST(extreme_revisions_cause_no_overflow_in_a_watch, .runs = 2)
+{
+    struct pawl_watch_result *r;
+    struct pawl_watch *w;
+
+    one.confirms_watches = true;
+    one.watch_revision = _i == 0 ? INT64_MAX : INT64_MIN;
+    w = watch((struct pawl_watch_options){.progress = true});
+    for (int i = 0; i < 2; i++) { /* the event, and then the progress */
+        ck_assert_int_eq(pawl_watch_next(w, -1, &r), PAWL_OK);
+        ck_assert_int_eq(r->header.revision, one.watch_revision);
+        pawl_free(r);
+    }
+    pawl_watch_stop(w);
+}
+
 TEST(other_input_does_not_hide_that_a_stream_is_idle)
 {
     struct pawl_hold *h = hold();
