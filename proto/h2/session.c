@@ -289,6 +289,16 @@ static void free_cb(void *block, void *connection)
 
 /* ---- shared by all sessions ---------------------------------------------- */
 
+/*
+ * This function is new in nghttp2 1.67. It is a weak symbol, which is NULL with
+ * older versions, because the library may be upgraded after pawl was built.
+ * GNU ld leaves such a symbol to be resolved at run time; mold does not.
+ */
+/* NOLINTNEXTLINE(readability-redundant-declaration) */
+void nghttp2_option_set_glitch_rate_limit(nghttp2_option *option,
+                                          uint64_t burst, uint64_t rate)
+    __attribute__((weak));
+
 void h2_sessions_init(struct h2_loop *l)
 {
     nghttp2_option *option;
@@ -310,6 +320,14 @@ void h2_sessions_init(struct h2_loop *l)
     /* Mitigate the rapid reset attack (CVE-2023-44487). */
     nghttp2_option_set_stream_reset_rate_limit(option, RESETS_AT_ONCE,
                                                RESETS_PER_S);
+    /*
+     * nghttp2 counts each DATA frame for a reset stream as a "glitch". But an
+     * honest peer may have a whole window in flight when its call is rejected.
+     */
+    if (nghttp2_option_set_glitch_rate_limit != NULL) {
+        nghttp2_option_set_glitch_rate_limit(option, RESETS_AT_ONCE,
+                                             RESETS_PER_S);
+    }
     /* Mitigate floods of CONTINUATION frames (CVE-2024-28182). */
     nghttp2_option_set_max_continuations(option, CONTINUATIONS_MAX);
     /*

@@ -381,6 +381,23 @@ TEST(client_reset_closes_the_handler)
     ck_assert_ptr_null(w.held);
 }
 
+/* By default, nghttp2 1.67 and later tolerate only 1,000 such frames. */
+TEST(data_in_flight_for_a_rejected_call_does_not_close_the_connection)
+{
+    static const uint8_t too_large[] = {0, 1, 0, 0, 0};
+    int32_t id =
+        raw_post(&raw, "/test.T/Hold", too_large, sizeof(too_large), false);
+    const uint8_t frame[] = {0, 0, 1, NGHTTP2_DATA, 0, 0, 0, 0, (uint8_t)id, 0};
+
+    raw_until(&raw, raw_stream(&raw, id)->reset);
+    for (int i = 0; i < 20000; i++) {
+        raw_write(&raw, frame, sizeof(frame));
+    }
+    (void)raw_post(&raw, "/test.T/Hold", body.data, body.size, true);
+    raw_until(&raw, w.held != NULL || raw.eof || raw.goaway);
+    ck_assert_ptr_nonnull(w.held);
+}
+
 TEST(streams_opened_before_the_limit_is_known_are_rejected)
 {
     struct raw_stream *s[5];
