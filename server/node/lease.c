@@ -524,6 +524,23 @@ static void continue_renewals(struct node *n)
 
 /* ---- ticks and iterations ------------------------------------------------ */
 
+/*
+ * A client's renewal does not time out while this member is in sync. It is then
+ * waiting for the leader, usually for the sync of a checkpoint, so a retry at
+ * another member would not help. Some clients never renew again after an error.
+ * The leader's copy of a forwarded renewal does time out, because it is resent.
+ */
+static bool waits_while_in_sync(const struct node_lease_query *q)
+{
+    return q->renew && q->origin == 0;
+}
+
+static bool is_overdue(const struct node_lease_query *q, uint64_t now_ms)
+{
+    return q->deadline_ms <= now_ms &&
+           !(waits_while_in_sync(q) && node_is_in_sync(q->node));
+}
+
 /* The overdue queries are collected first, because a done() callback may cancel
  * other queries. A keepalive stream does so when one of its renewals fails. */
 static void expire_queries(struct node *n, uint64_t now_ms)
@@ -533,7 +550,7 @@ static void expire_queries(struct node *n, uint64_t now_ms)
 
     for (q = LIST_FIRST(&n->leases->queries); q != NULL; q = next) {
         next = LIST_NEXT(q, link);
-        if (q->deadline_ms <= now_ms || node_gives_up(n, &q->read, now_ms)) {
+        if (is_overdue(q, now_ms) || node_gives_up(n, &q->read, now_ms)) {
             LIST_REMOVE(q, link);
             LIST_INSERT_HEAD(&overdue, q, link);
         }
@@ -550,6 +567,9 @@ void node_leases_tick(struct node *n, uint64_t now_ms)
     expire_queries(n, now_ms);
     LIST_FOREACH(q, &n->leases->queries, link)
     {
+        if (waits_while_in_sync(q)) {
+            node_stay_in_sync(n);
+        }
         if (now_ms - q->sent_ms >= LEASE_RESEND_MS) {
             send_query(n, q);
         }

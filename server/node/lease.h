@@ -14,7 +14,7 @@
  * A request to renew a lease, or to get its remaining TTL. done() gets ST_OK
  * with the TTL in seconds. If the lease does not exist, that TTL is 0 for a
  * renewal, and -1 otherwise. The errors are ST_TIMEOUT, ST_NO_LEADER and
- * ST_NOT_CAUGHT_UP.
+ * ST_NOT_CAUGHT_UP. A renewal does not time out while this member is in sync.
  */
 struct node_lease_query {
     /* The caller sets these fields, and read.give_up_ms. */

@@ -363,6 +363,55 @@ TEST(I2_I3_keepalive_of_a_recorded_lease_outlives_the_leader)
     three_nodes_free(w);
 }
 
+/* Start a renewal that needs a checkpoint, and let all disks hang for 30 s. */
+static void renew_while_disks_hang(struct three_nodes *w, raft_id at,
+                                   struct fake_renewal *renew)
+{
+    struct fake_write grant;
+
+    three_nodes_start_grant(w, 1, &grant, 77, 20);
+    three_nodes_pass_ms(w, 18000);
+    set_disks_hang(w, true);
+    three_nodes_start_renew(w, at, renew, 77);
+    three_nodes_pass_ms(w, 30000);
+    ck_assert_int_eq(renew->done, 0);
+}
+
+TEST(late_renewal_waits_while_all_disks_hang, .runs = THREE_NODES)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct fake_renewal renew;
+
+    (void)three_nodes_elect(w);
+    renew_while_disks_hang(w, 1 + (raft_id)_i, &renew);
+    set_disks_hang(w, false);
+    three_nodes_pass_ms(w, 1000);
+    ck_assert_int_eq(renew.done, 1);
+    ck_assert_int_eq(renew.st, ST_OK);
+    ck_assert_int_eq(renew.ttl_s, 20);
+    three_nodes_pass_ms(w, 18000);
+    ck_assert(three_nodes_has_lease(w, 1, 77));
+    three_nodes_free(w);
+}
+
+/* Only the member's own packets are lost, so a follower still has a leader. */
+TEST(waiting_renewal_fails_when_its_member_is_cut_off, .runs = THREE_NODES)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id at = 1 + (raft_id)_i;
+    struct fake_renewal renew;
+
+    (void)three_nodes_elect(w);
+    renew_while_disks_hang(w, at, &renew);
+    for (raft_id to = 1; to <= THREE_NODES; to++) {
+        w->disconnected[at][to] = to != at;
+    }
+    three_nodes_pass_ms(w, 3000);
+    ck_assert_int_eq(renew.done, 1);
+    ck_assert_int_ne(renew.st, ST_OK);
+    three_nodes_free(w);
+}
+
 /* A follower that has applied neither the revoke nor the second grant must not
  * grant a lock to a key of the first lease. */
 TEST(I7_renewal_shows_that_the_lease_was_granted_again)
