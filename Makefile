@@ -63,7 +63,7 @@ VERSION := $(shell cat VERSION 2>/dev/null || echo 0.0.0)
 COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null || echo $(VERSION))
 SONAME := libpawl.so.$(firstword $(subst ., ,$(VERSION)))
 # libpawl-raft has its own version. Any change of its interface raises the minor number.
-RAFT_VERSION := 0.1.0
+RAFT_VERSION := 0.2.0
 RAFT_SONAME := libpawl-raft.so.$(basename $(RAFT_VERSION))
 
 # ---- libraries --------------------------------------------------------------

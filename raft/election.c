@@ -591,12 +591,20 @@ static void transfer_if_others_sync(struct raft *r)
  * busy cluster with slow disks could never hand over within a fixed time. The
  * time in which the pending entries are committed is the estimate for one sync.
  * Two syncs of a disk that is not stalled take less than disk_stall_ticks.
+ *
+ * An unresponsive target that lacks entries gets no extra time. One that has
+ * the whole log does, because it may be syncing its vote.
  */
 static uint64_t transfer_timeout_ticks(const struct raft *r)
 {
+    const struct progress *p = replication_progress(r, r->election.transferee);
     uint64_t two_syncs = 2 * r->election.transfer_commit_ticks;
     uint64_t limit = r->options.disk_stall_ticks;
 
+    if (p != NULL && !replication_is_recent(r, p) &&
+        p->match_index < log_last_index(&r->log)) {
+        return r->options.election_ticks;
+    }
     return r->options.election_ticks +
            2 * (two_syncs < limit ? two_syncs : limit);
 }

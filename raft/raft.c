@@ -923,6 +923,7 @@ bool raft_progress_at(const struct raft *r, size_t i, struct raft_progress *p)
         .inflight_messages = q->window_n,
         .recently_active = replication_is_recent(r, q),
         .may_be_active = r->now - q->active_at < r->options.election_ticks,
+        .cannot_campaign = q->cannot_campaign,
     };
     return true;
 }

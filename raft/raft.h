@@ -532,7 +532,8 @@ void raft_report_disk_stall(struct raft *r, bool is_stalled);
  * Transfer leadership to a voter (§3.10). Proposals get RAFT_BUSY until the
  * other member leads, or one election timeout has passed. For slow disks, that
  * time is extended by four times as long as the pending entries take to commit,
- * but at most by twice disk_stall_ticks.
+ * but at most by twice disk_stall_ticks. It is not extended for an unresponsive
+ * member that lacks entries.
  *
  * RAFT_OK          the transfer has started, or `to` leads already
  * RAFT_NOT_LEADER
@@ -810,6 +811,11 @@ struct raft_progress {
      * yet, but this leader was elected within the last election timeout.
      */
     bool may_be_active;
+    /*
+     * The member's last heartbeat response said that it would ignore a
+     * leadership transfer, for example because its disk is stalled.
+     */
+    bool cannot_campaign;
 };
 /*
  * Get the progress of servers[i] of the configuration. Returns false if this

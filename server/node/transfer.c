@@ -70,6 +70,9 @@
 
 /* The rank of a member that leads only if no other can: see rank_of(). */
 #define RANK_LAST (-1)
+/* The rank of a member that could not campaign at the last heartbeat. It is
+ * still tried if there is no other, because it may have recovered since. */
+#define RANK_UNABLE (-2)
 
 struct node_transfers {
     /* From this time on, this member asks for leadership. */
@@ -171,6 +174,9 @@ static int64_t rank_of(const struct node *n, const struct raft_progress *p)
     unsigned priority = priority_of(n, p->id);
     bool lags = node_lag_ms(n, p) > n->config.election_ms / 2;
 
+    if (p->cannot_campaign) {
+        return RANK_UNABLE;
+    }
     if (lags || (r != NULL && cuts_off_a_member(n, r))) {
         return RANK_LAST;
     }
@@ -189,7 +195,7 @@ static bool is_preferred(const struct node *n, const struct raft_progress *p)
 static raft_id successor(const struct node *n, bool must_be_preferred)
 {
     struct raft_progress p, best = {0};
-    int64_t best_rank = RANK_LAST;
+    int64_t best_rank = RANK_UNABLE;
 
     for (size_t i = 0; raft_progress_at(n->raft, i, &p); i++) {
         int64_t rank = rank_of(n, &p);

@@ -2,6 +2,7 @@
  * test_transfer.c - changes of the leader after lost connections, after a
  * stalled disk, and by a transfer.
  */
+#include "server/node/recovery.h"
 #include "server/node/reports/space.h"
 #include "server/node/transfer.h"
 #include "tests/server/fixture/three_nodes.h"
@@ -143,6 +144,55 @@ TEST(A10_put_waits_while_a_full_leader_hands_over_slowly)
         three_nodes_pass_ms(w, 50);
     }
     ck_assert_int_eq(put.st, ST_OK);
+    three_nodes_free(w);
+}
+
+/* The log of the faulty follower works, so it does not lag. In the last two
+ * runs, the healthy follower is in its cooldown, so neither is willing. */
+TEST(full_leader_skips_a_follower_that_cannot_campaign, .runs = 4)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    raft_id faulty = _i & 1 ? three_nodes_follower_of(leader)
+                            : three_nodes_other_follower_of(leader);
+    raft_id healthy = 6 - leader - faulty;
+    struct fake_write put;
+
+    node_set_files_lost(w->members[faulty - 1].node);
+    node_check_disk(w->members[faulty - 1].node, (struct stall){0});
+    node_set_out_of_space(w->members[healthy - 1].node, _i >= 2);
+    three_nodes_pass_ms(w, 5000);
+    node_set_out_of_space(w->members[healthy - 1].node, false);
+    three_nodes_pass_ms(w, 100);
+
+    node_set_out_of_space(w->members[leader - 1].node, true);
+    three_nodes_start_put(w, healthy, &put, "k", "v");
+    three_nodes_pass_ms(w, 3000);
+    ck_assert_uint_eq(three_nodes_leader_of(w, healthy), healthy);
+    ck_assert_int_eq(put.done, 1);
+    ck_assert_int_eq(put.st, ST_OK);
+    three_nodes_free(w);
+}
+
+TEST(A10_slow_disks_do_not_prolong_a_transfer_to_a_dead_target, .runs = 4)
+{
+    static const unsigned sync_ms[] = {0, 100, 600, 2400};
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    raft_id target = three_nodes_follower_of(leader);
+    struct raft *r = node_raft(w->members[leader - 1].node);
+    uint64_t start_ms;
+
+    three_nodes_slow_down_disks(w, sync_ms[_i]);
+    three_nodes_pass_ms_under_load(w, 3000);
+    three_nodes_isolate(w, target, true);
+    ck_assert_int_eq(raft_transfer(r, target), RAFT_OK);
+    start_ms = w->now_ms;
+    while (raft_is_transferring(r)) {
+        three_nodes_pass_ms(w, 50);
+    }
+    ck_assert_uint_eq(w->now_ms - start_ms, 1000);
+    ck_assert_int_eq(raft_role(r), RAFT_LEADER);
     three_nodes_free(w);
 }
 
