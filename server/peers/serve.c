@@ -13,6 +13,11 @@
 #include "server/peers/internal.h"
 
 #define UNLISTED_MAX 16
+/* This text omits the caller's URL, which an attacker could have chosen. */
+#define UNLISTED_ADVICE                                                        \
+    "; if that member was added while this one was down, and no leader is "    \
+    "elected, add it to this member's --initial-cluster and restart; see "     \
+    "docs/members.md, \"A member that missed a membership change\""
 
 /* ---- Hello --------------------------------------------------------------- */
 
@@ -59,6 +64,8 @@ void peers_log_rejection(struct peers *p, const struct rpc_call *c,
                          const char *text)
 {
     uint64_t now_ms = clock_ms(), *logged_ms = &p->rejected_ms[why];
+    bool is_unlisted = why == ST_UNKNOWN_MEMBER_KEY && h != NULL &&
+                       peers_find_link(p, h->from) == NULL;
 
     if (*logged_ms != 0 && now_ms - *logged_ms < REJECTED_LOG_MS) {
         return;
@@ -66,9 +73,10 @@ void peers_log_rejection(struct peers *p, const struct rpc_call *c,
     *logged_ms = now_ms;
     log_line(LOG_WARN,
              "rejected a connection from %s (member %" PRIx64
-             ", cluster %" PRIx64 "): %s",
+             ", cluster %" PRIx64 "): %s%s",
              rpc_call_peer(c), h != NULL ? h->from : 0,
-             h != NULL ? h->cluster : 0, text);
+             h != NULL ? h->cluster : 0, text,
+             is_unlisted ? UNLISTED_ADVICE : "");
 }
 
 /* Returns the link of the sender. If the Hello is rejected, this finishes the

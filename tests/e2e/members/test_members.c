@@ -181,6 +181,29 @@ TEST(C06_dead_member_is_replaced_in_one_step)
     cluster_free(c);
 }
 
+TEST(member_that_missed_a_replacement_logs_a_remedy_that_works)
+{
+    struct cluster *c = members_up(4, 3);
+    uint64_t old = member_id(c, 2);
+
+    members_wait(c, 1, 3);
+    cluster_kill(c, 1);
+    step_put_with_retries(c, 0, "k", "1");
+    (void)replace(c, 0, old, 3);
+    member_join(c, 3, 3);
+    ck_assert_int_eq(cluster_wait_exit(c, 2), REMOVED_STATUS);
+    step_put_with_retries(c, 3, "k", "2");
+    cluster_kill(c, 0);
+
+    member_bootstrap(c, 1, 3);
+    step_wait_for_log(c, 1, "add it to this member's --initial-cluster");
+    cluster_stop(c, 1);
+    member_bootstrap(c, 1, 4);
+    step_put_with_retries(c, 1, "other", "3");
+    step_assert_value(c, 1, "k", 0, "2");
+    cluster_free(c);
+}
+
 /* The leader itself is replaced, while writes go on. */
 TEST(C06_leader_is_replaced_under_load)
 {
