@@ -9,7 +9,11 @@ permissions:
   contents: read
 
 jobs:
-  full:
+  tests:
+    strategy:
+      fail-fast: false
+      matrix:
+        mode: [full, newest]
     runs-on: ubuntu-24.04
     timeout-minutes: 120
     container:
@@ -26,12 +30,12 @@ jobs:
       - uses: actions/setup-go@v5 # Debian's Go is too old for etcd's client
         with:
           go-version-file: client/go/go.mod
-      - run: .ci/run --full
+      - run: .ci/run --${{ matrix.mode }}
       - name: Keep the logs
         if: failure()
         uses: actions/upload-artifact@v4
         with:
-          name: logs
+          name: logs-${{ matrix.mode }}
           path: build/**/*.log
           if-no-files-found: ignore
 
