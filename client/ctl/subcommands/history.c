@@ -3,7 +3,6 @@
  */
 #include <inttypes.h>
 
-#include "client/c/call/result.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/diff.h"
 #include "client/ctl/subcommands/kv.h"
@@ -76,9 +75,8 @@ static void keep_newest(const struct ctl *ctl, struct history *h)
 static enum pawl_status read_changes(struct ctl *ctl, struct history *h,
                                      struct pawl_bytes key)
 {
-    struct pawl_history_options o = {
-        .before =
-            h->header.revision > 0 ? revision_after(h->header.revision) : 0};
+    const int64_t newest = MIN(h->header.revision, INT64_MAX - 1);
+    struct pawl_history_options o = {.before = newest > 0 ? newest + 1 : 0};
     const size_t first = h->n, limit = (size_t)ctl->options.limit;
     struct pawl_history_result *r;
 
