@@ -115,6 +115,12 @@ int fdatasync(int fd)
     return (int)syscall(SYS_fdatasync, fd);
 }
 
+/* Some builds of SQLite call fsync() instead. */
+int fsync(int fd)
+{
+    return fdatasync(fd);
+}
+
 static void run_loop(void)
 {
     ck_assert_int_ge(event_base_loop(base, EVLOOP_NONBLOCK), 0);

@@ -4,6 +4,7 @@
  */
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <pthread.h>
 #include <sqlite3.h>
 #include <stdarg.h>
@@ -690,14 +691,14 @@ TEST(F2_unreadable_copy_does_not_count_as_corruption)
 static atomic_bool syncs_fail;
 static atomic_uint n_failed_syncs;
 
-/* A failed sync loses the data, as Linux may. SQLite itself uses fdatasync().
- */
+/* Only syncs of the copy fail. They lose the data, as Linux may. */
 int fsync(int fd)
 {
-    char path[40];
+    char path[40], name[PATH_MAX] = "";
 
     snprintf(path, sizeof(path), "/proc/self/fd/%d", fd);
-    if (!syncs_fail || truncate(path, 5000) != 0) {
+    if (!syncs_fail || readlink(path, name, sizeof(name) - 1) < 0 ||
+        strstr(name, "/outgoing.db") == NULL || truncate(path, 5000) != 0) {
         return (int)syscall(SYS_fsync, fd);
     }
     n_failed_syncs++;
