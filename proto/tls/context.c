@@ -234,7 +234,7 @@ static void set_check(SSL_CTX *ctx, const struct tls *t)
     SSL_CTX_set_verify(ctx, SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT,
                        NULL);
     SSL_CTX_set_cert_verify_callback(
-        ctx, t->check == TLS_CHECK_KEY ? tls_verify_key : tls_verify,
+        ctx, t->check == TLS_CHECK_KEY ? tls_verify_cost : tls_verify,
         (void *)(uintptr_t)t); /* the cast is safe: the callback only reads t */
 }
 

@@ -96,9 +96,10 @@ void tls_expect_host(SSL *ssl, const char *host);
 const char *tls_screen_certificates(struct slice body, bool is_tls_1_3);
 /*
  * For SSL_CTX_set_cert_verify_callback(); context: the struct tls. The first
- * checks only that a client's key is not too large, the second everything.
+ * only rejects client certificates that are expensive to verify; the second
+ * checks everything.
  */
-int tls_verify_key(X509_STORE_CTX *store, void *context);
+int tls_verify_cost(X509_STORE_CTX *store, void *context);
 int tls_verify(X509_STORE_CTX *store, void *context);
 /*
  * Check an already verified chain against the current CAs and revocation lists.
@@ -108,6 +109,7 @@ int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain);
 /* Errors that these functions return in addition to those of OpenSSL. */
 #define TLS_ERROR_COMMON_NAME X509_V_ERR_APPLICATION_VERIFICATION
 #define TLS_ERROR_LARGE_KEY X509_V_ERR_SUITE_B_INVALID_ALGORITHM
+#define TLS_ERROR_RELATIVE_CRL X509_V_ERR_DIFFERENT_CRL_SCOPE
 #define TLS_ERROR_NO_SERVER X509_V_ERR_CERT_REJECTED
 
 /* ---- tls.c --------------------------------------------------------------- */

@@ -17,6 +17,8 @@
  * reading the responses exceeds it.
  */
 #define UNREAD_BYTES_MAX ((size_t)64 << 10)
+/* The limit on a client's certificates together. */
+#define CHAIN_BYTES_MAX (32L << 10)
 
 /* A session passes through these states in order. An error or a close_notify
  * leaves the state as it is. */
@@ -231,6 +233,7 @@ struct tls_session *tls_accept(struct tls *t)
     struct tls_session *s = new_session(t, false);
 
     SSL_set_accept_state(s->ssl);
+    SSL_set_max_cert_list(s->ssl, CHAIN_BYTES_MAX);
     SSL_set_msg_callback(s->ssl, on_message);
     return s;
 }
@@ -293,6 +296,8 @@ static const char *explain_certificate(long verified)
     case TLS_ERROR_LARGE_KEY:
         return "has a key of more than 8192 bits, or an RSA exponent of more "
                "than 31 bits";
+    case TLS_ERROR_RELATIVE_CRL:
+        return "has a CRL distribution point with a relative name";
     case TLS_ERROR_NO_SERVER:
         return "is only valid for clients: a member requires serverAuth, or a "
                "name in --peer-cert-allowed-cn";

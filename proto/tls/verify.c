@@ -110,15 +110,46 @@ static bool is_too_large(const EVP_PKEY *key)
     return has_large_exponent || EVP_PKEY_get_bits(key) > KEY_BITS_MAX;
 }
 
-int tls_verify_key(X509_STORE_CTX *store, void *context)
+/*
+ * For each CRL distribution point whose name is relative to the issuer, OpenSSL
+ * copies the issuer's name, before it checks any signature. A certificate of
+ * 32 KB can thus take seconds. RFC 5280 §4.2.1.13 advises against such names.
+ */
+static bool has_relative_crl_name(const X509 *cert)
+{
+    CRL_DIST_POINTS *points =
+        X509_get_ext_d2i(cert, NID_crl_distribution_points, NULL, NULL);
+    bool found = false;
+
+    for (int i = 0; i < sk_DIST_POINT_num(points); i++) {
+        const DIST_POINT_NAME *name = sk_DIST_POINT_value(points, i)->distpoint;
+
+        found |= name != NULL && name->type != 0; /* 0 is a full name */
+    }
+    CRL_DIST_POINTS_free(points);
+    return found;
+}
+
+int tls_verify_cost(X509_STORE_CTX *store, void *context)
 {
     const EVP_PKEY *key = X509_get0_pubkey(X509_STORE_CTX_get0_cert(store));
+    /* These are all certificates that were sent, including the first. */
+    const STACK_OF(X509) *sent = X509_STORE_CTX_get0_untrusted(store);
 
     (void)context;
+    if (!is_from_client(store)) {
+        return 1;
+    }
     /* OpenSSL itself rejects a key that it could not decode. */
-    if (is_from_client(store) && key != NULL && is_too_large(key)) {
+    if (key != NULL && is_too_large(key)) {
         X509_STORE_CTX_set_error(store, TLS_ERROR_LARGE_KEY);
         return 0;
+    }
+    for (int i = 0; i < sk_X509_num(sent); i++) {
+        if (has_relative_crl_name(sk_X509_value(sent, i))) {
+            X509_STORE_CTX_set_error(store, TLS_ERROR_RELATIVE_CRL);
+            return 0;
+        }
     }
     return 1;
 }
@@ -349,7 +380,7 @@ int tls_verify(X509_STORE_CTX *store, void *context)
     X509 *cert = X509_STORE_CTX_get0_cert(store);
     int error = X509_V_OK;
 
-    if (tls_verify_key(store, context) != 1 || X509_verify_cert(store) != 1) {
+    if (tls_verify_cost(store, context) != 1 || X509_verify_cert(store) != 1) {
         return 0;
     }
     if (!chain_allows_use(store)) {

@@ -97,15 +97,19 @@ def _public_key(kind):
     return _sequence(_sequence(algorithm), _der(3, b"\0" + key))
 
 
-def chain(length, key="Ed25519"):
-    """Present further certificates, which nobody has signed."""
+def chain(length, key="Ed25519", name_parts=1, crl_points=0):
+    """Present further certificates, which have the name of the client's issuer."""
     signature = _sequence(_oid("2b6570"))
-    name = _sequence(_der(0x31, _sequence(_oid("550403"), _der(12, b"x"))))
+    part = _sequence(_oid("550403"), _der(12, b"issuer"))
+    subject, issuer = _sequence(_der(0x31, part)), _sequence(_der(0x31, part) * name_parts)
     dates = _sequence(_der(23, b"200101000000Z"), _der(23, b"490101000000Z"))
-    body = _sequence(_integer(1), signature, name, dates, name, _public_key(key))
+    points = _sequence(_sequence(_der(0xA0, _der(0xA1, part))) * crl_points)
+    extensions = _der(0xA3, _sequence(_sequence(_oid("551d1f"), _der(4, points))))
+    fields = _der(0xA0, _integer(2)), _integer(1), signature, issuer, dates, subject
+    body = _sequence(*fields, _public_key(key), extensions if crl_points else b"")
     certificate = _sequence(body, signature, _der(3, bytes(65)))
-    if key == "custom curve":
-        length = min(length, 4)  # the attacker's OpenSSL parses them too
+    if key == "custom curve" or len(certificate) > 4000:
+        length = min(length, 2)  # the attacker's OpenSSL parses them too
     return Input(PREFACE + GOODBYE, chain=(certificate,) * length)
 
 
@@ -158,6 +162,8 @@ CHOICES = {
     chain: {
         "length": [1, 15, 40, 400],
         "key": ["Ed25519", "P-224", "RSA-16384", "custom curve"],
+        "name_parts": [1, 1, 300],
+        "crl_points": [0, 0, 250],
     },
     headers: {
         "name": ["a", "a-bin", "token", ":path", "content-type", "grpc-encoding", "grpc-timeout"],

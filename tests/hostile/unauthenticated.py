@@ -17,6 +17,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import inputs
@@ -44,6 +45,7 @@ KNOWN_ATTACKS = {
         ("client peer", inputs.hello, {"group": "ffdhe8192"}),
         ("client peer", inputs.chain, {"length": 400}),
         ("client peer", inputs.chain, {"length": 1, "key": "custom curve"}),
+        ("client peer", inputs.chain, {"length": 1, "name_parts": 300, "crl_points": 250}),
         ("metrics", inputs.headers, {}),
     ],
     ("plaintext", "simple"): [
@@ -113,8 +115,9 @@ class Cluster(contextlib.ExitStack):
     def create_credentials(self):
         self.run(self.build / "pawlctl", "cert", "all", HOST)
         self.run(*"openssl rand -out secret -hex 32".split())
-        request = "openssl req -x509 -newkey ed25519 -nodes -subj /CN=x -keyout x.key -out x.crt"
-        self.run(*request.split())
+        request = "openssl req -x509 -newkey ed25519 -nodes"
+        self.run(*f"{request} -subj /CN=issuer -keyout issuer.pem -out issuer.pem".split())
+        self.run(*f"{request} -subj /CN=x -keyout x.key -out x.crt -CA issuer.pem".split())
         if self.token != "simple":
             self.run(*f"openssl genpkey -out jwt.key -algorithm {TOKEN_KEYS[self.token]}".split())
 
@@ -217,7 +220,11 @@ async def flood(cluster, ports, sent, options):
 def attack(cluster, ports, kind, arguments, options):
     print(f"  {ports}: {kind.__name__} {arguments}")
     cluster.take_iterations_ms()
-    wait_s, n_sent = asyncio.run(flood(cluster, ports.split(), kind(**arguments), options))
+    # Failed handshakes can leave errors in OpenSSL's per-thread queue, which must not reach the
+    # connections of the real client.
+    with ThreadPoolExecutor() as thread:
+        attackers = flood(cluster, ports.split(), kind(**arguments), options)
+        wait_s, n_sent = thread.submit(asyncio.run, attackers).result()
     cluster.put_for(0.1)  # the members also have to close the connections
     iterations_ms = cluster.take_iterations_ms()
     longest_ms = max(iterations_ms, default=0)

@@ -39,6 +39,12 @@ check "a named curve is accepted" is_accepted named
 check "explicit curve parameters are rejected anywhere in the chain" \
     is_rejected "only named curves" plain -cert_chain explicit.crt
 
+create crl ed25519 -addext crlDistributionPoints=URI:http://ca.example/crl
+check "an ordinary CRL distribution point is accepted" is_accepted crl
+create long ed25519 -addext "nsComment=$(printf '%032000d' 0)"
+check "a certificate of almost 32 KiB is accepted" is_accepted long
+check "a larger chain is rejected" is_rejected "excessive message size" long -cert_chain named.crt
+
 # Keys with five primes are much faster to generate.
 create large rsa:8192 -pkeyopt rsa_keygen_primes:5 -pkeyopt rsa_keygen_pubexp:0x7fffffff
 create huge rsa:8200 -pkeyopt rsa_keygen_primes:5
