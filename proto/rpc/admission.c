@@ -326,6 +326,7 @@ void rpc_call_admit(struct rpc_call *c)
         TAILQ_REMOVE(&s->main->all_unauthenticated, connection,
                      unauthenticated_link);
         clients_move(&s->unauthenticated, &s->clients, &connection->client);
+        s->n_unauthenticated_calls -= connection->n_calls;
         h2_unthrottle(connection->h2);
     }
 }

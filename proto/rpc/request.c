@@ -560,6 +560,7 @@ static struct h2_stream *on_request(struct h2 *h2)
         connection->is_unauthenticated && s->limits.limits_unauthenticated
             ? RPC_UNAUTHENTICATED_MESSAGE_BYTES
             : s->limits.message_bytes_max;
+    s->n_unauthenticated_calls += connection->is_unauthenticated;
     if (connection->n_calls++ == 0) {
         clients_set_idle(&connection->client, false);
     }
@@ -587,6 +588,8 @@ static void on_closed(struct h2_stream *stream, uint32_t error)
     budget_set_charge(c->connection->client.memory, &c->charged, 0);
     arena_charge_to(&c->arena, NULL);
     buffer_charge_to(&c->in, NULL);
+    c->connection->server->n_unauthenticated_calls -=
+        c->connection->is_unauthenticated;
     if (--c->connection->n_calls == 0) {
         clients_set_idle(&c->connection->client, true);
     }

@@ -481,6 +481,7 @@ void rpc_server_free(struct rpc_server *s)
         h2_free(connection->h2);
         remove_connection(connection);
     }
+    ASSERT(s->n_unauthenticated_calls == 0);
     budget_close(s->memory);
     budget_close(s->unauthenticated_memory);
     server_free_methods(s);

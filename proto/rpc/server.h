@@ -68,8 +68,9 @@ struct rpc_server {
      * address.
      */
     struct clients clients, unauthenticated;
-    struct h2_throttle throttle; /* for those that are not yet admitted */
-    struct budget *memory;       /* used if limits.memory is NULL */
+    struct h2_throttle throttle;    /* for those that are not yet admitted */
+    size_t n_unauthenticated_calls; /* the sum of their n_calls */
+    struct budget *memory;          /* used if limits.memory is NULL */
     /*
      * This server, or that of rpc_server_share_limit(). Only the main server
      * uses the next five fields, for the unauthenticated connections and the

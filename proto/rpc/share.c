@@ -11,6 +11,11 @@
 #include "proto/rpc/server.h"
 
 #define ERROR_RESPONSES_MAX 20 /* see server_rejects_at_once() */
+/*
+ * Beyond this many open calls on unauthenticated connections, each of them may
+ * have only one. Their deadlines could all pass in one event loop iteration.
+ */
+#define UNAUTHENTICATED_CALLS_MAX 5000
 
 void server_call_update_charge(struct rpc_call *c)
 {
@@ -81,6 +86,12 @@ bool server_rejects_at_once(const struct server_connection *connection)
 {
     char text[SHARE_TEXT_BYTES];
 
+    if (connection->is_unauthenticated && connection->n_calls > 0 &&
+        connection->server->n_unauthenticated_calls >=
+            UNAUTHENTICATED_CALLS_MAX) {
+        report_over_share(connection, text);
+        return true;
+    }
     if (budget_allows(connection->client.memory, 1)) {
         return false;
     }

@@ -136,6 +136,28 @@ TEST(connection_that_is_admitted_while_it_waits_loses_no_input)
     ck_assert_int_eq(raw_stream(&client, 2 * REQUESTS + 1)->grpc_status, 0);
 }
 
+TEST(unauthenticated_calls_are_limited_but_a_new_client_can_log_in)
+{
+    static struct result held[5001];
+    struct raw_stream *login;
+
+    world_until(&w, n_hostile == ATTACKERS * REQUESTS);
+    world_iteration(&w);
+    for (size_t i = 0; i < ARRAY_LENGTH(held); i++) {
+        (void)world_call(&w, &held[i], "/test.T/Chat", 0);
+    }
+    world_wait(&w, &held[5000].closed);
+    ck_assert(!held[5000].maybe_processed);
+    ck_assert_int_eq(w.n_opened, 5000);
+
+    has_credentials = true;
+    login = raw_stream(
+        &client, raw_post(&client, "/test.T/Echo", body.data, body.size, true));
+    raw_until(&client, login->closed);
+    send_requests(&client, REQUESTS);
+    world_until(&w, n_honest == 1 + REQUESTS);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);
