@@ -3,7 +3,8 @@
  * open calls when permissions change.
  *
  * A permission may have been granted through another member, and not be applied
- * here yet. So a request is rejected only after a read index.
+ * here yet. So a request is rejected only after a read index. The exception is
+ * in check_credentials().
  */
 #include "server/request/authorize.h"
 

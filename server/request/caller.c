@@ -14,8 +14,8 @@
 #define REJECTED_LOG_MS 60000
 
 /*
- * Only a new signing key can make an invalid token valid, so it is not checked
- * again until then. Otherwise all requests with forged tokens that wait for one
+ * A call's invalid token is checked again only if the signing key has changed.
+ * Otherwise all requests with forged tokens that wait for one
  * read index would have their signatures checked in one event loop iteration.
  */
 static enum status find_user_of_token(struct rpc_call *c, struct arena *arena,
