@@ -213,8 +213,11 @@ async def flood(cluster, ports, sent, options):
                 tls = context if cluster.uses_tls(port) else None
                 sender = send_repeatedly(member[port], source, tls, sent, counter)
                 tasks.append(asyncio.create_task(sender))
-    # asyncio.run() cancels the tasks.
-    return await asyncio.to_thread(cluster.put_for, options.seconds), counter[0]
+    try:
+        return await asyncio.to_thread(cluster.put_for, options.seconds), counter[0]
+    finally:
+        for task in tasks:
+            task.cancel()
 
 
 def attack(cluster, ports, kind, arguments, options):
