@@ -13,6 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 #include <wchar.h>
 #include <wctype.h>
 
@@ -122,6 +123,18 @@ static void print_duration(FILE *out, uint64_t us)
     }
 }
 
+/*
+ * Stored bytes must not control a terminal. A value that is text keeps its line
+ * breaks and tabs, and output to a pipe or a file is exact.
+ */
+static bool needs_escaping(const struct ctl_printer *p,
+                           const struct ctl_field *f)
+{
+    bool is_value = f->column != NULL && strcmp(f->column, "VALUE") == 0;
+
+    return p->is_terminal && !(is_value && ctl_is_text(f->bytes));
+}
+
 static void print_bytes(struct ctl_printer *p, const struct ctl_field *f)
 {
     const unsigned char *data = f->bytes.data;
@@ -131,6 +144,8 @@ static void print_bytes(struct ctl_printer *p, const struct ctl_field *f)
         for (size_t i = 0; i < f->bytes.size; i++) {
             fprintf(p->out, "\\x%02x", data[i]);
         }
+    } else if (needs_escaping(p, f)) {
+        ctl_print_escaped(p->out, f->bytes);
     } else if (f->bytes.size > 0) {
         fwrite(data, 1, f->bytes.size, p->out);
     }
@@ -593,8 +608,10 @@ void ctl_list(struct ctl_printer *p, const void *list)
 void ctl_print(FILE *out, const struct ctl_options *options,
                ctl_describe *describe, const void *result)
 {
-    struct ctl_printer p = {
-        .out = out, .options = options, .format = options->format};
+    struct ctl_printer p = {.out = out,
+                            .options = options,
+                            .format = options->format,
+                            .is_terminal = isatty(fileno(out)) == 1};
 
     describe(&p, result);
     flush_table(&p);

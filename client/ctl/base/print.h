@@ -36,6 +36,7 @@ struct ctl_printer {
     struct libscols_table *table; /* rows that are not printed yet, or NULL */
     bool needs_comma;             /* before the next name or value of JSON */
     bool is_previous;             /* names of fields get the prefix "Prev" */
+    bool is_terminal;             /* out is a terminal */
 };
 
 /* Describes a result by calling ctl_record(). If the function does not call it
