@@ -38,6 +38,10 @@
 /* The polling interval for the lock if no file descriptor is available to wait
  * on. */
 #define NO_DESCRIPTOR_MS 1000
+/* The terminal is polled, because a descriptor would keep it open. */
+#define TERMINAL_POLL_MS 1000
+/* SIGHUP is a hangup if it is this close in time to the terminal's closing. */
+#define HANGUP_MS 5000
 
 struct child {
     struct ctl *ctl;
@@ -51,6 +55,10 @@ struct child {
     int code;
     uint64_t notice_ms;     /* the time for print_notice(); 0: never */
     int termination_signal; /* the last one that was forwarded, or 0 */
+    bool has_terminal;
+    /* When the terminal was found closed, and when a process last sent SIGHUP,
+     * by clock_ms(); 0: never. */
+    uint64_t closed_ms, sighup_ms;
 };
 
 /*
@@ -151,6 +159,34 @@ static void terminate(struct child *c, int signal, bool from_terminal)
     ctl_supervisor_signal(&c->supervisor, SIGCONT, false);
 }
 
+/*
+ * A background job gets the SIGHUP for a closed terminal from its shell, and
+ * not from the kernel. Some terminal emulators close first, and others signal
+ * first. Either event alone is harmless: it is a reload, or the job is
+ * disowned.
+ */
+static bool is_hangup(struct child *c)
+{
+    if (c->has_terminal && !ctl_has_terminal()) {
+        c->has_terminal = false;
+        c->closed_ms = clock_ms();
+    }
+    return c->closed_ms != 0 && c->sighup_ms != 0 &&
+           clock_ms() - MIN(c->closed_ms, c->sighup_ms) < HANGUP_MS;
+}
+
+/* Returns wait_ms, or the time until the next check if that is less. */
+static int watch_terminal(struct child *c, int wait_ms)
+{
+    if (!c->has_terminal) {
+        return wait_ms;
+    }
+    if (is_hangup(c)) {
+        terminate(c, SIGHUP, false);
+    }
+    return wait_ms >= 0 ? MIN(wait_ms, TERMINAL_POLL_MS) : TERMINAL_POLL_MS;
+}
+
 static void take_signal(struct child *c, int signal, bool from_kernel)
 {
     switch (signal) {
@@ -169,10 +205,11 @@ static void take_signal(struct child *c, int signal, bool from_kernel)
         break;
     case SIGHUP:
         /* The kernel sends SIGHUP when the terminal is closed. From a process,
-         * it requests a reload, and would kill the command's workers. But a
-         * periodic job is not a service: it may exit with 0 on SIGHUP, which
-         * must not count as a success. */
-        if (from_kernel || c->ctl->options.period_s != 0) {
+         * it usually requests a reload, and would kill the command's workers.
+         * But a periodic job is not a service: it may exit with 0 on SIGHUP,
+         * which must not count as a success. */
+        c->sighup_ms = from_kernel ? 0 : clock_ms();
+        if (from_kernel || is_hangup(c) || c->ctl->options.period_s != 0) {
             terminate(c, signal, false);
         } else {
             ctl_supervisor_signal_command(&c->supervisor, signal);
@@ -278,9 +315,10 @@ static bool run_until_end(struct child *c)
             {.fd = c->signals, .events = POLLIN},
         };
         struct signalfd_siginfo info;
+        int wait_ms = watch_terminal(c, watch_lease(c));
         int status;
 
-        if (poll(fds, 2, print_notice(c, watch_lease(c))) <= 0) {
+        if (poll(fds, 2, print_notice(c, wait_ms)) <= 0) {
             continue;
         }
         if (read(c->signals, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
@@ -352,6 +390,7 @@ static int run(struct child *c, const struct ctl_command *command)
 {
     sigset_t before;
 
+    c->has_terminal = ctl_has_terminal();
     receive_signals(c, &before);
     if (ctl_supervisor_start(&c->supervisor, command, c->ctl->argv)) {
         bool is_done = run_until_end(c);
