@@ -9,6 +9,7 @@
 #include "client/ctl/abbreviations.h"
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/variables.h"
 #include "client/ctl/completion.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
@@ -331,6 +332,7 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
     if (ctl_options_conflict(&ctl->options) != NULL) {
         return ctl_usage(ctl, NULL, "%s", ctl_options_conflict(&ctl->options));
     }
+    ctl_variables_warn(ctl->err);
     code = ctl_count_arguments(ctl);
     if (code == CTL_OK && sub->prepare != NULL) {
         code = sub->prepare(ctl);

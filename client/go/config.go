@@ -2,6 +2,8 @@ package pawl
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
@@ -44,10 +46,19 @@ type Config struct {
 }
 
 func variable(name string) string {
-	if value, ok := os.LookupEnv("PAWLCTL_" + name); ok {
-		return value
+	own, hasOwn := os.LookupEnv("PAWLCTL_" + name)
+	etcd, hasEtcd := os.LookupEnv("ETCDCTL_" + name)
+	if !hasOwn || (hasEtcd && isInherited("PAWLCTL_"+name) && !isInherited("ETCDCTL_"+name)) {
+		return etcd
 	}
-	return os.Getenv("ETCDCTL_" + name)
+	return own
+}
+
+// isInherited reports whether a job has left this variable as pawlctl passed it; see pawlctl(1),
+// ENVIRONMENT.
+func isInherited(name string) bool {
+	digest := sha256.Sum256([]byte(name + "=" + os.Getenv(name)))
+	return strings.Contains(os.Getenv("PAWLCTL_INHERITED"), hex.EncodeToString(digest[:4]))
 }
 
 func isTrue(text string) bool { return text == "1" || strings.EqualFold(text, "true") }

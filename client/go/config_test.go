@@ -22,6 +22,17 @@ func TestEndpointURL(t *testing.T) {
 	}
 }
 
+func TestVariableOfAJobOverridesAnInheritedOne(t *testing.T) {
+	t.Setenv("PAWLCTL_ENDPOINTS", "outer")
+	t.Setenv("ETCDCTL_ENDPOINTS", "job")
+	for inherited, want := range map[string]string{"14fffa58": "job", "14fffa58,675ba4ca": "outer"} {
+		t.Setenv("PAWLCTL_INHERITED", inherited)
+		if got := variable("ENDPOINTS"); got != want {
+			t.Errorf("%s: got %q, want %q", inherited, got, want)
+		}
+	}
+}
+
 func TestVariables(t *testing.T) {
 	t.Setenv("PAWLCTL_ENDPOINTS", "a,http://b")
 	t.Setenv("ETCDCTL_ENDPOINTS", "c")

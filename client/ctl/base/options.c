@@ -12,6 +12,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/ctl/base/variables.h"
 #include "proto/base/base.h"
 #include "proto/base/distance.h"
 #include "proto/base/duration.h"
@@ -459,27 +460,11 @@ const char *ctl_flag_word(const struct ctl_flag *f, size_t i)
 
 /* ---- the environment ----------------------------------------------------- */
 
-/* Returns the variable PAWLCTL_name, or else ETCDCTL_name, or NULL if neither
- * is set. */
-static const char *variable(const char *name)
-{
-    char full[64];
-    const char *value;
-
-    snprintf(full, sizeof(full), "PAWLCTL_%s", name);
-    value = getenv(full);
-    if (value == NULL) {
-        snprintf(full, sizeof(full), "ETCDCTL_%s", name);
-        value = getenv(full);
-    }
-    return value;
-}
-
 /* Reads a variable that disables a security check. Any text except "true" and
  * "1" keeps the check enabled. */
 static bool variable_is_true(const char *name, bool if_unset)
 {
-    const char *text = variable(name);
+    const char *text = ctl_variable(name);
 
     if (text == NULL || text[0] == '\0') {
         return if_unset;
@@ -496,12 +481,12 @@ void ctl_options_init(struct ctl_options *o)
         .wait_ms = -1,
         .ask = true,
     };
-    o->endpoints = variable("ENDPOINTS");
-    o->user = variable("USER");
-    o->password = variable("PASSWORD");
-    o->cacert = variable("CACERT");
-    o->cert = variable("CERT");
-    o->key = variable("KEY");
+    o->endpoints = ctl_variable("ENDPOINTS");
+    o->user = ctl_variable("USER");
+    o->password = ctl_variable("PASSWORD");
+    o->cacert = ctl_variable("CACERT");
+    o->cert = ctl_variable("CERT");
+    o->key = ctl_variable("KEY");
     o->skip_verify = variable_is_true("INSECURE_SKIP_TLS_VERIFY", false);
     o->insecure_transport = variable_is_true("INSECURE_TRANSPORT", true);
 }
@@ -510,7 +495,7 @@ void ctl_options_init(struct ctl_options *o)
  * overrides the environment. */
 const char *ctl_options_conflict(const struct ctl_options *o)
 {
-    bool has_endpoints_flag = o->endpoints != variable("ENDPOINTS");
+    bool has_endpoints_flag = o->endpoints != ctl_variable("ENDPOINTS");
 
     if (o->discovery_srv != NULL && has_endpoints_flag) {
         return "--discovery-srv cannot be used with --endpoints";
@@ -546,6 +531,7 @@ static void export_file(const char *name, const char *path)
 
 void ctl_export_options(const struct ctl_options *o)
 {
+    ctl_variables_unset_overridden();
     if (o->endpoints != NULL) {
         setenv("PAWLCTL_ENDPOINTS", o->endpoints, 1);
     }
@@ -556,6 +542,7 @@ void ctl_export_options(const struct ctl_options *o)
            o->skip_verify ? "true" : "false", 1);
     setenv("PAWLCTL_INSECURE_TRANSPORT",
            o->insecure_transport ? "true" : "false", 1);
+    ctl_variables_mark_inherited();
 }
 
 /* ---- the command line ---------------------------------------------------- */

@@ -14,6 +14,14 @@ def settings(user: str | None = None, password: str | None = None, **variables: 
         return resolve(None, 5, None, None, None, user, password)
 
 
+def test_variable_of_a_job_overrides_an_inherited_one() -> None:
+    for inherited, host in ("14fffa58", "job"), ("14fffa58,675ba4ca", "outer"):
+        job = settings(
+            PAWLCTL_ENDPOINTS="outer", ETCDCTL_ENDPOINTS="job", PAWLCTL_INHERITED=inherited
+        )
+        assert job.endpoints == [f"http://{host}:2379"]
+
+
 def test_endpoints_are_those_of_pawlctl() -> None:
     assert settings().endpoints == ["http://127.0.0.1:2379"]
     assert settings(ETCDCTL_ENDPOINTS="a", PAWLCTL_ENDPOINTS="b").endpoints == ["http://b:2379"]

@@ -1,5 +1,6 @@
 """Client options, with defaults from pawlctl's environment variables."""
 
+import hashlib
 import os
 import pathlib
 import re
@@ -69,7 +70,14 @@ def resolve(
 def _option(given: Path | None, name: str) -> str:
     if given is not None:
         return os.fspath(given)
-    return os.environ.get(f"PAWLCTL_{name}", os.environ.get(f"ETCDCTL_{name}", ""))
+    names = [prefix + name for prefix in ("PAWLCTL_", "ETCDCTL_") if prefix + name in os.environ]
+    return os.environ[min(names, key=_is_inherited)] if names else ""
+
+
+def _is_inherited(name: str) -> bool:
+    """Whether a job has left this variable as pawlctl passed it; see pawlctl(1), ENVIRONMENT."""
+    digest = hashlib.sha256(os.fsencode(f"{name}={os.environ[name]}")).hexdigest()
+    return digest[:8] in os.environ.get("PAWLCTL_INHERITED", "")
 
 
 def _is_true(name: str, default: str) -> bool:

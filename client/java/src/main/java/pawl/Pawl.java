@@ -2,14 +2,20 @@ package pawl;
 
 import java.io.IOException;
 import java.nio.channels.SocketChannel;
+import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.Comparator;
 import java.util.HashMap;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
+import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -145,13 +151,27 @@ public final class Pawl {
 
     /** Returns an option, or null. An empty variable counts as missing. */
     private String option(String name) {
-      String value = given.get(name);
-      for (String prefix : List.of("PAWLCTL_", "ETCDCTL_")) {
-        if (value == null && !environment.getOrDefault(prefix + name, "").isEmpty()) {
-          value = environment.get(prefix + name);
-        }
+      if (given.containsKey(name)) {
+        return given.get(name);
       }
-      return value;
+      return Stream.of("PAWLCTL_" + name, "ETCDCTL_" + name)
+          .filter(variable -> !environment.getOrDefault(variable, "").isEmpty())
+          .sorted(Comparator.comparing(this::isInherited))
+          .map(environment::get)
+          .findFirst()
+          .orElse(null);
+    }
+
+    /** Whether a job has left this variable as pawlctl passed it; see pawlctl(1), ENVIRONMENT. */
+    private boolean isInherited(String variable) {
+      byte[] entry = (variable + "=" + environment.get(variable)).getBytes(StandardCharsets.UTF_8);
+      try {
+        byte[] digest = MessageDigest.getInstance("SHA-256").digest(entry);
+        String inherited = environment.getOrDefault("PAWLCTL_INHERITED", "");
+        return inherited.contains(HexFormat.of().formatHex(digest, 0, 4));
+      } catch (NoSuchAlgorithmException e) {
+        throw new AssertionError("every Java platform has SHA-256", e);
+      }
     }
 
     private boolean flag(String name, boolean byDefault) {

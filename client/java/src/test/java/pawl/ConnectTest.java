@@ -58,6 +58,22 @@ class ConnectTest {
   }
 
   @Test
+  void variableOfJobOverridesInheritedOne(TestServer server) throws Exception {
+    Map<String, String> variables =
+        Map.of(
+            "ETCDCTL_ENDPOINTS",
+            server.endpoint(),
+            "PAWLCTL_ENDPOINTS",
+            "127.0.0.1:1",
+            "PAWLCTL_INHERITED",
+            "5734c9e3");
+    try (Client client = Pawl.builder().environment(variables).connect()) {
+      client.put("k", "v");
+    }
+    assertEquals(1, server.client().history("k").size());
+  }
+
+  @Test
   void readsKeysInAllFormats(@TempDir Path directory) throws Exception {
     for (String type : List.of("rsa:2048", "ec -pkeyopt ec_paramgen_curve:P-256")) {
       openssl(directory, "req -x509 -subj /CN=u -nodes -out crt -keyout new -newkey " + type);
