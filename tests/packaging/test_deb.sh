@@ -247,7 +247,7 @@ check "a program links with the library" builds_example
 
 embeds_raft() {
     local root=$dir/raft-library
-    dpkg -x build/deb/libpawl-raft0.1_*.deb "$root" &&
+    dpkg -x build/deb/libpawl-raft0.2_*.deb "$root" &&
         dpkg -x build/deb/libpawl-raft-dev_*.deb "$root" && tests/packaging/embed "$root"
 }
 check "programs in C and C++ run with libpawl-raft" embeds_raft
