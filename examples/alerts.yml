@@ -11,6 +11,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no leader"
           description: "Writes and linearizable reads fail on this member. Run `pawlctl endpoint status` to see which members are unreachable."
+      # Most other rules need the members' metrics, and cannot fire in this case.
+      - alert: PawlAllMembersDown
+        expr: max by (job) (up{job="pawl"}) == 0 or absent(up{job="pawl"})
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: "No member is reachable"
+          description: "All members have stopped, or Prometheus cannot find or scrape them. Run `pawlctl doctor`, and check the targets in Prometheus for errors such as an expired certificate."
       - alert: PawlMemberDown
         expr: up{job="pawl"} == 0
         for: 3m
@@ -18,13 +27,12 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} is down"
-          description: "The cluster remains available as long as a majority of its members are running."
+          description: "Start or replace this member. The cluster is unavailable unless a majority of its members are running."
       # Learners do not count. A member that is down has the role that it last reported.
       - alert: PawlQuorumAtRisk
         expr: >-
-          count by (job) (up{job="pawl"} == 1 unless on (job, instance) last_over_time(etcd_server_is_learner{job="pawl"}[1w]) == 1)
-          <= floor(count by (job) (up{job="pawl"} unless on (job, instance) last_over_time(etcd_server_is_learner{job="pawl"}[1w]) == 1) / 2) + 1
-          and count by (job) (up{job="pawl"} == 0 unless on (job, instance) last_over_time(etcd_server_is_learner{job="pawl"}[1w]) == 1) > 0
+          count by (job) (up{job="pawl"} == 0 unless on (job, instance) last_over_time(etcd_server_is_learner{job="pawl"}[1w]) == 1)
+          >= ceil(count by (job) (up{job="pawl"} unless on (job, instance) last_over_time(etcd_server_is_learner{job="pawl"}[1w]) == 1) / 2) - 1
         for: 3m
         labels:
           severity: critical

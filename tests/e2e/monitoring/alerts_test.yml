@@ -166,7 +166,7 @@ tests:
           - exp_labels: {job: pawl, instance: a, severity: warning}
             exp_annotations:
               summary: "a is down"
-              description: "The cluster remains available as long as a majority of its members are running."
+              description: "Start or replace this member. The cluster is unavailable unless a majority of its members are running."
       - eval_time: 19m
         alertname: PawlNoLeader
       - eval_time: 30m
@@ -251,3 +251,59 @@ tests:
             exp_annotations:
               summary: "The cluster cannot tolerate another failure"
               description: "At most a bare majority of the members is running. Start or replace the others."
+  # The remaining cases check all alerts at once, while every series except `up` is absent.
+  # One, two and then all of five members stop. Finally service discovery drops them.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="pawl", instance="a"}', values: '1x19 0x29 stale'}
+      - {series: 'up{job="pawl", instance="b"}', values: '1x29 0x19 stale'}
+      - {series: 'up{job="pawl", instance="c"}', values: '1x39 0x9 stale'}
+      - {series: 'up{job="pawl", instance="d"}', values: '1x39 0x9 stale'}
+      - {series: 'up{job="pawl", instance="e"}', values: '1x39 0x9 stale'}
+    alert_rule_test:
+      - eval_time: 42m
+        alertname: PawlAllMembersDown
+      - eval_time: 51m
+        alertname: PawlAllMembersDown
+        exp_alerts:
+          - exp_labels: {job: pawl, severity: critical}
+            exp_annotations:
+              summary: "No member is reachable"
+              description: "All members have stopped, or Prometheus cannot find or scrape them. Run `pawlctl doctor`, and check the targets in Prometheus for errors such as an expired certificate."
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 19m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples:
+          - {labels: '{alertname="PawlMemberDown"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 39m
+        exp_samples:
+          - {labels: '{alertname="PawlMemberDown"}', value: 1}
+          - {labels: '{alertname="PawlQuorumAtRisk"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 49m
+        exp_samples:
+          - {labels: '{alertname="PawlMemberDown"}', value: 1}
+          - {labels: '{alertname="PawlQuorumAtRisk"}', value: 1}
+          - {labels: '{alertname="PawlAllMembersDown"}', value: 1}
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4h
+        exp_samples:
+          - {labels: '{alertname="PawlAllMembersDown"}', value: 1}
+  # The only member stops.
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="pawl", instance="a"}', values: '1x9 0x9'}
+    promql_expr_test:
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 9m
+        exp_samples: []
+      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 19m
+        exp_samples:
+          - {labels: '{alertname="PawlMemberDown"}', value: 1}
+          - {labels: '{alertname="PawlQuorumAtRisk"}', value: 1}
+          - {labels: '{alertname="PawlAllMembersDown"}', value: 1}
