@@ -163,10 +163,26 @@ renew_and_restore() {
     step "doctor finds no problem" until_true on n1 "$(block install 'Troubleshooting')"
 }
 
+replace_the_ca() {
+    local part
+    for part in 'Replace the CA'{,' 2',' 3'} 'Renew certificates 2' 'Replace the CA '{4,2}; do
+        step "$part" as_root "$(block tls 'Set up mTLS 2')
+            clients=
+            $(block tls "$part")"
+        [ "$part" != 'Replace the CA 3' ] ||
+            step "the other users are renewed" as_root 'pawlctl cert renew anna.crt app.crt'
+    done
+    step "Prometheus's files work with the new CA" until_true on prometheus 'cd /etc/prometheus/pawl &&
+        curl -sf --cacert ca.crt --cert prometheus.crt --key prometheus.key https://10.0.0.1:2379/metrics'
+    step "so do the files for new members" as_root \
+        'cmp ca.crt member/ca.crt && env openssl verify -CAfile ca.crt member/server.crt member/backup.crt'
+}
+
 reader=install.md
 boot laptop n1 n2 n3 prometheus
 begin_with_nothing
 use_and_monitor
+replace_the_ca
 add_and_change_the_secret
 power_off
 rm -r "$dir"/10.0.0.*

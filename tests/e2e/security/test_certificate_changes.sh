@@ -135,13 +135,13 @@ check "openssl accepts the list" grep -q 'certificate revoked' <(cd "$dir/ca" &&
 # ---- replace the CA -----------------------------------------------------------
 check "trust both CAs" change 'Replace the CA' 1
 check "writes go on" writes_go_on
-check "sign with the new CA" change 'Replace the CA' 2
+check "sign with the new CA" change 'Replace the CA' 3
 run 'pawlctl cert renew peer.crt && send peer.crt 127.0.0.3'
 check "writes go on" writes_go_on
 check "the old CA still counts" until_true quietly old_client_reads root
 check "its revocations too" old_client_is_rejected alice 'as revoked'
 check "its connections stay" test ! -e "$dir/closed-root"
-check "drop the old CA" change 'Replace the CA' 3
+check "drop the old CA" change 'Replace the CA' 4
 check "its connections are closed" until_true test -e "$dir/closed-root"
 check "its certificates are rejected" old_client_is_rejected root 'does not trust the CA'
 check "writes go on" writes_go_on
