@@ -186,6 +186,23 @@ static void log_discarded_tail(const struct datadir *d)
     }
 }
 
+/*
+ * Returns true if "metadata" names another member than raft.db does, and
+ * state.db does not confirm raft.db. The cluster ids are not compared, because
+ * they differ after --force-new-cluster.
+ */
+static bool is_log_of_another_member(const struct datadir *d)
+{
+    uint64_t cluster_id, member_id;
+
+    if (d->metadata.member_id == 0 || d->metadata.member_id == d->member_id) {
+        return false;
+    }
+    return statedb_read_ids(d->state_path, &cluster_id, &member_id) !=
+               STATEDB_OK ||
+           member_id != d->member_id;
+}
+
 /* A missing raft.db is not created here, because a later start would take the
  * empty file for the log of a member that has never voted. */
 struct diagnosis inspect_log_file(struct datadir *d)
@@ -219,6 +236,16 @@ struct diagnosis inspect_log_file(struct datadir *d)
     log_discarded_tail(d);
     d->cluster_id = raft_store_cluster_id(d->store);
     d->member_id = raft_store_member_id(d->store);
+    if (is_log_of_another_member(d)) {
+        return diagnosis_make(
+            DIAG_ERROR,
+            "%s belongs to member %" PRIx64
+            ", but the data directory belongs to member %" PRIx64
+            "; put this member's own raft.db back, or move raft.db and "
+            "raft.db-wal away so that the log is repaired from the other "
+            "members",
+            d->raft_path, d->member_id, d->metadata.member_id);
+    }
     if (d->metadata.cluster_id != d->cluster_id ||
         d->metadata.member_id != d->member_id) {
         /* Ignore the file, because it belongs to another member. */
