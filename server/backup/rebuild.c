@@ -10,9 +10,12 @@
  */
 #include "server/backup/rebuild.h"
 
+#include <errno.h>
+#include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <unistd.h>
 #include <uthash.h>
 
 #include "proto/base/backup.h"
@@ -396,6 +399,22 @@ static void read_file(struct rebuild *r, bool is_copy)
     }
 }
 
+static void check_permission(const char *from)
+{
+    /* access() would ignore the capabilities of a user other than root. */
+    if (strcmp(from, "-") != 0 &&
+        faccessat(AT_FDCWD, from, R_OK, AT_EACCESS) != 0 && errno == EACCES) {
+        log_die("restore: user %u cannot read %s: %s. Check that the path is "
+                "not a link to some other file, "
+                "and pass the backup on standard input: --restore-from - "
+                "<'%s'. If it is a state.db with a state.db-wal, "
+                "copy both to a directory of that user instead, and run 'chown "
+                "%u' on them",
+                (unsigned)geteuid(), from, strerror(EACCES), from,
+                (unsigned)geteuid());
+    }
+}
+
 /* The name of the unpacked copy begins with the name of the target. So if this
  * restore fails, the next one accepts the file as a leftover. */
 static void read_source(struct rebuild *r)
@@ -404,6 +423,7 @@ static void read_source(struct rebuild *r)
     char *copy = mem_printf("%s.source", r->target), *error;
     bool is_copy = unpack_is_needed(from);
 
+    check_permission(from);
     r->source = strcmp(from, "-") == 0 ? "standard input" : from;
     r->file = is_copy ? copy : from;
     if (is_copy) {

@@ -8,13 +8,37 @@
 #include <inttypes.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "server/backup/rebuild.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
+#include "server/base/owner.h"
 #include "server/join/bootstrap.h"
 #include "server/recovery/claim.h"
 #include "server/statedb/statedb.h"
+
+void restore_drop_privileges(struct options *o)
+{
+    char *wal = mem_printf("%s-wal", o->restore_from);
+    /* On standard input, a state.db would lose the writes in its WAL. */
+    int fd = strcmp(o->restore_from, "-") == 0 || files_exist(wal)
+                 ? -1
+                 : owner_open_input(o->restore_from);
+
+    free(wal);
+    owner_become(o->member_dir, &o->restore_from, 1);
+    if (fd < 0) {
+        return;
+    }
+    if (access(o->restore_from, R_OK) != 0 && dup2(fd, STDIN_FILENO) >= 0) {
+        log_line(LOG_INFO, "restore: root has opened %s as standard input",
+                 o->restore_from);
+        free(o->restore_from);
+        o->restore_from = mem_strdup("-");
+    }
+    close(fd);
+}
 
 /* Mark the file as a snapshot that this member has installed. Its configuration
  * passes --initial-cluster on to the first start. */

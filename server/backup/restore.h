@@ -10,6 +10,12 @@
 #include "server/state/members.h"
 
 /*
+ * Call owner_become() for a restore. If the new user cannot read a backup that
+ * root can safely open, that file becomes standard input, and o->restore_from
+ * becomes "-".
+ */
+void restore_drop_privileges(struct options *o);
+/*
  * Restore into o->member_dir. The directory must exist and be locked, and must
  * be unused or contain an unfinished restore. A failure terminates the process,
  * and no member starts in the directory afterwards.

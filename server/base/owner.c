@@ -4,7 +4,9 @@
 #include "server/base/owner.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <grp.h>
+#include <libgen.h>
 #include <limits.h>
 #include <linux/capability.h>
 #include <linux/securebits.h>
@@ -72,6 +74,11 @@ static uid_t find_controlling_user(const char *given)
         size += 1 + strcspn(path + size + 1, "/");
         prefix = mem_printf("%.*s", (int)size, path);
         exists = lstat(prefix, &st) == 0;
+        /* "missing/.." leads to unexamined files once "missing" is created. */
+        if (!exists && strcmp(strrchr(prefix, '/'), "/..") == 0) {
+            log_die("cannot resolve %s: %s; use a path without '..'", given,
+                    strerror(errno));
+        }
         if (exists && !is_operator(st.st_uid)) {
             user = st.st_uid;
         } else if (exists && S_ISLNK(st.st_mode)) {
@@ -112,6 +119,21 @@ static bool switch_user(uid_t user, bool reads_all)
            set_capabilities(0);
 }
 
+/* Returns true if this process lacks the permission to write to the directory,
+ * or to create it. */
+static bool is_write_denied(const char *directory)
+{
+    char *path = make_absolute(directory), *part = path;
+    int error;
+
+    do {
+        error = access(part, W_OK | X_OK) != 0 ? errno : 0;
+        part = dirname(part);
+    } while (error == ENOENT);
+    free(path);
+    return error == EACCES;
+}
+
 void owner_become(const char *directory, char *const *inputs, size_t n_inputs)
 {
     uid_t user = geteuid() == 0 ? find_controlling_user(directory) : 0;
@@ -128,7 +150,32 @@ void owner_become(const char *directory, char *const *inputs, size_t n_inputs)
                 "%s: %s; run the command as that user",
                 (unsigned)user, directory, strerror(errno));
     }
+    if (is_write_denied(directory)) {
+        log_die(
+            "cannot write to %s as user %u, who owns a component of that path: "
+            "%s. "
+            "Check with 'namei -l' that the user has not planted a link in it. "
+            "If you trust the user, "
+            "put 'env SUDO_UID=%u' directly before this program's name, and "
+            "afterwards give the result to the member's user with 'chown -R'",
+            directory, (unsigned)user, strerror(EACCES), (unsigned)user);
+    }
     log_line(LOG_INFO,
              "running as user %u, who owns a component of the path %s",
              (unsigned)user, directory);
+}
+
+int owner_open_input(const char *path)
+{
+    char *copy = mem_strdup(path);
+    struct stat st;
+    int fd = -1;
+
+    if (geteuid() == 0 && stat(path, &st) == 0 && S_ISREG(st.st_mode) &&
+        find_controlling_user(dirname(copy)) == 0) {
+        /* In /tmp, the owner of the file could replace it with a link. */
+        fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
+    }
+    free(copy);
+    return fd;
 }

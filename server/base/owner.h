@@ -25,5 +25,11 @@
  * terminates the process.
  */
 void owner_become(const char *directory, char *const *inputs, size_t n_inputs);
+/*
+ * Open a regular file for reading as root, before owner_become(). Returns a
+ * descriptor that the caller closes, or -1 if this process is not root, the
+ * file is a link or cannot be opened, or another user controls its directory.
+ */
+int owner_open_input(const char *path);
 
 #endif

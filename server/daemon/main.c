@@ -902,7 +902,7 @@ static void drop_privileges(struct pawld *p)
     const struct options *o = &p->options;
 
     if (o->restore_from != NULL) {
-        owner_become(o->member_dir, &o->restore_from, 1);
+        restore_drop_privileges(&p->options);
     } else if (o->is_init) {
         owner_become(o->member_dir, NULL, 0);
     }

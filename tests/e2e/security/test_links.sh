@@ -20,6 +20,7 @@ init() { pawld --data-dir "$1" --init; }
 salvage() { pawl-salvage --output "$1/member" "${2:-one.data}"; }
 
 as_user() { setpriv --reuid nobody --regid "$(id -g nobody)" --clear-groups "$@"; }
+in_container() { setpriv --bounding-set -dac_read_search "$@"; } # as with Docker's defaults
 create_link() { as_user mkdir -p "${2%/*}" && as_user ln -s "$dir/$1" "$2"; } # TARGET LINK
 is_untouched() { prints_exactly '' find victim -mindepth 1; }
 belongs_to() { prints_exactly "$1" stat -c %U "$2"; } # USER FILE
@@ -39,6 +40,12 @@ while read -r command result; do
         check "$command: a planted link in $path is rejected" exits_with 1 'Permission denied' "$command" "$path"
         check "$command: its target is untouched" is_untouched
     done
+
+    start_over
+    create_link victim data/member
+    check "$command: '..' after a missing directory is rejected" \
+        exits_with 1 "without '..'" "$command" "missing-$command/../data"
+    check "$command: the link's target is untouched" is_untouched
 
     start_over
     chown daemon victim
@@ -91,8 +98,45 @@ member_stop "$dir" one
 start_over
 check "so can that of a member that has crashed" quietly restore data one.data/member/state.db
 start_over
-check "so can a pipe" quietly restore data <(cat backup)
+check "a state.db is never restored without its WAL" exits_with 1 state.db-wal \
+    in_container pawld --data-dir data --restore-from one.data/member/state.db
+start_over
+check "a pipe can be restored" quietly restore data <(cat backup)
 
 start_over
 SUDO_UID=$(id -u nobody) quietly restore data
 check "root stays root in a directory of the user who ran sudo" belongs_to root data/member/state.db
+
+start_over
+install -d -m 1777 shared
+create_link backup shared/latest
+check "a link in a shared directory cannot have root's file copied" \
+    exits_with 1 'Permission denied' restore data shared/latest
+
+# ---- ordinary combinations of owners ------------------------------------------
+
+# restores_with_advice WRAPPER: the restore works, if need be after the changes that its errors suggest.
+restores_with_advice() {
+    local trust=() from=from/backup
+    for _ in 1 2 3; do
+        capture "$1" env "${trust[@]}" pawld --data-dir to/data --restore-from "$from" <from/backup && return
+        [[ $printed =~ SUDO_UID=[0-9]+ ]] && trust=("${BASH_REMATCH[0]}")
+        [[ $printed == *"--restore-from - <'from/backup'"* ]] && from=-
+    done
+    return 1
+}
+
+for row in {env,in_container}\ {root,nobody,daemon}\ {root,nobody}\ {root,nobody,daemon}\ {root,nobody}; do
+    read -r wrapper folder file parent data <<<"$row"
+    rm -rf from to
+    install -d -m 700 -o "$folder" from
+    install -m 600 -o "$file" backup from
+    install -d -m 755 -o "$parent" to
+    install -d -m 700 -o "$data" to/data
+    name="$wrapper: from $folder/$file to $parent/$data"
+    if [ "$folder $parent" = 'root root' ]; then
+        check "$name works at once" quietly "$wrapper" pawld --data-dir to/data --restore-from from/backup
+    else
+        check "$name works, or says how" restores_with_advice "$wrapper"
+    fi
+done
