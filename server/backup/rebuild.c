@@ -236,7 +236,9 @@ static void add_missing_leases(struct rebuild *r)
  */
 static void bump_revision(struct rebuild *r)
 {
-    int64_t step = r->options->revision_step;
+    /* The first start adds the last revision of an exact bump. */
+    int64_t step =
+        r->options->revision_step - (r->options->is_bump_exact ? 1 : 0);
 
     if (r->revision > INT64_MAX / 2 - step) {
         log_die("restore: the revision of %s is too high for --bump-revision",
@@ -512,6 +514,7 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
                         .rows = changeset_new(),
                         .leases = leases_new(),
                         .reported_ms = clock_ms()};
+    enum bootstrap_skip skip = BOOTSTRAP_SKIP_NONE;
     char error[512];
 
     if (statedb_open(path, NULL, o->cluster_id, o->member_id, &r.db, error,
@@ -525,16 +528,16 @@ struct rebuilt rebuild_state(const struct options *o, const char *path)
     add_missing_leases(&r);
     if (!o->keeps_revisions) {
         bump_revision(&r);
+        skip = o->is_bump_exact ? BOOTSTRAP_SKIP_ONE : BOOTSTRAP_SKIP_TO_CLOCK;
     }
-    r.digest += changeset_digest((const uint64_t[]){(uint64_t)r.revision,
-                                                    (uint64_t)r.compacted,
-                                                    o->keeps_revisions},
-                                 3, RESTORED_INDEX);
+    r.digest += changeset_digest(
+        (const uint64_t[]){(uint64_t)r.revision, (uint64_t)r.compacted, skip},
+        3, RESTORED_INDEX);
     write_rows(&r);
     changeset_free(r.rows);
     leases_free(r.leases);
     free_leased_keys(&r);
     check_state(&r);
     statedb_close(r.db);
-    return (struct rebuilt){r.revision, r.digest};
+    return (struct rebuilt){r.revision, r.digest, skip};
 }

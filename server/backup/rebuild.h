@@ -6,6 +6,7 @@
 #define PAWL_REBUILD_H
 
 #include "server/options/options.h"
+#include "server/recovery/markers.h"
 
 /* The restored state is treated as a snapshot of entry 1, because no entry of
  * the new log contains it. So each member that joins later gets a snapshot. */
@@ -16,6 +17,7 @@ struct rebuilt {
     int64_t revision;
     /* Two restores have the same digest if they result in the same state. */
     uint64_t digest;
+    enum bootstrap_skip skip; /* what is left for the first start */
 };
 
 /*

@@ -109,14 +109,14 @@ void restore_backup(const struct options *o)
 {
     char *state_path = mem_printf("%s/state.db", o->member_dir);
     char *draft = mem_printf("%s/" RESTORE_DRAFT, o->member_dir);
-    struct bootstrap_marker marker = {.step = BOOTSTRAP_FIRST_START,
-                                      .keeps_revisions = o->keeps_revisions};
+    struct bootstrap_marker marker = {.step = BOOTSTRAP_FIRST_START};
     struct rebuilt state;
     char *error;
 
     begin(o->member_dir, draft);
     state = rebuild_state(o, draft);
     marker.revision = state.revision;
+    marker.skip = state.skip;
     marker.backup_hash = state.digest | 1;
     adopt(draft, o);
     error = markers_write_bootstrap(o->member_dir, marker);
@@ -133,6 +133,13 @@ void restore_backup(const struct options *o)
                  "revisions and fencing tokens will be reused, and a lock may "
                  "have two holders",
                  state.revision);
+    } else if (o->is_bump_exact) {
+        log_line(
+            LOG_WARN,
+            "--exact-bump: the new cluster continues after revision %" PRId64
+            ". Start it only if no earlier cluster has reached that revision; "
+            "otherwise revisions and fencing tokens will be reused",
+            state.revision + 1);
     }
     log_line(LOG_INFO, "created member %" PRIx64 " of a new cluster in %s: %s",
              o->member_id, o->data_dir,

@@ -100,6 +100,20 @@ uint64_t bootstrap_make(struct bootstrap *f, const struct member *voters,
     return random_u64() | 1;
 }
 
+void bootstrap_skip_one_revision(struct bootstrap *f)
+{
+    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__SkipRevisions skip =
+        PAWL__COMMAND__V1__SKIP_REVISIONS__INIT;
+
+    ASSERT(f->n == 1);
+    skip.n_min = 1;
+    c.time = (uint32_t)time(NULL);
+    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;
+    c.skip_revisions = &skip;
+    encode_command(&c, &f->entries[f->n++]);
+}
+
 uint64_t bootstrap_token_hash(const char *token)
 {
     char *const no_urls[] = {NULL};

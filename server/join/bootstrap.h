@@ -41,6 +41,9 @@ struct bootstrap {
 uint64_t bootstrap_make(struct bootstrap *f, const struct member *voters,
                         size_t n, struct cluster_identity identity,
                         int64_t revision);
+/* Add a command that raises the revision by one and orphans all leases, after
+ * bootstrap_make() with a revision of 0. */
+void bootstrap_skip_one_revision(struct bootstrap *f);
 /* Returns the hash of an --initial-cluster-token, which is never 0. */
 uint64_t bootstrap_token_hash(const char *token);
 /*

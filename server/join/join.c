@@ -319,7 +319,11 @@ static enum join_outcome create(struct joiner *j, struct join_result *out)
     ASSERT(c->identify->bootstrap_requested);
     out->cluster_id = bootstrap_make(
         &out->bootstrap, j->initial_members.list, j->initial_members.n,
-        identity, c->restored.keeps_revisions ? 0 : c->restored.revision);
+        identity,
+        c->restored.skip == BOOTSTRAP_SKIP_TO_CLOCK ? c->restored.revision : 0);
+    if (c->restored.skip == BOOTSTRAP_SKIP_ONE) {
+        bootstrap_skip_one_revision(&out->bootstrap);
+    }
     out->member_id = c->self.id;
     if (c->restored.revision != 0) {
         bootstrap_add_token_key(&out->bootstrap);

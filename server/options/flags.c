@@ -245,7 +245,11 @@ static const struct flag flags[] = {
            "fencing tokens then go backwards"),
     FLAG(RECOVERY, bump_revision, "bump-revision", "N", "0",
          "with --restore-from: raise the revision by at least this number; "
-         "needed only if a clock was wrong"),
+         "needed only if a clock was wrong, or with --exact-bump"),
+    SWITCH(RECOVERY, exact_bump, "exact-bump",
+           "with --bump-revision: raise the revision by exactly that number, "
+           "for clients that keep revisions in 32 bits. If the number is too "
+           "small, revisions and fencing tokens are reused"),
     SWITCH(RECOVERY, force_new_cluster, "force-new-cluster",
            "create a new single-member cluster from this member's data, after "
            "a permanent loss of quorum"),

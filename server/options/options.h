@@ -36,6 +36,7 @@ struct options {
     char *quota_backend_bytes, *quota_memory_bytes, *value_cache_bytes;
     char *read_replica, *leader_priority;
     char *force_new_cluster, *restore_from, *bump_revision, *keep_revisions;
+    char *exact_bump;
     char *init;
     char *core_dumps;
     char *cert_file, *key_file; /* NULL: none */
@@ -94,6 +95,7 @@ struct options {
     bool serves_json;      /* --enable-grpc-gateway */
     bool ui_can_write;     /* --ui-write */
     int64_t revision_step; /* --bump-revision */
+    bool is_bump_exact;    /* --exact-bump */
     bool keeps_revisions;  /* --keep-revisions */
     /*
      * From --initial-cluster, ascending by id. With join_existing, these are

@@ -447,6 +447,10 @@ static bool check_name(const char *name)
  */
 static bool check_restore(const struct options *o)
 {
+    if (o->is_bump_exact && o->revision_step == 0) {
+        return report_bad("exact-bump", o->exact_bump,
+                          "requires a --bump-revision of at least 1");
+    }
     if (o->keeps_revisions &&
         (o->restore_from == NULL || o->revision_step != 0)) {
         return report_bad(
@@ -516,6 +520,8 @@ bool values_parse(struct options *o)
                                &o->force) ||
         !gonumber_parse_switch("keep-revisions", o->keep_revisions,
                                &o->keeps_revisions) ||
+        !gonumber_parse_switch("exact-bump", o->exact_bump,
+                               &o->is_bump_exact) ||
         !gonumber_parse_switch("init", o->init, &o->is_init) ||
         !gonumber_parse_switch("read-replica", o->read_replica,
                                &o->is_read_replica) ||

@@ -133,7 +133,7 @@ char *markers_write_bootstrap(const char *member_dir,
     char *path = mem_printf("%s/" BOOTSTRAP_MARKER, member_dir);
     const uint64_t n[] = {marker.step, marker.cluster_id,
                           (uint64_t)marker.revision, marker.backup_hash,
-                          marker.keeps_revisions};
+                          marker.skip};
 
     return describe(smallfile_write(path, BOOTSTRAP_KIND, n, ARRAY_LENGTH(n)),
                     "write", path);
@@ -148,7 +148,8 @@ char *markers_read_bootstrap(const char *member_dir,
         smallfile_read(path, BOOTSTRAP_KIND, n, ARRAY_LENGTH(n));
 
     *marker = (struct bootstrap_marker){(enum bootstrap_step)n[0], n[1],
-                                        (int64_t)n[2], n[3], n[4] != 0};
+                                        (int64_t)n[2], n[3],
+                                        (enum bootstrap_skip)n[4]};
     return describe(st == SMALLFILE_FAILED    ? errno
                     : st == SMALLFILE_CORRUPT ? EBADMSG
                                               : 0,

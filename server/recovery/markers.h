@@ -63,13 +63,21 @@ enum bootstrap_step {
     BOOTSTRAP_FORCED,      /* the new log is also in place */
 };
 
+/* How the first start after a restore raises the revision. These numbers are
+ * stored. */
+enum bootstrap_skip {
+    BOOTSTRAP_SKIP_TO_CLOCK,
+    BOOTSTRAP_SKIP_NONE, /* --keep-revisions */
+    BOOTSTRAP_SKIP_ONE,  /* --exact-bump: the restore has added the rest */
+};
+
 struct bootstrap_marker {
     enum bootstrap_step step;
     uint64_t cluster_id; /* the new id from --force-new-cluster */
     /* The other fields are zero, unless a restore has written the marker. */
     int64_t revision;     /* the newest revision in the restored state.db */
     uint64_t backup_hash; /* the hash of the restored rows */
-    bool keeps_revisions;
+    enum bootstrap_skip skip;
 };
 
 /* These functions return NULL, or an error message that the caller frees. */

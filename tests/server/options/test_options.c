@@ -168,6 +168,7 @@ static const char *const bad[][6] = {
     {"--restore-from=f", "--initial-cluster-state=existing", NULL},
     {"--restore-from=f", "--force-new-cluster", NULL},
     {"--bump-revision=5", NULL},
+    {"--restore-from=f", "--exact-bump", NULL},
 };
 
 TEST(bad_flags_are_rejected, .runs = (ARRAY_LENGTH(bad)))
