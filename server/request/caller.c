@@ -15,8 +15,8 @@
 
 /*
  * A call's invalid token is checked again only if the signing key has changed.
- * Otherwise all requests with forged tokens that wait for one
- * read index would have their signatures checked in one event loop iteration.
+ * Otherwise all requests with forged tokens that wait for one read index would
+ * have their signatures checked in one event loop iteration.
  */
 static enum status find_user_of_token(struct rpc_call *c, struct arena *arena,
                                       struct auth_subject *who)

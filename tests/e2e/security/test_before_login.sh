@@ -41,6 +41,8 @@ check "explicit curve parameters are rejected anywhere in the chain" \
 
 create crl ed25519 -addext crlDistributionPoints=URI:http://ca.example/crl
 check "an ordinary CRL distribution point is accepted" is_accepted crl
+create relative ed25519 -addext crlDistributionPoints=DER:3010300ea00ca10a300806035504030c0178
+check "one with a relative name is rejected" is_rejected "with a relative name" relative
 create long ed25519 -addext "nsComment=$(printf '%032000d' 0)"
 check "a certificate of almost 32 KiB is accepted" is_accepted long
 check "a larger chain is rejected" is_rejected "excessive message size" long -cert_chain named.crt
