@@ -338,7 +338,7 @@ check-spec: ## model-check the specifications with Spin (minutes); QUICK=1 runs 
 # keep their data in /dev/shm, if it has 4 GiB free and allows programs to run.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
-check-differential check-disks check-e2e check-floods check-large check-mutants check-sdk check-stress: export TMPDIR ?= $(TEST_TMPDIR)
+check-differential check-disks check-e2e check-etcdctl check-floods check-large check-mutants check-sdk check-stress: export TMPDIR ?= $(TEST_TMPDIR)
 
 e2e-programs: $(PROGRAMS) $(LIBRARIES) $(B)/tinylock $(B)/tests/next/pawld $(E2E_PRELOADS) \
 	$(call selected,$(E2E_PROGRAMS)) $(if $(IS_SANITIZED),$(B)/tests/faulty)
@@ -379,6 +379,9 @@ $(ETCD_3_7): tests/bench/etcd/go.mod
 $(ETCDUTL_3_7): tests/bench/etcd/go.mod
 	@scripts/deps --go
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ go.etcd.io/etcd/etcdutl/v3
+build/bench/etcdctl: tests/clients/etcdctl/go.mod
+	@scripts/deps --go
+	go -C tests/clients/etcdctl build -o $(CURDIR)/$@ go.etcd.io/etcd/etcdctl/v3
 build/bench/kube: tests/bench/etcd/go.mod $(wildcard tests/bench/etcd/kube/*.go)
 	@scripts/deps --go
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./kube
@@ -394,6 +397,10 @@ check-differential: ## compare pawld with etcd 3.7 on 10,000 random request sequ
 		B=$(B) tests/e2e/differential/test_credentials.sh; \
 		STORES=$(or $(STORES),60) $(DIFFERENTIAL)/test_round_trip; \
 		ROUNDS=$(or $(ROUNDS),10000) $(DIFFERENTIAL)/test_differential
+
+check-etcdctl: $(PROGRAMS) build/bench/etcdctl ## compare pawlctl, under the name etcdctl, with etcdctl 3.7 (two minutes)
+	@scripts/deps --e2e
+	@tests/clients/etcdctl/compare.py $(B) build/bench/etcdctl
 
 check-clients: $(PROGRAMS) ## test etcd clients in several languages, and Kubernetes; CLIENTS="go java" selects some
 	@B=$(B) tests/clients/run $(CLIENTS)
@@ -523,6 +530,6 @@ bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure
 	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
-	check-findings check-floods check-musl fuzz-hostile-asan fuzz-unauthenticated search \
+	check-etcdctl check-findings check-floods check-musl fuzz-hostile-asan fuzz-unauthenticated search \
 	test-programs unit-programs build-search-unauthenticated \
 	$(addprefix build-search-,containers differential hostile hostile-asan parsers sim stress)

@@ -368,6 +368,10 @@ static int run_fish(struct ctl *ctl)
 
 static int run_version(struct ctl *ctl)
 {
+    if (ctl->options.as_etcdctl) { /* scripts choose their flags by version */
+        fputs("etcdctl version: 3.7.0\nAPI version: 3.7\n", ctl->out);
+        return CTL_OK;
+    }
     fprintf(ctl->out, "pawlctl version: %s\nAPI version: 3\n", pawl_version());
     return CTL_OK;
 }

@@ -11,6 +11,7 @@
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/variables.h"
 #include "client/ctl/completion.h"
+#include "client/ctl/etcdctl.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
@@ -329,6 +330,13 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
         print_subcommand_help(ctl->out, sub);
         return CTL_OK;
     }
+    if (ctl->options.as_etcdctl) {
+        ctl_etcdctl_adjust_options(ctl);
+    }
+    if (ctl->options.max_request_bytes > 0 || ctl->options.max_recv_bytes > 0) {
+        fputs("Warning: --max-request-bytes and --max-recv-bytes are ignored\n",
+              ctl->err);
+    }
     if (ctl_options_conflict(&ctl->options) != NULL) {
         return ctl_usage(ctl, NULL, "%s", ctl_options_conflict(&ctl->options));
     }
@@ -356,16 +364,13 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
     return code;
 }
 
-int ctl_main(struct ctl *ctl, int argc, char **argv)
+static int dispatch(struct ctl *ctl, int argc, char **argv)
 {
     const struct ctl_subcommand *sub;
     struct ctl_words w;
     char **words;
     int skip;
 
-    *ctl = (struct ctl){.out = ctl->out, .err = ctl->err, .argv = argv};
-    ctl_child_init();
-    ctl_options_init(&ctl->options);
     if (argc == 2 && strcmp(argv[1], "--version") == 0) {
         return run_subcommand(ctl, ctl_find_subcommand("version", NULL), 1,
                               argv);
@@ -373,7 +378,13 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
     if (argc >= 2 && strcmp(argv[1], "__complete") == 0) {
         return complete(ctl, argv + 1);
     }
-    if (ctl_parse(ctl, true, argc, argv) != CTL_OK) {
+    if (ctl->options.as_etcdctl && ctl_etcdctl_hoist_word(argv + 1) &&
+        ctl_find_subcommand(ctl_expand_abbreviations(argv[1], NULL).name,
+                            NULL) == NULL) {
+        (void)ctl_etcdctl_hoist_word(argv + 2); /* it is checked below */
+    }
+    if (ctl_etcdctl_read_variables(ctl) != CTL_OK ||
+        ctl_parse(ctl, true, argc, argv) != CTL_OK) {
         return CTL_USAGE;
     }
     words = ctl->arguments;
@@ -383,7 +394,10 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
     }
     w = ctl_expand_abbreviations(words[0], words[1]);
     if (strcmp(w.name, "help") == 0) {
-        return help_subcommand(ctl, words + 1);
+        bool has_flag =
+            ctl->options.as_etcdctl && ctl->n > 1 && words[1][0] == '-';
+
+        return help_subcommand(ctl, words + (has_flag ? ctl->n : 1));
     }
     if (ctl->options.help) {
         return help_subcommand(ctl, words);
@@ -394,4 +408,23 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
     }
     skip = sub->subname != NULL;
     return run_subcommand(ctl, sub, ctl->n - skip, words + skip);
+}
+
+int ctl_main(struct ctl *ctl, int argc, char **argv)
+{
+    struct ctl_options *o = &ctl->options;
+    int code;
+
+    *ctl = (struct ctl){.out = ctl->out, .err = ctl->err, .argv = argv};
+    ctl_child_init();
+    ctl_options_init(o);
+    if (!ctl_is_etcdctl(argv[0])) {
+        return dispatch(ctl, argc, argv);
+    }
+    o->as_etcdctl = true;
+    /* With these defaults, a lock behaves as it does in etcdctl. */
+    o->leave_daemons = o->quiet = true;
+    o->owner = "";
+    code = dispatch(ctl, argc, argv);
+    return ctl_etcdctl_exit(ctl, code);
 }

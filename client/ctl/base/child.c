@@ -418,7 +418,7 @@ static void export_lock(struct ctl *ctl, const struct pawl_lock_result *lock)
     setenv("PAWL_LOCK_KEY", lock->key.data, 1);
     export_number(ctl, "PAWL_FENCING_TOKEN", lock->token);
     export_number(ctl, "PAWL_HOLDER_TOKEN", lock->holder_token);
-    if (ctl_runs_as_etcdctl(ctl)) {
+    if (ctl->options.as_etcdctl) {
         /* etcdctl exports the revision at which it acquired the lock. That of a
          * waiter is higher than its token. */
         setenv("ETCD_LOCK_KEY", lock->key.data, 1);

@@ -76,7 +76,23 @@ static int open_endpoints(struct ctl *ctl, const char *endpoints)
 
     pawl_close(ctl->pawl);
     ctl->pawl = pawl_open(&o, error);
-    return ctl->pawl != NULL ? CTL_OK : ctl_usage(ctl, NULL, "%s", error);
+    if (ctl->pawl == NULL) {
+        return ctl_usage(ctl, NULL, "%s", error);
+    }
+    if (ctl->options.as_etcdctl && endpoints != NULL) {
+        size_t n;
+        char **typed = ctl_split(ctl, endpoints, ", ", &n);
+
+        ctl->typed_endpoints =
+            n == pawl_endpoint_count(ctl->pawl) ? typed : NULL;
+    }
+    return CTL_OK;
+}
+
+const char *ctl_endpoint_name(const struct ctl *ctl, size_t i)
+{
+    return ctl->typed_endpoints != NULL ? ctl->typed_endpoints[i]
+                                        : pawl_endpoint(ctl->pawl, i);
 }
 
 /* Chooses the client URL of a member, which must have at least one. A Unix

@@ -90,4 +90,8 @@ int ctl_send(struct ctl *ctl, const void *request, const char *text);
  * the subcommand's text. */
 int ctl_run_method(struct ctl *ctl);
 
+/* Returns endpoint i of ctl->pawl for printing, valid until the handle is
+ * closed. As etcdctl, it is spelled as it was given, with any "http://". */
+const char *ctl_endpoint_name(const struct ctl *ctl, size_t i);
+
 #endif

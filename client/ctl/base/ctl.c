@@ -186,13 +186,6 @@ int ctl_count_arguments(struct ctl *ctl)
                : CTL_OK;
 }
 
-bool ctl_runs_as_etcdctl(const struct ctl *ctl)
-{
-    const char *slash = strrchr(ctl->argv[0], '/');
-
-    return strcmp(slash != NULL ? slash + 1 : ctl->argv[0], "etcdctl") == 0;
-}
-
 char *ctl_read_password(const struct ctl *ctl, const char *prompt)
 {
     struct termios before, no_echo;

@@ -38,8 +38,9 @@ struct ctl {
     struct ctl_options options;
     const struct ctl_subcommand *subcommand;
     char **arguments;
-    int n;          /* the number of positional arguments */
-    char **command; /* the words after the arguments; ends with NULL */
+    int n;                /* the number of positional arguments */
+    char **command;       /* the words after the arguments; ends with NULL */
+    bool has_run_command; /* the exit code comes from that command */
     /* The subcommand's prepare() sets these for its run(). */
     int64_t number; /* an argument: an id, a TTL, a revision or a token */
     char *input;    /* a value or a password */
@@ -50,6 +51,7 @@ struct ctl {
     /* ctl_open() sets these fields. */
     char *user, *password; /* NULL: none */
     struct pawl *pawl;
+    char **typed_endpoints;        /* see ctl_endpoint_name(); may be NULL */
     struct ctl_deferred *deferred; /* see ctl_defer() */
 };
 
@@ -128,8 +130,6 @@ int ctl_wrong_arguments(struct ctl *ctl);
 int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv);
 /* Checks the number of arguments. */
 int ctl_count_arguments(struct ctl *ctl);
-/* Returns true if this program was invoked through a link named etcdctl. */
-bool ctl_runs_as_etcdctl(const struct ctl *ctl);
 
 /* Reads a line from standard input. On a terminal it prints the prompt, and
  * turns the echo off. The caller frees the line. Returns NULL at the end of the

@@ -152,13 +152,21 @@ static bool parse_word(const struct ctl_kind *k, const char *text, void *field)
     return false;
 }
 
+/* As in Go, a boolean is a word, its first letter, or a digit. */
+static bool is_spelling(const char *text, const char *word, char digit)
+{
+    return strcasecmp(text, word) == 0 ||
+           (strlen(text) == 1 &&
+            (text[0] == digit || strncasecmp(text, word, 1) == 0));
+}
+
 /* Parses text into the field. text is NULL if a switch has no value. */
 static bool parse_value(const struct ctl_kind *k, const char *text, void *field)
 {
     switch (k->type) {
     case SWITCH:
-        *(bool *)field = text == NULL || strcasecmp(text, "true") == 0;
-        return text == NULL || *(bool *)field || strcasecmp(text, "false") == 0;
+        *(bool *)field = text == NULL || is_spelling(text, "true", '1');
+        return *(bool *)field || is_spelling(text, "false", '0');
     case TEXT:
         *(const char **)field = text;
         return true;
@@ -267,8 +275,9 @@ static const struct ctl_flag etcdctl_flags[] = {
     {"debug", NULL, &a_switch, .offset = CTL_FLAG(ignored_switch)},
     {"keepalive-time", "TIME", &a_wait, .offset = CTL_FLAG(ignored_number)},
     {"keepalive-timeout", "TIME", &a_wait, .offset = CTL_FLAG(ignored_number)},
-    {"max-request-bytes", "N", &a_number, .offset = CTL_FLAG(ignored_number)},
-    {"max-recv-bytes", "N", &a_number, .offset = CTL_FLAG(ignored_number)},
+    {"max-request-bytes", "N", &a_number,
+     .offset = CTL_FLAG(max_request_bytes)},
+    {"max-recv-bytes", "N", &a_number, .offset = CTL_FLAG(max_recv_bytes)},
     {"insecure-discovery", NULL, &a_switch,
      .offset = CTL_FLAG(insecure_discovery)},
 };
@@ -428,6 +437,46 @@ static size_t select_flags(const size_t *list, bool is_global,
     return n;
 }
 
+/* Finds a flag in any table by its name or its letter, or returns NULL. */
+static const struct ctl_flag *find_flag(const char *name)
+{
+    static const struct {
+        const struct ctl_flag *flags;
+        size_t n;
+    } tables[] = {
+        {global_flags, ARRAY_LENGTH(global_flags)},
+        {etcdctl_flags, ARRAY_LENGTH(etcdctl_flags)},
+        {subcommand_flags, ARRAY_LENGTH(subcommand_flags)},
+    };
+
+    for (size_t t = 0; t < ARRAY_LENGTH(tables); t++) {
+        for (size_t i = 0; i < tables[t].n; i++) {
+            const struct ctl_flag *f = &tables[t].flags[i];
+
+            if (strlen(name) == 1 ? f->letter == name[0]
+                                  : strcmp(f->name, name) == 0) {
+                return f;
+            }
+        }
+    }
+    return NULL;
+}
+
+bool ctl_set_flag(struct ctl_options *o, const char *name, const char *value)
+{
+    const struct ctl_flag *f = find_flag(name);
+
+    ASSERT(f != NULL);
+    return parse_value(f->kind, value, (char *)o + f->offset);
+}
+
+bool ctl_flag_needs_value(const char *word)
+{
+    const struct ctl_flag *f = find_flag(word + strspn(word, "-"));
+
+    return f != NULL && f->argument != NULL;
+}
+
 void ctl_flags_help(FILE *out, const size_t *list)
 {
     const struct ctl_flag *flags[N_FLAGS];
@@ -475,7 +524,7 @@ static bool variable_is_true(const char *name, bool if_unset)
 void ctl_options_init(struct ctl_options *o)
 {
     *o = (struct ctl_options){
-        .command_timeout_ms = 5000,
+        .command_timeout_ms = CTL_COMMAND_TIMEOUT_MS,
         .dial_timeout_ms = CTL_DIAL_TIMEOUT_MS,
         .insecure_discovery = true,
         .wait_ms = -1,
@@ -642,7 +691,13 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
         }
         ASSERT(i < n);
         f = flags[i];
-        if (!parse_value(f->kind, optarg, (char *)o + f->offset)) {
+        if (f->letter != 0 && optarg != NULL && optarg[0] == '=') {
+            optarg++; /* -w=json */
+        }
+        if (o->as_etcdctl && f->kind == &a_lease && optarg != NULL &&
+            strcmp(optarg, "0") == 0) {
+            o->lease = 0;
+        } else if (!parse_value(f->kind, optarg, (char *)o + f->offset)) {
             return mem_printf("--%s: '%s' is not %s", f->name, optarg,
                               f->kind->expected);
         }

@@ -9,7 +9,8 @@
 
 #include "client/c/pawl.h"
 
-#define CTL_DIAL_TIMEOUT_MS 2000 /* the default of --dial-timeout */
+#define CTL_COMMAND_TIMEOUT_MS 5000 /* the default of --command-timeout */
+#define CTL_DIAL_TIMEOUT_MS 2000    /* the default of --dial-timeout */
 
 enum ctl_format { CTL_SIMPLE, CTL_JSON, CTL_TABLE, CTL_FIELD_LINES };
 
@@ -43,8 +44,10 @@ struct ctl_options {
     enum ctl_format format;
     bool hex;
     bool help;
+    bool as_etcdctl;     /* the program was invoked under that name */
     bool ignored_switch; /* for etcdctl's flags that have no effect */
     int64_t ignored_number;
+    int64_t max_request_bytes, max_recv_bytes; /* only cause a warning */
     /* get, put, del */
     bool prefix, from_key, count_only, keys_only, print_value_only, prev_kv;
     bool ignore_value, ignore_lease;
@@ -133,6 +136,12 @@ void ctl_export_options(const struct ctl_options *o);
  */
 char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
                       int argc, char **argv, int *rest);
+/* Sets the global flag with this name, which must exist. Returns false if the
+ * value is invalid. */
+bool ctl_set_flag(struct ctl_options *o, const char *name, const char *value);
+/* Returns true if word, such as "--user" or "-w", is a flag of any subcommand
+ * that takes the next word as its value. */
+bool ctl_flag_needs_value(const char *word);
 /* Prints a line of help for each flag in list, or for each global flag if list
  * is NULL. */
 void ctl_flags_help(FILE *out, const size_t *list);

@@ -303,6 +303,9 @@ static bool is_in_json(const struct ctl_field *f)
 
 static void json_value(struct ctl_printer *p, const struct ctl_field *f)
 {
+    const char *id_quote =
+        p->options->as_etcdctl && !p->options->hex ? "" : "\"";
+
     if (f->type == CTL_TYPE_RECORD) {
         print_value(p, f); /* ctl_record() calls this function again */
         return;
@@ -312,6 +315,10 @@ static void json_value(struct ctl_printer *p, const struct ctl_field *f)
     switch (f->type) {
     case CTL_TYPE_LEASE:
     case CTL_TYPE_MEMBER:
+        fputs(id_quote, p->out);
+        print_for_programs(p, f);
+        fputs(id_quote, p->out);
+        break;
     case CTL_TYPE_DURATION:
     case CTL_TYPE_TIME:
         fputc('"', p->out);
@@ -527,6 +534,50 @@ static void add_row(struct ctl_printer *p, const struct columns *columns)
     }
 }
 
+/* Returns the text of a cell. Row 0 is the heading. */
+static const char *cell_at(struct libscols_table *t, size_t row, size_t column)
+{
+    return scols_cell_get_data(
+        row == 0
+            ? scols_column_get_header(scols_table_get_column(t, column))
+            : scols_line_get_cell(scols_table_get_line(t, row - 1), column));
+}
+
+static void print_border(FILE *out, const int *widths, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
+        fputc('+', out);
+        for (int j = 0; j < widths[i] + 2; j++) {
+            fputc('-', out);
+        }
+    }
+    fputs("+\n", out);
+}
+
+/* Prints a table with the borders of etcdctl 3.4, at which scripts split the
+ * rows. */
+static void print_with_borders(FILE *out, struct libscols_table *t)
+{
+    size_t n = scols_table_get_ncols(t), last = scols_table_get_nlines(t);
+    int widths[COLUMNS_MAX] = {0};
+
+    for (size_t row = 0; row <= last; row++) {
+        for (size_t i = 0; i < n; i++) {
+            widths[i] = MAX(widths[i], (int)strlen(cell_at(t, row, i)));
+        }
+    }
+    print_border(out, widths, n);
+    for (size_t row = 0; row <= last; row++) {
+        for (size_t i = 0; i < n; i++) {
+            fprintf(out, "| %*s ", widths[i], cell_at(t, row, i));
+        }
+        fputs("|\n", out);
+        if (row == 0 || row == last) {
+            print_border(out, widths, n);
+        }
+    }
+}
+
 static void flush_table(struct ctl_printer *p)
 {
     locale_t before;
@@ -536,7 +587,11 @@ static void flush_table(struct ctl_printer *p)
     }
     before = locale_use_utf8();
     scols_table_set_stream(p->table, p->out);
-    scols_print_table(p->table);
+    if (p->options->as_etcdctl) {
+        print_with_borders(p->out, p->table);
+    } else {
+        scols_print_table(p->table);
+    }
     locale_restore(before);
     scols_unref_table(p->table);
     p->table = NULL;

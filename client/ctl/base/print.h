@@ -15,9 +15,10 @@
  *
  * JSON has the fields that have a name, in etcdctl's format: one line, bytes in
  * base64. But ids are strings, since jq and JavaScript round numbers of 64
- * bits. The "fields" format has the same fields, with the names that etcdctl
- * uses there. A table has the fields that have a column; the records of a list
- * are its rows. A record without columns is printed as text instead.
+ * bits; they are numbers only under the name etcdctl. The "fields" format has
+ * the same fields, with the names that etcdctl uses there. A table has the
+ * fields that have a column; the records of a list are its rows. A record
+ * without columns is printed as text instead.
  *
  * A protobuf message needs no such list: ctl_message() takes its fields from
  * its descriptor.

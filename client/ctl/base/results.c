@@ -97,12 +97,16 @@ void ctl_delete_result(struct ctl_printer *p, const void *result)
 static void describe_response(struct ctl_printer *p, const void *result)
 {
     const struct pawl_txn_response *r = result;
+    bool as_etcdctl = p->options->as_etcdctl;
     const struct ctl_field one_of[] = {
-        {"ResponseRange", NULL, CTL_RECORD(r->get, ctl_get_result)},
-        {"ResponsePut", NULL, CTL_RECORD(r->put, ctl_put_result)},
-        {"ResponseDeleteRange", NULL,
+        {as_etcdctl ? "response_range" : "ResponseRange", NULL,
+         CTL_RECORD(r->get, ctl_get_result)},
+        {as_etcdctl ? "response_put" : "ResponsePut", NULL,
+         CTL_RECORD(r->put, ctl_put_result)},
+        {as_etcdctl ? "response_delete_range" : "ResponseDeleteRange", NULL,
          CTL_RECORD(r->deleted, ctl_delete_result)},
-        {"ResponseTxn", NULL, CTL_RECORD(r->nested, ctl_txn_result)},
+        {as_etcdctl ? "response_txn" : "ResponseTxn", NULL,
+         CTL_RECORD(r->nested, ctl_txn_result)},
         {0},
     };
     const struct ctl_field fields[] = {{"Response", NULL, CTL_FIELDS(one_of)},
@@ -155,6 +159,8 @@ void ctl_watch_result(struct ctl_printer *p, const void *result)
          .json = CTL_ALWAYS},
         {"CompactRevision", NULL, CTL_NUMBER(0), .json = CTL_ALWAYS},
         {"Canceled", NULL, CTL_BOOL(false), .json = CTL_ALWAYS},
+        {"CancelReason", NULL, CTL_TEXT(""),
+         .json = p->options->as_etcdctl ? CTL_ALWAYS : CTL_NEVER},
         {"Created", NULL, CTL_BOOL(false), .json = CTL_ALWAYS},
         {"revision", NULL, CTL_NUMBER(r->header.revision), .json = CTL_NEVER},
         {0},
@@ -472,8 +478,12 @@ void ctl_members_result(struct ctl_printer *p, const void *result)
     const struct ctl_members *r = result;
     struct ctl_field all = ctl_field_of(r->response, "members");
     struct member *list = mem_alloc(all.n + 1, sizeof(*list));
+    const void *added = p->options->as_etcdctl
+                            ? ctl_field_of(r->response, "member").items
+                            : NULL;
     const struct ctl_field fields[] = {
         ctl_field_of(r->response, "header"),
+        {"member", NULL, CTL_RECORD(added, ctl_plain_message)},
         {"members", NULL, CTL_LIST(list, all.n, describe_member),
          .json = CTL_ALWAYS},
         {0},
@@ -499,7 +509,9 @@ static void describe_alarm(struct ctl_printer *p, const void *result)
         {0},
     };
 
-    ctl_message(p, a, more, "memberID:{decimal} alarm:{ALARM} \n");
+    ctl_message(p, a, more,
+                p->options->as_etcdctl ? "memberID:{decimal} alarm:{ALARM}\n"
+                                       : "memberID:{decimal} alarm:{ALARM} \n");
 }
 
 void ctl_alarms_result(struct ctl_printer *p, const void *result)
@@ -555,6 +567,39 @@ static void describe_answer(struct ctl_printer *p, const struct ctl_answer *a,
     ctl_record(p, fields, NULL);
 }
 
+static void describe_etcdctl_status(struct ctl_printer *p,
+                                    const struct ctl_answer *a)
+{
+    const Etcdserverpb__StatusResponse *r = a->status;
+    const Etcdserverpb__DowngradeInfo *d = r->downgradeinfo;
+    double used = 100.0 * (double)r->dbsizeinuse / (double)MAX(r->dbsize, 1);
+    char *unused =
+        mem_printf("%d%%", used >= 0 && used < 100 ? 100 - (int)used : 0);
+    const struct ctl_field more[] = {
+        {NULL, "ID", CTL_MEMBER(r->header->member_id)},
+        {NULL, "VERSION", CTL_TEXT(r->version)},
+        {NULL, "STORAGE VERSION", CTL_TEXT(r->storageversion)},
+        {NULL, "DB SIZE", CTL_SIZE(r->dbsize)},
+        {NULL, "IN USE", CTL_SIZE(r->dbsizeinuse)},
+        {NULL, "PERCENTAGE NOT IN USE", CTL_TEXT(unused)},
+        {NULL, "QUOTA", CTL_SIZE(r->dbsizequota)},
+        {NULL, "IS LEADER",
+         CTL_BOOL(r->leader != 0 && r->leader == r->header->member_id)},
+        {NULL, "IS LEARNER", CTL_BOOL(r->islearner != 0)},
+        {NULL, "RAFT TERM", CTL_UNSIGNED(r->raftterm)},
+        {NULL, "RAFT INDEX", CTL_UNSIGNED(r->raftindex)},
+        {NULL, "RAFT APPLIED INDEX", CTL_UNSIGNED(r->raftappliedindex)},
+        {NULL, "ERRORS", CTL_TEXTS(r->errors, r->n_errors, ", ")},
+        {NULL, "DOWNGRADE TARGET VERSION",
+         CTL_TEXT(d != NULL ? d->targetversion : "")},
+        {NULL, "DOWNGRADE ENABLED", CTL_BOOL(d != NULL && d->enabled)},
+        {0},
+    };
+
+    describe_answer(p, a, "Status", r, more);
+    free(unused);
+}
+
 void ctl_status_answer(struct ctl_printer *p, const void *result)
 {
     const struct ctl_answer *a = result;
@@ -562,7 +607,9 @@ void ctl_status_answer(struct ctl_printer *p, const void *result)
     const Pawl__V1__StatsResponse none = PAWL__V1__STATS_RESPONSE__INIT;
     const Pawl__V1__StatsResponse *stats = a->stats != NULL ? a->stats : &none;
 
-    if (r != NULL) {
+    if (r != NULL && p->options->as_etcdctl) {
+        describe_etcdctl_status(p, a);
+    } else if (r != NULL) {
         uint64_t id = r->header->member_id;
         const struct ctl_field more[] = {
             {NULL, "ID", CTL_MEMBER(id)},
@@ -592,7 +639,8 @@ void ctl_hash_answer(struct ctl_printer *p, const void *result)
     if (a->hash != NULL) {
         const struct ctl_field more[] = {
             {NULL, "HASH", CTL_UNSIGNED(a->hash->hash)},
-            {NULL, "REVISION", CTL_NUMBER(a->hash->hash_revision)},
+            {NULL, p->options->as_etcdctl ? "HASH REVISION" : "REVISION",
+             CTL_NUMBER(a->hash->hash_revision)},
             {0},
         };
 

@@ -104,7 +104,8 @@ static int prepare_put(struct ctl *ctl)
     if (ctl_prepare_fence(ctl) != CTL_OK) {
         return CTL_USAGE;
     }
-    if (ctl->n == 2 && strcmp(ctl->arguments[1], "-") != 0) {
+    if (ctl->n == 2 &&
+        (ctl->options.as_etcdctl || strcmp(ctl->arguments[1], "-") != 0)) {
         ctl->input = mem_strdup(ctl->arguments[1]);
         ctl->input_size = strlen(ctl->input);
         return CTL_OK;
@@ -167,9 +168,10 @@ enum pawl_status ctl_find_revision(struct ctl *ctl,
 struct pawl_get_options ctl_get_options(const struct ctl *ctl)
 {
     const struct ctl_options *o = &ctl->options;
-    /* Without an order, the limit would be applied before the sort. */
-    bool needs_order =
-        o->sort_by != PAWL_SORT_BY_KEY && o->order == PAWL_ORDER_DEFAULT;
+    /* Without an order, the limit would be applied before the sort, as it is
+     * with etcdctl. */
+    bool needs_order = !o->as_etcdctl && o->sort_by != PAWL_SORT_BY_KEY &&
+                       o->order == PAWL_ORDER_DEFAULT;
 
     return (struct pawl_get_options){
         .end = ctl_range_end(ctl),

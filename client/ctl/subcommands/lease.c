@@ -78,8 +78,17 @@ static int run_keep_alive(struct ctl *ctl)
         struct pawl_lease_result *r;
         enum pawl_status st = pawl_lease_keepalive(ctl->pawl, ctl->number, &r);
         int64_t ttl_s = st == PAWL_OK ? r->ttl_s : 0;
-        int code = ctl_report(ctl, st, ctl_renewal_result, r);
+        int code;
 
+        if (st == PAWL_NOT_FOUND && ctl->options.as_etcdctl &&
+            !ctl->options.once) {
+            if (ctl->options.format == CTL_SIMPLE) {
+                fprintf(ctl->out, "lease %016" PRIx64 " expired or revoked.\n",
+                        (uint64_t)ctl->number);
+            }
+            return CTL_OK;
+        }
+        code = ctl_report(ctl, st, ctl_renewal_result, r);
         fflush(ctl->out);
         if (code != CTL_OK || ctl->options.once) {
             return code;
@@ -97,7 +106,7 @@ static int run_timetolive(struct ctl *ctl)
     bool has_ended = st == PAWL_OK && r->ttl_s < 0;
     int code = ctl_report(ctl, st, ctl_lease_info, r);
 
-    return has_ended ? CTL_NOT_FOUND : code;
+    return has_ended && !ctl->options.as_etcdctl ? CTL_NOT_FOUND : code;
 }
 
 static int run_list(struct ctl *ctl)
@@ -159,6 +168,7 @@ static int run_register(struct ctl *ctl)
      * started either. */
     (void)pawl_registration_on_change(s.registration, print_change, &s);
     code = ctl_child_run(ctl, ctl->command, environ, -1);
+    ctl->has_run_command = true;
     if (pawl_registration_close(ctl->pawl, s.registration) != PAWL_OK) {
         fprintf(ctl->err,
                 "Warning: the key may remain until its lease expires: %s\n",

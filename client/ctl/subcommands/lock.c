@@ -237,7 +237,17 @@ static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
 {
     char why[PAWL_ERROR_BYTES];
 
-    ctl_print(ctl->out, &ctl->options, ctl_lock_result, hold->lock);
+    if (ctl->options.as_etcdctl) { /* it prints the key and its value */
+        struct pawl_get_result *r;
+        enum pawl_status st = pawl_get(ctl->pawl, hold->lock->key, NULL, &r);
+        int code = ctl_report(ctl, st, ctl_get_result, r);
+
+        if (code != CTL_OK) {
+            return code;
+        }
+    } else {
+        ctl_print(ctl->out, &ctl->options, ctl_lock_result, hold->lock);
+    }
     if (fflush(ctl->out) != 0) {
         return CTL_FAILED; /* the token could not be printed */
     }
@@ -289,6 +299,7 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
     } else {
         code = ctl_child_run_locked(ctl, hold, command, NULL);
     }
+    ctl->has_run_command = command[0] != NULL;
     release_lock(ctl, hold, code == CTL_LOST);
     if (command[0] != NULL) {
         ctl_child_unblock();
@@ -327,6 +338,10 @@ static int prepare_lock(struct ctl *ctl)
 
 static int run_lock(struct ctl *ctl)
 {
+    /* Under etcdctl, the command cannot consume the input of a shell loop. */
+    if (ctl->options.as_etcdctl && freopen("/dev/null", "r", stdin) == NULL) {
+        return ctl_error(ctl, "cannot open /dev/null");
+    }
     return hold_lock(ctl, ctl->arguments[0], NULL, ctl->command);
 }
 
@@ -446,7 +461,7 @@ static bool print_leader(void *context, const struct pawl_leader_result *leader)
         .header = leader->header,
         .kvs = &leader->kv,
         .n_kvs = exists || ctl->options.format != CTL_JSON,
-        .count = exists,
+        .count = exists && !ctl->options.as_etcdctl,
     };
 
     if (!exists) {
@@ -458,8 +473,8 @@ static bool print_leader(void *context, const struct pawl_leader_result *leader)
 
 static int listen_to(struct ctl *ctl, const char *name)
 {
-    struct pawl_observe_options options = {.context = ctl,
-                                           .report_vacancy = true};
+    struct pawl_observe_options options = {
+        .context = ctl, .report_vacancy = !ctl->options.as_etcdctl};
     enum pawl_status st;
 
     /* This first read fails within --command-timeout if no server is reachable.
@@ -472,8 +487,10 @@ static int listen_to(struct ctl *ctl, const char *name)
         st = pawl_election_observe(ctl->pawl, pawl_text(name), print_leader,
                                    &options);
         close(signals);
-        if (st == PAWL_TIMEOUT) { /* a pending signal kills pawlctl here */
-            ctl_child_unblock();
+        if (st == PAWL_TIMEOUT) {
+            if (!ctl->options.as_etcdctl) {
+                ctl_child_unblock(); /* the pending signal kills pawlctl */
+            }
             return CTL_OK;
         }
     }
@@ -489,6 +506,9 @@ static int prepare_elect(struct ctl *ctl)
         return ctl_usage(
             ctl, ctl->subcommand,
             "--listen cannot be used with --timeout, --try, --ttl or --delay");
+    }
+    if (o->as_etcdctl && !o->listen && ctl->n < 2) {
+        return ctl_usage(ctl, ctl->subcommand, "expected a value, or --listen");
     }
     if (!o->listen && o->print_value_only) {
         return ctl_usage(ctl, ctl->subcommand,

@@ -21,16 +21,26 @@ static int report_all(struct ctl *ctl, ctl_query *query, ctl_describe *describe)
     int code = CTL_OK;
 
     for (size_t i = 0; i < all.n; i++) {
+        all.list[i].endpoint = ctl_endpoint_name(ctl, i);
         if (all.list[i].code == PAWL_OK) {
             continue;
         }
         code = ctl_exit_of(all.list[i].code);
         /* ctl_health_answer prints the errors itself. */
-        if (describe != ctl_health_answer) {
+        if (describe != ctl_health_answer ||
+            (ctl->options.as_etcdctl && ctl->options.format != CTL_SIMPLE)) {
             ctl_error(ctl, "%s", all.list[i].error);
         }
     }
-    ctl_print_answers(ctl->out, &ctl->options, describe, &all);
+    if (ctl->options.as_etcdctl && ctl->options.format == CTL_SIMPLE) {
+        /* `endpoint health | grep healthy` must not match "is unhealthy". */
+        for (size_t i = 0; i < all.n; i++) {
+            ctl_print(all.list[i].code == PAWL_OK ? ctl->out : ctl->err,
+                      &ctl->options, describe, &all.list[i]);
+        }
+    } else {
+        ctl_print_answers(ctl->out, &ctl->options, describe, &all);
+    }
     ctl_answers_release(&all);
     return code;
 }
@@ -119,12 +129,18 @@ static int run_defrag(struct ctl *ctl)
     int code = CTL_OK;
 
     for (size_t i = 0; i < pawl_endpoint_count(ctl->pawl); i++) {
+        uint64_t start_ms = clock_ms();
         enum pawl_status st = ctl_call_endpoint(
             ctl->pawl, i, "Maintenance/Defragment", NULL, NULL);
 
         if (st != PAWL_OK) {
             ctl_error(ctl, "%s", pawl_error(ctl->pawl));
             code = ctl_exit_of(st);
+        } else if (ctl->options.as_etcdctl) {
+            fprintf(ctl->out,
+                    "Finished defragmenting etcd member[%s]. took %" PRIu64
+                    "ms\n",
+                    ctl_endpoint_name(ctl, i), clock_ms() - start_ms);
         } else {
             fprintf(ctl->out, "Finished defragmenting etcd member[%s]\n",
                     pawl_endpoint(ctl->pawl, i));
@@ -138,12 +154,23 @@ static int run_defrag(struct ctl *ctl)
 static int run_move_leader(struct ctl *ctl)
 {
     Etcdserverpb__MoveLeaderRequest m = ETCDSERVERPB__MOVE_LEADER_REQUEST__INIT;
+    Etcdserverpb__MoveLeaderResponse *r = NULL;
     enum pawl_status st = PAWL_UNAVAILABLE;
+    uint64_t old_leader = 0;
 
+    if (ctl->options.as_etcdctl) {
+        Etcdserverpb__StatusResponse *status;
+
+        st = ctl_call(ctl->pawl, "Maintenance/Status", NULL, &status);
+        if (st != PAWL_OK) {
+            return ctl_fail(ctl, st);
+        }
+        old_leader = status->leader;
+        pawl_free(status);
+    }
     m.targetid = (uint64_t)ctl->number;
     for (size_t i = 0; i < pawl_endpoint_count(ctl->pawl); i++) {
-        st =
-            ctl_call_endpoint(ctl->pawl, i, "Maintenance/MoveLeader", &m, NULL);
+        st = ctl_call_endpoint(ctl->pawl, i, "Maintenance/MoveLeader", &m, &r);
         if (st != PAWL_UNAVAILABLE &&
             ctl_last_cause(ctl->pawl) != CAUSE_NOT_LEADER) {
             break;
@@ -152,6 +179,13 @@ static int run_move_leader(struct ctl *ctl)
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
+    if (ctl->options.as_etcdctl) {
+        return ctl_report_with(ctl, st, ctl_plain_message, r,
+                               "Leadership transferred from %" PRIx64
+                               " to %" PRIx64 "\n",
+                               old_leader, m.targetid);
+    }
+    pawl_free(r);
     fprintf(ctl->out, "Member %" PRIx64 " is now the leader\n", m.targetid);
     return CTL_OK;
 }
@@ -184,7 +218,8 @@ static int run_alarm_disarm(struct ctl *ctl)
     }
     active->n_alarms = n_ended;
     ctl_print(ctl->out, &ctl->options, ctl_alarms_result, active);
-    if (n_ended > 0 && ctl_is_human_readable(&ctl->options)) {
+    if (n_ended > 0 && !ctl->options.as_etcdctl &&
+        ctl_is_human_readable(&ctl->options)) {
         fprintf(ctl->out, "The alarms above were disarmed\n");
     }
     pawl_free(active);

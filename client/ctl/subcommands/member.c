@@ -44,7 +44,7 @@ static void print_environment(const struct ctl *ctl, const char *name,
                               const Etcdserverpb__Member *added,
                               struct ctl_field members)
 {
-    const char *prefix = ctl_runs_as_etcdctl(ctl) ? "ETCD" : "PAWL";
+    const char *prefix = ctl->options.as_etcdctl ? "ETCD" : "PAWL";
     Etcdserverpb__Member *const *all = members.items;
     const char *comma = "";
     FILE *out = ctl->out;
@@ -62,7 +62,7 @@ static void print_environment(const struct ctl *ctl, const char *name,
     print_urls(out, prefix, "INITIAL_ADVERTISE_PEER_URLS", added);
     /* Without this variable, the member would listen on the default URL, to
      * which no other member connects. A script for etcdctl sets it itself. */
-    if (!ctl_runs_as_etcdctl(ctl)) {
+    if (!ctl->options.as_etcdctl) {
         print_urls(out, prefix, "LISTEN_PEER_URLS", added);
     }
     fprintf(out, "%s_INITIAL_CLUSTER_STATE=\"existing\"\n", prefix);
@@ -108,6 +108,9 @@ static int run_add(struct ctl *ctl)
     Etcdserverpb__MemberAddRequest m = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
     Pawl__V1__AddRequest own = PAWL__V1__ADD_REQUEST__INIT;
     const char *name = ctl->n > 0 ? ctl->arguments[0] : "new";
+    const char *what = ctl->options.as_etcdctl && ctl->options.learner
+                           ? "added as learner to"
+                           : "added to";
 
     m.peerurls = ctl_split(ctl, ctl->options.peer_urls, ",", &m.n_peerurls);
     own.peer_urls = m.peerurls;
@@ -115,8 +118,8 @@ static int run_add(struct ctl *ctl)
     m.islearner = own.is_learner = ctl->options.learner;
     own.auto_promote = ctl->options.auto_promote;
     return own.is_learner && own.auto_promote
-               ? change(ctl, "Cluster/Add", &own, "added to", name)
-               : change(ctl, "Cluster/MemberAdd", &m, "added to", name);
+               ? change(ctl, "Cluster/Add", &own, what, name)
+               : change(ctl, "Cluster/MemberAdd", &m, what, name);
 }
 
 static int run_remove(struct ctl *ctl)
@@ -331,9 +334,20 @@ static void print_members(struct ctl *ctl,
 static int run_list(struct ctl *ctl)
 {
     Etcdserverpb__MemberListResponse *r;
-    enum pawl_status st = ctl_list_members(ctl->pawl, &r);
+    enum pawl_status st =
+        ctl->options.serializable
+            ? ctl_call(ctl->pawl, "Cluster/MemberList", NULL, &r)
+            : ctl_list_members(ctl->pawl, &r);
     int code = ctl_finish(ctl, st);
 
+    if (ctl->options.as_etcdctl) { /* for it, a dead member is "started" too */
+        if (r != NULL) {
+            ctl_print(ctl->out, &ctl->options, ctl_members_result,
+                      &(struct ctl_members){r, NULL});
+        }
+        pawl_free(r);
+        return code;
+    }
     pawl_set_call_timeout(ctl->pawl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS));
     for (size_t i = 0; code == CTL_UNAVAILABLE && r == NULL &&
                        i < pawl_endpoint_count(ctl->pawl);
@@ -395,6 +409,6 @@ const struct ctl_subcommand ctl_member_subcommands[] = {
      "The status is 'unreachable' if a member does not respond at its\n"
      "client URL within a second. Without a quorum, the command prints one\n"
      "member's local view of the list, and exits with 5.\n",
-     .run = run_list},
+     .flags = {CTL_FLAG(serializable)}, .run = run_list},
     {0},
 };

@@ -185,6 +185,11 @@ static int prepare_save(struct ctl *ctl)
     struct stat st;
     bool is_directory = stat(path, &st) == 0 && S_ISDIR(st.st_mode);
 
+    if (ctl->options.as_etcdctl &&
+        ctl->options.command_timeout_ms != CTL_COMMAND_TIMEOUT_MS) {
+        fputs("Warning: --command-timeout does not limit the download\n",
+              ctl->err);
+    }
     if (is_directory && ctl->options.keep == 0) {
         return ctl_usage(
             ctl, ctl->subcommand,

@@ -250,6 +250,7 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
             ctl, "%s: expected get, put, del, or txn without arguments", name);
     }
     ctl_options_init(&line.options);
+    line.options.as_etcdctl = ctl->options.as_etcdctl;
     if (ctl_parse(&line, false, n, words) != CTL_OK) {
         return false;
     }
@@ -344,7 +345,8 @@ static bool read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth)
 
     for (int part = 0; part < N_PARTS; part++) {
         if (ctl->options.interactive || isatty(fileno(in))) {
-            fprintf(ctl->err, "%s\n", prompts[part]);
+            fprintf(ctl->options.as_etcdctl ? ctl->out : ctl->err, "%s\n",
+                    prompts[part]);
         }
         if (part == FAILURE) {
             pawl_txn_else(t);

@@ -134,9 +134,15 @@ static int run_commands(struct ctl *ctl, const struct pawl_watch_result *r,
         struct environment env;
 
         environment_init(&env, ctl->err, r, &r->events[i]);
-        code = run_command(ctl, command, env.variables, r->events[i].kv.value);
+        code = run_command(ctl, command, env.variables,
+                           ctl->options.as_etcdctl ? pawl_text("")
+                                                   : r->events[i].kv.value);
         free(env.variables);
         arena_release(&env.arena);
+    }
+    ctl->has_run_command = code != CTL_OK;
+    if (code != CTL_OK && ctl->options.as_etcdctl) {
+        return ctl_error(ctl, "%s exited with %d", command[0], code);
     }
     return code;
 }
@@ -159,11 +165,12 @@ static int handle_events(struct ctl *ctl, struct pawl_watch *w, char **command)
             ctl_error(ctl, "%s", error);
             return ctl_exit_of(status);
         }
-        if (command[0] != NULL && r->n_events > 0) {
-            code = run_commands(ctl, r, command);
-        } else {
+        if (command[0] == NULL || r->n_events == 0 || ctl->options.as_etcdctl) {
             ctl_print(ctl->out, &ctl->options, ctl_watch_result, r);
             code = fflush(ctl->out) == 0 ? CTL_OK : CTL_FAILED;
+        }
+        if (command[0] != NULL && code == CTL_OK) {
+            code = run_commands(ctl, r, command);
         }
         pawl_free(r);
     }
@@ -172,6 +179,15 @@ static int handle_events(struct ctl *ctl, struct pawl_watch *w, char **command)
 
 static int prepare_watch(struct ctl *ctl)
 {
+    const char *key = getenv("ETCDCTL_WATCH_KEY");
+    const char *end = getenv("ETCDCTL_WATCH_RANGE_END");
+
+    if (ctl->options.as_etcdctl &&
+        ((key != NULL && key[0] != '\0') || (end != NULL && end[0] != '\0'))) {
+        return ctl_usage(
+            ctl, ctl->subcommand,
+            "ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END are not supported");
+    }
     ctl_export_options(&ctl->options);
     return ctl_check_range(ctl);
 }

@@ -46,10 +46,17 @@ ln -s "$build/pawlctl" etcdctl
 mapfile -t flags < <(etcdctl --help | sed -n '/^OPTIONS/,$p' | grep -oE ' --[a-z-]+\[?=\S+' |
     tr -d ' []"' | grep -vE '^--(endpoints|help)=|=$')
 check "etcdctl has listed its global flags" test "${#flags[@]}" -ge 10
-for flag in "${flags[@]}" --debug --max-{request,recv}-bytes=10485760; do
+for flag in "${flags[@]}" --debug; do
     check "$flag is accepted before and after the command" \
         prints_exactly v ./etcdctl "$flag" get k --print-value-only "$flag" --command-timeout 100s
 done
+for flag in --max-{request,recv}-bytes=10485760; do
+    check "$flag is accepted with a warning" exits_with 0 "are ignored" ctl "$flag" get k
+done
+check "pawlctl warns about a variable that only etcdctl follows" \
+    exits_with 0 "ignores ETCDCTL_HEX" env ETCDCTL_HEX=true pawlctl version
+check "the output for a dead member does not contain 'healthy'" \
+    test -z "$(./etcdctl --endpoints unix://missing.sock endpoint health 2>/dev/null)"
 check "del accepts --range" prints_exactly 1 ./etcdctl --command-timeout 100s del --range k l
 check "-d is --discovery-srv" fails_with "cannot be used with --endpoints" ./etcdctl -d a.test --endpoints a:1 get k
 
