@@ -26,9 +26,9 @@ check "pawld --help has at most 80 columns" test "$(pawld --help | wc -L)" -le 8
 commands=$(pawlctl --help | sed '/^global flags/,$d' | grep -oE '^  [a-z-]+( [a-z-]+)*' | cut -c3-)
 flags=$(xargs -L1 pawlctl help <<<"$commands" | grep -oE '^  (-., |    )--[a-z-]+' | cut -c7- | sort -u)
 check "pawlctl.1 has each command" page_has_all client/ctl/pawlctl.1 <<<"$commands"
-# grep -v: --restore-from is pawld's
+# grep -v: these flags are pawld's
 check "pawlctl.1 has each flag, and no others" diff <(echo "$flags") \
-    <(sed 's/\\-/-/g' client/ctl/pawlctl.1 | grep -oE -e '--[a-z][a-z-]*' | grep -vx -e --restore-from | sort -u)
+    <(sed 's/\\-/-/g' client/ctl/pawlctl.1 | grep -oE -e '--[a-z][a-z-]*' | grep -vx -e --restore-from -e --client-cert-auth | sort -u)
 
 # ---- flags that exclude each other --------------------------------------------
 check "--discovery-srv with --endpoints is rejected" grep -q 'cannot be used with --endpoints' \
