@@ -32,6 +32,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
+#include <sys/select.h>
 #include <sys/signalfd.h>
 #include <sys/socket.h>
 #include <sys/syscall.h>
@@ -227,21 +228,31 @@ static void exec_command(const struct ctl_command *c, pid_t parent, int gate)
     _exit(code);
 }
 
+/* musl has no close_range(), and Linux has it only since version 5.9. */
+static void close_between(unsigned first, unsigned last)
+{
+    if (syscall(SYS_close_range, first, last, 0) != 0) {
+        /* The limit on open files can be a billion, but pawlctl uses few. */
+        for (unsigned fd = first; fd <= MIN(last, FD_SETSIZE); fd++) {
+            close((int)fd);
+        }
+    }
+}
+
 /* Closes all descriptors except a and b. The supervisor must not keep the
- * terminal, pipes and connections of pawlctl open. It uses syscall() because
- * musl has no close_range(). */
+ * terminal, pipes and connections of pawlctl open. */
 static void close_all_but(int a, int b)
 {
     unsigned low = (unsigned)(a < b ? a : b);
     unsigned high = (unsigned)(a < b ? b : a);
 
     if (low > 0) {
-        syscall(SYS_close_range, 0, low - 1, 0);
+        close_between(0, low - 1);
     }
     if (high - low > 1) {
-        syscall(SYS_close_range, low + 1, high - 1, 0);
+        close_between(low + 1, high - 1);
     }
-    syscall(SYS_close_range, high + 1, ~0U, 0);
+    close_between(high + 1, ~0U);
 }
 
 /* Sends the signal once to each process that is not in the process group
