@@ -8,14 +8,13 @@
 #include <json-c/json.h>
 #include <libsmartcols/libsmartcols.h>
 #include <locale.h>
+#include <openssl/asn1.h>
 #include <openssl/evp.h>
 #include <protobuf-c/protobuf-c.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
-#include <wchar.h>
-#include <wctype.h>
 
 #include "proto/base/base.h"
 
@@ -29,7 +28,7 @@ FILE *ctl_memstream(char **text, size_t *size)
     return f;
 }
 
-/* Makes mbrtowc() and wcwidth() use UTF-8, whatever the user's locale is.
+/* Makes libsmartcols use UTF-8, whatever the user's locale is.
  * Returns the previous locale, for locale_restore(). */
 static locale_t locale_use_utf8(void)
 {
@@ -49,17 +48,19 @@ static void locale_restore(locale_t before)
  * printable. */
 static size_t printable_size(const char *data, size_t size)
 {
-    mbstate_t state = {0};
-    wchar_t c;
-    size_t n = mbrtowc(&c, data, size, &state);
+    /* Unlike mbrtowc(), this works on a system without locales. */
+    unsigned long c = 0;
+    int n = UTF8_getc((const unsigned char *)data, (int)MIN(size, 4), &c);
+    bool is_control =
+        c < 0x20 || (c >= 0x7f && c < 0xa0) || c == 0x2028 || c == 0x2029;
+    bool is_character = c < 0xd800 || (c > 0xdfff && c <= 0x10ffff);
 
-    return n <= size && n > 0 && c <= 0x10ffff && !iswcntrl((wint_t)c) ? n : 0;
+    return n > 0 && is_character && !is_control ? (size_t)n : 0;
 }
 
 void ctl_print_escaped(FILE *out, struct pawl_bytes b)
 {
     const char *data = b.data;
-    locale_t before = locale_use_utf8();
 
     for (size_t i = 0; i < b.size;) {
         size_t n = printable_size(data + i, b.size - i);
@@ -77,13 +78,11 @@ void ctl_print_escaped(FILE *out, struct pawl_bytes b)
             i += n;
         }
     }
-    locale_restore(before);
 }
 
 bool ctl_is_text(struct pawl_bytes b)
 {
     const char *data = b.data;
-    locale_t before = locale_use_utf8();
     size_t i = 0, n = 1;
 
     for (; i < b.size && n > 0; i += n) {
@@ -91,7 +90,6 @@ bool ctl_is_text(struct pawl_bytes b)
                 ? 1
                 : printable_size(data + i, b.size - i);
     }
-    locale_restore(before);
     return i == b.size;
 }
 
@@ -402,7 +400,6 @@ void ctl_print_quoted(FILE *out, struct pawl_bytes b)
 {
     static const char special[] = "\"\\\a\b\f\n\r\t\v", names[] = "\"\\abfnrtv";
     const char *data = b.data;
-    locale_t before = locale_use_utf8();
 
     fputc('"', out);
     for (size_t i = 0, n; i != b.size; i += n != 0 ? n : 1) {
@@ -418,7 +415,6 @@ void ctl_print_quoted(FILE *out, struct pawl_bytes b)
         }
     }
     fputc('"', out);
-    locale_restore(before);
 }
 
 static void print_line(struct ctl_printer *p, const char *name,
@@ -518,6 +514,32 @@ static char *cell_text(const struct ctl_field *f)
     return escaped;
 }
 
+/*
+ * libsmartcols loops forever on text that the locale cannot decode. So on a
+ * system without C.UTF-8, all bytes outside ASCII are escaped. This function
+ * takes over text, and the caller frees the result.
+ */
+static char *fit_to_locale(char *text)
+{
+    locale_t before = locale_use_utf8();
+    bool is_decodable = mbstowcs(NULL, text, 0) != (size_t)-1 && MB_CUR_MAX > 1;
+    char *ascii;
+    size_t size;
+    FILE *out;
+
+    locale_restore(before);
+    if (is_decodable) {
+        return text;
+    }
+    out = ctl_memstream(&ascii, &size);
+    for (const unsigned char *c = (unsigned char *)text; *c != '\0'; c++) {
+        fprintf(out, *c < 0x80 ? "%c" : "\\x%02x", *c);
+    }
+    fclose(out);
+    free(text);
+    return ascii;
+}
+
 static void add_row(struct ctl_printer *p, const struct columns *columns)
 {
     struct libscols_line *row;
@@ -528,7 +550,9 @@ static void add_row(struct ctl_printer *p, const struct columns *columns)
     ASSERT(scols_table_get_ncols(p->table) == columns->n);
     row = scols_table_new_line(p->table, NULL);
     for (size_t i = 0; i < columns->n; i++) {
-        if (scols_line_refer_data(row, i, cell_text(columns->list[i])) != 0) {
+        char *text = fit_to_locale(cell_text(columns->list[i]));
+
+        if (scols_line_refer_data(row, i, text) != 0) {
             abort();
         }
     }
