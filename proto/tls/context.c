@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
+#include <unistd.h>
 
 /* ---- certificates and keys ----------------------------------------------- */
 
@@ -307,6 +308,34 @@ static bool use_suites(SSL_CTX *ctx, const char *suites, char **error)
 }
 
 /*
+ * OpenSSL knows only the paths of the distribution that has built it, which a
+ * static program may not be running on. SSL_CERT_FILE and SSL_CERT_DIR override
+ * these paths.
+ */
+static void use_system_authorities(SSL_CTX *ctx)
+{
+    static const char *const bundles[] = {
+        "/etc/ssl/certs/ca-certificates.crt",                /* Debian, Arch */
+        "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem", /* Red Hat */
+        "/etc/pki/tls/certs/ca-bundle.crt",                  /* older Red Hat */
+        "/etc/ssl/ca-bundle.pem",                            /* SUSE */
+        "/etc/ssl/cert.pem",                                 /* Alpine */
+    };
+
+    (void)SSL_CTX_set_default_verify_paths(ctx);
+    if (getenv("SSL_CERT_FILE") != NULL || getenv("SSL_CERT_DIR") != NULL ||
+        access(X509_get_default_cert_dir(), F_OK) == 0) {
+        return;
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(bundles); i++) {
+        if (access(bundles[i], R_OK) == 0 &&
+            SSL_CTX_load_verify_file(ctx, bundles[i]) == 1) {
+            return;
+        }
+    }
+}
+
+/*
  * cert and key are indexes into t->files; expires has N_FILES items. Returns
  * NULL with *error set on failure.
  */
@@ -334,7 +363,7 @@ static SSL_CTX *load(const struct tls *t, int cert, int key, int64_t *expires,
         return NULL;
     }
     if (t->check == TLS_CHECK_CA && files[CA_FILE] == NULL && t->ca == NULL) {
-        (void)SSL_CTX_set_default_verify_paths(ctx);
+        use_system_authorities(ctx);
     }
     return ctx;
 }
