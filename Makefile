@@ -67,9 +67,10 @@ RAFT_VERSION := 0.2.0
 RAFT_SONAME := libpawl-raft.so.$(basename $(RAFT_VERSION))
 
 # ---- libraries --------------------------------------------------------------
-# The pkg-config modules; scripts/libraries.txt lists their minimum versions.
-PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c sqlite3 libssl libcrypto libxxhash yaml-0.1 json-c zlib libzstd
-LIBPAWL_PKGS := libevent_core libevent_extra libnghttp2 libprotobuf-c libssl libcrypto
+# The pkg-config modules; scripts/libraries.txt lists their minimum versions. For a static link,
+# each library must come before those that it uses.
+PKGS := libevent_extra libevent_core libnghttp2 libprotobuf-c sqlite3 libssl libcrypto libxxhash yaml-0.1 json-c zlib libzstd
+LIBPAWL_PKGS := libevent_extra libevent_core libnghttp2 libprotobuf-c libssl libcrypto
 RAFT_PKGS := sqlite3 libxxhash
 CTL_PKGS := smartcols
 
@@ -192,6 +193,9 @@ lint: ## run clang-tidy, cppcheck, shellcheck and actionlint
 lines: ## count the lines of code in each folder
 	@scripts/count-lines
 
+print-cflags: # for packaging/tarball/make-tarball
+	@echo '$(CFLAGS)'
+
 print-cppflags: $(GEN_H) # for scripts/lint
 	@echo '$(subst \",",$(CPPFLAGS_ALL)) $(CHECK_CFLAGS)'
 
@@ -223,10 +227,19 @@ write_pc = sed -e 's|@PREFIX@|$(PREFIX)|' -e 's|@LIBDIR@|$(LIBDIR)|' \
 	-e 's|@INCLUDEDIR@|$(INCLUDEDIR)|' -e 's|@VERSION@|$(4)|' \
 	-e 's|@REQUIRES@|$(3)|' $(2)/$(1).pc.in >$(DESTDIR)$(LIBDIR)/pkgconfig/$(1).pc
 
-install: all ## install under PREFIX (/usr/local); supports DESTDIR
-	$(INSTALL) -d $(addprefix $(DESTDIR),$(BINDIR) $(LIBDIR)/pkgconfig $(INSTALLED_DIRS) \
-		$(MANDIR)/man1 $(MANDIR)/man3 $(MANDIR)/man8)
+define install_programs
+	$(INSTALL) -d $(addprefix $(DESTDIR),$(BINDIR) $(MANDIR)/man1 $(MANDIR)/man8)
 	$(INSTALL) -m 755 $(PROGRAMS) $(DESTDIR)$(BINDIR)
+	$(INSTALL) -m 644 client/ctl/pawlctl.1 $(DESTDIR)$(MANDIR)/man1
+	$(INSTALL) -m 644 server/daemon/pawld.8 server/salvage/pawl-salvage.8 $(DESTDIR)$(MANDIR)/man8
+endef
+
+install-programs: $(PROGRAMS) # for the tarballs
+	$(install_programs)
+
+install: all ## install under PREFIX (/usr/local); supports DESTDIR
+	$(install_programs)
+	$(INSTALL) -d $(addprefix $(DESTDIR),$(LIBDIR)/pkgconfig $(INSTALLED_DIRS) $(MANDIR)/man3)
 	$(INSTALL) -m 644 $(PAWL_A) $(PAWL_RAFT_A) $(DESTDIR)$(LIBDIR)
 	$(INSTALL) -m 755 $(PAWL_SO) $(PAWL_RAFT_SO) $(DESTDIR)$(LIBDIR)
 	ln -sf $(SONAME) $(DESTDIR)$(LIBDIR)/libpawl.so
@@ -238,9 +251,7 @@ install: all ## install under PREFIX (/usr/local); supports DESTDIR
 		$(INSTALL) -m 644 $$header $(DESTDIR)$(INCLUDEDIR)/pawl-raft/$$header; done
 	$(call write_pc,pawl,client/c,$(LIBPAWL_PKGS),$(VERSION))
 	$(call write_pc,pawl-raft,raft,$(RAFT_PKGS),$(RAFT_VERSION))
-	$(INSTALL) -m 644 client/ctl/pawlctl.1 $(DESTDIR)$(MANDIR)/man1
 	$(INSTALL) -m 644 client/c/libpawl.3 $(DESTDIR)$(MANDIR)/man3
-	$(INSTALL) -m 644 server/daemon/pawld.8 server/salvage/pawl-salvage.8 $(DESTDIR)$(MANDIR)/man8
 	$(INSTALL) -m 644 COPYING *.md $(DESTDIR)$(DOCDIR)
 	$(INSTALL) -m 644 docs/*.md docs/*.png $(DESTDIR)$(DOCDIR)/docs
 	$(INSTALL) -m 644 docs/reference/*.md $(DESTDIR)$(DOCDIR)/docs/reference
@@ -270,5 +281,6 @@ help: ## print this list
 	@$(HELP)
 
 .PHONY: all clean compile_commands.json demo deps dist distcheck distclean format help \
-	install libraries lines lint print-cppflags reference site surface tinylock uninstall FORCE
+	install install-programs libraries lines lint print-cflags print-cppflags reference site \
+	surface tinylock uninstall FORCE
 .SECONDARY:

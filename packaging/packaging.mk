@@ -27,12 +27,28 @@ uninstall-packaging:
 	rm -f $(addprefix $(DESTDIR),$(UNITS:%=$(UNITDIR)/%) $(BASH_COMPLETION) \
 		$(ZSH_COMPLETION) $(FISH_COMPLETION))
 
+ARCHS ?= x86_64 aarch64
+tarballs: ## build the static programs for any Linux in build/tarballs/ (on Debian 12); ARCHS=x86_64 selects one
+	@set -e; for arch in $(ARCHS); do packaging/tarball/make-tarball $$arch; done
+
 deb: ## build the Debian packages in build/deb/
 	@packaging/make-deb
 
 kubernetes-manifest: ## write packaging/kubernetes/pawl.yaml from the Helm chart (needs helm)
 	@manifest=$$(PATH=$$PATH:$(CURDIR)/build/kubernetes/bin packaging/kubernetes/make-manifest) && \
 		printf '%s\n' "$$manifest" >packaging/kubernetes/pawl.yaml
+
+check-tarballs: tarballs ## test the tarballs with BusyBox, on old and new Debian, and together under QEMU (needs root)
+	@scripts/deps --tarballs
+	@tests/packaging/test_tarball.sh
+	@tests/packaging/test_architectures.sh
+
+check-tarball-e2e: export TMPDIR ?= $(TEST_TMPDIR)
+check-tarball-e2e: e2e-programs ## run the end-to-end tests with this machine's tarball; DIR is optional
+	@scripts/deps --e2e
+	@packaging/tarball/make-tarball $$(uname -m)
+	@B=$(B) tests/packaging/run-e2e build/tarballs/pawl-$(VERSION)-linux-$$(uname -m).tar.gz \
+		$(E2E_JOBS) $(call selected,$(E2E_TESTS))
 
 check-deb: ## test docs/install.md with the packages, under systemd on minimal Debian (needs root)
 	@scripts/deps --deb
@@ -49,5 +65,6 @@ check-publish: ## set different public names in a copy of the sources, and build
 	@scripts/deps --publish
 	@tests/packaging/test_publish.sh
 
+.PHONY: check-tarball-e2e check-tarballs
 .PHONY: check-deb check-flags check-image check-publish deb install-completion \
-	install-units kubernetes-manifest uninstall-packaging
+	install-units kubernetes-manifest tarballs uninstall-packaging

@@ -6,7 +6,8 @@
 GOALS := $(or $(MAKECMDGOALS),all)
 # These goals need no libraries, or run another make that checks them.
 SELF_SUFFICIENT := bench check-deb check-platforms check-release clean coverage deb demo \
-	deps dist distcheck distclean format hazards help lines lint search site uninstall
+	deps dist distcheck distclean format hazards help lines lint print-cflags search site tarballs \
+	uninstall
 ifneq ($(filter-out $(SELF_SUFFICIENT),$(GOALS)),)
 TESTS_WANTED := $(if $(filter check% test-programs,$(GOALS)),--test)
 CHECK_LIBRARIES := CC='$(CC)' CPPFLAGS='$(CPPFLAGS)' PKG_CONFIG='$(PKG_CONFIG)' \

@@ -7,12 +7,15 @@
 #include <string.h>
 
 #include "client/ctl/main.h"
+#include "proto/base/portable.h"
 
 int main(int argc, char **argv)
 {
     struct ctl ctl = {.out = stdout, .err = stderr};
-    int code = ctl_main(&ctl, argc, argv);
+    int code;
 
+    portable_init();
+    code = ctl_main(&ctl, argc, argv);
     if (fflush(stdout) != 0 || ferror(stdout)) {
         fprintf(stderr, "Error: cannot write the output: %s\n",
                 strerror(errno));

@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include "proto/base/net.h"
+#include "proto/base/portable.h"
 #include "proto/base/url.h"
 #include "proto/rpc/rpc.h"
 #include "server/audit/audit.h"
@@ -1058,6 +1059,7 @@ int main(int argc, char **argv)
         log_die("cannot track TLS memory usage: a preloaded library has "
                 "already used OpenSSL");
     }
+    portable_init();
     /*
      * Ignore SIGHUP for now; later the signal reopens the audit log, if there
      * is one.

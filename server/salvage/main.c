@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "proto/base/portable.h"
 #include "server/base/logger.h"
 #include "server/base/owner.h"
 #include "server/salvage/salvage.h"
@@ -58,6 +59,7 @@ int main(int argc, char **argv)
     struct salvage_options o = {0};
     int flag;
 
+    portable_init();
     while ((flag = getopt_long(argc, argv, "", flags, NULL)) != -1) {
         switch (flag) {
         case 'o':

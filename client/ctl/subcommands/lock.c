@@ -132,12 +132,14 @@ static void notice_stop(struct notice *n)
 static const char *default_owner(struct ctl *ctl)
 {
     const struct passwd *user = getpwuid(geteuid());
-    char host[256] = "";
+    char host[256] = "", uid[16];
 
     (void)gethostname(host, sizeof(host) - 1); /* a failure leaves it empty */
+    /* A static pawlctl finds only the users in /etc/passwd. */
+    snprintf(uid, sizeof(uid), "%u", (unsigned)geteuid());
     return ctl_keep(ctl, mem_printf("%s@%s, pid %d",
-                                    user != NULL ? user->pw_name : "unknown",
-                                    host, (int)getpid()));
+                                    user != NULL ? user->pw_name : uid, host,
+                                    (int)getpid()));
 }
 
 static enum pawl_status request(struct pawl *p, const char *name,
