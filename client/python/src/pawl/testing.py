@@ -4,6 +4,7 @@ import os
 import shutil
 import socket
 import subprocess
+import sysconfig
 import tempfile
 import time
 from pathlib import Path
@@ -15,10 +16,17 @@ __all__ = ["Server"]
 _START_SECONDS = 60
 
 
+def _search_path() -> str:
+    """Return $PATH, followed by pip's directories: the environment may not be activated."""
+    schemes = sysconfig.get_default_scheme(), sysconfig.get_preferred_scheme("user")
+    scripts = [sysconfig.get_path("scripts", scheme) for scheme in schemes]
+    return os.pathsep.join(os.get_exec_path() + scripts)
+
+
 class Server:
     """A single-member pawld, on a free port and in a temporary directory.
 
-    The program is $PAWLD, or else pawld from $PATH. `flags` are passed to it as additional
+    The program is $PAWLD, or else pawld from $PATH or from its wheel. `flags` are its additional
     arguments. The server is ready when the constructor returns. Use `with`, or call `close()`.
 
     Raises:
@@ -33,7 +41,7 @@ class Server:
     """The running pawld, for tests that send it signals."""
 
     def __init__(self, *flags: str) -> None:
-        program = shutil.which(os.environ.get("PAWLD") or "pawld")
+        program = shutil.which(os.environ.get("PAWLD") or "pawld", path=_search_path())
         if not program:
             raise FileNotFoundError("pawld was not found: add it to PATH, or set PAWLD to its path")
         self._directory = Path(tempfile.mkdtemp(prefix="pawl-"))
