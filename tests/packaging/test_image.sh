@@ -3,6 +3,7 @@
 # of the compose file run on them in a chroot, each in a network namespace, and find each
 # other by DNS.
 #
+# The programs are those of TARBALL if it is set, and otherwise those of the build.
 # Needs root. If Docker Compose 2 is missing, micromamba installs it.
 set -u
 cd "$(dirname "$0")/../.." || exit
@@ -27,10 +28,14 @@ setting() { jq -r ".services.$1$2" <<<"$config"; } # SERVICE FILTER
 instruction() { sed -n "s/^$1 //p" packaging/container/Containerfile; }
 
 root=$dir/root
-packaging/container/make-root "$build" "$root" || exit
+packaging/container/make-root "${TARBALL:-$build}" "$root" || exit
 bytes=$(tar -c -C "$root" . | wc -c)
 echo "the image has $bytes bytes"
-check "it has at most 20 MB" test "$bytes" -le 20000000
+if [ -n "${TARBALL:-}" ]; then # each static program has its own copy of the libraries
+    check "its download has at most 12 MB" test "$(tar -cz -C "$root" . | wc -c)" -le 12000000
+else
+    check "it has at most 20 MB" test "$bytes" -le 20000000
+fi
 check "its only programs are pawl-salvage, pawlctl and pawld" \
     test "$(cd "$root" && LC_ALL=C && echo ./*bin/* usr/*bin/*)" = \
     './*bin/* usr/bin/pawl-salvage usr/bin/pawlctl usr/bin/pawld'
