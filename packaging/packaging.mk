@@ -53,10 +53,17 @@ check-tarball-e2e: e2e-programs ## run the end-to-end tests with this machine's 
 check-deb: ## test docs/install.md with the packages, under systemd on minimal Debian (needs root)
 	@scripts/deps --deb
 	@packaging/make-deb
-	@tests/packaging/test_deb.sh
+	@tests/packaging/test_install.sh deb
 
 check-image: $(PROGRAMS) ## test the contents of the container image with the compose file (needs root)
 	@B=$(B) tests/packaging/test_image.sh
+
+check-channels: tarballs ## test the tarballs under systemd, as an image and as wheels, and rehearse a release (needs root)
+	@scripts/deps --channels
+	@tests/packaging/test_install.sh tarball
+	@B=. TARBALL=build/tarballs/pawl-$(VERSION)-linux-$$(uname -m).tar.gz tests/packaging/test_image.sh
+	@tests/packaging/test_wheels.sh
+	@tests/packaging/test_release.sh
 
 check-flags: ## build and link both libraries with the packaging flags of Ubuntu and Fedora
 	+@B=$(B) tests/packaging/test_flags.sh
@@ -66,5 +73,5 @@ check-publish: ## set different public names in a copy of the sources, and build
 	@tests/packaging/test_publish.sh
 
 .PHONY: check-tarball-e2e check-tarballs
-.PHONY: check-deb check-flags check-image check-publish deb install-completion \
+.PHONY: check-channels check-deb check-flags check-image check-publish deb install-completion \
 	install-units kubernetes-manifest tarballs uninstall-packaging

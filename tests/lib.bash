@@ -305,9 +305,11 @@ unlock_states() {
 
 # ---- documents -------------------------------------------------------------------------
 
-# guide FILE HEADING [N] prints block N of that section of docs/FILE, or else "false".
+# guide FILE HEADING [N] prints block N of that section of docs/FILE, or else "false". It does
+# not count the blocks that packaging/set-names adds.
 guide() {
     awk -v heading="$2" -v wanted="${3:-1}" '
+        /^<!-- download/, /^<!-- \/download/ { next }
         /^```/ { in_block = !in_block; n += in_block; next }
         !in_block && /^#/ { sub(/^#+ /, ""); in_section = $0 == heading; n = 0 }
         in_block && in_section && n == wanted { print; found = 1 }

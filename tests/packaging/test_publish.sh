@@ -2,7 +2,7 @@
 # test_publish.sh - a release, in a copy of the sources: sets other names, builds the packages,
 # and finds the names in them. It publishes nothing, and passes with any names in the sources.
 #
-# The image is not built, because that needs a container engine; test_image.sh has its content.
+# test_release.sh covers the files with the portable programs, and the uploads.
 # Needs Go, and micromamba for helm. `make check-publish` installs the other tools.
 set -u
 cd "$(dirname "$0")/../.." || exit
@@ -27,6 +27,7 @@ first_names='home = https://example.com/pawl
 go-module = example.com/pawl
 maven-group = example.com
 python-name = example
+python-programs = example-bin
 maintainer = A & B <pawl@example.com>
 security = pawl@example.com
 registry = example.com'
@@ -34,6 +35,7 @@ second_names="home = https://git.second.test/Team/pawl
 go-module = git.second.test/Team/pawl/client/go
 maven-group = test.second.pawl-team
 python-name = second-pawl
+python-programs = second-pawl-bin
 maintainer = Zoë O'Neill <packages@second.test>
 security = security+pawl@second.test
 registry = registry.second.test:5000/team"
@@ -65,6 +67,8 @@ go-module = example.com/../pawl
 go-module = example.com/pawl/v2
 maven-group = com.example</groupId>
 python-name = pawl
+python-programs = pawl
+python-programs = example
 maintainer = pawl@example.com
 maintainer = A, B <pawl@example.com>
 security =
@@ -78,6 +82,9 @@ check "a repeated name is rejected" fails_with 'twice' set_names "$first_names"$
 sed -i 's/Write to/Mail/' SECURITY.md
 check "a missing place is rejected" fails_with 'cannot find where to set security in SECURITY.md' set_names "$first_names"
 cp "$dir/original/SECURITY.md" .
+sed -i '/<!-- download/d' README.md
+check "so is a missing place for a download" fails_with 'downloads in README.md' set_names "$first_names"
+cp "$dir/original/README.md" .
 check "the rejections have changed no file" is_unchanged
 
 # ---- setting the names ----------------------------------------------------------
@@ -95,6 +102,8 @@ for line in 'home = https://a.invalid' 'go-module = a.invalid/b' 'maven-group = 
     quietly set_names "$(first_names_with "$line")"
     check "publish rejects the placeholder $line" \
         fails_with "placeholders for: ${line%% *}" packaging/publish "v$version"
+    check "with it, no document downloads a release" \
+        fails grep -rE --include='*.md' 'releases/download/v|pip install example|pull .*example.com/' .
 done
 echo "$second_names" >packaging/names.txt
 check "publish rejects names that were not written into the sources" \
@@ -117,8 +126,10 @@ build_artefacts() {
         >"$dir/artefacts.log" 2>&1
 }
 require "the packages are built" build_artefacts source deb chart wheel jar
-check "publish lacks only the image" prints_exactly \
-    "publish: missing from build/artefacts/: pawl-image-$version.tar.gz" packaging/publish "v$version"
+portable=("pawl-image-$version.tar" "pawl-$version"-{linux-{x86_64,aarch64}.tar.gz,lgpl-sources.tar}
+    '*'_{x86_64,aarch64}.whl)
+check "publish lacks only the portable programs" prints_exactly \
+    "publish: missing from build/artefacts/: ${portable[*]}" packaging/publish "v$version"
 
 check "the Debian packages have the maintainer and the home" prints_exactly \
     "Maintainer: Zoë O'Neill <packages@second.test>"$'\nHomepage: https://git.second.test/Team/pawl' \
@@ -144,18 +155,3 @@ check "the wheel has the name" grep -qx 'Name: second-pawl' whl/second_pawl-*.di
 check "no package has a placeholder" has_no_placeholder
 check "the documents of the Debian packages have no dead link" \
     capture "$sources/tests/packaging/check-links" usr/share/doc/pawl
-
-# ---- the files of the release ---------------------------------------------------
-# Scripts that only print their arguments take the place of the programs that would upload.
-mkdir "$dir/fakes"
-for program in docker gh helm; do
-    printf '#!/bin/sh\necho %s "$@"\n' "$program" >"$dir/fakes/$program"
-    chmod +x "$dir/fakes/$program"
-done
-cd "$dir/copy/$artefacts" || exit
-touch "pawl-image-$version.tar.gz"
-checksums=$(sha256sum -- *)
-check "the release has the checksums" prints_line '^gh release create .* \./SHA256SUMS' \
-    env PATH="$dir/fakes:$PATH" GH_TOKEN=a REGISTRY_USER=b REGISTRY_PASSWORD=c \
-    ../../packaging/publish "v$version"
-check "they cover all of its files" prints_exactly "$checksums" cat SHA256SUMS

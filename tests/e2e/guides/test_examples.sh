@@ -33,6 +33,7 @@ awk -v to="$dir/recipes" '
         }
         text = fenced = is_sh = ""
     }
+    /^<!-- download/, /^<!-- \/download/ { next } # tests/packaging/test_release.sh runs these
     fenced && /^( *```|\.fi)/ { end_block(); next }
     /^( *```|\.nf)/ { fenced = 1; is_sh = /sh$/; next }
     fenced && FILENAME !~ /md$/ { gsub(/\\-/, "-"); gsub(/\\\(aq/, "\047"); gsub(/\\e/, "\\") }
@@ -381,7 +382,7 @@ cannot_run 'README.md: Try it' 'test_demo.sh runs the demo; make check runs for 
 cannot_run 'operating.md: Unix sockets' 'it needs /run/pawl: test_unix_sockets.sh has such commands'
 cannot_run 'members.md: Numbered members' 'its hosts do not exist: test_pawlctl.sh has such commands'
 cannot_run 'recovery.md: Salvage corrupt files' 'it needs corruption: test_salvage.sh has such a command'
-rm "$dir"/recipes/install.md:* # tests/packaging/test_deb.sh runs those for Debian
+rm "$dir"/recipes/install.md:* # tests/packaging/test_install.sh runs those for systemd
 rm "$dir"/recipes/{locks,lock-protocol,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/two-sites.md:* # the tests of sites/ run them
 rm "$dir"/recipes/operating.md:\ Encrypted* # make check-s3 runs them

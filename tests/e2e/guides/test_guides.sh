@@ -21,6 +21,7 @@ root_reads() { as_root "[ \$(pawlctl get $1 --print-value-only) = $2 ]"; }
 # ---- install.md -----------------------------------------------------------------
 install_members() {
     local n
+    step "packages" on laptop "$(block install 'Debian packages 2')"
     step "certificates" on laptop "$(block install '2. Create the certificates')"
     for n in "${members[@]}"; do
         step "n$n is installed" on "n$n" "NAME=n$n ADDRESS=10.0.0.$n

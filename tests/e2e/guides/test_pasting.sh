@@ -24,6 +24,8 @@ examples=(
 # Output to another directory goes to a file of the test instead.
 mkdir "$dir"/{blocks,home}
 awk -v to="$dir/blocks" '
+    /^<!-- download/ { heading = "download in " heading }
+    /^<!-- \/download/ { sub("download in ", "", heading); n = 0 }
     /^ *```/ && !is_open { is_open = 1; is_sh = /sh$/; n++; next }
     /^ *```/ { is_open = 0; next }
     !is_open && /^#/ { heading = substr($0, length($1) + 2); gsub("/", " ", heading); n = 0 }
@@ -53,7 +55,7 @@ command_not_found_handle() { step "$@"; }
 for name in . cd echo printf ./configure ../pawl/configure; do
     eval "$name() { step $name \"\$@\"; }"
 done
-for name in base64 head mktemp nproc sort ./app; do # these do not fail, or run in the background
+for name in base64 head mktemp nproc sort uname ./app; do # these do not fail, or run in the background
     eval "$name() { :; }"
 done
 END

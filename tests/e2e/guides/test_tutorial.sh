@@ -49,6 +49,7 @@ only_reads() { # FILE
 # Each block of commands becomes a file NN.sh, and its output, if it is shown, NN.text.
 mkdir "$dir"/{blocks,tutorial,readme}
 awk -v to="$dir/blocks" '
+    /^<!-- download/, /^<!-- \/download/ { next } # tests/packaging/test_release.sh runs these
     /^```sh$/ { file = sprintf("%s/%02d.sh", to, ++n); next }
     /^```text$/ { file = sprintf("%s/%02d.text", to, n); next }
     /^```$/ { file = "" }

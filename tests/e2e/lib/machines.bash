@@ -17,7 +17,7 @@
 #     text GUIDE NAME            prints the first block under the heading NAME of
 #                                docs/GUIDE.md; "NAME 2" is the second block
 #     block GUIDE NAME           the same, as a part of a script that exits if the block fails
-#     create_certificates        step 2 of install.md
+#     create_certificates        steps 1 and 2 of install.md
 #     configure MACHINE          the first two blocks of step 3
 #     start MACHINE              the last block of step 3
 #     turn_on_users              step 4
@@ -124,6 +124,7 @@ block() { printf '%s\n[ $? -eq 0 ] || exit\n' "$(text "$@")"; }
 
 # ---- install.md -----------------------------------------------------------------
 create_certificates() {
+    on laptop "$(guide install.md 'Debian packages' 2)" || return
     on laptop "$(guide install.md '2. Create the certificates')" && on laptop 'echo . pawl/env >>.profile'
 }
 

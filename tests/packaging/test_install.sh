@@ -1,49 +1,53 @@
 #!/usr/bin/env bash
-# test_deb.sh - the packages of build/deb/ in a bare Debian: follows docs/install.md, whose
-# commands it reads from there, on machines that boot systemd.
+# test_install.sh deb|tarball - the packages of build/deb/ or the tarballs of build/tarballs/ in a
+# bare Debian: follows docs/install.md, whose commands it reads from there, on machines that boot
+# systemd.
 #
-# Needs root, `scripts/deps --deb`, and a mirror of Debian. The bare system
-# is kept in build/bare.tar; BARE names another such file.
+# Needs root, `scripts/deps --deb`, and a mirror of Debian.
 # shellcheck disable=SC2016 # the scripts in quotes run on the machines
 set -u
 cd "$(dirname "$0")/../.." || exit
 . tests/lib.bash
 
+# The two kinds differ in these blocks of the guide, and in where their files are.
+kind=${1:-}
+case $kind in
+deb)
+    get=('Debian packages' 2) upgrading='Upgrade with the Debian packages' remove=(Remove 1)
+    files=(build/deb/*.deb) files_dir=/src/build/deb prefix=/usr
+    ;;
+tarball)
+    get=(Tarball 1) upgrading='Upgrade with the tarball' remove=(Remove 2)
+    files=("build/tarballs/pawl-$(cat VERSION)"-*) files_dir=/src prefix=/usr/local
+    ;;
+*) echo "usage: $0 deb|tarball" >&2 && exit 2 ;;
+esac
+
 # ---- the system that all machines begin with ------------------------------------
 # It has systemd, and what pawl depends on is downloaded: the machines reach no mirror.
 prepare() {
-    local bare=${BARE:-build/bare.tar} apt=(chroot "$1" apt-get -qy --no-install-recommends)
+    local apt=(chroot "$1" apt-get -qy --no-install-recommends)
     local packages=(build/deb/pawl-*.deb)
-    if [ -e "$bare" ]; then
-        tar -x -f "$bare" -C "$1"
-    else
-        debootstrap --variant=minbase "$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)" "$1"
-        tar -c -f "$bare" -C "$1" .
-    fi
-    cp -L /etc/resolv.conf "$1/etc"
-    echo 127.0.0.1 localhost >"$1/etc/hosts"
-    mkdir -p "$1/src/build/deb"
-    cp build/deb/*.deb "$1/src/build/deb"
-    "${apt[@]}" update
-    "${apt[@]}" install systemd
-    "${apt[@]}" install --download-only "${packages[@]/#//src/}"
+    tests/packaging/make-bare "$1" systemd
+    install -D -m 644 -t "$1$files_dir" "${files[@]}"
+    [ "$kind" != deb ] || "${apt[@]}" install --download-only "${packages[@]/#//src/}"
     chroot "$1" sh -c 'apt-get download etcd-server && dpkg -x etcd-server_*.deb /src/etcd'
     : >"$1/etc/machine-id" # each machine creates its own
 }
 
 export DEBIAN_FRONTEND=noninteractive LC_ALL=C
-if [ $# -eq 0 ]; then
+if [ $# -eq 1 ]; then
     base=$(mktemp -d "${TMPDIR:-/tmp}/pawl-deb-XXXXXX")
     trap 'rm -rf "$base"' EXIT
     chmod 755 "$base"
-    (set -e; prepare "$base") >build/deb/prepare.log 2>&1
+    (set -e; prepare "$base") >"build/prepare-$kind.log" 2>&1
     # shellcheck disable=SC2181 # set -e has no effect in a condition
-    [ $? -eq 0 ] || { tail build/deb/prepare.log; exit 1; }
-    unshare --net --mount tests/packaging/test_deb.sh "$base"
+    [ $? -eq 0 ] || { tail "build/prepare-$kind.log"; exit 1; }
+    unshare --net --mount tests/packaging/test_install.sh "$kind" "$base"
     exit
 fi
-base=$1
-test_begin
+base=$2
+B=. test_begin
 
 # ---- machines -------------------------------------------------------------------
 mount -t tmpfs none /run
@@ -92,7 +96,7 @@ clean_up() {
 # on NAME SCRIPT: as root, until a command fails. The machines have no ssh: scp leaves
 # its files in /outbox/ADDRESS, and deliver moves them.
 on() {
-    nsenter --all --target "${init[$1]}" env -i HOME=/root PATH=/usr/sbin:/usr/bin \
+    nsenter --all --target "${init[$1]}" env -i HOME=/root PATH=/usr/local/bin:/usr/sbin:/usr/bin \
         DEBIAN_FRONTEND=noninteractive bash -e -o pipefail -c '
         scp() { to=${*: -1}; to=/outbox/${to//[^0-9.]/}; mkdir -p $to; cp "${@:1:$#-1}" $to; }
         apt-get() { [ $1 = update ] || command apt-get --no-install-recommends "$@"; }
@@ -105,9 +109,6 @@ deliver() { cp -r "$dir/laptop/root/outbox/10.0.0.${1#n}/." "$dir/$1/root/root";
 # shows NAME PROPERTY PATTERN: of pawld.service
 shows() { on "$1" "[[ \$(systemctl show --value -p $2 pawld) == $3 ]]"; }
 
-# ---- the packages ---------------------------------------------------------------
-check "lintian finds no error" lintian --allow-root --fail-on error build/deb/*.changes
-
 boot laptop 100
 for n in 1 2 3 4; do
     boot "n$n" "$n"
@@ -116,10 +117,11 @@ done
 # ---- a cluster ------------------------------------------------------------------
 step3='3. Start the members'
 configure() { on "$1" "NAME=$1 ADDRESS=10.0.0.${1#n}; $(guide install.md "$step3" 2)"; }
-passes_health_check() { on laptop "$(guide install.md Upgrade 3)"; }
+passes_health_check() { on laptop "$(guide install.md Upgrade)"; }
 result_is() { on laptop "[ \$(pawlctl get app/result --print-value-only) = $1 ]"; }
 
-check "certificates" on laptop "cd /src; $(guide install.md '2. Create the certificates')"
+check "the workstation gets pawl" on laptop "cd /src; $(guide install.md "${get[@]}")"
+check "certificates" on laptop "$(guide install.md '2. Create the certificates')"
 for name in n1 n2 n3; do
     deliver "$name"
     check "$name: installation" configure "$name"
@@ -152,12 +154,12 @@ check "the timer starts one" on n2 '
     systemctl daemon-reload
     systemctl restart pawl-backup.timer'
 check "it is saved" until_true on n2 'pawlctl snapshot status /var/backups/pawl/pawl-*.db'
-check "the server's package has pawl-salvage" on n2 'pawl-salvage --version'
+check "a member has pawl-salvage" on n2 'pawl-salvage --version'
 
 # ---- upgrade, watchdog, exit statuses -------------------------------------------
 # The same version: dpkg runs the same scripts for it as for a newer one.
-check "the new packages" on laptop "cd /src; $(guide install.md Upgrade)"
-upgrade="cd /src/build/deb; $(guide install.md Upgrade 2 | sed 's/ -y/& --reinstall/')"
+check "the new version" on laptop "cd /src; $(guide install.md "$upgrading")"
+upgrade="cd $files_dir; $(guide install.md "$upgrading" 2 | sed 's/ -y/& --reinstall/')"
 check "an upgrade restarts the member" on n1 "
     before=\$(systemctl show -p InvocationID pawld)
     $upgrade
@@ -218,8 +220,8 @@ check "doctor finds no problem there" until_true on n2 "$(guide install.md 'Trou
 
 # ---- the unit of Debian's etcd --------------------------------------------------
 check "etcd.service works with the path of pawld" on n3 '
-    adduser --system --group --home /var/lib/etcd etcd
-    sed s,/usr/bin/etcd,/usr/bin/pawld, $(find /src/etcd -name etcd.service) \
+    useradd --system --user-group --create-home --home-dir /var/lib/etcd etcd
+    sed s,/usr/bin/etcd,'"$prefix"'/bin/pawld, $(find /src/etcd -name etcd.service) \
         >/etc/systemd/system/etcd.service
     cp /src/etcd/etc/default/etcd /etc/default
     echo ETCD_LISTEN_CLIENT_URLS=http://localhost:2479 >>/etc/default/etcd
@@ -229,13 +231,16 @@ check "etcd.service works with the path of pawld" on n3 '
     test -e /var/lib/etcd/default/member/raft.db'
 
 # ---- purge ----------------------------------------------------------------------
-check "purge" on n1 "$(guide install.md Remove)"
+check "purge" on n1 "$(guide install.md "${remove[@]}")"
 check "it stops and removes the service" on n1 '
-    [ -z "$(find /etc/systemd /usr/bin /etc/pawl -name "pawl?*")" ]
+    [ -z "$(find /etc/systemd /usr/bin /usr/local /etc/pawl -name "*pawl?*")" ]
     ! systemctl is-active pawld pawl-backup.timer'
 check "it keeps the data" on n1 'ls /var/lib/pawl/member/state.db /var/backups/pawl/*.db /etc/pawl/server.key'
 
-# ---- the libraries --------------------------------------------------------------
+# ---- only for Debian's packages -------------------------------------------------
+[ "$kind" = deb ] || exit 0
+check "lintian finds no error" lintian --allow-root --fail-on error build/deb/*.changes
+
 # The bare system has no compiler, so this machine builds against the unpacked files.
 builds_example() {
     local root=$dir/library
