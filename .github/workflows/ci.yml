@@ -15,15 +15,20 @@ concurrency:
 jobs:
   check:
     name: ${{ matrix.name }}
-    runs-on: ubuntu-24.04
+    runs-on: ${{ matrix.runner }}
     timeout-minutes: 60
     strategy:
       fail-fast: false
       matrix:
         include:
           - name: tests
+            runner: ubuntu-24.04
+            command: .ci/run
+          - name: tests-arm64
+            runner: ubuntu-24.04-arm
             command: .ci/run
           - name: lint
+            runner: ubuntu-24.04
             command: scripts/deps --lint && make lint
     container:
       image: debian:12
