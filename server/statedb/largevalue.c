@@ -8,7 +8,7 @@
  * pages are nearly full for values of any size: SQLite would give a whole page
  * to a row of a little more than half a page.
  *
- * The first part of a value that is larger than a page fills whole overflow
+ * The first parts of a value that is larger than a page fill whole overflow
  * pages. Compaction frees overflow pages without writing them, whereas each
  * page from which it deletes a row is written to the WAL and to the file again.
  *
@@ -34,6 +34,11 @@
 #define LEAF_BYTES_MIN                                                         \
     ((STATEDB_PAGE_BYTES - 12) * 32 / 255 - 23 - ROW_HEADER_BYTES)
 #define OVERFLOW_PAGE_BYTES (STATEDB_PAGE_BYTES - 4)
+/*
+ * SQLite copies a row into one block of memory whenever it writes or reads it.
+ * A block of this size is reused for each part, and needs no fresh memory.
+ */
+#define LONG_PART_BYTES_MAX (LEAF_BYTES_MIN + 16 * OVERFLOW_PAGE_BYTES)
 
 /* Columns count from 0. */
 enum {
@@ -54,6 +59,9 @@ static size_t next_part_bytes(size_t left)
 
     if (left <= LEAF_BYTES_MAX) {
         return left < PART_BYTES_MAX ? left : PART_BYTES_MAX;
+    }
+    if (left > LONG_PART_BYTES_MAX) {
+        return LONG_PART_BYTES_MAX;
     }
     rest = (left - LEAF_BYTES_MIN) % OVERFLOW_PAGE_BYTES;
     /*

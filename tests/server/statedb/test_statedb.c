@@ -1492,6 +1492,25 @@ TEST(file_is_not_much_larger_than_its_data)
     statedb_close(db);
 }
 
+TEST(long_value_is_stored_in_parts_of_limited_size)
+{
+    enum { PART = 65956 };
+    static const size_t sizes[] = {PART - 1, PART, PART + 1, 100000};
+    struct statedb *db = open_db();
+    struct state_machine loaded;
+
+    for (size_t i = 0; i < ARRAY_LENGTH(sizes); i++) {
+        put_large((char[]){(char)('a' + i), '\0'}, sizes[i]);
+    }
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    ck_assert_int_eq(ask("SELECT max(length(bytes)) FROM value_parts"), PART);
+    state_machine_init(&loaded, state_machine_fetch_statedb, db);
+    ck_assert_int_eq(statedb_load(db, loaded.applier), STATEDB_OK);
+    same_pairs(&m, &loaded, state_machine_revision(&m));
+    state_machine_release(&loaded);
+    statedb_close(db);
+}
+
 TEST(compaction_removes_the_parts_of_old_values_only)
 {
     struct statedb *db = open_db();
