@@ -64,6 +64,7 @@ struct h2_loop {
     uint8_t *read_buffer;  /* shared: used while one socket is read */
     uint8_t *write_buffer; /* shared: used while one socket is written */
     uint8_t *tls_buffer; /* shared: encrypted input, while one socket is read */
+    struct buffer records; /* shared: encrypted output, during one write */
     /* Input is being handled or a flush is running, so no flush may start. */
     bool busy;
     /*

@@ -237,6 +237,7 @@ void h2_loop_release(struct h2_loop *l)
     free(l->read_buffer);
     free(l->tls_buffer);
     free(l->write_buffer);
+    buffer_release(&l->records);
     nghttp2_session_callbacks_del(l->callbacks);
     nghttp2_option_del(l->option);
 }

@@ -209,16 +209,14 @@ static bool write_or_keep(struct h2 *c, const uint8_t *data, size_t size)
 
 bool h2_write(struct h2 *c, const uint8_t *data, size_t size)
 {
-    struct buffer records = {0};
-    bool ok;
+    struct buffer *records = &c->loop->records;
 
     if (c->tls == NULL) {
         return write_or_keep(c, data, size);
     }
-    tls_encrypt(c->tls, data, size, &records);
-    ok = write_or_keep(c, records.data, records.size);
-    buffer_release(&records);
-    return ok;
+    records->size = 0;
+    tls_encrypt(c->tls, data, size, records);
+    return write_or_keep(c, records->data, records->size);
 }
 
 void h2_release_rest(struct h2 *c)

@@ -514,6 +514,10 @@ void tls_encrypt(struct tls_session *s, const void *data, size_t size,
 {
     ASSERT(size == 0 || s->state == SESSION_OPEN);
     ASSERT(size < INT_MAX);
+    /* The session borrows the caller's buffer, so that OpenSSL writes to it. */
+    buffer_append(out, s->out.data, s->out.size);
+    buffer_release(&s->out);
+    s->out = *out;
     if (size > 0 && s->error == NULL) {
         int n;
 
@@ -529,13 +533,7 @@ void tls_encrypt(struct tls_session *s, const void *data, size_t size,
             s->error = describe_error(s);
         }
     }
-    if (out->size == 0) {
-        buffer_release(out);
-        *out = s->out;
-    } else {
-        buffer_append(out, s->out.data, s->out.size);
-        buffer_release(&s->out);
-    }
+    *out = s->out;
     s->out = (struct buffer){0};
 }
 
