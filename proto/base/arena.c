@@ -15,6 +15,8 @@
 
 #define BLOCK_BYTES ((size_t)4096 - 64)
 #define LARGE_BYTES (BLOCK_BYTES / 4)
+/* This is enough for the largest request with the default settings. */
+#define SPARE_BYTES_MAX ((size_t)2 << 20)
 #define ALIGNMENT alignof(max_align_t)
 
 struct arena_block {
@@ -98,13 +100,33 @@ static struct arena_block *new_block(struct arena *a, size_t bytes)
     return b;
 }
 
+static void free_block(struct arena *a, struct arena_block *b)
+{
+    if (b != NULL) {
+        budget_set_charge(a->memory, &a->bytes,
+                          a->bytes - sizeof(*b) - b->size);
+        free(b);
+    }
+}
+
+static struct arena_block *take_spare_or_new_block(struct arena *a, size_t size)
+{
+    struct arena_block *b = a->spare;
+
+    if (b == NULL || b->size < size) {
+        return new_block(a, size);
+    }
+    a->spare = NULL;
+    return b;
+}
+
 /*
  * A large allocation gets its own block. That block goes second in the list, so
  * the free space of the newest block is still used.
  */
 static void *alloc_large(struct arena *a, size_t size)
 {
-    struct arena_block *b = new_block(a, size);
+    struct arena_block *b = take_spare_or_new_block(a, size);
     struct arena_block **place =
         a->blocks != NULL ? &a->blocks->older : &a->blocks;
 
@@ -185,6 +207,13 @@ char *arena_printf(struct arena *a, const char *format, ...)
     return s;
 }
 
+static bool is_better_spare(const struct arena *a, const struct arena_block *b)
+{
+    return !HAS_ADDRESS_SANITIZER && a->keeps_spare &&
+           b->size <= SPARE_BYTES_MAX &&
+           (a->spare == NULL || b->size > a->spare->size);
+}
+
 void arena_reset(struct arena *a)
 {
     struct arena_block *kept = NULL, *b;
@@ -193,10 +222,11 @@ void arena_reset(struct arena *a)
         a->blocks = b->older;
         if (!HAS_ADDRESS_SANITIZER && kept == NULL && b->size == BLOCK_BYTES) {
             kept = b;
+        } else if (is_better_spare(a, b)) {
+            free_block(a, a->spare);
+            a->spare = b;
         } else {
-            budget_set_charge(a->memory, &a->bytes,
-                              a->bytes - sizeof(*b) - b->size);
-            free(b);
+            free_block(a, b);
         }
     }
     a->allocator_left = SIZE_MAX;
@@ -214,7 +244,8 @@ void arena_release(struct arena *a)
 {
     arena_reset(a);
     free(a->blocks);
+    free(a->spare);
     budget_set_charge(a->memory, &a->bytes, 0);
-    a->blocks = NULL;
+    a->blocks = a->spare = NULL;
     a->next = a->end = NULL;
 }

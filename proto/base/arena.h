@@ -27,6 +27,13 @@ struct arena {
     /* Bytes that allocator may still return; beyond them it returns NULL. */
     size_t allocator_left;
     bool was_rejected; /* allocator has returned NULL since the last reset */
+    /*
+     * The owner may set this for an arena that decodes one message after
+     * another. A reset then also keeps the largest block of up to 2 MiB,
+     * because the page faults of a new block cost far more than a copy into it.
+     */
+    bool keeps_spare;
+    struct arena_block *spare; /* that block while it is unused, or NULL */
 };
 
 void arena_init(struct arena *a);

@@ -320,6 +320,7 @@ void rpc_call_admit(struct rpc_call *c)
     struct rpc_server *s = connection->server;
 
     c->message_bytes_max = s->limits.message_bytes_max;
+    c->carries_bulk = s->limits.has_large_window;
     if (connection->is_unauthenticated &&
         s->clients.n < s->limits.connections_max) {
         connection->is_unauthenticated = false;

@@ -13,6 +13,8 @@
 #define SPARE_CALLS_MAX ((size_t)1024 * KEEPS_SPARE_CALLS)
 /* A server queues a message up to this size even beyond the client's share. */
 #define UNCHECKED_BYTES_MAX (BUDGET_OWN_BYTES / 4)
+/* The largest input buffer that a call with carries_bulk keeps. */
+#define BULK_BYTES_MAX ((size_t)2 << 20)
 
 static bool is_transition(enum call_state from, enum call_state to)
 {
@@ -372,12 +374,13 @@ static size_t missing(const struct rpc_call *c)
 
 /*
  * Empty c->in, and free it if it is large: there may be many long-lived
- * streams.
+ * streams. The few that carry bulk data keep it for their next message.
  */
 static void empty_in(struct rpc_call *c)
 {
     c->in.size = 0;
-    if (c->in.capacity > H2_STREAM_OWN_BYTES) {
+    if (c->in.capacity >
+        (c->carries_bulk ? BULK_BYTES_MAX : H2_STREAM_OWN_BYTES)) {
         buffer_release(&c->in);
     }
 }

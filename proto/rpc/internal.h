@@ -116,7 +116,8 @@ struct client_call {
 struct rpc_call {
     struct h2_stream stream; /* must be first: call_of() casts */
     enum call_state state;
-    struct buffer in; /* an incomplete received message */
+    struct buffer in;  /* an incomplete received message */
+    bool carries_bulk; /* it was admitted by a server with has_large_window */
     struct arena arena;
     const struct call_side *side;
     struct rpc_loop *loop;

@@ -12,6 +12,7 @@ struct rpc_loop *rpc_loop_new(struct event_base *base)
 
     h2_loop_init(&l->h2, base);
     arena_init(&l->scratch);
+    l->scratch.keeps_spare = true;
     TAILQ_INIT(&l->spare_calls);
     l->dns_cache = dns_cache_new();
     l->untried = dns_cache_new();

@@ -62,6 +62,7 @@ struct node_apply *node_apply_new(struct node *n)
     a->node = n;
     a->cleanup.step = cleanup_step;
     arena_init(&a->arena);
+    a->arena.keeps_spare = true;
     return a;
 }
 

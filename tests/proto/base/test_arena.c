@@ -47,6 +47,27 @@ TEST(memory_is_zeroed_aligned_and_disjoint)
     }
 }
 
+TEST(spare_block_is_reused_once_and_is_bounded)
+{
+    const size_t mib = 1 << 20;
+    unsigned char *first;
+
+    a.keeps_spare = true;
+    memset(arena_alloc(&a, mib / 2), 0xee, mib / 2);
+    memset(arena_alloc(&a, mib), 0xee, mib);
+    (void)arena_alloc(&a, 3 * mib);
+    arena_reset(&a);
+    /* The address sanitizer must see every block being freed. */
+    ck_assert_uint_eq(a.bytes / (mib / 2), HAS_ADDRESS_SANITIZER ? 0 : 2);
+    first = arena_alloc(&a, mib);
+    ck_assert_uint_eq(first[mib - 1], 0);
+    ck_assert_uint_eq(a.bytes / mib, 1);
+    ck_assert_ptr_ne(arena_alloc(&a, mib), first);
+    arena_reset(&a);
+    (void)arena_alloc(&a, mib + 100); /* too large for the spare block */
+    ck_assert_uint_eq(a.bytes / mib, HAS_ADDRESS_SANITIZER ? 1 : 2);
+}
+
 TEST(memory_after_reset_is_zeroed_again)
 {
     for (int i = 0; i < 3; i++) {
