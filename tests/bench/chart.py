@@ -161,25 +161,41 @@ def draw_chart(path):
     save(figure, path)
 
 
-def draw_sizes(path):
-    """Write the plot of the value sizes as a PNG image, with a panel for each column."""
-    sizes = [int(s) for s in re.findall(r"(\d+) +pawl", (OUTPUT / "sizes.txt").read_text())]
-    titles = ("Puts per second", "CPU time per put, µs", "Write amplification")
-    figure = new_figure(11, 3.8)
-    row = figure.subplots(ncols=len(titles))
+def draw_size_row(row, table, titles, ticks):
+    """Draw one table of the size benchmark, with a panel for each column."""
+    sizes = [int(size) for size in re.findall(r"(\d+) +pawl", table)]
     for column, (axes, title) in enumerate(zip(row, titles, strict=True)):
         lines = zip(*(cells("sizes", size, column) for size in sizes), strict=True)
         for server, values in zip(results.SERVERS, lines, strict=True):
             axes.loglog(sizes, values, "o-", color=COLOURS[server], label=server, markersize=3.5)
-        axes.set_xticks([64 * 4**i for i in range(6)], ["64", "256", "1K", "4K", "16K", "64K"])
+        axes.set_xticks(list(ticks.values()), list(ticks))
         axes.yaxis.set_major_locator(LogLocator(subs=(1, 2, 5)))
-        axes.yaxis.set_major_formatter("{x:,.0f}")
+        axes.yaxis.set_major_formatter("{x:,g}")
         axes.minorticks_off()
         axes.grid(color="0.92")
         axes.spines[["top", "right"]].set_visible(False)
         axes.set_xlabel("value size, bytes")
         axes.set_title(title, loc="left", fontsize=10, fontweight="bold")
-    row[0].legend(frameon=False)
+
+
+def draw_sizes(path):
+    """Write the plot of the value sizes as a PNG image."""
+    load, single = (OUTPUT / "sizes.txt").read_text().split("\n\n")
+    figure = new_figure(11, 7.2)
+    top, bottom = figure.subplots(nrows=2, ncols=3)
+    draw_size_row(
+        top,
+        load,
+        ("Puts per second", "CPU time per put, µs", "Write amplification"),
+        {"64": 64, "256": 256, "1K": 1024, "4K": 4096, "16K": 16384, "64K": 65536},
+    )
+    draw_size_row(
+        bottom,
+        single,
+        ("Latency of one put, ms", "Latency of one get, ms", "Fresh memory per byte put"),
+        {"100K": 100_000, "300K": 300_000, "1M": 1_000_000},
+    )
+    top[0].legend(frameon=False)
     save(figure, path)
 
 
