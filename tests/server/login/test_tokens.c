@@ -393,7 +393,7 @@ TEST(the_method_in_a_token_is_not_trusted)
 {
     EVP_PKEY *key = generate(0);
     char private_path[300], public_path[300], pem[4000], *forged;
-    struct jwt_claims claims = {"root", 100, 0, 0};
+    struct jwt_claims claims = {.user = "root", .revision = 100};
     struct slice secret = {(const uint8_t *)pem, 0};
     struct jwt_key *rsa, *hmac;
     const char *why;
