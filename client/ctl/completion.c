@@ -164,7 +164,7 @@ static void offer_text(FILE *out, struct pawl_bytes name, const char *word)
             return;
         }
     }
-    if (name.size > 0 && text_begins_with(text, word)) {
+    if (name.size > 0 && ctl_is_text(name) && text_begins_with(text, word)) {
         fprintf(out, "%.*s\n", (int)name.size, text);
     }
 }

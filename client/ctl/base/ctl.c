@@ -103,6 +103,16 @@ int ctl_error(const struct ctl *ctl, const char *format, ...)
     size = vasprintf(&text, format, ap);
     va_end(ap);
     ASSERT(size >= 0);
+    /* The message may quote stored bytes, such as the reason for a break. */
+    if (!ctl_is_text(pawl_text(text))) {
+        char *raw = text;
+        size_t escaped_size;
+        FILE *out = ctl_memstream(&text, &escaped_size);
+
+        ctl_print_escaped(out, pawl_text(raw));
+        fclose(out);
+        free(raw);
+    }
     fprintf(ctl->err, "Error: %s\n", text); /* Print the line in one write. */
     free(text);
     return CTL_FAILED;

@@ -36,3 +36,10 @@ check "del --prev-kv" is_escaped del "$evil" --prev-kv
 quietly ctl put $'two\nlines' $'é\n\t\\x'
 check "a value that is text is not changed, but a key stays on one line" \
     prints_exactly $'two\\x0alines\r\né\r\n\t\\x\r' at_terminal get two --prefix
+
+csi=$'\xc2\x9b' # U+009B has the same effect as ESC [
+check "an error escapes the reason for a break" fails_with 'a\xc2\x9b2J' ctl lock job --ttl 1h -- \
+    sh -c "pawlctl --command-timeout 100s lock-break job --reason a${csi}2J >/dev/null; sleep 100"
+quietly ctl put "c${csi}2J" ''
+quietly ctl put cé ''
+check "completion does not offer such a key" until_true prints_exactly cé pawlctl __complete get c
