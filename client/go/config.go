@@ -47,8 +47,8 @@ type Config struct {
 
 func variable(name string) string {
 	own, hasOwn := os.LookupEnv("PAWLCTL_" + name)
-	etcd, hasEtcd := os.LookupEnv("ETCDCTL_" + name)
-	if !hasOwn || (hasEtcd && isInherited("PAWLCTL_"+name) && !isInherited("ETCDCTL_"+name)) {
+	etcd := os.Getenv("ETCDCTL_" + name)
+	if !hasOwn || (etcd != "" && isInherited("PAWLCTL_"+name) && !isInherited("ETCDCTL_"+name)) {
 		return etcd
 	}
 	return own

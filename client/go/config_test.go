@@ -22,6 +22,15 @@ func TestEndpointURL(t *testing.T) {
 	}
 }
 
+func TestEmptyVariableOfAJobOverridesNothing(t *testing.T) {
+	t.Setenv("PAWLCTL_ENDPOINTS", "outer")
+	t.Setenv("ETCDCTL_ENDPOINTS", "")
+	t.Setenv("PAWLCTL_INHERITED", "14fffa58")
+	if got := variable("ENDPOINTS"); got != "outer" {
+		t.Errorf("got the endpoints %q", got)
+	}
+}
+
 func TestVariableOfAJobOverridesAnInheritedOne(t *testing.T) {
 	t.Setenv("PAWLCTL_ENDPOINTS", "outer")
 	t.Setenv("ETCDCTL_ENDPOINTS", "job")

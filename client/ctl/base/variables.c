@@ -68,8 +68,8 @@ static bool is_overridden(const char *name)
     struct variable own = look_up(OWN_PREFIX, name);
     struct variable etcd = look_up(ETCD_PREFIX, name);
 
-    return own.value != NULL && etcd.value != NULL && is_inherited(&own) &&
-           !is_inherited(&etcd);
+    return own.value != NULL && etcd.value != NULL && etcd.value[0] != '\0' &&
+           is_inherited(&own) && !is_inherited(&etcd);
 }
 
 const char *ctl_variable(const char *name)

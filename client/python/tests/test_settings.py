@@ -22,6 +22,11 @@ def test_variable_of_a_job_overrides_an_inherited_one() -> None:
         assert job.endpoints == [f"http://{host}:2379"]
 
 
+def test_empty_variable_of_a_job_overrides_nothing() -> None:
+    job = settings(PAWLCTL_ENDPOINTS="outer", ETCDCTL_ENDPOINTS="", PAWLCTL_INHERITED="14fffa58")
+    assert job.endpoints == ["http://outer:2379"]
+
+
 def test_endpoints_are_those_of_pawlctl() -> None:
     assert settings().endpoints == ["http://127.0.0.1:2379"]
     assert settings(ETCDCTL_ENDPOINTS="a", PAWLCTL_ENDPOINTS="b").endpoints == ["http://b:2379"]

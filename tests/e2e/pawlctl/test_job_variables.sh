@@ -45,6 +45,11 @@ check "so they do if a job inherits both" exits_with 0 "$warned" \
 check "two equal values do not" prints_exactly staging at staging "${in_staging[@]}" "${get[@]}"
 
 export PAWLCTL_ENDPOINTS=$production
+check "an empty variable overrides nothing" \
+    prints_exactly production "${lock[@]}" job -- env ETCDCTL_ENDPOINTS= "${get[@]}"
+ln -s "$(command -v pawlctl)" "$dir/etcdctl"
+check "a job's own variable also applies under the name etcdctl" prints_exactly staging \
+    "$dir/etcdctl" "${lock[@]:1}" job -- "${in_staging[@]}" "$dir/etcdctl" "${get[@]:1}"
 check "a job chooses its own certificates" fails_with its-own.crt "${lock[@]}" --cacert '' job -- \
     env ETCDCTL_CACERT=its-own.crt "${get[@]}"
 check "and its own transport" prints_exactly false "${lock[@]}" job -- \

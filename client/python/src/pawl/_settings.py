@@ -70,8 +70,10 @@ def resolve(
 def _option(given: Path | None, name: str) -> str:
     if given is not None:
         return os.fspath(given)
-    names = [prefix + name for prefix in ("PAWLCTL_", "ETCDCTL_") if prefix + name in os.environ]
-    return os.environ[min(names, key=_is_inherited)] if names else ""
+    own, etcd = f"PAWLCTL_{name}", f"ETCDCTL_{name}"
+    if own in os.environ and os.environ.get(etcd):
+        return os.environ[min(own, etcd, key=_is_inherited)]
+    return os.environ.get(own, os.environ.get(etcd, ""))
 
 
 def _is_inherited(name: str) -> bool:
