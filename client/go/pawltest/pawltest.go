@@ -1,5 +1,5 @@
 // Package pawltest starts a real pawld for a test. It runs the program named by the environment
-// variable PAWLD, or else pawld from the PATH.
+// variable PAWLD, or else pawld from the PATH. The server ignores PAWL_* and ETCD_* variables.
 package pawltest
 
 import (
@@ -13,6 +13,8 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -89,6 +91,9 @@ func (s *Server) start(flags []string) error {
 		"--listen-client-urls", s.Endpoint,
 		"--listen-peer-urls", "http://127.0.0.1:0",
 	}, flags...)...)
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(entry string) bool {
+		return strings.HasPrefix(entry, "PAWL_") || strings.HasPrefix(entry, "ETCD_")
+	})
 	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, attributes()
 	started := make(chan error)
 	go func() {
@@ -103,9 +108,10 @@ func (s *Server) start(flags []string) error {
 	s.process = cmd.Process
 
 	// Only the log can show that the port belongs to this pawld, and not to another one.
+	// Every 1.x version logs this line.
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	for !bytes.Contains(s.log(), []byte("serves clients on")) {
+	for !bytes.Contains(s.log(), []byte("ready to serve client requests")) {
 		select {
 		case <-s.exited:
 			return errors.New("pawld exited during startup")

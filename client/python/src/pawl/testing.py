@@ -48,7 +48,7 @@ class Server:
         try:
             while not self._start(program, flags):
                 pass
-            with connect(self.endpoint, timeout=_START_SECONDS, user="") as client:
+            with self.connect(_START_SECONDS) as client:
                 client.get("ready")
         except BaseException:
             self.close()
@@ -65,7 +65,7 @@ class Server:
         Raises:
             ValueError: `timeout` is not positive.
         """
-        return connect(self.endpoint, timeout=timeout, user="")
+        return connect(self.endpoint, timeout=timeout, ca="", cert="", key="", user="")
 
     def close(self) -> None:
         """Stop the server, and delete its data."""
@@ -99,7 +99,8 @@ class Server:
             )
         deadline = time.monotonic() + _START_SECONDS
         # Only the log can show that the port belongs to this process, and not to another one.
-        while "serves clients on" not in self.log:
+        # Every 1.x version logs this line.
+        while "ready to serve client requests" not in self.log:
             if self.process.poll() is not None or time.monotonic() > deadline:
                 if address in self.log and "in use" in self.log:
                     return False

@@ -27,6 +27,7 @@ public final class TestServer implements AutoCloseable {
   private static final Duration START_TIMEOUT = Duration.ofSeconds(60);
   private static final Duration POLL = Duration.ofMillis(10);
   private static final int PORT_TRIES = 10;
+  private static final String READY = "ready to serve client requests"; // in every 1.x version
 
   private final Path directory;
   private final Thread atExit = new Thread(this::stop);
@@ -109,7 +110,7 @@ public final class TestServer implements AutoCloseable {
       ProcessBuilder builder = new ProcessBuilder(command).redirectErrorStream(true);
       builder.environment().keySet().removeIf(name -> name.matches("(PAWL|ETCD)_.*"));
       process = builder.redirectOutput(log.toFile()).start();
-      if (becomesLeader(log)) {
+      if (becomesReady(log)) {
         client = builder().connect();
         return;
       }
@@ -120,10 +121,10 @@ public final class TestServer implements AutoCloseable {
   }
 
   /** Waits for the server by reading its log, because another server could respond on the port. */
-  private boolean becomesLeader(Path log) throws IOException {
+  private boolean becomesReady(Path log) throws IOException {
     long start = System.nanoTime();
     while (process.isAlive() && System.nanoTime() - start < START_TIMEOUT.toNanos()) {
-      if (new String(Files.readAllBytes(log), UTF_8).contains("became leader")) {
+      if (new String(Files.readAllBytes(log), UTF_8).contains(READY)) {
         return true;
       }
       LockSupport.parkNanos(POLL.toNanos());
