@@ -58,3 +58,8 @@ func TestReadmeTest(t *testing.T) {
 	path, _ := readmeFile(t, 2, "app_test.go")
 	run(t, "go", "test", "-count=1", "-vet=off", path)
 }
+
+func TestReadmeTestOfALostLock(t *testing.T) {
+	path, _ := readmeFile(t, 3, "app_test.go")
+	run(t, "go", "test", "-count=1", "-vet=off", path)
+}

@@ -39,6 +39,7 @@ nav:
       - Go library: client/go/README.md
       - Java library: client/java/README.md
       - Shell recipes: docs/recipes.md
+      - Test your application: docs/testing.md
       - Key history: docs/history.md
       - Exactly-once writes: docs/exactly-once.md
       - Failure modes and failover: docs/failures.md

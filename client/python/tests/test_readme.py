@@ -14,7 +14,7 @@ import pytest
 import pawl
 
 LIBRARY = Path(__file__).parent.parent
-JOB, ASYNC_JOB, LEADER, DISCOVERY, KEYS, FORKED, TEST = re.findall(
+JOB, ASYNC_JOB, LEADER, DISCOVERY, KEYS, FORKED, TEST, LOSS = re.findall(
     r"```python\n(.*?)```", (LIBRARY / "README.md").read_text(), re.DOTALL
 )
 
@@ -65,8 +65,9 @@ def test_leader_survives_an_outage_and_resigns_at_sigterm(pawl_client: pawl.Clie
 
 def test_other_examples_run(pawl_client: pawl.Client) -> None:
     names: dict[str, Any] = {}
-    exec(DISCOVERY + KEYS + TEST, names)
+    exec(DISCOVERY + KEYS + TEST + LOSS, names)
     names["test_second_job_is_rejected"](pawl_client)
+    names["test_lost_lock_cannot_write"](pawl_client)
 
 
 def test_licence_is_the_projects() -> None:

@@ -17,6 +17,7 @@ examples=(
     'recipes.md: A prefix as a configuration file'
     'recipes.md: Configuration with live reload'
     'recipes.md: Leader election for any service'
+    'testing.md: In a CI job 2'
     'tinylock.md: Run it'
 )
 
@@ -52,7 +53,7 @@ step() {
     [ "${#steps[@]}" != "$FAILING" ] || { builtin echo FAILURE && return 1; }
 }
 command_not_found_handle() { step "$@"; }
-for name in . cd echo printf ./configure ../pawl/configure; do
+for name in . cd echo printf ./configure ../pawl/configure scripts/conda-make; do
     eval "$name() { step $name \"\$@\"; }"
 done
 for name in base64 head mktemp nproc sort uname ./app; do # these do not fail, or run in the background

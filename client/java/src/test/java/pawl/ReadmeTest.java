@@ -116,6 +116,9 @@ class ReadmeTest {
       Method test = example.getDeclaredMethod("hasOneHolder", Client.class, TestServer.class);
       test.setAccessible(true);
       test.invoke(example.getConstructor().newInstance(), client, server);
+      test = example.getDeclaredMethod("lostLockCannotWrite", Client.class);
+      test.setAccessible(true);
+      test.invoke(example.getConstructor().newInstance(), client);
     }
   }
 
