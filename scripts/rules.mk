@@ -21,7 +21,8 @@ $(shell ! command -v apt-get >/dev/null || scripts/deps --test >&2)
 endif
 endif
 ifneq ($(call are_missing,>&2),)
-$(error libraries or tools are missing or too old; on Debian, run scripts/deps $(TESTS_WANTED))
+$(error libraries or tools are missing or too old; on Debian, run $(strip scripts/deps $(TESTS_WANTED)). \
+	If your distribution's libraries are too old, use scripts/conda-make instead of make; see docs/building.md)
 endif
 endif
 

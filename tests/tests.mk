@@ -440,7 +440,7 @@ check-recipes: ## test the PostgreSQL, S3, cron, nginx and gunicorn recipes with
 	@for test in $(RECIPE_TESTS); do B=$(B) scripts/run-test $(B)/$$test.log $$test; done
 	@scripts/count-tests $(RECIPE_TESTS:%=$(B)/%.log)
 
-check-platforms: ## run `make demo` and `make check` on minimal Debian 12 and 13, with gcc and clang, and on arm64 (needs root); PLATFORMS=arm64 selects some; AS_USER=1 uses sudo
+check-platforms: ## run `make demo` and `make check` on minimal Debian 12 and 13, with gcc and clang, on arm64, and on Debian 11 with conda-forge (needs root); PLATFORMS=arm64 selects some; AS_USER=1 uses sudo
 	@tests/platforms/run $(PLATFORMS)
 
 check-fuzz: ## replay the corpus of every fuzz target, in the build of check-asan
