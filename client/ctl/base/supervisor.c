@@ -231,11 +231,14 @@ static void exec_command(const struct ctl_command *c, pid_t parent, int gate)
 /* musl has no close_range(), and Linux has it only since version 5.9. */
 static void close_between(unsigned first, unsigned last)
 {
-    if (syscall(SYS_close_range, first, last, 0) != 0) {
-        /* The limit on open files can be a billion, but pawlctl uses few. */
-        for (unsigned fd = first; fd <= MIN(last, FD_SETSIZE); fd++) {
-            close((int)fd);
-        }
+#ifdef SYS_close_range
+    if (syscall(SYS_close_range, first, last, 0) == 0) {
+        return;
+    }
+#endif
+    /* The limit on open files can be a billion, but pawlctl uses few. */
+    for (unsigned fd = first; fd <= MIN(last, FD_SETSIZE); fd++) {
+        close((int)fd);
     }
 }
 
