@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"time"
 
@@ -54,10 +55,12 @@ func variable(name string) string {
 	return own
 }
 
+var beforePassword = regexp.MustCompile(`(?s)^(\w+_PASSWORD=|\w+_USER=[^:]*).*`)
+
 // isInherited reports whether a job has left this variable as pawlctl passed it; see pawlctl(1),
 // ENVIRONMENT.
 func isInherited(name string) bool {
-	digest := sha256.Sum256([]byte(name + "=" + os.Getenv(name)))
+	digest := sha256.Sum256([]byte(beforePassword.ReplaceAllString(name+"="+os.Getenv(name), "$1")))
 	return strings.Contains(os.Getenv("PAWLCTL_INHERITED"), hex.EncodeToString(digest[:4]))
 }
 

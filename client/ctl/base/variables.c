@@ -43,11 +43,24 @@ static bool take_name(const char *entry, const char *prefix,
            NAME_BYTES;
 }
 
+/* A password is left out, because it could be guessed from a digest in a log.
+ */
+static size_t size_without_password(const char *entry)
+{
+    const char *name = entry + strlen(OWN_PREFIX); /* or the other prefix */
+
+    if (text_begins_with(name, "PASSWORD=")) {
+        return strcspn(entry, "=") + 1;
+    }
+    return text_begins_with(name, "USER=") ? strcspn(entry, ":")
+                                           : strlen(entry);
+}
+
 static const char *digest(const char *entry, char text[DIGEST_BYTES])
 {
     uint8_t hash[SHA256_DIGEST_LENGTH];
 
-    SHA256((const uint8_t *)entry, strlen(entry), hash);
+    SHA256((const uint8_t *)entry, size_without_password(entry), hash);
     snprintf(text, DIGEST_BYTES, "%02x%02x%02x%02x", hash[0], hash[1], hash[2],
              hash[3]);
     return text;

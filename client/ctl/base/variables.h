@@ -5,7 +5,8 @@
  * that pawlctl runs, a variable that the command has changed takes precedence
  * over one that it has inherited. PAWLCTL_INHERITED tells them apart. For each
  * inherited variable, it has the first 8 hex digits of the SHA-256 of
- * "NAME=VALUE". The Python, Go and Java libraries apply the same rule.
+ * "NAME=VALUE", up to any password. The Python, Go and Java libraries apply the
+ * same rule.
  *
  * Exporting only the ETCDCTL_ names would need no such list, but would redirect
  * a real etcdctl in the command. Main thread.

@@ -27,6 +27,11 @@ def test_empty_variable_of_a_job_overrides_nothing() -> None:
     assert job.endpoints == ["http://outer:2379"]
 
 
+def test_digest_of_an_inherited_user_has_no_password() -> None:
+    job = settings(PAWLCTL_USER="root:x", ETCDCTL_USER="app:y", PAWLCTL_INHERITED="bd9d9a16")
+    assert job.user == "app"
+
+
 def test_endpoints_are_those_of_pawlctl() -> None:
     assert settings().endpoints == ["http://127.0.0.1:2379"]
     assert settings(ETCDCTL_ENDPOINTS="a", PAWLCTL_ENDPOINTS="b").endpoints == ["http://b:2379"]

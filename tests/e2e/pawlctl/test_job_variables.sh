@@ -63,3 +63,5 @@ as_app=("${lock[@]}" job -- env ETCDCTL_USER=app:app)
 check "a job chooses its own user" fails_with 'user "app"' "${as_app[@]}" "${get[@]}"
 check "a nested job inherits that choice" \
     fails_with 'read the key "name"' "${as_app[@]}" "${lock[@]}" /app/inner -- "${get[@]}"
+check "the digest of PAWLCTL_USER=root leaves out the password" \
+    prints bd9d9a16 "${lock[@]}" job -- printenv PAWLCTL_INHERITED

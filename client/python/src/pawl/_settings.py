@@ -78,7 +78,8 @@ def _option(given: Path | None, name: str) -> str:
 
 def _is_inherited(name: str) -> bool:
     """Whether a job has left this variable as pawlctl passed it; see pawlctl(1), ENVIRONMENT."""
-    digest = hashlib.sha256(os.fsencode(f"{name}={os.environ[name]}")).hexdigest()
+    public = re.sub(r"(?s)^(\w+_PASSWORD=|\w+_USER=[^:]*).*", r"\1", f"{name}={os.environ[name]}")
+    digest = hashlib.sha256(os.fsencode(public)).hexdigest()
     return digest[:8] in os.environ.get("PAWLCTL_INHERITED", "")
 
 

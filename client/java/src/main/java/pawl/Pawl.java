@@ -164,7 +164,10 @@ public final class Pawl {
 
     /** Whether a job has left this variable as pawlctl passed it; see pawlctl(1), ENVIRONMENT. */
     private boolean isInherited(String variable) {
-      byte[] entry = (variable + "=" + environment.get(variable)).getBytes(StandardCharsets.UTF_8);
+      byte[] entry =
+          (variable + "=" + environment.get(variable))
+              .replaceFirst("(?s)^(\\w+_PASSWORD=|\\w+_USER=[^:]*).*", "$1")
+              .getBytes(StandardCharsets.UTF_8);
       try {
         byte[] digest = MessageDigest.getInstance("SHA-256").digest(entry);
         String inherited = environment.getOrDefault("PAWLCTL_INHERITED", "");
