@@ -21,6 +21,8 @@
 #include "server/statedb/internal.h"
 
 #define SMALL_VALUE_BYTES_MAX 512
+/* A read reserves at most this much memory before it has the parts. */
+#define RESERVED_BYTES_MAX ((size_t)2 << 20)
 /* Six parts fill a page, including SQLite's overhead for each row. */
 #define PART_BYTES_MAX (STATEDB_PAGE_BYTES / 6 - 30)
 
@@ -172,6 +174,8 @@ static int read_large_value(sqlite3_stmt *get_parts, struct large_value v,
                             struct buffer *value, struct changeset_row *row)
 {
     value->size = 0;
+    /* The size is not verified yet, so it is only a hint. */
+    buffer_reserve(value, MIN((size_t)v.parts.size, RESERVED_BYTES_MAX));
     for (int64_t id = v.parts.first; id <= v.parts.last; id++) {
         int code = step_to_part(get_parts, id);
         struct slice part;
