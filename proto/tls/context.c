@@ -324,7 +324,7 @@ static void use_system_authorities(SSL_CTX *ctx)
 
     (void)SSL_CTX_set_default_verify_paths(ctx);
     if (getenv("SSL_CERT_FILE") != NULL || getenv("SSL_CERT_DIR") != NULL ||
-        access(X509_get_default_cert_dir(), F_OK) == 0) {
+        access(X509_get_default_cert_file(), F_OK) == 0) {
         return;
     }
     for (size_t i = 0; i < ARRAY_LENGTH(bundles); i++) {
