@@ -13,14 +13,16 @@ validation:
   unrecognized_links: warn
 
 theme:
-  name: mkdocs
-  highlightjs: false # It would be loaded from another server.
-  navigation_depth: 3
+  name: material
+  font: false # The fonts would be loaded from another server.
+  features: [content.code.copy, navigation.sections]
+extra_css: [docs/site/style.css]
 
 # With these, escapes, nested lists, code and anchors work as on GitHub.
 markdown_extensions:
   - mdx_truly_sane_lists
   - pymdownx.escapeall
+  - pymdownx.highlight
   - pymdownx.superfences
   - toc:
       permalink: true

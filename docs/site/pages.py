@@ -26,6 +26,15 @@ def on_page_markdown(markdown, **_):
     return re.sub(r"`[^`\n]+`", lambda span: span[0].replace(r"\|", "|"), markdown)
 
 
+def on_page_content(html, **_):
+    """Mark the flags in code spans, so that style.css keeps each on one line."""
+
+    def mark_flags(span):
+        return re.sub(r"--[a-z][\w-]*", r'<span class="flag">\g<0></span>', span[0])
+
+    return re.sub(r"<code>[^<\n]+</code>", mark_flags, html)
+
+
 def on_files(files, config):
     """Return the files of the site: the theme, the pages, and what they link to."""
     site = Files(file for file in files if file.src_dir != config.docs_dir)
@@ -35,4 +44,6 @@ def on_files(files, config):
         if path.suffix not in (".md", ".png", ".svg"):
             file.dest_uri += ".txt"  # A browser then shows the source instead of saving it.
         site.append(file)
+    for path in config.extra_css:
+        site.append(File(path, os.getcwd(), config.site_dir, config.use_directory_urls))
     return site
