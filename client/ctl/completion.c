@@ -149,8 +149,7 @@ static int offer_values(FILE *out, const struct ctl_flag *f, const char *word,
     return names_file(f->argument) ? OFFER_FILES : OFFER_WORDS;
 }
 
-/* ---- keys, locks and members ----------------------------------------------
- */
+/* ---- keys, locks and members --------------------------------------------- */
 
 /* Offers a name, unless it contains control characters. Any client can choose a
  * name, and such characters could break the line-based output or inject

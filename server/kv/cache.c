@@ -155,7 +155,7 @@ static size_t value_bytes(const struct record *r)
     return block_bytes(head_bytes(size) + size);
 }
 
-/* Returns NULL if the value is short or cold. */
+/* Returns NULL if the value is small or cold. */
 static struct cached *cached_of(const struct record *r)
 {
     return r->value_size > KV_SMALL_BYTES_MAX

@@ -1,5 +1,9 @@
 /*
  * passwords.c - the queue of passwords, and the thread that hashes them.
+ *
+ * A hash takes tens of milliseconds, so a flood of logins could starve other
+ * clients. Logins whose address and user have few others in the queue therefore
+ * take precedence.
  */
 #include "server/login/passwords.h"
 

@@ -55,10 +55,8 @@ static const struct flag flags[] = {
          "members when joining a cluster (default: only this member)"),
     FLAG(COMMON, config_file, "config-file", "FILE", NULL,
          "read the configuration from this YAML file, and ignore other flags "
-         "and the environment. Unknown keys, and ignored flags that differ "
-         "from the file, cause a warning, or an error if they are "
-         "security-related. An ignored --restore-from, --force-new-cluster or "
-         "--init is also an error"),
+         "and the environment. pawld warns about what it ignores, or fails if "
+         "that concerns security, a recovery or --init"),
 
     FLAG(CLUSTER, initial_cluster_state, "initial-cluster-state",
          "new|wait|existing", "new",
@@ -196,8 +194,8 @@ static const struct flag flags[] = {
          NULL,
          "how much history to keep: a duration (1h30m; a plain number means "
          "hours), or a number of revisions; 0 disables automatic compaction "
-         "(default: an hour, and up to a million revisions while there is "
-         "space; 0 in revision mode)"),
+         "(default in periodic mode: at least an hour, see docs/compaction.md; "
+         "in revision mode: 0)"),
     FLAG(STORAGE, quota_backend_bytes, "quota-backend-bytes", "BYTES", "0",
          "reject puts while the data in state.db exceeds this size; 0 means "
          "that it is limited only by disk space"),

@@ -136,8 +136,7 @@ static bool read_row(struct statefile *f, struct cell cell, enum table_id t,
            statedb_head_checksum(&d->row, d->parts);
 }
 
-/* ---- large values ---------------------------------------------------------
- */
+/* ---- large values -------------------------------------------------------- */
 
 /* Read a cell into f->part_record. Returns false unless it has the shape of a
  * part. A part has no checksum of its own. */

@@ -149,9 +149,9 @@ void changeset_set_values(struct changeset_row *row, enum changeset_kind kind,
 }
 
 /*
- * Mix one word into the hash of a row, with the finaliser of splitmix64. The
+ * Mix one word into the hash of a row, with a multiplier from splitmix64. The
  * hash only has to detect accidents, not attacks, and must not cost more than
- * copying the row.
+ * copying the row. Members compare the results, so it must never change.
  */
 static uint64_t mix_word(uint64_t digest, uint64_t word)
 {

@@ -19,7 +19,7 @@
 static const char schema[] =
     "CREATE TABLE state (\n"
     "    -- One row: whose file this is, and its position in the Raft log.\n"
-    "    -- Updated in the same transaction as the other tables.\n"
+    "    -- Updated in the last transaction of each write.\n"
     "    one           INTEGER PRIMARY KEY CHECK (one = 1),\n"
     "    cluster_id    TEXT NOT NULL,    -- hexadecimal\n"
     "    member_id     TEXT NOT NULL,    -- hexadecimal\n"
@@ -60,7 +60,7 @@ static const char schema[] =
     "    bytes BLOB NOT NULL\n"
     ") STRICT;\n"
     "CREATE VIEW revisions_with_values AS\n"
-    "    -- For people: whole_value is the value, short or long.\n"
+    "    -- For people: whole_value is the value, small or large.\n"
     "    SELECT *, coalesce(value, (\n"
     "        SELECT CAST(group_concat(bytes, '') AS BLOB) FROM value_parts\n"
     "        WHERE id BETWEEN first_part AND last_part)) AS whole_value\n"
@@ -160,7 +160,7 @@ static const char schema[] =
     "                                     -- installed from; 0: none\n"
     ") STRICT;\n"
     "CREATE TABLE checks (\n"
-    "    -- One row: checksums (XXH3) that detect damage.\n"
+    "    -- One row: checksums (XXH3) that detect corruption.\n"
     "    one   INTEGER PRIMARY KEY CHECK (one = 1),\n"
     "    rows  INTEGER NOT NULL, -- sum of the checksums of all rows of\n"
     "                            -- the tables that have that column\n"
@@ -261,7 +261,7 @@ enum statedb_status statedb_configure(struct statedb *db)
         return statedb_fail(db, "set the journal mode");
     }
     if (!sql_execute(db->writer, SQL_NO_PAGE_LIMIT)) {
-        return statedb_fail(db, "remove the page limit");
+        return statedb_fail(db, "set PRAGMA max_page_count");
     }
     if (!sql_get_int(db->writer, "PRAGMA synchronous", &synchronous) ||
         !sql_get_int(db->writer, "PRAGMA page_size", &page_bytes)) {

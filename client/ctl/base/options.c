@@ -406,7 +406,7 @@ static const struct ctl_flag subcommand_flags[] = {
     {"if-not-exists", NULL, &a_switch, CTL_FLAG(if_not_exists),
      .help = "do nothing if the name already exists"},
     {"deployed", "FILE", &a_text, CTL_FLAG(deployed),
-     .help = "file containing the number of deployed servers"},
+     .help = "need no quorum if FILE is missing or contains N"},
     {"detail", NULL, &a_switch, CTL_FLAG(detail),
      .help = "also print each role's permissions"},
 };

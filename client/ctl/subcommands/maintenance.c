@@ -288,7 +288,8 @@ const struct ctl_subcommand ctl_maintenance_subcommands[] = {
      .flags = {CTL_FLAG(physical)}, .run = run_compaction},
     {"defrag", NULL, "", "reclaim the free space in state.db",
      "Defragments each endpoint in turn. pawld keeps serving requests. If\n"
-     "the command times out, defragmentation continues in the background.\n"
+     "the work takes more than three quarters of --command-timeout, the\n"
+     "command succeeds, and defragmentation continues in the background.\n"
      "pawld also reclaims space automatically when it reaches its quota or\n"
      "the disk is full.\n",
      .flags = {CTL_FLAG(cluster)}, .run = run_defrag},

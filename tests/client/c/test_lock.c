@@ -149,8 +149,7 @@ TEST(write_that_no_server_received_is_not_applied,
     fake_start(&two);
 }
 
-/* ---- the keepalive ----------------------------------------------------------
- */
+/* ---- the keepalive ------------------------------------------------------- */
 
 static bool fd_is_readable(int fd, int timeout_ms)
 {
@@ -346,7 +345,7 @@ TEST(leases_at_an_etcd_are_renewed_one_by_one)
     ck_assert_uint_eq(fake_calls(&one, FAKE_RENEW), 2);
 }
 
-TEST(keepalive_survives_an_unresponsively_lost_connection)
+TEST(keepalive_survives_a_silently_lost_connection)
 {
     struct pawl *single = open_single();
     struct pawl_keepalive *k;

@@ -790,8 +790,7 @@ TEST(many_small_deletes_of_one_transaction_are_written_in_steps)
     ck_assert_int_eq(changes[n - 1].sub, KEYS - 1);
 }
 
-/* ---- many large values ----------------------------------------------------
- */
+/* ---- many large values --------------------------------------------------- */
 
 #define LARGE_BYTES ((size_t)1 << 20)
 

@@ -283,8 +283,7 @@ TEST(member_asks_for_an_unknown_key_until_it_has_a_leader)
     ck_assert(!peers_needs_member_list(me.peers));
 }
 
-/* ---- no leader, and why ----------------------------------------------------
- */
+/* ---- no leader, and why -------------------------------------------------- */
 
 /* Member 2 is the only voter. */
 TEST(error_text_without_a_quorum_lists_the_unreachable_members)

@@ -616,8 +616,7 @@ TEST(F2_unwritable_log_does_not_prevent_force_new_cluster)
     assert_log(CORRUPT_DIR_ENTRIES + 2, 3);
 }
 
-/* ---- the same in state.db -------------------------------------------------
- */
+/* ---- the same in state.db ------------------------------------------------ */
 
 static struct state_machine machine;
 

@@ -668,8 +668,7 @@ TEST(F7_received_snapshot_leaves_free_space)
     }
 }
 
-/* ---- its own state for others ---------------------------------------------
- */
+/* ---- its own state for others -------------------------------------------- */
 
 /*
  * Otherwise a leader without a free descriptor would set an intact state.db

@@ -1402,8 +1402,7 @@ TEST(scrub_of_many_rows_ends_within_43200_steps, .tags = "slow")
     statedb_close(db);
 }
 
-/* ---- large values ---------------------------------------------------------
- */
+/* ---- large values -------------------------------------------------------- */
 
 /* No two parts of the value are equal. */
 static void put_large(const char *key, size_t size)

@@ -537,7 +537,7 @@ TEST(write_after_the_server_restarted_while_idle_is_applied)
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
 }
 
-TEST(read_over_an_unresponsively_lost_connection_uses_a_new_one)
+TEST(read_over_a_silently_lost_connection_uses_a_new_one)
 {
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     ck_assert_uint_eq(fake_lose_silently(&one), 1);
