@@ -35,7 +35,9 @@ function cluster(command) {
 ConnectionPool.deterministicOrder = true
 function connect(first = endpoints[0], options = identity('root', 'root')) {
     const hosts = [...endpoints.filter((e) => e !== first), first]
-    return new Etcd3({ hosts, ...options })
+    // With gRPC's shared connections, one client's wait to reconnect would fail the others too.
+    const grpcOptions = { 'grpc.use_local_subchannel_pool': 1 }
+    return new Etcd3({ hosts, grpcOptions, ...options })
 }
 
 // The certificate of one user and the password of another, or of none.

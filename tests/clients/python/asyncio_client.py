@@ -6,8 +6,8 @@ import sys
 
 import aetcd
 
-from facts import (ENDPOINTS, FACTS, FAILED, cluster, fact, is_complete_snapshot,
-                   port_of, reported)
+from facts import (ENDPOINTS, FACTS, FAILED, OWN_CONNECTIONS, cluster, fact,
+                   is_complete_snapshot, port_of, reported)
 
 
 def connect(first=None):
@@ -15,7 +15,7 @@ def connect(first=None):
     endpoints = sorted(ENDPOINTS, key=lambda endpoint: endpoint[1] != first)
     # aetcd joins host and port to a target for gRPC, which may be a list.
     target = "ipv4:" + ",".join("%s:%d" % endpoint for endpoint in endpoints)
-    return aetcd.Client(*target.rsplit(":", 1))
+    return aetcd.Client(*target.rsplit(":", 1), options=OWN_CONNECTIONS)
 
 
 async def until_answered(call):

@@ -15,6 +15,9 @@ ENDPOINTS = [(host, int(port)) for host, port in (
 CERTS = os.environ.get("PAWL_CERTS")  # None: no TLS, no users
 WAIT_TIMEOUT_S = int(os.environ.get("WAIT_TIMEOUT_S", "300"))
 CLIENTS = os.path.dirname(os.path.dirname(os.path.abspath(__file__))) + os.sep
+# By default, gRPC shares connections between the clients of a process. While one client waits to
+# reconnect to a restarted member, the requests of the others would fail too.
+OWN_CONNECTIONS = {"grpc.use_local_subchannel_pool": 1}
 FACTS = []
 FAILED = []
 

@@ -10,8 +10,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import grpc
 
-from facts import (CERTS, ENDPOINTS, FACTS, FAILED, cluster, fact, is_complete_snapshot,
-                   port_of, reported, with_users)
+from facts import (CERTS, ENDPOINTS, FACTS, FAILED, OWN_CONNECTIONS, cluster, fact,
+                   is_complete_snapshot, port_of, reported, with_users)
 
 MODULE = sys.argv[1]
 etcd3 = importlib.import_module(MODULE)
@@ -27,13 +27,14 @@ def connect(first=None, certificate="root", user="root"):
     users."""
     endpoints = sorted(ENDPOINTS, key=lambda endpoint: endpoint[1] != first)
     login = {"user": user, "password": user} if CERTS and user else {}
+    options = list(OWN_CONNECTIONS.items())
     if MODULE == "pyetcd":
         credentials = CERTS and grpc.ssl_channel_credentials(*(
             pathlib.Path(CERTS, name).read_bytes()
             for name in ("ca.crt", f"{certificate}.key", f"{certificate}.crt")))
         new = etcd3.MultiEndpointEtcd3Client(
             [etcd3.Endpoint(host, port, secure=bool(CERTS), creds=credentials,
-                            time_retry=0.5)
+                            time_retry=0.5, opts=options)
              for host, port in endpoints], failover=True, **login)
         new._current_endpoint_label = "%s:%d" % endpoints[0]
         return new
@@ -42,10 +43,10 @@ def connect(first=None, certificate="root", user="root"):
     if CERTS:
         login |= {"ca_cert": f"{CERTS}/ca.crt",
                   "cert_key": f"{CERTS}/{certificate}.key",
-                  "cert_cert": f"{CERTS}/{certificate}.crt",
-                  # The list is no name that a certificate could have.
-                  "grpc_options": [("grpc.ssl_target_name_override", "127.0.0.1")]}
-    return etcd3.client(*target.rsplit(":", 1), **login)
+                  "cert_cert": f"{CERTS}/{certificate}.crt"}
+        # The list is no name that a certificate could have.
+        options.append(("grpc.ssl_target_name_override", "127.0.0.1"))
+    return etcd3.client(*target.rsplit(":", 1), grpc_options=options, **login)
 
 
 def connect_to_leader():
