@@ -394,12 +394,15 @@ void observe_node(struct process *p)
 /*
  * The node may not yet have processed what the core has changed: a new
  * configuration, or that a snapshot has replaced the log. What the snapshot
- * contains was committed before.
+ * contains was committed before, so the model has it. It must not be compared
+ * with the replaced log, which may be longer and have conflicting entries.
  */
 void observe_response(struct process *p)
 {
-    if (!p->cluster->oracle.failed &&
-        raft_commit_index(node_raft(p->node)) <= p->submitted.last) {
+    raft_index commit = raft_commit_index(node_raft(p->node));
+
+    if (!p->cluster->oracle.failed && commit > p->cluster->model.index &&
+        commit <= p->submitted.last) {
         look_at_commit(p);
     }
 }
