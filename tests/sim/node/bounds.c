@@ -12,6 +12,7 @@
 #include "server/node/state.h"
 #include "server/snapshot/internal.h"
 #include "tests/sim/node/cluster.h"
+#include "tests/sim/node/upgrades.h"
 #include "tests/sim/system/threads.h"
 
 /* As in server/node/state.c: the entries that the log keeps for a snapshot. */
@@ -149,7 +150,8 @@ static bool is_allowed_file(const struct process *p, const char *name)
         return p->cluster->options.volume_bytes > 0;
     }
     if (strncmp(name, "level-", 6) == 0) {
-        return p->cluster->level_index != 0;
+        return upgrades_level_at(p->cluster, p->cluster->model.index) >
+               LEVEL_FIRST;
     }
     /*
      * A disk error may have prevented its removal; the next start tries again.

@@ -289,9 +289,7 @@ void cluster_commit(struct cluster *c, const struct raft_entry *e)
     c->digests[e->index] = applier_digest(c->reference);
     index_times_reach(&c->commit_times, e->index, cluster_now(c));
     validate_locks_applied(c->locks_validator, c->reference, e, &result);
-    if (c->level_index == 0 && result.level > LEVEL_MAX) {
-        upgrades_check_first_use(c);
-    }
+    upgrades_record_entry(c, e->index, result.level);
     if (e->type == RAFT_ENTRY_COMMAND) {
         op = record_effect(c, m, &result);
         TRACE(c,

@@ -136,8 +136,8 @@ struct cluster {
     uint64_t *digests; /* digests of the reference, by index */
     size_t digests_capacity;
     struct index_times commit_times;
-    /* The first entry of the next feature level; 0: none. */
-    raft_index level_index;
+    /* For each feature level, the entry that raised the cluster to it, or 0. */
+    raft_index level_indexes[LEVEL_MAX + 2];
 
     struct session sessions[SESSIONS_MAX];
     struct op *ops; /* number 0 is not used */

@@ -26,11 +26,10 @@ const struct release *upgrades_draw_release(struct process *p)
 }
 
 /* Members that joined later may have been unknown to the proposer. */
-void upgrades_check_first_use(struct cluster *c)
+static void check_first_use(struct cluster *c, raft_index index)
 {
     const struct members *ms = applier_member_set(c->reference);
 
-    c->level_index = applier_index(c->reference);
     c->stats.levels_used++;
     for (unsigned i = 0; i < c->options.n_nodes; i++) {
         if (!c->processes[i].was_upgraded &&
@@ -39,7 +38,7 @@ void upgrades_check_first_use(struct cluster *c)
                         "J9: entry %" PRIu64
                         " has the next level, and n%" PRIu64
                         " has never supported it",
-                        c->level_index, c->machines[i].id);
+                        index, c->machines[i].id);
         }
     }
     /* A member that crashes now may be rolled back before it has the entry. */
@@ -48,19 +47,39 @@ void upgrades_check_first_use(struct cluster *c)
     }
 }
 
+unsigned upgrades_level_at(const struct cluster *c, raft_index index)
+{
+    for (unsigned level = next_release.level; level > LEVEL_FIRST; level--) {
+        if (c->level_indexes[level] != 0 && c->level_indexes[level] <= index) {
+            return level;
+        }
+    }
+    return LEVEL_FIRST;
+}
+
+void upgrades_record_entry(struct cluster *c, raft_index index, unsigned level)
+{
+    if (level <= upgrades_level_at(c, index)) {
+        return;
+    }
+    c->level_indexes[level] = index;
+    if (level == next_release.level) {
+        check_first_use(c, index);
+    }
+}
+
 void upgrades_check_member(struct process *p)
 {
     struct cluster *c = p->cluster;
     raft_index applied = applier_index(p->applier);
-    bool has_next = c->level_index != 0 && applied >= c->level_index;
+    unsigned level = upgrades_level_at(c, applied);
 
-    if (has_next && p->start->config.release != &next_release) {
+    if (level > p->start->config.release->level) {
         oracle_fail(&c->oracle,
                     "J9: n%" PRIu64 " has applied entry %" PRIu64
                     ", whose level it does not support",
-                    p->id, c->level_index);
-    } else if (applier_level(p->applier) !=
-               (has_next ? next_release.level : LEVEL_FIRST)) {
+                    p->id, c->level_indexes[level]);
+    } else if (applier_level(p->applier) != level) {
         oracle_fail(&c->oracle,
                     "J9: n%" PRIu64 " has level %u at entry %" PRIu64, p->id,
                     applier_level(p->applier), applied);
@@ -72,7 +91,8 @@ void upgrades_record_too_old(struct process *p)
     struct cluster *c = p->cluster;
 
     TRACE(c, "n%" PRIu64 " is too old", p->id);
-    if (c->level_index == 0 || p->start->config.release == &next_release) {
+    if (upgrades_level_at(c, c->model.index) <=
+        p->start->config.release->level) {
         oracle_fail(&c->oracle,
                     "J9: n%" PRIu64 " wrongly reports that it is too old",
                     p->id);

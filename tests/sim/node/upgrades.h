@@ -10,8 +10,10 @@
 
 /* Draw the release for the next start of p. */
 const struct release *upgrades_draw_release(struct process *p);
-/* The reference has just applied the first entry of the next feature level. */
-void upgrades_check_first_use(struct cluster *c);
+/* The reference has just applied an entry that needs this feature level. */
+void upgrades_record_entry(struct cluster *c, raft_index index, unsigned level);
+/* The feature level of the cluster after this committed entry. */
+unsigned upgrades_level_at(const struct cluster *c, raft_index index);
 /* After an event loop iteration: p has applied nothing that it does not
  * support. */
 void upgrades_check_member(struct process *p);
