@@ -414,6 +414,10 @@ check-sdk: $(PROGRAMS) $(PAWL_SO) ## run all four client libraries through the s
 bench-sdk: $(PROGRAMS) $(PAWL_SO) ## compare each library's speed and failover time with etcd's Go client
 	@B=$(B) tests/sdk/run bench
 
+check-previous: $(PROGRAMS) $(PAWL_SO) ## build the previous release, and test mixed clusters and each version's clients with the other's servers (needs the git history)
+	@scripts/deps --e2e
+	@B=$(B) tests/releases/run
+
 check-ui: $(PROGRAMS) ## test the web UI in a browser (one minute)
 	@B=$(B) tests/ui/run
 
@@ -531,5 +535,5 @@ bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
 	check-etcdctl check-findings check-floods check-musl fuzz-hostile-asan fuzz-unauthenticated search \
-	test-programs unit-programs build-search-unauthenticated \
+	check-previous test-programs unit-programs build-search-unauthenticated \
 	$(addprefix build-search-,containers differential hostile hostile-asan parsers sim stress)
