@@ -7,6 +7,7 @@ test_begin
 cluster_up pawld n1
 evil=$'a\e[2J'
 lease=$(ctl lease grant 3600 | cut -d ' ' -f 2)
+lease=$(printf %x "0x$lease") # a lock key has no leading zeros
 require "the data is stored" quietly eval "ctl put '$evil' '$evil' --lease $lease &&
     ctl put '$evil/$lease' '$evil' --lease $lease && ctl guard add 'g$evil/' '$evil' &&
     ctl role add r && ctl role grant-permission r read '$evil'"

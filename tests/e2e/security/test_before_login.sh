@@ -45,7 +45,8 @@ create relative ed25519 -addext crlDistributionPoints=DER:3010300ea00ca10a300806
 check "one with a relative name is rejected" is_rejected "with a relative name" relative
 create long ed25519 -addext "nsComment=$(printf '%032000d' 0)"
 check "a certificate of almost 32 KiB is accepted" is_accepted long
-check "a larger chain is rejected" is_rejected "excessive message size" long -cert_chain named.crt
+cat named.crt named.crt >chain.crt
+check "a larger chain is rejected" is_rejected "excessive message size" long -cert_chain chain.crt
 
 # Keys with five primes are much faster to generate.
 create large rsa:8192 -pkeyopt rsa_keygen_primes:5 -pkeyopt rsa_keygen_pubexp:0x7fffffff

@@ -72,5 +72,6 @@ check "pawld asks for no passphrase" prints_no_line 'pass phrase' fails pawld --
     --listen-client-urls "$url" --cert-file server.crt --key-file server.key <<<secret
 
 # Ed25519 cannot sign a SHA-256 digest.
-openssl req -x509 -newkey ed25519 -nodes -subj /CN=ca -keyout ca.key -out ca.crt 2>>"$dir/created.log"
+openssl req -x509 -newkey ed25519 -nodes -subj /CN=ca -addext basicConstraints=CA:true \
+    -keyout ca.key -out ca.crt 2>>"$dir/created.log"
 check "an error of OpenSSL is reported" fails_with 'cannot create a certificate: ' pawlctl cert client bob
