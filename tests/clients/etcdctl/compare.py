@@ -28,7 +28,7 @@ TIMEOUT_S = 300
 FUNCTIONS = """
 id_of() { admin member list | awk -F ', ' -v url="$1" '$4 == url { print $1 }'; }
 admin() { pawlctl --endpoints $URL --command-timeout 100s --dial-timeout 100s "$@"; }
-post() { curl -sf "$URL/v3/$1" -d "$2"; }
+post_json() { curl -sf "$URL/v3/$1" -d "$2"; }
 cells() { sed 's/│/|/g' | grep '|'; }
 retry() { until "$@"; do sleep 0.1; done; }
 """

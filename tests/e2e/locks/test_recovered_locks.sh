@@ -106,7 +106,6 @@ check "a member that gets a snapshot has the same queue" until_true exits_with 7
 check "a break removes holder and waiter" exits_with 0 "job/7*job/8" ctl lock-break job --reason stopped
 check "then the lock is free" ctl lock --try job -- true
 
-revision() { ctl get data -w json | jq -r .header.revision; }
 quietly post lease/grant '{"ID": 9, "TTL": 3600}'
 quietly ctl put job/9 '' --lease 9
 for bump in 1 1000; do
