@@ -481,11 +481,13 @@ static const struct member *find_creator(const struct joiner *j,
  * Create the cluster if the operator has requested it, and the other servers
  * had no data in two rounds in a row. Unchanged member keys prove that no
  * initial member had data between the rounds. A server that lists only itself
- * needs no rounds; see joiner_step().
+ * needs no rounds; see joiner_step(). round_phase is the phase in which the
+ * requests of r were sent.
  */
 static enum join_outcome bootstrap(struct joiner *j,
                                    const struct identify_round *r,
-                                   bool is_second, struct join_result *out)
+                                   enum phase round_phase,
+                                   struct join_result *out)
 {
     const struct member *creator;
 
@@ -506,7 +508,7 @@ static enum join_outcome bootstrap(struct joiner *j,
                       "waiting for member %s to create the cluster",
                       creator->name);
     }
-    if (collect_keys(j, r) && is_second) {
+    if (collect_keys(j, r) && round_phase == PHASE_CONFIRM_EMPTY) {
         return create(j, out);
     }
     set_phase(j, PHASE_CONFIRM_EMPTY);
@@ -557,7 +559,7 @@ static struct round_summary examine(const struct joiner *j,
 
 static enum join_outcome evaluate_bootstrap(struct joiner *j,
                                             const struct identify_round *r,
-                                            bool is_second,
+                                            enum phase round_phase,
                                             struct join_result *out)
 {
     struct round_summary f = examine(j, r);
@@ -566,7 +568,7 @@ static enum join_outcome evaluate_bootstrap(struct joiner *j,
         return j->config.joins_existing &&
                        !j->config.identify->bootstrap_requested
                    ? wait_for_members(j, r, out)
-                   : bootstrap(j, r, is_second, out);
+                   : bootstrap(j, r, round_phase, out);
     }
     if (f.own != NULL && !f.is_removed && !f.has_lost_log) {
         return become(j, f.own, j->config.self.id, out);
@@ -642,9 +644,10 @@ static enum join_outcome evaluate_round(struct joiner *j,
                                         const struct identify_round *r,
                                         struct join_result *out)
 {
-    bool is_second = j->phase == PHASE_CONFIRM_EMPTY;
+    const enum phase round_phase = j->phase;
 
-    if (is_second) {
+    /* PHASE_CONFIRM_EMPTY lasts for one round, whatever its result. */
+    if (round_phase == PHASE_CONFIRM_EMPTY) {
         set_phase(j, PHASE_DISCOVER);
     }
     /* After a request to rejoin, only the next round shows the new member. */
@@ -659,13 +662,19 @@ static enum join_outcome evaluate_round(struct joiner *j,
      * During this round, the server that is bootstrapping the cluster has
      * counted this server as one without data. So the round is discarded: a
      * response that was in flight may come from an earlier cluster that no
-     * longer exists.
+     * longer exists. For example, with this server as B:
+     *
+     * 1. A creates cluster X, and sends B a response with its bootstrap entry.
+     *    The network delays that response.
+     * 2. A is wiped and asked to bootstrap again. B reports twice that it has
+     *    no data, so A creates cluster Y with B as a member.
+     * 3. The response arrives. If B used it, B would join X instead of Y.
      */
     if (j->n_creates != j->config.identify->n_creates) {
         return JOIN_WAITING;
     }
     return j->phase == PHASE_JOIN ? evaluate_join(j, r, out)
-                                  : evaluate_bootstrap(j, r, is_second, out);
+                                  : evaluate_bootstrap(j, r, round_phase, out);
 }
 
 enum join_outcome joiner_step(struct joiner *j, struct join_result *out)
