@@ -5,7 +5,7 @@
  *        put              state.db has it              the cache is full
  *     --------> UNSAVED -------------------> SAVED ----------------------> cold
  *                                            ^ | ^------------------------'
- *                           the entry begins | |        it was fetched
+ *                                 kv_begin() | |        it was fetched
  *                                            | v
  *                                            HELD: the cache is full, but the
  *                                                  next entry wants the value
@@ -38,7 +38,18 @@
  */
 #define PREVIOUS_BYTES_MAX ((size_t)512 << 10)
 
-/* A large value, with the header that the cache needs. */
+/*
+ * A large value, with the header that the cache needs, in one allocation. The
+ * record points past the header, so readers treat values of all sizes alike.
+ *
+ *              value_block()           record.value
+ *              v                       v
+ *     large    | link | record | state | data ...... |
+ *
+ *     small                            | data |
+ *                                      ^
+ *                                      record.value and value_block()
+ */
 struct cached {
     TAILQ_ENTRY(cached) link;
     struct record *record;
@@ -371,6 +382,18 @@ void kv_cache_add_fetched(struct kv *kv, struct batch *b)
 }
 
 /* ---- entries that wait for cold values ----------------------------------- */
+
+/*
+ * Applying a Raft entry never reads from the disk. Before the entry is applied,
+ * the large values that it will read are marked as "wanted". These include
+ * "previous" values: those that the entry overwrites or deletes, and that a
+ * watcher with prev_kv will receive.
+ *
+ *     cache_want()             marks a value, which prevents its eviction
+ *     kv_add_wanted()          collects the cold ones for a fetch
+ *     kv_supply_wanted()       caches the fetched values
+ *     cache_release_wanted()   clears the marks in kv_begin()
+ */
 
 size_t value_fetch_bytes(const struct record *r)
 {
