@@ -102,6 +102,15 @@ static void leave_joint(struct raft *r)
 }
 
 /*
+ * replication_configure() moves the progress of each member of the new
+ * configuration into a new array, and zeroes the source.
+ */
+static bool progress_was_moved(const struct progress *p)
+{
+    return p->id == 0;
+}
+
+/*
  * Stop replicating to removed members two election timeouts after their removal
  * was committed: by then they should have received it.
  */
@@ -115,11 +124,9 @@ static void expire_removed(struct raft *r)
         if (d->until == 0 && d->index <= r->commit_index) {
             d->until = r->now + 2 * (uint64_t)r->options.election_ticks;
         }
-        /*
-         * The id is 0 if the server was added again; replication.c has then
-         * taken its progress back.
-         */
-        if (d->progress.id == 0 || (d->until != 0 && r->now >= d->until)) {
+        /* The progress was moved if the server has been added again. */
+        if (progress_was_moved(&d->progress) ||
+            (d->until != 0 && r->now >= d->until)) {
             progress_release(&d->progress);
         } else {
             r->removed[n++] = *d;
@@ -150,11 +157,8 @@ void membership_continue_change(struct raft *r)
 
 void membership_add_removed(struct raft *r, struct progress *p)
 {
-    if (p->id == 0 || p->id == r->options.id) {
-        /*
-         * Nothing to keep: the server is still a member (id 0), or it is this
-         * member itself.
-         */
+    if (progress_was_moved(p) || p->id == r->options.id) {
+        /* The server is still a member, or it is this member itself. */
         progress_release(p);
         return;
     }
@@ -233,6 +237,12 @@ bool raft_is_removed(const struct raft *r)
     return r->is_removed;
 }
 
+/*
+ * A new voter that lags can delay commits until it has caught up (C8, §4.2.1).
+ * Under load, a learner rarely has the very last entry, so it only needs those
+ * that were committed an election timeout ago. A new leader's commit index may
+ * be stale, so the learner must also have the first entry of this term.
+ */
 bool raft_may_promote(const struct raft *r, raft_id id)
 {
     size_t i = config_find(raft_members(r), id);
