@@ -63,8 +63,7 @@ struct batch *history_batch_pairs(struct history_batch *b);
  */
 bool history_batch_is_valid(const struct history_batch *b, bool is_compacted);
 
-/* ---- cold values (kv/cache.h) ---------------------------------------------
- */
+/* ---- cold values (kv/cache.h) -------------------------------------------- */
 
 /*
  * Call kvhistory_fetch_for_entry() after each node_iteration(): it fetches the

@@ -324,8 +324,7 @@ static void cut_power(struct disk *d, bool lose_all)
     }
 }
 
-/* ---- space -----------------------------------------------------------------
- */
+/* ---- space --------------------------------------------------------------- */
 
 void disk_set_capacity(struct disk *d, uint64_t bytes)
 {

@@ -66,8 +66,7 @@ int disk_rename(struct disk *d, const char *from, const char *to);
 /* Sync the directory that contains name. */
 int disk_sync_directory(struct disk *d, const char *name);
 
-/* ---- space -----------------------------------------------------------------
- */
+/* ---- space --------------------------------------------------------------- */
 
 /* The size of the volume in bytes; 0: no limit. A write that needs more is
  * rejected, which disk_errors() does not count. */

@@ -20,8 +20,7 @@ static struct process *process_of(void *context)
     return ((struct daemon *)context)->config.context;
 }
 
-/* ---- the log on its way to the disk ---------------------------------------
- */
+/* ---- the log on its way to the disk -------------------------------------- */
 
 /*
  * Record a write in the history. The part that a snapshot replaces counts as
@@ -160,8 +159,7 @@ static void record_batch(struct process *p, const struct raft_ready *rd)
           p->submitted.hard_state.term, p->submitted.hard_state.voted_for);
 }
 
-/* ---- messages and snapshots -----------------------------------------------
- */
+/* ---- messages and snapshots ---------------------------------------------- */
 
 static bool is_named(const struct raft_configuration *c, raft_id id)
 {
@@ -407,8 +405,7 @@ void observe_response(struct process *p)
     }
 }
 
-/* ---- effects of the node --------------------------------------------------
- */
+/* ---- effects of the node ------------------------------------------------- */
 
 static void env_log_append(void *context, const struct raft_ready *rd)
 {

@@ -53,8 +53,7 @@ void process_init(struct process *p, unsigned slot, struct cluster *c)
     history_init(&p->corruption.lost);
 }
 
-/* ---- the parts of a process, as in server/daemon/main.c
- * ------------------------- */
+/* ---- the parts of a process, as in server/daemon/main.c ------------------ */
 
 static void stop_parts(struct process *p)
 {

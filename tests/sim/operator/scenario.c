@@ -141,8 +141,7 @@ void scenario_disturb(struct scenario *s, uint64_t us)
     s->has_faults = false;
 }
 
-/* ---- struct scenario
- * --------------------------------------------------------- */
+/* ---- struct scenario ----------------------------------------------------- */
 
 static uint64_t draw(struct rng *g, uint64_t low, uint64_t high)
 {
