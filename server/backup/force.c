@@ -55,7 +55,7 @@ char *force_prepare(struct datadir *d, struct member self)
                                      .member_id = self.id};
     struct cluster_identity identity;
     struct bootstrap_marker marker = {.step = BOOTSTRAP_FORCING};
-    struct bootstrap f = {0};
+    struct bootstrap b = {0};
     char *error;
 
     ASSERT(self.id == d->member_id);
@@ -82,10 +82,10 @@ char *force_prepare(struct datadir *d, struct member self)
         self.peer_urls = listed->peer_urls;
         self.n_peer_urls = listed->n_peer_urls;
     }
-    ids.cluster_id = bootstrap_make(&f, &self, 1, identity,
+    ids.cluster_id = bootstrap_make(&b, &self, 1, identity,
                                     kv_revision(applier_kv(d->applier)));
-    bootstrap_append(&f, &d->log);
-    bootstrap_release(&f);
+    bootstrap_append(&b, &d->log);
+    bootstrap_release(&b);
     error = replace_write_log(ids, &d->log);
     marker.cluster_id = ids.cluster_id;
     return error != NULL ? error : markers_write_bootstrap(d->path, marker);

@@ -82,43 +82,43 @@ static const char *rejection_text(struct rpc_call *c)
 
 /* ---- the thread ---------------------------------------------------------- */
 
-static void log_progress(struct startup_server *w)
+static void log_progress(struct startup_server *s)
 {
     struct startup_text now = startup_text();
 
-    if (strcmp(now.text, w->logged.text) != 0) {
+    if (strcmp(now.text, s->logged.text) != 0) {
         log_line(LOG_INFO, "%s", now.text);
     }
-    w->logged = now;
-    w->logged_ms = clock_ms();
+    s->logged = now;
+    s->logged_ms = clock_ms();
 }
 
 static void on_tick(void *context)
 {
-    struct startup_server *w = context;
+    struct startup_server *s = context;
 
     exit_if_signaled();
     /* Watch the memory, because state.db may be too large to load. */
-    ram_warn_if_low(w->ram_bytes);
-    if (clock_ms() - w->logged_ms >= LOG_MS) {
-        log_progress(w);
+    ram_warn_if_low(s->ram_bytes);
+    if (clock_ms() - s->logged_ms >= LOG_MS) {
+        log_progress(s);
     }
     /*
      * The service manager gets a status message even if startup makes no
      * progress. If it restarted the process, the same work would only begin
      * again.
      */
-    if (notifier_is_due(w->notifier)) {
-        notifier_report(w->notifier, "%s", startup_text().text);
+    if (notifier_is_due(s->notifier)) {
+        notifier_report(s->notifier, "%s", startup_text().text);
     }
 }
 
 static void start_accepting(void *context)
 {
-    struct startup_server *w = context;
+    struct startup_server *s = context;
 
     for (size_t i = 0; i < STARTUP_PORTS; i++) {
-        rpc_server_set_accepting(w->servers[i], true);
+        rpc_server_set_accepting(s->servers[i], true);
     }
 }
 
@@ -127,42 +127,42 @@ static void on_drained(void *context)
     ((struct startup_server *)context)->n_drained++;
 }
 
-static void run_iteration(struct startup_server *w)
+static void run_iteration(struct startup_server *s)
 {
-    event_base_loop(w->base, EVLOOP_ONCE);
-    rpc_loop_flush(w->loop);
+    event_base_loop(s->base, EVLOOP_ONCE);
+    rpc_loop_flush(s->loop);
 }
 
 /* Connections end with a GOAWAY, from which a client learns that its last
  * requests were not applied. */
-static void drain(struct startup_server *w)
+static void drain(struct startup_server *s)
 {
     uint64_t end_ms = clock_ms() + DRAIN_MS;
 
     for (size_t i = 0; i < STARTUP_PORTS; i++) {
-        rpc_server_drain(w->servers[i], on_drained, w);
+        rpc_server_drain(s->servers[i], on_drained, s);
     }
-    rpc_loop_flush(w->loop);
-    while (w->n_drained < STARTUP_PORTS && clock_ms() < end_ms) {
-        run_iteration(w);
+    rpc_loop_flush(s->loop);
+    while (s->n_drained < STARTUP_PORTS && clock_ms() < end_ms) {
+        run_iteration(s);
     }
 }
 
 static void serve(void *context, const struct job_list *jobs)
 {
-    struct startup_server *w = context;
-    struct looptimer *tick = looptimer_new(w->base, on_tick, w);
-    struct looptimer *delay = looptimer_new(w->base, start_accepting, w);
+    struct startup_server *s = context;
+    struct looptimer *tick = looptimer_new(s->base, on_tick, s);
+    struct looptimer *delay = looptimer_new(s->base, start_accepting, s);
 
-    (void)jobs; /* only w->job */
-    w->logged_ms = clock_ms();
+    (void)jobs; /* only s->job */
+    s->logged_ms = clock_ms();
     looptimer_repeat(tick, TICK_MS);
     looptimer_start(delay, ACCEPT_AFTER_MS);
-    while (!atomic_load(&w->has_started)) {
-        run_iteration(w);
+    while (!atomic_load(&s->has_started)) {
+        run_iteration(s);
     }
     looptimer_free(delay);
-    drain(w);
+    drain(s);
     looptimer_free(tick);
 }
 
@@ -170,36 +170,36 @@ static void serve(void *context, const struct job_list *jobs)
 
 static void hand_over(struct job *j)
 {
-    struct startup_server *w = (struct startup_server *)j;
+    struct startup_server *s = (struct startup_server *)j;
 
     /* The first server is freed last, because the other shares its limit. */
     for (size_t i = STARTUP_PORTS; i-- > 0;) {
-        rpc_server_free(w->servers[i]);
-        gateway_free(w->gateways[i]);
-        rpc_server_set_accepting(w->successors[i], true);
+        rpc_server_free(s->servers[i]);
+        gateway_free(s->gateways[i]);
+        rpc_server_set_accepting(s->successors[i], true);
     }
 }
 
-static void take_over(struct startup_server *w, size_t i,
+static void take_over(struct startup_server *s, size_t i,
                       const struct startup_port *port,
                       const struct rpc_limits *limits)
 {
     bool is_client_port = i == 0;
-    struct rpc_server *s =
+    struct rpc_server *server =
         is_client_port
-            ? rpc_server_new(w->loop, limits)
-            : connections_new_metrics_server(w->loop, w->servers[0], limits);
+            ? rpc_server_new(s->loop, limits)
+            : connections_new_metrics_server(s->loop, s->servers[0], limits);
 
-    rpc_server_set_starting(s, rejection_text);
-    rpc_server_on_unavailable(s, redirect_text);
-    rpc_server_on_rejected(s, connections_log_rejected, &w->rejected);
-    rpc_server_share_ports(s, port->server);
-    rpc_server_set_accepting(s, false);
+    rpc_server_set_starting(server, rejection_text);
+    rpc_server_on_unavailable(server, redirect_text);
+    rpc_server_on_rejected(server, connections_log_rejected, &s->rejected);
+    rpc_server_share_ports(server, port->server);
+    rpc_server_set_accepting(server, false);
     rpc_server_set_accepting(port->server, false);
-    w->servers[i] = s;
-    w->successors[i] = port->server;
-    w->gateways[i] = gateway_new(&port->gateway);
-    gateway_serve(w->gateways[i], s);
+    s->servers[i] = server;
+    s->successors[i] = port->server;
+    s->gateways[i] = gateway_new(&port->gateway);
+    gateway_serve(s->gateways[i], server);
 }
 
 struct startup_server *
@@ -208,41 +208,41 @@ startup_server_new(struct event_base *main_base,
                    const struct rpc_limits *limits, uint64_t ram_bytes,
                    struct notifier *notifier)
 {
-    struct startup_server *w = mem_alloc(1, sizeof(*w));
+    struct startup_server *s = mem_alloc(1, sizeof(*s));
     struct rpc_limits own_limits = *limits;
     const struct worker_config config = {
-        .name = "waiting", .run = serve, .context = w};
+        .name = "waiting", .run = serve, .context = s};
 
-    w->base = event_base_new();
-    if (w->base == NULL) {
+    s->base = event_base_new();
+    if (s->base == NULL) {
         log_die("cannot create the libevent event loop");
     }
-    w->loop = rpc_loop_new(w->base);
-    w->memory.max = limits->memory->max;
-    w->ram_bytes = ram_bytes;
-    w->notifier = notifier;
-    own_limits.memory = &w->memory;
+    s->loop = rpc_loop_new(s->base);
+    s->memory.max = limits->memory->max;
+    s->ram_bytes = ram_bytes;
+    s->notifier = notifier;
+    own_limits.memory = &s->memory;
     for (size_t i = 0; i < STARTUP_PORTS; i++) {
-        take_over(w, i, &ports[i], &own_limits);
+        take_over(s, i, &ports[i], &own_limits);
     }
     signal(SIGINT, on_signal);
     signal(SIGTERM, on_signal);
-    w->job.done = hand_over;
-    w->worker = worker_new(main_base, &config);
-    worker_submit(w->worker, &w->job);
-    return w;
+    s->job.done = hand_over;
+    s->worker = worker_new(main_base, &config);
+    worker_submit(s->worker, &s->job);
+    return s;
 }
 
-void startup_server_free(struct startup_server *w)
+void startup_server_free(struct startup_server *s)
 {
-    atomic_store(&w->has_started, true);
-    worker_free(w->worker);
+    atomic_store(&s->has_started, true);
+    worker_free(s->worker);
     /*
      * Check once more, because a signal may arrive after the thread's last
      * tick.
      */
     exit_if_signaled();
-    rpc_loop_free(w->loop);
-    event_base_free(w->base);
-    free(w);
+    rpc_loop_free(s->loop);
+    event_base_free(s->base);
+    free(s);
 }

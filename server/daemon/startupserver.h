@@ -45,6 +45,6 @@ startup_server_new(struct event_base *main_base,
  * main loop accept them from now on. Install other handlers for the two signals
  * before this call.
  */
-void startup_server_free(struct startup_server *w);
+void startup_server_free(struct startup_server *s);
 
 #endif

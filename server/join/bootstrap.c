@@ -83,35 +83,35 @@ void bootstrap_encode(const struct member *voters, size_t n,
     membership_target_release(&c);
 }
 
-uint64_t bootstrap_make(struct bootstrap *f, const struct member *voters,
+uint64_t bootstrap_make(struct bootstrap *b, const struct member *voters,
                         size_t n, struct cluster_identity identity,
                         int64_t revision)
 {
-    ASSERT(f->n == 0 && n > 0);
+    ASSERT(b->n == 0 && n > 0);
     for (size_t i = 0; i < n; i++) {
         /* F6: each member key is listed before any vote. */
         ASSERT(member_key(&voters[i]).size > 0);
     }
     identity.cookie = random_u64();
-    bootstrap_encode(voters, n, identity, &f->entries[f->n++]);
+    bootstrap_encode(voters, n, identity, &b->entries[b->n++]);
     if (revision != 0) {
-        encode_skip(revision, &f->entries[f->n++]);
+        encode_skip(revision, &b->entries[b->n++]);
     }
     return random_u64() | 1;
 }
 
-void bootstrap_skip_one_revision(struct bootstrap *f)
+void bootstrap_skip_one_revision(struct bootstrap *b)
 {
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__SkipRevisions skip =
         PAWL__COMMAND__V1__SKIP_REVISIONS__INIT;
 
-    ASSERT(f->n == 1);
+    ASSERT(b->n == 1);
     skip.n_min = 1;
     c.time = (uint32_t)time(NULL);
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;
     c.skip_revisions = &skip;
-    encode_command(&c, &f->entries[f->n++]);
+    encode_command(&c, &b->entries[b->n++]);
 }
 
 uint64_t bootstrap_token_hash(const char *token)
@@ -122,59 +122,59 @@ uint64_t bootstrap_token_hash(const char *token)
     return membership_new_id(no_urls, 0, token, 0);
 }
 
-void bootstrap_add_token_key(struct bootstrap *f)
+void bootstrap_add_token_key(struct bootstrap *b)
 {
     Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__AuthChange change = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
     uint64_t key[] = {random_u64(), random_u64(), random_u64(), random_u64()};
 
-    ASSERT(f->n > 0 && f->n < BOOTSTRAP_ENTRIES_MAX);
+    ASSERT(b->n > 0 && b->n < BOOTSTRAP_ENTRIES_MAX);
     change.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_TOKEN_KEY;
     change.token_key = (ProtobufCBinaryData){sizeof(key), (uint8_t *)key};
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_AUTH;
     c.auth = &change;
-    encode_command(&c, &f->entries[f->n++]);
+    encode_command(&c, &b->entries[b->n++]);
 }
 
-void bootstrap_copy(struct bootstrap *f, const ProtobufCBinaryData *entries,
+void bootstrap_copy(struct bootstrap *b, const ProtobufCBinaryData *entries,
                     size_t n)
 {
     struct raft_configuration c;
 
-    ASSERT(f->n == 0);
+    ASSERT(b->n == 0);
     if (n == 0 || n > BOOTSTRAP_ENTRIES_MAX ||
         !raft_configuration_decode(&c, entries[0].data, entries[0].len)) {
         return;
     }
     raft_configuration_release(&c);
-    for (; f->n < n; f->n++) {
-        buffer_append(&f->entries[f->n], entries[f->n].data, entries[f->n].len);
+    for (; b->n < n; b->n++) {
+        buffer_append(&b->entries[b->n], entries[b->n].data, entries[b->n].len);
     }
 }
 
-void bootstrap_release(struct bootstrap *f)
+void bootstrap_release(struct bootstrap *b)
 {
-    for (size_t i = 0; i < f->n; i++) {
-        buffer_release(&f->entries[i]);
+    for (size_t i = 0; i < b->n; i++) {
+        buffer_release(&b->entries[i]);
     }
-    *f = (struct bootstrap){0};
+    *b = (struct bootstrap){0};
 }
 
-void bootstrap_append(const struct bootstrap *f, struct raft_store_content *log)
+void bootstrap_append(const struct bootstrap *b, struct raft_store_content *log)
 {
     struct raft_hard_state *hs = &log->hard_state;
 
     hs->commit = log->first_prev_index + log->n_entries;
-    if (hs->term == 0 && hs->commit + f->n > 0) {
+    if (hs->term == 0 && hs->commit + b->n > 0) {
         hs->term = BOOTSTRAP_TERM;
     }
-    for (size_t i = 0; i < f->n; i++) {
+    for (size_t i = 0; i < b->n; i++) {
         const struct raft_entry e = {
             .index = ++hs->commit,
             .term = hs->term,
             .type = i == 0 ? RAFT_ENTRY_CONFIG : RAFT_ENTRY_COMMAND,
-            .size = f->entries[i].size,
-            .data = f->entries[i].data,
+            .size = b->entries[i].size,
+            .data = b->entries[i].data,
         };
 
         raft_store_content_append(log, &e);
@@ -212,12 +212,12 @@ char *bootstrap_set_cluster(const char *member_dir, uint64_t cluster_id)
 
 char *bootstrap_create_log(struct raft_store_options options,
                            struct raft_store_content *log,
-                           const struct bootstrap *f)
+                           const struct bootstrap *b)
 {
     char *error;
 
     ASSERT(log->n_entries == 0 && log->hard_state.term == 0);
-    bootstrap_append(f, log);
+    bootstrap_append(b, log);
     error = replace_write_log(options, log);
     return error != NULL ? error : replace_commit(options.path);
 }

@@ -38,27 +38,27 @@ struct bootstrap {
  * revision is raised above that one. Returns the id of the new cluster, which
  * is random.
  */
-uint64_t bootstrap_make(struct bootstrap *f, const struct member *voters,
+uint64_t bootstrap_make(struct bootstrap *b, const struct member *voters,
                         size_t n, struct cluster_identity identity,
                         int64_t revision);
 /* Add a command that raises the revision by one and orphans all leases, after
  * bootstrap_make() with a revision of 0. */
-void bootstrap_skip_one_revision(struct bootstrap *f);
+void bootstrap_skip_one_revision(struct bootstrap *b);
 /* Returns the hash of an --initial-cluster-token, which is never 0. */
 uint64_t bootstrap_token_hash(const char *token);
 /*
  * Add the token signing key, after bootstrap_make() for restored data. A backup
  * does not contain that key, and all members need the same random one.
  */
-void bootstrap_add_token_key(struct bootstrap *f);
-/* Copy the entries that another member has sent. f stays empty if they are not
+void bootstrap_add_token_key(struct bootstrap *b);
+/* Copy the entries that another member has sent. b stays empty if they are not
  * valid. */
-void bootstrap_copy(struct bootstrap *f, const ProtobufCBinaryData *entries,
+void bootstrap_copy(struct bootstrap *b, const ProtobufCBinaryData *entries,
                     size_t n);
-void bootstrap_release(struct bootstrap *f);
+void bootstrap_release(struct bootstrap *b);
 /* Append copies of the entries to log, in its current term, in which no leader
  * may have written. Afterwards all entries of log are committed. */
-void bootstrap_append(const struct bootstrap *f,
+void bootstrap_append(const struct bootstrap *b,
                       struct raft_store_content *log);
 /* Borrow the bootstrap entries from the log of r. Returns their number, or 0 if
  * they are compacted. */
@@ -78,10 +78,10 @@ int64_t bootstrap_clock_revision(struct timespec now);
 
 /* Change the cluster id in state.db, which must be closed. Idempotent. */
 char *bootstrap_set_cluster(const char *member_dir, uint64_t cluster_id);
-/* Append f to log, which must have no entries, and write raft.db. The file
+/* Append b to log, which must have no entries, and write raft.db. The file
  * appears complete or not at all. options is as for replace_write_log(). */
 char *bootstrap_create_log(struct raft_store_options options,
                            struct raft_store_content *log,
-                           const struct bootstrap *f);
+                           const struct bootstrap *b);
 
 #endif

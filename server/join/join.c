@@ -535,7 +535,7 @@ static struct round_summary examine(const struct joiner *j,
                                     const struct identify_round *r)
 {
     const struct member *self = &j->config.self;
-    struct round_summary f = {0};
+    struct round_summary s = {0};
 
     for (size_t i = 0; i < r->n; i++) {
         const response *rs = r->calls[i].response;
@@ -543,18 +543,18 @@ static struct round_summary examine(const struct joiner *j,
         if (rs == NULL || !rs->has_data) {
             continue;
         }
-        f.with_data = &r->calls[i];
+        s.with_data = &r->calls[i];
         if (rs->flags_hash != j->flags_hash) {
             continue; /* this member's id means nothing in that cluster */
         }
-        f.is_removed |= rs->removed;
-        f.has_successor |= rs->member != 0 && rs->member != self->id;
+        s.is_removed |= rs->removed;
+        s.has_successor |= rs->member != 0 && rs->member != self->id;
         if (member_has_key(self, listed_key(rs, self->id))) {
-            f.has_lost_log |= has_lost_log(j, rs, self->id);
-            f.own = f.own == NULL || rs->n_bootstrap_entries > 0 ? rs : f.own;
+            s.has_lost_log |= has_lost_log(j, rs, self->id);
+            s.own = s.own == NULL || rs->n_bootstrap_entries > 0 ? rs : s.own;
         }
     }
-    return f;
+    return s;
 }
 
 static enum join_outcome evaluate_bootstrap(struct joiner *j,
@@ -562,16 +562,16 @@ static enum join_outcome evaluate_bootstrap(struct joiner *j,
                                             enum phase round_phase,
                                             struct join_result *out)
 {
-    struct round_summary f = examine(j, r);
+    struct round_summary s = examine(j, r);
 
-    if (f.with_data == NULL) {
+    if (s.with_data == NULL) {
         return j->config.joins_existing &&
                        !j->config.identify->bootstrap_requested
                    ? wait_for_members(j, r, out)
                    : bootstrap(j, r, round_phase, out);
     }
-    if (f.own != NULL && !f.is_removed && !f.has_lost_log) {
-        return become(j, f.own, j->config.self.id, out);
+    if (s.own != NULL && !s.is_removed && !s.has_lost_log) {
+        return become(j, s.own, j->config.self.id, out);
     }
     if (j->config.restored.revision != 0) {
         return report(out, JOIN_FAILED,
@@ -581,14 +581,14 @@ static enum join_outcome evaluate_bootstrap(struct joiner *j,
                       "directory. To replace that cluster, stop all its "
                       "members, and restore the backup into a new data "
                       "directory on each of them; see docs/recovery.md",
-                      f.with_data->server->name, f.with_data->address,
-                      f.with_data->response->cluster);
+                      s.with_data->server->name, s.with_data->address,
+                      s.with_data->response->cluster);
     }
     /*
      * With --initial-cluster-state existing, the operator intends to add this
      * server again.
      */
-    if (f.is_removed && !f.has_successor && !j->config.joins_existing) {
+    if (s.is_removed && !s.has_successor && !j->config.joins_existing) {
         return JOIN_REMOVED;
     }
     set_phase(j, PHASE_JOIN);

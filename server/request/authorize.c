@@ -105,21 +105,21 @@ static void record(struct rpc_call *c, const ProtobufCMessage *m,
                    enum grpc_code code, const char *text)
 {
     struct audit *audit = service_of(c)->config.audit;
-    const struct caller *g = caller_of(c);
+    const struct caller *caller = caller_of(c);
     struct audit_entry e = {
-        .user = g->who.user,
+        .user = caller->who.user,
         .client = rpc_call_peer(c),
         .method = rpc_call_path(c),
         .request = m,
-        .is_rejected = g->held != NULL || g->rejection != ST_OK ||
+        .is_rejected = caller->held != NULL || caller->rejection != ST_OK ||
                        code == GRPC_INVALID_ARGUMENT,
         .code = code,
         .text = text,
     };
 
-    if (g->metadata.sequence != NULL) {
-        e.session = g->metadata.sequence->lease;
-        e.sequence = g->metadata.sequence->number;
+    if (caller->metadata.sequence != NULL) {
+        e.session = caller->metadata.sequence->lease;
+        e.sequence = caller->metadata.sequence->number;
     }
     if (audit != NULL) {
         audit_record(audit, &e);
@@ -205,8 +205,8 @@ static enum status find_denied(void *context, const struct access *a)
 static enum status explain_denial(struct rpc_call *c, const ProtobufCMessage *m)
 {
     struct arena *arena = rpc_call_arena(c);
-    const struct caller *g = caller_of(c);
-    const char *user = g->who.user != NULL ? g->who.user : "";
+    const struct caller *caller = caller_of(c);
+    const char *user = caller->who.user != NULL ? caller->who.user : "";
     struct denial d = {c,
                        "perform this operation, which requires the root role"};
     const char *name = arena_printable(arena, slice_of_text(user));
@@ -250,27 +250,28 @@ static void reject(struct authorizer *a, struct rpc_call *c,
 static void read_index_reached(struct node_read *r, enum status st)
 {
     const struct held_request *h = (struct held_request *)r;
-    struct caller *g = caller_of(h->call);
+    struct caller *caller = caller_of(h->call);
 
-    g->held = NULL;
+    caller->held = NULL;
     if (st == ST_OK) {
         /* Find the user again, because the token may be valid by now. */
-        g->is_identified = false;
-        g->rejection = caller_permits(h->call);
-    } else if (g->rejection == ST_OK) {
-        g->rejection = st;
+        caller->is_identified = false;
+        caller->rejection = caller_permits(h->call);
+    } else if (caller->rejection == ST_OK) {
+        caller->rejection = st;
     }
-    if (g->rejection == ST_OK) {
+    if (caller->rejection == ST_OK) {
         /* is_known() had only the older permissions, so decide again. */
         bool is_known_now =
-            g->who.user != NULL || !auth_is_enabled(service_auth(h->call));
+            caller->who.user != NULL || !auth_is_enabled(service_auth(h->call));
 
         if (is_known_now) {
             rpc_call_admit(h->call);
         }
         rpc_call_pass(h->call);
     } else {
-        reject(h->authorizer, h->call, rpc_call_request(h->call), g->rejection);
+        reject(h->authorizer, h->call, rpc_call_request(h->call),
+               caller->rejection);
     }
 }
 
@@ -283,10 +284,10 @@ static void read_index_reached(struct node_read *r, enum status st)
 static enum rpc_verdict hold(struct authorizer *a, struct rpc_call *c,
                              enum status rejection)
 {
-    struct caller *g = caller_of(c);
+    struct caller *caller = caller_of(c);
     struct held_request *h;
 
-    g->rejection = rejection;
+    caller->rejection = rejection;
     if (rejection != ST_OK && raft_leader(node_raft(a->service->node)) == 0) {
         reject(a, c, rpc_call_request(c), rejection);
         return RPC_STOP;
@@ -296,7 +297,7 @@ static enum rpc_verdict hold(struct authorizer *a, struct rpc_call *c,
     h->call = c;
     h->read.done = read_index_reached;
     h->read.give_up_ms = redirect_give_up_ms(c);
-    g->held = &h->read;
+    caller->held = &h->read;
     node_read(a->service->node, &h->read);
     return RPC_HOLD;
 }
@@ -403,7 +404,7 @@ static bool is_known(void *context, struct rpc_call *c)
 {
     bool is_health_check = rpc_call_method(c)->request ==
                            &grpc__health__v1__health_check_request__descriptor;
-    struct caller *g;
+    struct caller *caller;
 
     /*
      * A health check stays unauthenticated. So a member that has its maximum of
@@ -416,10 +417,10 @@ static bool is_known(void *context, struct rpc_call *c)
     if (!auth_is_enabled(service_auth(c))) {
         return has_permissions(context);
     }
-    g = caller_identify(c);
+    caller = caller_identify(c);
     /* The token may expire before the request is complete. */
-    g->is_identified = false;
-    return g->identity == ST_OK && g->who.user != NULL;
+    caller->is_identified = false;
+    return caller->identity == ST_OK && caller->who.user != NULL;
 }
 
 /*
@@ -429,13 +430,14 @@ static bool is_known(void *context, struct rpc_call *c)
 static void check_credentials(void *context, struct rpc_call *c)
 {
     struct authorizer *a = context;
-    const struct caller *g = caller_identify(c);
-    enum status st = g->metadata.has_token ? g->identity : ST_USER_EMPTY;
+    const struct caller *caller = caller_identify(c);
+    enum status st =
+        caller->metadata.has_token ? caller->identity : ST_USER_EMPTY;
 
-    if (g->metadata.is_for_other_cluster) {
+    if (caller->metadata.is_for_other_cluster) {
         reject_other_cluster(a->service, c);
     } else if (auth_is_enabled(service_auth(c)) && has_permissions(a) &&
-               g->who.user == NULL && st != ST_NOT_CAUGHT_UP) {
+               caller->who.user == NULL && st != ST_NOT_CAUGHT_UP) {
         authorizer_record_rejection(c, NULL, st);
         reject(a, c, NULL, st);
     }
@@ -495,10 +497,10 @@ static void on_end(void *context, struct rpc_call *c, enum grpc_code code,
                    const char *text)
 {
     const struct authorizer *a = context;
-    const struct caller *g = caller_of(c);
+    const struct caller *caller = caller_of(c);
 
-    if (g->held != NULL) {
-        node_read_cancel(g->held);
+    if (caller->held != NULL) {
+        node_read_cancel(caller->held);
     }
     if (a->service->config.audit != NULL && is_recorded_at_end(c, code)) {
         record(c, rpc_call_request(c), code, text);

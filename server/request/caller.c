@@ -23,31 +23,31 @@ static enum status find_user_of_token(struct rpc_call *c, struct arena *arena,
 {
     const struct service *s = service_of(c);
     struct slice key = auth_token_key(service_auth(c));
-    struct caller *g = caller_of(c);
+    struct caller *caller = caller_of(c);
     enum status st;
 
-    if (g->has_invalid_token && slice_equal(g->token_key, key)) {
+    if (caller->has_invalid_token && slice_equal(caller->token_key, key)) {
         return ST_INVALID_AUTH_TOKEN;
     }
-    st = tokens_identify(s->tokens, service_auth(c), g->metadata.token,
+    st = tokens_identify(s->tokens, service_auth(c), caller->metadata.token,
                          caller_clock_for_tokens(s), arena, who);
     if (st == ST_INVALID_AUTH_TOKEN) {
-        g->has_invalid_token = true;
-        g->token_key = arena_copy_slice(rpc_call_arena(c), key);
+        caller->has_invalid_token = true;
+        caller->token_key = arena_copy_slice(rpc_call_arena(c), key);
     }
     return st;
 }
 
 struct caller *caller_of(struct rpc_call *c)
 {
-    struct caller *g = rpc_call_get_caller(c);
+    struct caller *caller = rpc_call_get_caller(c);
 
-    if (g == NULL) {
-        g = arena_alloc(rpc_call_arena(c), sizeof(*g));
-        metadata_parse(&g->metadata, c);
-        rpc_call_set_caller(c, g);
+    if (caller == NULL) {
+        caller = arena_alloc(rpc_call_arena(c), sizeof(*caller));
+        metadata_parse(&caller->metadata, c);
+        rpc_call_set_caller(c, caller);
     }
-    return g;
+    return caller;
 }
 
 /* A grpc-gateway proxy marks the requests that it forwards. Its certificate
@@ -67,26 +67,28 @@ const char *caller_certificate_user(const struct service *s,
 /* A token takes precedence over the client's certificate (AUT3). */
 struct caller *caller_identify(struct rpc_call *c)
 {
-    struct caller *g = caller_of(c);
+    struct caller *caller = caller_of(c);
     const char *name;
 
-    if (g->is_identified || !auth_is_enabled(service_auth(c))) {
-        return g;
+    if (caller->is_identified || !auth_is_enabled(service_auth(c))) {
+        return caller;
     }
     name = caller_certificate_user(service_of(c), c);
-    g->is_identified = true;
-    g->identity = ST_OK;
-    g->who = (struct auth_subject){0};
-    if (g->metadata.has_token) {
-        g->identity = find_user_of_token(c, rpc_call_arena(c), &g->who);
+    caller->is_identified = true;
+    caller->identity = ST_OK;
+    caller->who = (struct auth_subject){0};
+    if (caller->metadata.has_token) {
+        caller->identity =
+            find_user_of_token(c, rpc_call_arena(c), &caller->who);
     } else if (name != NULL && name[0] != '\0') {
-        g->who.user = arena_copy(rpc_call_arena(c), name, strlen(name) + 1);
-        g->who.revision = auth_revision(service_auth(c));
+        caller->who.user =
+            arena_copy(rpc_call_arena(c), name, strlen(name) + 1);
+        caller->who.revision = auth_revision(service_auth(c));
     }
-    if (g->identity == ST_OK && g->who.user != NULL) {
-        rpc_call_set_user(c, g->who.user);
+    if (caller->identity == ST_OK && caller->who.user != NULL) {
+        rpc_call_set_user(c, caller->who.user);
     }
-    return g;
+    return caller;
 }
 
 struct auth_subject caller_subject(struct rpc_call *c)
@@ -97,12 +99,13 @@ struct auth_subject caller_subject(struct rpc_call *c)
 
 enum status caller_check(struct rpc_call *c, const ProtobufCMessage *m)
 {
-    const struct caller *g = caller_identify(c);
+    const struct caller *caller = caller_identify(c);
 
-    if (g->identity != ST_OK && access_rule(m->descriptor) != ACCESS_PUBLIC) {
-        return g->identity;
+    if (caller->identity != ST_OK &&
+        access_rule(m->descriptor) != ACCESS_PUBLIC) {
+        return caller->identity;
     }
-    return applier_permits(service_of(c)->applier, g->who, m);
+    return applier_permits(service_of(c)->applier, caller->who, m);
 }
 
 enum status caller_permits(struct rpc_call *c)
@@ -115,14 +118,14 @@ enum status caller_permits(struct rpc_call *c)
 enum status caller_may_read(struct rpc_call *c, struct slice key,
                             struct slice range_end)
 {
-    const struct caller *g = caller_identify(c);
+    const struct caller *caller = caller_identify(c);
 
     if (!auth_is_enabled(service_auth(c))) {
         return ST_OK;
     }
-    return g->identity != ST_OK
-               ? g->identity
-               : auth_check(service_auth(c), g->who, key, range_end, AUTH_READ);
+    return caller->identity != ST_OK ? caller->identity
+                                     : auth_check(service_auth(c), caller->who,
+                                                  key, range_end, AUTH_READ);
 }
 
 enum status caller_check_token(struct rpc_call *c)

@@ -199,13 +199,13 @@ static void bootstrap(const struct datadir *d,
                                            .cluster_id = CORRUPT_DIR_CLUSTER,
                                            .member_id = CORRUPT_DIR_SELF};
     struct raft_store_content log = {0};
-    struct bootstrap f = {.n = 1};
+    struct bootstrap b = {.n = 1};
 
     bootstrap_encode(config->initial_members, config->n_initial_members,
-                     (struct cluster_identity){0}, &f.entries[0]);
-    ck_assert_ptr_null(bootstrap_create_log(ids, &log, &f));
+                     (struct cluster_identity){0}, &b.entries[0]);
+    ck_assert_ptr_null(bootstrap_create_log(ids, &log, &b));
     raft_store_content_release(&log);
-    bootstrap_release(&f);
+    bootstrap_release(&b);
 }
 
 enum datadir_status corrupt_dir_start_with(struct datadir *d,

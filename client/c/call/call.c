@@ -226,10 +226,10 @@ static void check_success(enum step step, struct attempt *a)
  * attempt that the client itself has cancelled does not count as a failure.
  */
 static void record_health(const struct attempt *a,
-                          const struct retry_decision *v)
+                          const struct retry_decision *d)
 {
     struct breaker *b = &a->p->breakers[a->endpoint];
-    bool is_decided = !v->retry && !v->maybe_applied;
+    bool is_decided = !d->retry && !d->maybe_applied;
 
     if (is_decided) {
         *b = (struct breaker){0};
@@ -237,10 +237,10 @@ static void record_health(const struct attempt *a,
     if (a->is_cancelled) {
         return;
     }
-    if (!is_decided && (v->retry || is_write(a->request))) {
+    if (!is_decided && (d->retry || is_write(a->request))) {
         breaker_trip(b, clock_ms());
     }
-    if (retry_has_no_response(v->status)) {
+    if (retry_has_no_response(d->status)) {
         pawl_record_unserved(a->p, a->start_ms);
     } else {
         pawl_record_served(a->p);
@@ -251,20 +251,20 @@ static void record_health(const struct attempt *a,
 static struct retry_decision classify_attempt(struct call *c, enum step step,
                                               struct attempt *a)
 {
-    struct retry_decision v;
+    struct retry_decision d;
 
     check_success(step, a);
     /* The trailer pawl-outcome has a meaning only for writes. */
     if (step != STEP_REQUEST || !is_write(c->request)) {
         a->outcome.claim = RPC_OUTCOME_NONE;
     }
-    v = retry_decide(a->request->retry, &a->outcome);
-    if (v.status != PAWL_OK) {
+    d = retry_decide(a->request->retry, &a->outcome);
+    if (d.status != PAWL_OK) {
         c->n_attempts++;
         failures_add(&c->failures, a->endpoint, &a->outcome);
     }
-    record_health(a, &v);
-    return v;
+    record_health(a, &d);
+    return d;
 }
 
 /* ---- what follows an attempt --------------------------------------------- */
@@ -275,17 +275,17 @@ static struct retry_decision classify_attempt(struct call *c, enum step step,
  * valid once may become valid again.
  */
 static bool is_transient(const struct call *c, const struct attempt *a,
-                         const struct retry_decision *v)
+                         const struct retry_decision *d)
 {
     const struct shared_state *shared = c->p->shared;
     const struct outcome *o = &a->outcome;
     bool has_name = o->retry != RPC_RETRY_NONE || outcome_error(o) != ST_OK;
-    bool may_be_etcd = v->status == PAWL_UNSUPPORTED && !shared->is_pawl &&
+    bool may_be_etcd = d->status == PAWL_UNSUPPORTED && !shared->is_pawl &&
                        request_needs_pawl(a->request);
-    bool is_about_login = v->cause == CAUSE_TOKEN ||
-                          (c->step == STEP_LOGIN && v->status == PAWL_DENIED);
+    bool is_about_login = d->cause == CAUSE_TOKEN ||
+                          (c->step == STEP_LOGIN && d->status == PAWL_DENIED);
 
-    if (v->retry || retry_has_no_response(v->status) ||
+    if (d->retry || retry_has_no_response(d->status) ||
         cause_is_transient(outcome_error(o))) {
         return true;
     }
@@ -302,33 +302,33 @@ static bool is_transient(const struct call *c, const struct attempt *a,
  * passed on unchanged.
  */
 static void record(struct call *c, enum step step, const struct attempt *a,
-                   const struct retry_decision *v)
+                   const struct retry_decision *d)
 {
     struct reply *reply = &c->reply;
     const char *text = a->outcome.text;
     bool is_decided_read =
-        !is_write(c->request) && !retry_has_no_response(v->status);
+        !is_write(c->request) && !retry_has_no_response(d->status);
 
-    reply->status = v->status;
-    reply->cause = step == STEP_REQUEST ? v->cause : CAUSE_NONE;
-    reply->is_transient = v->status != PAWL_OK && is_transient(c, a, v);
+    reply->status = d->status;
+    reply->cause = step == STEP_REQUEST ? d->cause : CAUSE_NONE;
+    reply->is_transient = d->status != PAWL_OK && is_transient(c, a, d);
     reply->is_rejection =
-        !v->maybe_applied && !retry_has_no_response(v->status);
-    reply->is_recorded = v->is_final;
+        !d->maybe_applied && !retry_has_no_response(d->status);
+    reply->is_recorded = d->is_final;
     reply->has_failed_over = a->has_failed_over;
-    reply->maybe_applied |= step == STEP_REQUEST && v->maybe_applied;
-    c->p->cause = v->cause;
+    reply->maybe_applied |= step == STEP_REQUEST && d->maybe_applied;
+    c->p->cause = d->cause;
     c->p->symptoms = symptoms_of(outcome_error(&a->outcome), text);
-    if (v->status == PAWL_OK) {
+    if (d->status == PAWL_OK) {
         (void)pawl_succeed(c->p);
     } else if (reply->is_rejection || is_decided_read) {
-        (void)pawl_fail(c->p, v->status, "%s",
+        (void)pawl_fail(c->p, d->status, "%s",
                         text[0] != '\0' ? text
                                         : grpc_code_name((int)a->outcome.code));
     } else {
         char *all = failures_text(&c->failures, &c->p->endpoints);
 
-        (void)pawl_fail(c->p, v->status, "%s (%u attempt%s in %" PRIu64 " ms)",
+        (void)pawl_fail(c->p, d->status, "%s (%u attempt%s in %" PRIu64 " ms)",
                         all, c->n_attempts, c->n_attempts > 1 ? "s" : "",
                         clock_ms() - c->start_ms);
         c->p->symptoms = failures_symptoms(&c->failures);
@@ -408,15 +408,15 @@ static bool back_off(struct call *c, enum step step, bool wait)
  * old one, so it could apply a write a second time. An idempotent request, such
  * as a release, may always be retried.
  */
-static bool replace_session(struct call *c, const struct retry_decision *v)
+static bool replace_session(struct call *c, const struct retry_decision *d)
 {
     struct session *s = &c->p->session;
 
     if (c->request->sequenced_path != NULL &&
-        (v->status == PAWL_UNSUPPORTED || v->cause == CAUSE_NO_METADATA)) {
+        (d->status == PAWL_UNSUPPORTED || d->cause == CAUSE_NO_METADATA)) {
         /* The endpoint is an etcd server, or a proxy that drops metadata. */
         s->is_unsupported = true;
-    } else if (v->cause != CAUSE_SESSION) {
+    } else if (d->cause != CAUSE_SESSION) {
         return false;
     }
     session_forget(s);
@@ -431,19 +431,19 @@ static bool replace_session(struct call *c, const struct retry_decision *v)
 
 /* Does the call make another attempt after this one? */
 static bool should_continue(struct call *c, enum step step,
-                            const struct retry_decision *v)
+                            const struct retry_decision *d)
 {
     bool has_stream_begun =
         c->step_request.is_stream && c->attempt.has_response;
-    bool is_token_rejected = v->cause == CAUSE_TOKEN && !v->maybe_applied;
+    bool is_token_rejected = d->cause == CAUSE_TOKEN && !d->maybe_applied;
     bool retries_this_rejection =
         c->request->retries_rejections && c->reply.is_transient;
 
-    if (c->request->no_retry || v->is_final || has_stream_begun) {
+    if (c->request->no_retry || d->is_final || has_stream_begun) {
         return false;
     }
-    if (v->retry) {
-        return back_off(c, step, v->wait);
+    if (d->retry) {
+        return back_off(c, step, d->wait);
     }
     if (is_token_rejected &&
         login_again(c->p, c->n_tokens, &c->token_rejections)) {
@@ -457,14 +457,14 @@ static bool should_continue(struct call *c, enum step step,
     }
     switch (step) {
     case STEP_LOGIN:
-        return login_step_done(c->p, v);
+        return login_step_done(c->p, d);
     case STEP_SESSION:
-        c->needs_session = !session_step_done(c->p, v->status);
+        c->needs_session = !session_step_done(c->p, d->status);
         return true;
     case STEP_REQUEST:
         break;
     }
-    return has_sequence(c) && replace_session(c, v);
+    return has_sequence(c) && replace_session(c, d);
 }
 
 /* ---- the loop ------------------------------------------------------------ */
@@ -577,14 +577,14 @@ static void schedule_attempt(struct call *c, uint64_t ms)
 static void on_attempt_end(struct attempt *a)
 {
     struct call *c = CONTAINER_OF(a, struct call, attempt);
-    struct retry_decision v = classify_attempt(c, c->step, a);
+    struct retry_decision d = classify_attempt(c, c->step, a);
     bool again;
 
     count_attempt_end(c);
     wake_parked(c->p);
-    record(c, c->step, a, &v);
-    result_give(a->result, v.status == PAWL_OK ? &c->reply.result : NULL);
-    again = !a->is_cancelled && should_continue(c, c->step, &v);
+    record(c, c->step, a, &d);
+    result_give(a->result, d.status == PAWL_OK ? &c->reply.result : NULL);
+    again = !a->is_cancelled && should_continue(c, c->step, &d);
     free(a->text);
     if (a->is_cancelled || (again && c->is_cancelled)) {
         end_early(c, "interrupted");

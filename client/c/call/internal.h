@@ -100,7 +100,7 @@ bool login_step(struct pawl *p, union step_message *m, struct request *r);
  * To be called when a server has accepted or rejected the login. Returns false
  * if it has rejected the login.
  */
-bool login_step_done(struct pawl *p, const struct retry_decision *v);
+bool login_step_done(struct pawl *p, const struct retry_decision *d);
 
 /* ---- session.c ----------------------------------------------------------- */
 

@@ -45,9 +45,9 @@ bool login_step(struct pawl *p, union step_message *m, struct request *r)
     return true;
 }
 
-bool login_step_done(struct pawl *p, const struct retry_decision *v)
+bool login_step_done(struct pawl *p, const struct retry_decision *d)
 {
-    if (v->cause == CAUSE_NO_AUTH) {
+    if (d->cause == CAUSE_NO_AUTH) {
         set_token(p, "");
     }
     return p->token != NULL;

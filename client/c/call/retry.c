@@ -66,13 +66,13 @@ bool retry_has_no_response(enum pawl_status status)
 }
 
 static bool may_be_applied(const struct outcome *o,
-                           const struct retry_decision *v)
+                           const struct retry_decision *d)
 {
     if (o->claim != RPC_OUTCOME_NONE) {
         return o->claim == RPC_OUTCOME_UNKNOWN;
     }
-    if (!o->maybe_processed || v->cause == CAUSE_BUSY ||
-        v->cause == CAUSE_UNHEALTHY) {
+    if (!o->maybe_processed || d->cause == CAUSE_BUSY ||
+        d->cause == CAUSE_UNHEALTHY) {
         return false;
     }
     /*
@@ -83,7 +83,7 @@ static bool may_be_applied(const struct outcome *o,
                                       o->code == GRPC_ALREADY_EXISTS)) {
         return true;
     }
-    return retry_has_no_response(v->status) || v->cause == CAUSE_TOO_LATE;
+    return retry_has_no_response(d->status) || d->cause == CAUSE_TOO_LATE;
 }
 
 struct retry_decision retry_decide(enum retry_class class,
@@ -92,7 +92,7 @@ struct retry_decision retry_decide(enum retry_class class,
     struct known_error known = cause_find(outcome_error(o));
     enum grpc_code code =
         o->retry == RPC_RETRY_YES ? GRPC_UNAVAILABLE : o->code;
-    struct retry_decision v = {
+    struct retry_decision d = {
         .status = known.status != PAWL_OK ? known.status : status_of_code(code),
         .cause = known.cause,
         .is_final = o->claim >= RPC_OUTCOME_FAILED,
@@ -104,18 +104,18 @@ struct retry_decision retry_decide(enum retry_class class,
         return (struct retry_decision){0};
     }
     if (o->claim == RPC_OUTCOME_APPLIED) {
-        v.status = PAWL_RESULT_LOST;
+        d.status = PAWL_RESULT_LOST;
     } else if (o->claim == RPC_OUTCOME_COMPARISON_FAILED) {
-        v.status = PAWL_COMPARISON_FAILED;
+        d.status = PAWL_COMPARISON_FAILED;
     }
-    v.maybe_applied = may_be_applied(o, &v);
-    is_unavailable = v.status == PAWL_UNAVAILABLE || v.status == PAWL_TIMEOUT;
-    v.retry = v.wait || (is_unavailable && v.cause != CAUSE_UNHEALTHY);
-    if (v.is_final || o->retry == RPC_RETRY_NO ||
-        (class == RETRY_IF_NOT_APPLIED && v.maybe_applied)) {
-        v.retry = false;
+    d.maybe_applied = may_be_applied(o, &d);
+    is_unavailable = d.status == PAWL_UNAVAILABLE || d.status == PAWL_TIMEOUT;
+    d.retry = d.wait || (is_unavailable && d.cause != CAUSE_UNHEALTHY);
+    if (d.is_final || o->retry == RPC_RETRY_NO ||
+        (class == RETRY_IF_NOT_APPLIED && d.maybe_applied)) {
+        d.retry = false;
     }
-    return v;
+    return d;
 }
 
 bool retry_may_replace(unsigned *rejections, uint64_t age_ms)

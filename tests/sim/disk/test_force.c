@@ -45,19 +45,19 @@ static struct disk *make_member(void)
     struct disk *disk = disk_new(1, 4096);
     struct raft_store_options ids = {.cluster_id = CLUSTER, .member_id = SELF};
     struct raft_store_content log = {0};
-    struct bootstrap f = {0};
+    struct bootstrap b = {0};
     struct datadir d = {0};
     char *path;
 
     files_mount(disk, "force", root);
     ids.path = path = mem_printf("%s/raft.db", root);
-    (void)bootstrap_make(&f, voters, ARRAY_LENGTH(voters),
+    (void)bootstrap_make(&b, voters, ARRAY_LENGTH(voters),
                          (struct cluster_identity){.flags_hash = FLAGS_HASH},
                          0);
-    ck_assert(succeeds(bootstrap_create_log(ids, &log, &f)));
+    ck_assert(succeeds(bootstrap_create_log(ids, &log, &b)));
     ck_assert_msg(load(&d), "%s", d.error);
     datadir_release(&d);
-    bootstrap_release(&f);
+    bootstrap_release(&b);
     raft_store_content_release(&log);
     free(path);
     files_unmount(disk);

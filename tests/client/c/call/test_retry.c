@@ -126,9 +126,9 @@ TEST(write_that_may_be_applied_is_never_retried)
     for (int code = 0; code <= 17; code++) {
         struct outcome o = {(enum grpc_code)code, "whatever", true,
                             .claim = RPC_OUTCOME_NONE};
-        struct retry_decision v = retry_decide(RETRY_IF_NOT_APPLIED, &o);
+        struct retry_decision d = retry_decide(RETRY_IF_NOT_APPLIED, &o);
 
-        ck_assert_msg(!v.retry, "code %d", code);
+        ck_assert_msg(!d.retry, "code %d", code);
     }
 }
 
@@ -182,11 +182,11 @@ TEST(every_error_name_has_the_right_decision)
                             names[i].error,
                             status_may_retry(names[i].error) ? RPC_RETRY_YES
                                                              : RPC_RETRY_NO};
-        struct retry_decision v = retry_decide(RETRY_IDEMPOTENT, &o);
+        struct retry_decision d = retry_decide(RETRY_IDEMPOTENT, &o);
 
-        ck_assert_msg(v.status == names[i].status && v.cause == names[i].cause,
-                      "%s: status %d, cause %d", status_name(o.error), v.status,
-                      v.cause);
+        ck_assert_msg(d.status == names[i].status && d.cause == names[i].cause,
+                      "%s: status %d, cause %d", status_name(o.error), d.status,
+                      d.cause);
     }
     ck_assert_int_eq(
         cause_of_cancel_reason("rpc error: code = Unauthenticated desc = "
@@ -213,11 +213,11 @@ TEST(outcome_in_the_trailer_overrules_the_code, .runs = ARRAY_LENGTH(claims))
 {
     struct outcome o = {claims[_i].code, "whatever", true,
                         .claim = claims[_i].claim};
-    struct retry_decision v = retry_decide(RETRY_IF_NOT_APPLIED, &o);
+    struct retry_decision d = retry_decide(RETRY_IF_NOT_APPLIED, &o);
 
-    ck_assert_int_eq(v.status, claims[_i].status);
-    ck_assert_int_eq(v.maybe_applied, claims[_i].maybe_applied);
-    ck_assert_int_eq(v.retry, claims[_i].retry);
+    ck_assert_int_eq(d.status, claims[_i].status);
+    ck_assert_int_eq(d.maybe_applied, claims[_i].maybe_applied);
+    ck_assert_int_eq(d.retry, claims[_i].retry);
 }
 
 TEST(first_round_over_the_endpoints_does_not_wait)
