@@ -1,11 +1,18 @@
 #!/usr/bin/env bash
 # test_etcd_files.sh - files that etcd has written are restored, and etcd restores
-# a backup of pawl. ./make shows what the kept files hold.
+# a backup of pawl. The script ./make has generated the fixtures, and lists their contents.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
 
 export PAWLCTL_USER=root:root
+
+revision=49 n_keys=45
+contents="revision $revision, $n_keys keys"
+# The lock "job" has a holder and a waiter. Each one's key is job/LEASE, and its fencing token is
+# the revision that created the key.
+holder_lease=7 holder_token=6
+waiter_lease=8 waiter_token=7
 
 unpack() { gzip -d <"tests/e2e/etcdfiles/$1.gz" >"$dir/$1"; }
 
@@ -39,14 +46,15 @@ restore() { # FILE [FLAG]
 }
 
 is_unchanged() { # NAME
-    check "$1: revision" exits_with 0 '"revision":49,' ctl get a -w json
+    check "$1: revision" exits_with 0 "\"revision\":$revision," ctl get a -w json
     check "$1: history" exits_with 0 x ctl get gone --rev 4
     check "$1: compaction" exits_with 1 compacted ctl get a --rev 2
     check "$1: large value" test "$(ctl get big --print-value-only | wc -c)" = 10001
     check "$1: negative lease" exits_with 0 '3600s*/app/leased' ctl lease timetolive --keys fffffffffffffffb
     check "$1: lease without keys" exits_with 0 3600s ctl lease timetolive 9
-    check "$1: role" exits_with 0 x ctl --user app:app get /app/leased
-    check "$1: its limit" exits_with 1 "permission denied" ctl --user app:app get a
+    check "$1: a role grants access to its prefix" exits_with 0 x ctl --user app:app get /app/leased
+    check "$1: the role grants no other access" \
+        exits_with 1 "permission denied" ctl --user app:app get a
 }
 
 # ---- from etcd ---------------------------------------------------------------
@@ -54,41 +62,44 @@ is_unchanged() { # NAME
 unpack 3.4.snapshot
 unpack 3.4.db
 unpack 3.7.snapshot
-check "status" exits_with 0 "revision 49, 45 keys" ctl snapshot status "$dir/3.7.snapshot"
-check "status cannot verify all" exits_with 0 "no SHA-256" ctl snapshot status "$dir/3.4.db"
-check "database of a member" exits_with 0 "may be missing the latest writes*revision 49, 45 keys, 4 leases" \
+check "snapshot status shows the contents" exits_with 0 "$contents" ctl snapshot status "$dir/3.7.snapshot"
+check "snapshot status warns of a missing checksum" \
+    exits_with 0 "no SHA-256" ctl snapshot status "$dir/3.4.db"
+check "database of a member" exits_with 0 "may be missing the latest writes*$contents, 4 leases" \
     restore 3.4.db --keep-revisions
 check "database in use" exits_with 1 "stop etcd" \
     flock "$dir/3.4.db" "$build/pawld" --data-dir "$dir/restored2" --restore-from "$dir/3.4.db"
 head -c 30000 "$dir/3.7.snapshot" >"$dir/cut"
 check "file that is cut off" exits_with 1 "unexpected end of file" restore cut
-check "it leaves nothing that starts" test ! -e "$dir/restored/member/state.db"
+check "a failed restore leaves no state.db" test ! -e "$dir/restored/member/state.db"
 
 compressed=tests/e2e/etcdfiles/3.7.snapshot.gz
 restore_from() { # SOURCE FILE: the file comes through a pipe, as standard input
     rm -rf "$dir/restored"
     "$build/pawld" --data-dir "$dir/restored" --restore-from "$1" < <(cat "$2")
 }
-check "compressed file" exits_with 0 "revision 49, 45 keys" restore_from "$compressed" /dev/null
-check "standard input" exits_with 0 "revision 49, 45 keys" restore_from - "$dir/3.7.snapshot"
-check "compressed pipe" exits_with 0 "revision 49, 45 keys" restore_from /dev/stdin "$compressed"
-check "its copy is removed" prints_exactly '' find "$dir/restored" -name 'restoring*'
+check "compressed file" exits_with 0 "$contents" restore_from "$compressed" /dev/null
+check "standard input" exits_with 0 "$contents" restore_from - "$dir/3.7.snapshot"
+check "compressed pipe" exits_with 0 "$contents" restore_from /dev/stdin "$compressed"
+check "the temporary copy of a pipe is removed" prints_exactly '' find "$dir/restored" -name 'restoring*'
 check "empty pipe" exits_with 1 "standard input: the file is empty" restore_from - /dev/null
 check "pipe that is cut off" exits_with 1 "unexpected end of file" restore_from - "$dir/cut"
 head -c -4 "$compressed" >"$dir/cut.gz"
 check "gzip data that is cut off" exits_with 1 "truncated gzip data" restore cut.gz
-check "the restore can be retried there" exits_with 0 "revision 49, 45 keys" \
+check "the restore can be retried there" exits_with 0 "$contents" \
     "$build/pawld" --data-dir "$dir/restored" --restore-from "$compressed"
 
 RESTORE="--restore-from $dir/3.4.snapshot" start "$dir/pawld" one
-check "without the flag the revision rises" test "$(ctl get a -w json | jq .header.revision)" -gt 1000000
-check "and leases are orphaned" exits_with 7 "orphaned*job/7*orphaned*job/8" ctl lock-check job 6
+check "a default restore raises the revision" test "$(ctl get a -w json | jq .header.revision)" -gt 1000000
+check "a default restore orphans the leases" \
+    exits_with 7 "orphaned*job/$holder_lease*orphaned*job/$waiter_lease" ctl lock-check job "$holder_token"
 
 RESTORE="--restore-from $dir/3.7.snapshot --keep-revisions" start "$dir/pawld" one two three
 is_unchanged "etcd 3.7 to pawl"
-check "the flag warns" grep -q "tokens will be reused" "$dir/one.log"
-check "holder and token" quietly ctl lock-check job 6
-check "waiter" exits_with 7 "waits*job/8" ctl lock-check job 7
+check "--keep-revisions logs a warning" grep -q "tokens will be reused" "$dir/one.log"
+check "the holder keeps its token" quietly ctl lock-check job "$holder_token"
+check "the waiter is still waiting" \
+    exits_with 7 "waits*job/$waiter_lease" ctl lock-check job "$waiter_token"
 check "times are not known" exits_with 1 "have no timestamps" ctl get a --at 1h
 auth_token=$(at one log_in root root)
 check "a token is valid at each member" exits_with 0 '"count":"1"' post kv/range '{"key": "YQ=="}'
@@ -102,21 +113,23 @@ delete_once() {
     at one post kv/deleterange '{"key": "eA=="}' -H "pawl-session: $session" -H 'pawl-sequence: 64'
 }
 check "a session works" exits_with 0 '"header"' delete_once
-check "etcd would not start with this role" exits_with 1 UTF-8 ctl role add $'caf\xe9'
-check "nor change this user" exits_with 1 32768 ctl user add --no-password "$(printf %032769d 0)"
+check "a role name that etcd cannot load is rejected" exits_with 1 UTF-8 ctl role add $'caf\xe9'
+check "a user name that is too long for etcd is rejected" \
+    exits_with 1 32768 ctl user add --no-password "$(printf %032769d 0)"
 ctl snapshot save "$dir/backup" >/dev/null
 
 RESTORE="--restore-from $dir/backup --keep-revisions" start "$dir/pawld" one
 is_unchanged "pawl to pawl"
-check "guard" exits_with 0 /guarded/ ctl guard list
+check "the guard is restored" exits_with 0 /guarded/ ctl guard list
 auth_token=$(at one log_in root root)
 check "a session does not survive" exits_with 0 "unknown session" delete_once
-ctl lease revoke 7 >/dev/null
-check "the waiter gets the lock" quietly ctl lock-check job 7
+ctl lease revoke "$holder_lease" >/dev/null
+check "the waiter gets the lock" quietly ctl lock-check job "$waiter_token"
 
 cluster_stop "$dir"
 check "state.db of a member" exits_with 0 "may be missing the latest writes" restore one.data/member/state.db
-check "also through a pipe" exits_with 0 "may be missing the latest writes" restore_from - "$dir/one.data/member/state.db"
+check "state.db through a pipe" \
+    exits_with 0 "may be missing the latest writes" restore_from - "$dir/one.data/member/state.db"
 mapfile -t command <"$dir/one.command"
 check "etcd does not start in the directory" exits_with 1 "member/snap" \
     timeout 120 etcd "${command[@]:1}"
@@ -130,6 +143,8 @@ start "$dir/etcd" one
 is_unchanged "pawl to etcd"
 ctl put new 1 >/dev/null
 ctl snapshot save "$dir/through" >/dev/null
-check "an old bucket of pawl does not count" exits_with 0 '"/guarded/"*not restored*revision 50, 46 keys' \
+check "pawl's bucket is ignored after etcd has written to the file" \
+    exits_with 0 "\"/guarded/\"*not restored*revision $((revision + 1)), $((n_keys + 1)) keys" \
     restore through --keep-revisions
-check "it leaves no guard" test "$(sqlite3 "$dir/restored/member/state.db" 'SELECT count(*) FROM guards')" = 0
+check "the outdated guard is not restored" \
+    test "$(sqlite3 "$dir/restored/member/state.db" 'SELECT count(*) FROM guards')" = 0
