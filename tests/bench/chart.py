@@ -30,7 +30,6 @@ FAULT_ROWS = (
     ("the leader's fsync takes 400 ms", results.Point("fsync", "leader", 1, 400)),
     ("every member's fsync takes 50 ms", results.Point("fsync", "all", 1, 50)),
     ("all packets are delayed by 20 ms", results.Point("delay", "all", 1, 20)),
-    ("all disks write at most 64 KiB/s", results.Point("io", "all", 1, 64)),
 )
 # Most puts fall between two pauses, so this row shows the longest gap instead of the median.
 PAUSE = results.Point("pause", "leader", 1, 1500)
@@ -56,7 +55,7 @@ def measure():
     """Run the parts of the benchmarks that the chart shows."""
     OUTPUT.mkdir(parents=True, exist_ok=True)
     run("run", QUICK="1", ROUNDS="3", SECONDS_EACH="2", TRIALS="10")
-    run("kubernetes", SIZES="16", MEMBERS="1", ROUNDS="3")
+    run("kubernetes", SIZES="16", MEMBERS="3", ROUNDS="3")
     run("sizes")
     points = [str(PAUSE), *(str(point) for _, point in FAULT_ROWS)]
     sweep = [TOP / "tests/bench/faults/sweep.py", "--output", OUTPUT, *points]
@@ -75,7 +74,7 @@ def cells(script, name, column, scale=1):
 
 def panels():
     """Return the rows of each panel, by its title."""
-    rate, ms, kube = "/s", " ms", "16 KB +1"
+    rate, ms, kube = "/s", " ms", "16 KB +3"
     faults = results.load(OUTPUT)
 
     def under_fault(point, result):
@@ -83,16 +82,16 @@ def panels():
 
     return {
         "Throughput (longer is better)": [
-            Row("gets, 3 members, 64 clients", rate, *cells("run", "3-node get 64x1", 0)),
-            Row("puts, 3 members, 64 clients", rate, *cells("run", "3-node put 64x1", 0)),
-            Row("puts, 3 members, 1 client", rate, *cells("run", "3-node put 1x1", 0)),
-            Row("transactions, 1 member, 64 clients", rate, *cells("run", "1-node txn 64x1", 0)),
-            Row("events for 1,000 watches", rate, *cells("run", "1-node watch 1000", 0)),
+            Row("gets, 64 clients", rate, *cells("run", "3-node get 64x1", 0)),
+            Row("puts, 64 clients", rate, *cells("run", "3-node put 64x1", 0)),
+            Row("puts, 1 client", rate, *cells("run", "3-node put 1x1", 0)),
+            Row("transactions, 64 clients", rate, *cells("run", "3-node txn 64x1", 0)),
+            Row("events for 1,000 watches", rate, *cells("run", "3-node watch 1000", 0)),
             Row("Kubernetes updates of 16 KB", rate, *cells("kubernetes", kube, 0)),
         ],
         "Latency and resources (shorter is better)": [
-            Row("wait for a lock, 16 clients", ms, *cells("run", "1-node lock 16x1", 1, 0.001)),
-            Row("CPU time per put, 3 members", " µs", *cells("run", "3-node put 64x1", 3)),
+            Row("wait for a lock, 16 clients", ms, *cells("run", "3-node lock 16x1", 1, 0.001)),
+            Row("CPU time per put", " µs", *cells("run", "3-node put 64x1", 3)),
             Row("Kubernetes: write amplification", " ×", *cells("kubernetes", kube, 3)),
             Row("Kubernetes: private memory", " MB", *cells("kubernetes", kube, 5)),
         ],
@@ -155,6 +154,7 @@ def draw_chart(path):
     column = figure.subplots(len(content), height_ratios=[len(rows) for rows in content.values()])
     for axes, (title, rows) in zip(column, content.items(), strict=True):
         draw_panel(axes, title, rows)
+    figure.suptitle("Clusters of three members", fontsize=12, fontweight="bold")
     figure.legend(
         handles=column[0].containers, loc="upper left", ncols=2, frameon=False, borderaxespad=1.6
     )
