@@ -160,12 +160,12 @@ static bool is_spelling(const char *text, const char *word, char digit)
             (text[0] == digit || strncasecmp(text, word, 1) == 0));
 }
 
-/* Parses text into the field. text is NULL if a switch has no value. */
+/* Parses text into the field. Returns false if text is invalid. */
 static bool parse_value(const struct ctl_kind *k, const char *text, void *field)
 {
     switch (k->type) {
     case SWITCH:
-        *(bool *)field = text == NULL || is_spelling(text, "true", '1');
+        *(bool *)field = is_spelling(text, "true", '1');
         return *(bool *)field || is_spelling(text, "false", '0');
     case TEXT:
         *(const char **)field = text;
@@ -672,6 +672,8 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
     opterr = 0; /* pawlctl prints its own errors */
     while ((got = getopt_long(argc, argv, letters, options, NULL)) != -1) {
         const char letter[] = {'-', (char)optopt, '\0'};
+        /* Only a switch can be given without a value. */
+        const char *value = optarg != NULL ? optarg : "true";
         const struct ctl_flag *f;
         size_t i = 0;
 
@@ -691,14 +693,13 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
         }
         ASSERT(i < n);
         f = flags[i];
-        if (f->letter != 0 && optarg != NULL && optarg[0] == '=') {
-            optarg++; /* -w=json */
+        if (f->letter != 0 && value[0] == '=') {
+            value++; /* -w=json */
         }
-        if (o->as_etcdctl && f->kind == &a_lease && optarg != NULL &&
-            strcmp(optarg, "0") == 0) {
+        if (o->as_etcdctl && f->kind == &a_lease && strcmp(value, "0") == 0) {
             o->lease = 0;
-        } else if (!parse_value(f->kind, optarg, (char *)o + f->offset)) {
-            return mem_printf("--%s: '%s' is not %s", f->name, optarg,
+        } else if (!parse_value(f->kind, value, (char *)o + f->offset)) {
+            return mem_printf("--%s: '%s' is not %s", f->name, value,
                               f->kind->expected);
         }
     }
