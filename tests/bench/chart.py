@@ -154,9 +154,13 @@ def draw_chart(path):
     column = figure.subplots(len(content), height_ratios=[len(rows) for rows in content.values()])
     for axes, (title, rows) in zip(column, content.items(), strict=True):
         draw_panel(axes, title, rows)
-    figure.suptitle("Clusters of three members", fontsize=12, fontweight="bold")
     figure.legend(
-        handles=column[0].containers, loc="upper left", ncols=2, frameon=False, borderaxespad=1.6
+        handles=column[0].containers,
+        title="Clusters of three members",
+        loc="upper left",
+        ncols=2,
+        frameon=False,
+        borderaxespad=0.8,
     )
     save(figure, path)
 
