@@ -422,7 +422,7 @@ void h2_take_turn(struct h2 *c)
 {
     struct h2_loop *l = c->loop;
 
-    ASSERT(c->config.throttle != NULL && c->turn_queue == NULL);
+    ASSERT(c->turn_queue == NULL);
     h2_begin_turn(l);
     handle_input(c, read_input);
     h2_end_turn(l);
@@ -434,7 +434,7 @@ static void on_readable(evutil_socket_t fd, short what, void *context)
 
     (void)fd;
     (void)what;
-    if (c->config.throttle == NULL) {
+    if (!h2_needs_turn(c)) {
         handle_input(c, read_input);
     } else if (h2_may_begin_turn(c->loop)) {
         h2_take_turn(c);

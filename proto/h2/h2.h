@@ -43,7 +43,7 @@ struct h2_turn_queue {
  * can cost milliseconds in OpenSSL, nghttp2 or a handler, so the limit is on
  * time, whatever it is spent on: all throttled connections of a loop take
  * turns, for a few milliseconds of each iteration. Other connections are read
- * in every iteration.
+ * in every iteration, unless their stream has has_large_input set.
  *
  * The queues of all throttles are served round-robin. So a flood hardly delays
  * other ports, addresses with few new connections, or, if it consists of TLS
@@ -73,6 +73,8 @@ struct h2_loop {
      */
     size_t n_bulk_readers, n_bulk_readers_before;
     TAILQ_HEAD(, h2_turn_queue) turn_queues; /* the first has the next turn */
+    /* The queue for connections that take turns but have no throttle. */
+    struct h2_turn_queue large_inputs;
     uint64_t turn_start_us;   /* when the current turn began, on clock_us() */
     uint64_t turns_us;        /* the time spent on turns since the last flush */
     void *callbacks, *option; /* nghttp2's callbacks and options */
@@ -179,6 +181,13 @@ struct h2_stream {
      * chunk.
      */
     size_t chunk_bytes;
+    /*
+     * For HTTP/1.1, the owner sets this while it collects a large message. Any
+     * read may complete the message, and then costs as much as parsing all of
+     * it. Hundreds of messages can end in one iteration, so the connection
+     * takes turns (struct h2_throttle) even if it has authenticated.
+     */
+    bool has_large_input;
 };
 
 /* on_closed gets this error, or one of HTTP/2, if the connection is lost. */
@@ -352,7 +361,7 @@ void h2_free(struct h2 *c);
  */
 void h2_evict(struct h2 *c);
 
-/* The peer has authenticated, so its input no longer waits for a turn. */
+/* The peer has authenticated, so its throttle no longer applies. */
 void h2_unthrottle(struct h2 *c);
 
 void *h2_owner(const struct h2 *c);

@@ -8,7 +8,7 @@
  *     session.c  nghttp2's session
  *     stream.c   streams and their output
  *     ping.c     keepalive, drain
- *     turns.c    the order in which throttled connections are read
+ *     turns.c    which connections take turns, and in which order
  *     socket.c   reads and writes, with or without TLS
  */
 #ifndef PAWL_H2_INTERNAL_H
@@ -150,7 +150,7 @@ struct h2 {
  * c.
  */
 void h2_fail(struct h2 *c, const char *reason);
-/* Handle the input of a throttled connection for one turn. This may free c. */
+/* Handle the input of a connection for one turn. This may free c. */
 void h2_take_turn(struct h2 *c);
 
 /* ---- session.c ----------------------------------------------------------- */
@@ -209,6 +209,8 @@ void h2_finish_drain(struct h2 *c);
 
 /* ---- turns.c ------------------------------------------------------------- */
 
+/* Returns true if c may be read only in a turn. */
+bool h2_needs_turn(const struct h2 *c);
 /* Returns true if this iteration has time left, and no connection waits. */
 bool h2_may_begin_turn(const struct h2_loop *l);
 void h2_begin_turn(struct h2_loop *l);

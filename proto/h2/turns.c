@@ -1,6 +1,6 @@
 /*
- * turns.c - schedules the input of unauthenticated connections. See struct
- * h2_throttle for the rule.
+ * turns.c - schedules the input of unauthenticated connections, and of those
+ * that receive a large JSON message. See struct h2_throttle for the rule.
  *
  *              input, but no time or others are waiting
  *     reading -------------------------------------------> waiting
@@ -13,13 +13,25 @@
 
 /* No turn begins after turns have used this much of an event loop iteration. */
 #define ITERATION_US 3000
-/* A turn ends with the first slice of input that ends after this time. */
+/* HTTP/2: a turn ends with the first slice that ends after this time. */
 #define TURN_US 500
 
 static struct h2_turn_queue *queue_for(const struct h2 *c)
 {
+    if (c->config.throttle == NULL) {
+        return &c->loop->large_inputs;
+    }
     return &c->config.throttle
                 ->queues[c->state == H2_HANDSHAKE][c->config.is_one_of_many];
+}
+
+bool h2_needs_turn(const struct h2 *c)
+{
+    const struct h2_stream *s = TAILQ_FIRST(&c->streams);
+
+    /* A waiting connection keeps its place, even if its request has ended. */
+    return c->config.throttle != NULL || c->turn_queue != NULL ||
+           (s != NULL && s->has_large_input);
 }
 
 bool h2_may_begin_turn(const struct h2_loop *l)

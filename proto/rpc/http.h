@@ -104,6 +104,11 @@ const struct rpc_method *rpc_http_called(const struct rpc_call *c);
  */
 void rpc_http_message(struct rpc_call *c, uint8_t *message, size_t size);
 void rpc_http_half_close(struct rpc_call *c);
+/*
+ * For on_data(): report how many bytes of an incomplete message have been
+ * collected. See has_large_input in struct h2_stream.
+ */
+void rpc_http_set_unparsed_bytes(struct rpc_call *c, size_t size);
 size_t rpc_http_message_bytes_max(const struct rpc_call *c);
 /* For on_finish: the text of rpc_call_set_detail(); NULL: there is none. */
 const char *rpc_http_detail(const struct rpc_call *c);

@@ -498,6 +498,11 @@ static void half_close(struct rpc_call *c)
     }
 }
 
+void rpc_http_set_unparsed_bytes(struct rpc_call *c, size_t size)
+{
+    c->stream.has_large_input = size > SMALL_MESSAGE_BYTES;
+}
+
 void rpc_http_half_close(struct rpc_call *c)
 {
     if (!call_has_ended(c)) {

@@ -398,6 +398,7 @@ void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size)
             pass_message(j);
         }
     }
+    rpc_http_set_unparsed_bytes(c, j->value.size);
     count_memory(j);
 }
 

@@ -222,6 +222,10 @@ static const struct attack attacks[] = {
     {{"many scrapes", .n_keys = 1},
      .route = "/metrics", .is_http1 = true, .n_requests = 2,
      .n_connections = 300},
+    {{"large JSON requests that end together", .n_keys = 1},
+     "KV/Txn", TXN_RANGE, 1500, .is_http1 = true, .n_requests = 1,
+     .n_connections = 100, .iteration_work_max = SMALL_ITERATION,
+     .limit_includes_input = true},
 };
 /* clang-format on */
 #define DEFAULT_SEED 1001
