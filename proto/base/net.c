@@ -122,21 +122,28 @@ void net_free(struct addrinfo *ai)
     }
 }
 
+union ip_address {
+    struct sockaddr_in6 v6;
+    struct sockaddr_in v4;
+    struct sockaddr any;
+};
+
+/* The result is in network byte order. */
+static in_port_t port_of(const union ip_address *a)
+{
+    return a->any.sa_family == AF_INET6 ? a->v6.sin6_port : a->v4.sin_port;
+}
+
 static int bound_port(evutil_socket_t fd)
 {
-    union {
-        struct sockaddr_in6 v6;
-        struct sockaddr_in v4;
-        struct sockaddr any;
-    } address = {0};
+    union ip_address address = {0};
     socklen_t size = sizeof(address);
 
     if (getsockname(fd, &address.any, &size) != 0 ||
         address.any.sa_family == AF_UNIX) {
         return 0;
     }
-    return ntohs(address.any.sa_family == AF_INET6 ? address.v6.sin6_port
-                                                   : address.v4.sin_port);
+    return ntohs(port_of(&address));
 }
 
 bool net_is_loopback(const char *address)
@@ -208,30 +215,65 @@ static int remove_stale_socket(const struct addrinfo *ai)
     return 0;
 }
 
+static int listen_at(const struct sockaddr *address, socklen_t size,
+                     int backlog, evutil_socket_t *fd)
+{
+    int zero = 0, one = 1, error;
+
+    *fd = socket(address->sa_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC,
+                 0);
+    if (*fd < 0) {
+        return errno;
+    }
+    (void)setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
+    /* Override net.ipv6.bindv6only. Other families reject the option. */
+    (void)setsockopt(*fd, IPPROTO_IPV6, IPV6_V6ONLY, &zero, sizeof(zero));
+    if (bind(*fd, address, size) != 0 || listen(*fd, backlog) != 0) {
+        error = errno;
+        evutil_closesocket(*fd);
+        return error;
+    }
+    return 0;
+}
+
+/* Listen on a dual-stack socket, or on IPv4 alone if IPv6 is unavailable. */
+static int listen_at_wildcard(in_port_t port, int backlog, evutil_socket_t *fd)
+{
+    union ip_address a = {.v6 = {.sin6_family = AF_INET6, .sin6_port = port}};
+    union ip_address b = {.v4 = {.sin_family = AF_INET, .sin_port = port}};
+    int error = listen_at(&a.any, sizeof(a.v6), backlog, fd);
+
+    if (error == 0 || error == EADDRINUSE) {
+        return error;
+    }
+    return listen_at(&b.any, sizeof(b.v4), backlog, fd);
+}
+
+static bool is_wildcard(const union ip_address *a)
+{
+    return a->any.sa_family == AF_INET6
+               ? IN6_IS_ADDR_UNSPECIFIED(&a->v6.sin6_addr)
+               : a->any.sa_family == AF_INET &&
+                     a->v4.sin_addr.s_addr == INADDR_ANY;
+}
+
 int net_listen(const struct addrinfo *ai, int backlog, evutil_socket_t *fd,
                int *port)
 {
-    int one = 1;
+    union ip_address ip = {0};
     int error = ai->ai_family == AF_UNIX ? remove_stale_socket(ai) : 0;
 
     if (error != 0) {
         return error;
     }
-    *fd = socket(ai->ai_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
-    if (*fd < 0) {
-        return errno;
-    }
-    (void)setsockopt(*fd, SOL_SOCKET, SO_REUSEADDR, &one, sizeof(one));
-    if (bind(*fd, ai->ai_addr, ai->ai_addrlen) != 0 ||
-        listen(*fd, backlog) != 0) {
-        error = errno;
-        evutil_closesocket(*fd);
-        return error;
-    }
-    if (port != NULL) {
+    memcpy(&ip, ai->ai_addr, MIN(sizeof(ip), ai->ai_addrlen));
+    error = is_wildcard(&ip)
+                ? listen_at_wildcard(port_of(&ip), backlog, fd)
+                : listen_at(ai->ai_addr, ai->ai_addrlen, backlog, fd);
+    if (error == 0 && port != NULL) {
         *port = bound_port(*fd);
     }
-    return 0;
+    return error;
 }
 
 int net_connect_numeric(const char *address, evutil_socket_t *fd)

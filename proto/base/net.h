@@ -42,8 +42,11 @@ void net_free(struct addrinfo *ai); /* NULL is fine */
  */
 bool net_is_loopback(const char *address);
 
-/* Returns 0 or an errno. *port (if not NULL) gets the bound port. The file of a
- * Unix socket is replaced if no process listens on it. */
+/*
+ * Returns 0 or an errno. *port (if not NULL) gets the bound port. The file of a
+ * Unix socket is replaced if no process listens on it. As in etcd, 0.0.0.0 and
+ * [::] both mean all addresses of both families.
+ */
 int net_listen(const struct addrinfo *ai, int backlog, evutil_socket_t *fd,
                int *port);
 /* Start to connect to a numeric address, without blocking. Returns 0 or an

@@ -363,12 +363,10 @@ static void add_ports(struct port **ports, size_t *n_ports, const char *flag,
     url_list_free(list, n);
 }
 
-/* Returns true if wildcard is the wildcard address of address's IP version. */
-static bool includes(const char *wildcard, const char *address)
+static bool is_wildcard(const char *address)
 {
-    const char *any = address[0] == '[' ? "[::]:" : "0.0.0.0:";
-
-    return strncmp(wildcard, any, strlen(any)) == 0;
+    return strncmp(address, "0.0.0.0:", strlen("0.0.0.0:")) == 0 ||
+           strncmp(address, "[::]:", strlen("[::]:")) == 0;
 }
 
 /*
@@ -384,7 +382,7 @@ static bool is_same_port(const char *a, const char *b)
         return path_a != NULL && path_b != NULL && strcmp(path_a, path_b) == 0;
     }
     return strcmp(port, strrchr(b, ':')) == 0 && strcmp(port, ":0") != 0 &&
-           (strcasecmp(a, b) == 0 || includes(a, b) || includes(b, a));
+           (strcasecmp(a, b) == 0 || is_wildcard(a) || is_wildcard(b));
 }
 
 static bool report_same_port(const struct port *p, const struct port *other)

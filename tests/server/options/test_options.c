@@ -435,6 +435,10 @@ static const struct {
      "http:// and https:// on the same port"},
     {{"--listen-peer-urls=http://127.0.0.1:2379"},
      "the same port as --listen-peer-urls"},
+    {{"--listen-client-urls=http://0.0.0.0:1,http://[::1]:1"},
+     "the same port twice"},
+    {{"--listen-client-urls=http://127.0.0.1:1,http://[::]:1"},
+     "the same port twice"},
     {{"--listen-metrics-urls=http://0.0.0.0:2379"},
      "--listen-metrics-urls 'http://0.0.0.0:2379' has the same port"},
     {{"--listen-peer-urls=unix://s:1", "--initial-cluster-state=existing"},
@@ -467,7 +471,7 @@ TEST(one_port_may_be_opened_on_different_addresses)
     struct options o;
 
     ck_assert_int_eq(
-        PARSE(&o, "--listen-client-urls=http://0.0.0.0:1,http://[::1]:1",
+        PARSE(&o, "--listen-client-urls=http://127.0.0.1:1,http://[::1]:1",
               "--listen-metrics-urls=http://h:0,http://0.0.0.0:0,unix://h:1", ),
         OPTIONS_RUN);
     options_release(&o);
