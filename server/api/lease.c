@@ -92,6 +92,7 @@ struct keep_alive {
     struct keep_alive_stream *stream;
     enum { KEEP_ALIVE_WAITING, KEEP_ALIVE_STARTED, KEEP_ALIVE_DONE } state;
     int64_t ttl_s;
+    uint64_t done_ms; /* when ttl_s arrived, on node_now_ms() */
     int64_t revision; /* the store's revision before the renewal */
 };
 
@@ -116,6 +117,8 @@ struct keep_alive_stream {
     struct task starter; /* starts the waiting keepalives */
     /* The client has finished sending. */
     bool half_closed;
+    /* The list has had keepalives for different leases at the same time. */
+    bool is_shared;
 };
 
 /*
@@ -199,6 +202,14 @@ static void fail_stream(struct keep_alive_stream *ks, enum status st)
     rpc_call_fail(ks->call, st);
 }
 
+/* Has this member applied a revoke of the lease that k has renewed? */
+static bool is_revoked(struct applier *a, const struct keep_alive *k)
+{
+    return applier_index(a) >= k->query.granted_index &&
+           lease_granted_index(applier_leases(a), k->query.id) !=
+               k->query.granted_index;
+}
+
 static void send_keep_alive(struct keep_alive_stream *ks,
                             const struct keep_alive *k)
 {
@@ -209,13 +220,14 @@ static void send_keep_alive(struct keep_alive_stream *ks,
     service_fill_header(ks->service, &header, k->revision);
     rs.header = &header;
     rs.id = k->query.id;
-    rs.ttl = k->ttl_s;
+    rs.ttl = is_revoked(ks->service->applier, k) ? 0 : k->ttl_s;
     rpc_call_send(ks->call, &rs.base);
 }
 
 /*
  * Sends the responses that are ready, in request order. Finishes a half-closed
- * stream after the last one.
+ * stream after the last one. A response that has waited for its whole TTL says
+ * nothing about the lease any more, so the client must ask again.
  */
 static void send_in_order(struct keep_alive_stream *ks)
 {
@@ -223,6 +235,13 @@ static void send_in_order(struct keep_alive_stream *ks)
 
     while ((k = TAILQ_FIRST(&ks->list)) != NULL &&
            k->state == KEEP_ALIVE_DONE) {
+        uint64_t waited_s =
+            (node_now_ms(ks->service->node) - k->done_ms) / 1000;
+
+        if (k->ttl_s > 0 && waited_s >= (uint64_t)k->ttl_s) {
+            fail_stream(ks, ST_TIMEOUT);
+            return;
+        }
         send_keep_alive(ks, k);
         keep_alive_free(ks, k);
     }
@@ -241,6 +260,7 @@ static void keep_alive_done(struct node_lease_query *q, enum status st,
     (void)granted_ttl_s;
     end_keep_alive(ks, k);
     k->ttl_s = ttl_s;
+    k->done_ms = node_now_ms(ks->service->node);
     if (st != ST_OK) {
         fail_stream(ks, st);
         return;
@@ -268,6 +288,17 @@ static void on_keep_alive_open(struct rpc_call *c, const void *m)
     rpc_call_set_context(c, ks);
 }
 
+static void mark_shared(struct keep_alive_stream *ks)
+{
+    struct keep_alive *k;
+
+    ks->is_shared = true;
+    TAILQ_FOREACH(k, &ks->list, link)
+    {
+        k->query.delays_others = true;
+    }
+}
+
 static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
 {
     const Etcdserverpb__LeaseKeepAliveRequest *rq =
@@ -292,8 +323,12 @@ static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
     k->query.renew = true;
     k->query.needs_in_sync = ks->requires_leader;
     k->query.id = rq->id;
+    k->query.delays_others = ks->is_shared;
     k->query.done = keep_alive_done;
     TAILQ_INSERT_TAIL(&ks->list, k, link);
+    if (!ks->is_shared && TAILQ_FIRST(&ks->list)->query.id != rq->id) {
+        mark_shared(ks);
+    }
     if (ks->first_waiting == NULL) {
         ks->first_waiting = k;
     }

@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "server/node/internal.h"
+#include "server/request/write.h"
 #include "tests/server/fixture/one_node.h"
 #include "tests/suite.h"
 
@@ -205,6 +206,70 @@ TEST(renewals_of_a_stream_time_out_together,
     one_node_settle();
     one_node_pass_ms(7500);
     ck_assert_int_eq(call_wait(&r), GRPC_UNAVAILABLE);
+}
+
+/* The renewal of lease 1 is late, and waits for the disk. Lease 2 is new. */
+static void renew_late_while_the_disk_hangs(struct call *r, int64_t other_ttl_s)
+{
+    one_node_grant(1, 60);
+    one_node_pass_ms(55000);
+    one_node_grant(2, other_ttl_s);
+    one_node.disk_hangs = true;
+    open_keep_alive(r, false);
+    keep_alive(r, 1);
+}
+
+static const struct {
+    int64_t second_id, ttl_s;
+    unsigned pause_ms;
+    bool is_confirmed;
+} behind_late[] = {
+    {1, 60, 20000, true},                       /* no other lease waits */
+    {2, 60, 6000, true},  {2, 60, 8000, false}, /* the request timeout */
+    {2, 3, 2000, true},   {2, 3, 3100, false},  /* the lease has expired */
+};
+
+TEST(response_behind_a_late_renewal_is_timely_or_an_error,
+     .runs = ARRAY_LENGTH(behind_late))
+{
+    struct call r;
+
+    renew_late_while_the_disk_hangs(&r, behind_late[_i].ttl_s);
+    keep_alive(&r, behind_late[_i].second_id);
+    one_node_settle();
+    one_node_pass_ms(behind_late[_i].pause_ms);
+    ck_assert_int_eq(r.n_messages, 0);
+    one_node.disk_hangs = false;
+    one_node_pass_ms(200);
+    one_node_until(r.closed || r.n_messages == 2);
+    if (behind_late[_i].is_confirmed) {
+        ck_assert(!r.closed);
+        ck_assert_int_eq(r.keep_alive->ttl, behind_late[_i].ttl_s);
+        rpc_call_cancel(r.call);
+    } else {
+        ck_assert_int_lt(r.n_messages, 2);
+        ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
+    }
+}
+
+TEST(delayed_response_does_not_confirm_a_revoked_lease)
+{
+    Pawl__Command__V1__LeaseRevoke revoke =
+        PAWL__COMMAND__V1__LEASE_REVOKE__INIT;
+    struct fake_write write;
+    struct call r;
+
+    renew_late_while_the_disk_hangs(&r, 60);
+    keep_alive(&r, 2);
+    one_node_settle();
+    revoke.id = 2;
+    one_node_propose(&write, COMMAND_WITH(LEASE_REVOKE, lease_revoke, &revoke));
+    one_node_pass_ms(200);
+    one_node.disk_hangs = false;
+    one_node_pass_ms(200);
+    one_node_until(r.n_messages == 2);
+    ck_assert_int_eq(r.keep_alive->ttl, 0);
+    rpc_call_cancel(r.call);
 }
 
 /* Keepalives are small, but a client could send any number of them. */
