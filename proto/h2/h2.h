@@ -32,7 +32,7 @@ struct h2;
 
 TAILQ_HEAD(h2_list, h2);
 
-/* Connections that have input and wait for a turn, oldest first. */
+/* Connections that have input and wait for a turn, the next one first. */
 struct h2_turn_queue {
     struct h2_list waiting;
     TAILQ_ENTRY(h2_turn_queue) link; /* in the loop, unless waiting is empty */

@@ -66,7 +66,12 @@ void h2_wait_for_turn(struct h2 *c)
         TAILQ_INIT(&q->waiting); /* it may only have been zeroed */
         TAILQ_INSERT_TAIL(&c->loop->turn_queues, q, link);
     }
-    TAILQ_INSERT_TAIL(&q->waiting, c, turn_link);
+    /* A handshake that has begun goes first, so that its work is not wasted. */
+    if (c->state == H2_HANDSHAKE && tls_has_begun(c->tls)) {
+        TAILQ_INSERT_HEAD(&q->waiting, c, turn_link);
+    } else {
+        TAILQ_INSERT_TAIL(&q->waiting, c, turn_link);
+    }
     c->turn_queue = q;
     /* The input that stays in the socket must be counted. */
     h2_measure_socket(c);
@@ -98,6 +103,11 @@ struct h2 *h2_next_turn(struct h2_loop *l)
         TAILQ_REMOVE(&l->turn_queues, q, link);
         TAILQ_INSERT_TAIL(&l->turn_queues, q, link);
         h2_stop_waiting(c);
+        if (c->state == H2_HANDSHAKE && !tls_has_begun(c->tls) &&
+            c->timer.is_set) {
+            /* The wait may have used up nearly all of the handshake's time. */
+            timer_set(l->base, &c->timer, clock_ms() + c->config.handshake_ms);
+        }
         /* Backpressure may have paused the connection while it waited. */
         if (!c->paused) {
             return c;

@@ -3,6 +3,7 @@
  */
 #include <stdlib.h>
 #include <string.h>
+#include <sys/socket.h>
 
 #include "proto/tls/cert.h"
 #include "proto/tls/tls.h"
@@ -163,6 +164,91 @@ TEST(many_handshakes_are_spread_over_several_iterations)
     }
     buffer_release(&hello);
     tls_session_free(session);
+}
+
+#define CROWD 60
+static struct raw crowd[CROWD];
+static struct tls_session *sessions[CROWD];
+
+/* Process what client i has received, and send its next handshake messages. */
+static void continue_client(int i)
+{
+    static uint8_t in[8192], plain[sizeof(in) + TLS_RECORD_BYTES];
+    ssize_t n = recv(crowd[i].fd, in, sizeof(in), MSG_DONTWAIT);
+    struct buffer out = {0};
+
+    if (n > 0) {
+        ck_assert_int_ge(tls_decrypt(sessions[i], in, (size_t)n, plain), 0);
+    }
+    tls_encrypt(sessions[i], NULL, 0, &out);
+    ck_assert_int_eq(send(crowd[i].fd, out.data, out.size, MSG_NOSIGNAL),
+                     (ssize_t)out.size);
+    buffer_release(&out);
+}
+
+/* All clients send a ClientHello. They share a queue, since none is one of many
+ * at its address. */
+static void start_crowd(void)
+{
+    start();
+    for (int i = 0; i < CROWD; i++) {
+        raw_connect_from(&crowd[i], &w, 2 + i);
+        world_iteration(&w);
+    }
+    for (int i = 0; i < CROWD; i++) {
+        sessions[i] = tls_connect(w.tls, "localhost");
+        continue_client(i);
+    }
+    work_takes_time = true;
+}
+
+static void release_crowd(void)
+{
+    work_takes_time = false;
+    for (int i = 0; i < CROWD; i++) {
+        raw_close(&crowd[i]);
+        tls_session_free(sessions[i]);
+    }
+}
+
+static bool has_input(int i)
+{
+    char byte;
+
+    return recv(crowd[i].fd, &byte, 1, MSG_DONTWAIT | MSG_PEEK) > 0;
+}
+
+/* Complete client i's handshake, and wait for the response to an HTTP request.
+ */
+static void finish_client(int i)
+{
+    struct buffer out = {0};
+
+    continue_client(i);
+    ck_assert(tls_is_open(sessions[i]));
+    tls_encrypt(sessions[i], "GET /", 5, &out);
+    raw_write(&crowd[i], out.data, out.size);
+    buffer_release(&out);
+    world_until(&w, has_input(i));
+}
+
+TEST(begun_handshake_does_not_wait_behind_new_ones, .setup = start_crowd)
+{
+    world_until(&w, has_input(0));
+    finish_client(0);
+    ck_assert(!has_input(CROWD - 1));
+    release_crowd();
+}
+
+TEST(wait_for_the_first_turn_does_not_shorten_a_handshake, .setup = start_crowd)
+{
+    world_until(&w, has_input(0));
+    test_clock_advance((int64_t)w.limits.handshake_ms * 2 / 3);
+    world_until(&w, has_input(CROWD - 1));
+    test_clock_advance((int64_t)w.limits.handshake_ms * 2 / 3);
+    world_iteration(&w);
+    finish_client(CROWD - 1);
+    release_crowd();
 }
 
 int main(void)
