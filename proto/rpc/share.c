@@ -13,9 +13,11 @@
 #define ERROR_RESPONSES_MAX 20 /* see server_rejects_at_once() */
 /*
  * Beyond this many open calls on unauthenticated connections, each of them may
- * have only one. Their deadlines could all pass in one event loop iteration.
+ * have only a health watch and the call that authenticates it. Their deadlines
+ * could all pass in one event loop iteration.
  */
 #define UNAUTHENTICATED_CALLS_MAX 5000
+#define UNAUTHENTICATED_OWN_CALLS 2
 
 void server_call_update_charge(struct rpc_call *c)
 {
@@ -86,7 +88,8 @@ bool server_rejects_at_once(const struct server_connection *connection)
 {
     char text[SHARE_TEXT_BYTES];
 
-    if (connection->is_unauthenticated && connection->n_calls > 0 &&
+    if (connection->is_unauthenticated &&
+        connection->n_calls >= UNAUTHENTICATED_OWN_CALLS &&
         connection->server->n_unauthenticated_calls >=
             UNAUTHENTICATED_CALLS_MAX) {
         report_over_share(connection, text);

@@ -150,6 +150,9 @@ TEST(unauthenticated_calls_are_limited_but_a_new_client_can_log_in)
     ck_assert(!held[5000].maybe_processed);
     ck_assert_int_eq(w.n_opened, 5000);
 
+    /* gRPC opens a health watch before the first call of a connection. */
+    (void)raw_post(&client, "/test.T/Chat", "", 0, false);
+    raw_until(&client, w.n_opened == 5001);
     has_credentials = true;
     login = raw_stream(
         &client, raw_post(&client, "/test.T/Echo", body.data, body.size, true));
