@@ -18,6 +18,11 @@
 #define FLUSH_BYTES_MAX (4 * FLUSH_BYTES)
 #define SMALL_BYTES ((size_t)4 << 10)
 /*
+ * One flush makes this many writes for throttled connections. Each message of a
+ * JSON stream is a write of its own, however small it is.
+ */
+#define THROTTLED_WRITES_MAX 256
+/*
  * Empty sockets that are being read are measured round-robin, this many at a
  * time. Only segments that arrive out of order can fill them unnoticed.
  */
@@ -116,7 +121,7 @@ static size_t flush(struct h2 *c)
 void h2_loop_flush(struct h2_loop *l)
 {
     const struct timeval now = {0, 0};
-    size_t written = 0;
+    size_t written = 0, n_throttled = 0;
     struct h2 *c;
 
     if (l->busy) {
@@ -134,11 +139,14 @@ void h2_loop_flush(struct h2_loop *l)
         TAILQ_REMOVE(&l->dirty, c, queue_link);
         c->queue = NULL;
         if ((written >= FLUSH_BYTES && c->queued > WRITE_BYTES) ||
-            (written >= FLUSH_BYTES_MAX && c->queued > SMALL_BYTES)) {
+            (written >= FLUSH_BYTES_MAX && c->queued > SMALL_BYTES) ||
+            (c->config.throttle != NULL &&
+             n_throttled >= THROTTLED_WRITES_MAX)) {
             h2_enqueue(c, &l->late);
         } else {
             struct h2_hook after_io = c->config.after_io;
 
+            n_throttled += c->config.throttle != NULL;
             written += flush(c); /* may free c */
             if (after_io.call != NULL) {
                 after_io.call(after_io.context);
