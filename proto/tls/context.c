@@ -203,6 +203,26 @@ static void set_groups(SSL_CTX *ctx)
 }
 
 /*
+ * OpenSSL searches all of a client's groups for each of its key shares, so a
+ * long list of groups makes one step of the handshake take quadratic time.
+ */
+static int check_hello(SSL *ssl, int *alert, void *context)
+{
+    const size_t groups_max = 256;
+    const unsigned char *groups;
+    size_t size = 0; /* two bytes for the length, and two for each group */
+
+    (void)context;
+    (void)SSL_client_hello_get0_ext(ssl, TLSEXT_TYPE_supported_groups, &groups,
+                                    &size);
+    if (size > 2 + 2 * groups_max) {
+        *alert = SSL_AD_ILLEGAL_PARAMETER;
+        return SSL_CLIENT_HELLO_ERROR;
+    }
+    return SSL_CLIENT_HELLO_SUCCESS;
+}
+
+/*
  * No session is resumed: a resumed one would not check the certificate again,
  * which may have expired. Connections live long, so this costs little.
  */
@@ -216,6 +236,7 @@ static void set_options(SSL_CTX *ctx, const struct tls *t)
     SSL_CTX_set_options(ctx, SSL_OP_NO_RX_CERTIFICATE_COMPRESSION);
 #endif
     set_groups(ctx);
+    SSL_CTX_set_client_hello_cb(ctx, check_hello, NULL);
     /* Prefer the suites of TLS 1.3 in etcd's order, the fastest first. */
     SSL_CTX_set_ciphersuites(ctx,
                              "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:"

@@ -244,6 +244,8 @@ static const char *explain(int reason, bool is_server)
     switch (reason) {
     case SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE:
         return "the client did not send a certificate";
+    case SSL_R_CALLBACK_FAILED:
+        return is_server ? "the client offers too many key exchanges" : NULL;
     case SSL_R_WRONG_VERSION_NUMBER:
         return is_server ? NULL : "the server does not use TLS on this port";
     case SSL_R_UNSUPPORTED_PROTOCOL:

@@ -34,6 +34,7 @@ class Input:
     data: bytes
     is_client_hello: bool = False  # if not, a TLS handshake comes first where the port uses TLS
     chain: tuple = ()  # certificates in DER, which follow the client's own in that handshake
+    reads_in_bursts: bool = False  # all connections read at the same moment, and then reconnect
 
 
 # ---- TLS -------------------------------------------------------------------------------
@@ -51,6 +52,25 @@ def hello(group, version="tls1_3"):
         with subprocess.Popen(command.split(), stdin=pipe, stdout=pipe, stderr=pipe):
             with server.accept()[0] as client:
                 return Input(client.recv(65536), is_client_hello=True)
+
+
+def _vector(length_bytes, body):
+    return len(body).to_bytes(length_bytes, "big") + body
+
+
+def long_hello(n_groups, n_shares):
+    """Offer many unknown groups, and many key shares for the last one (RFC 8446, section 4.2)."""
+    x25519 = b"\0\x1d"
+    extensions = {
+        43: _vector(1, b"\3\4"),  # supported_versions
+        13: _vector(2, b"\4\3\x08\4\x08\7"),  # signature_algorithms
+        10: _vector(2, b"aa" * (n_groups - 2) + b"zz" + x25519),  # supported_groups
+        51: _vector(2, b"zz\0\1k" * n_shares + x25519 + _vector(2, b"\x09" + bytes(31))),
+    }
+    body = b"\3\3" + bytes(33) + _vector(2, b"\x13\1") + _vector(1, b"\0")
+    body += _vector(2, b"".join(bytes([0, k]) + _vector(2, v) for k, v in extensions.items()))
+    records = (b"\x16\3\1" + _vector(2, part) for part in pieces(b"\1" + _vector(3, body)))
+    return Input(b"".join(records), is_client_hello=True)
 
 
 def _der(tag, *parts):
@@ -154,11 +174,18 @@ def json_body(value, n):
     return Input((head + body).encode())
 
 
+def json_stream(n):
+    """Send many watch requests, and let their rejections accumulate before reading them."""
+    head = f"POST /v3/watch HTTP/1.1\r\nContent-Length: {2 * n}\r\n\r\n"
+    return Input(head.encode() + b"{}" * n, reads_in_bursts=True)
+
+
 CHOICES = {
     hello: {
         "group": ["X25519", "X448", "P-256", "P-384", "P-521", "ffdhe2048", "ffdhe8192"],
         "version": ["tls1_2", "tls1_3", "tls1_3"],
     },
+    long_hello: {"n_groups": [256, 16000], "n_shares": [1, 6500]},
     chain: {
         "length": [1, 15, 40, 400],
         "key": ["Ed25519", "P-224", "RSA-16384", "custom curve"],
@@ -177,4 +204,5 @@ CHOICES = {
         "path": ["/etcdserverpb.KV/Txn", "/pawl.peer.v1.Peer/Forward"],
     },
     json_body: {"value": ["0", "{}", "1.5e300", '{"key":"aw=="}'], "n": [500, 2700, 49000]},
+    json_stream: {"n": [100, 1500]},
 }

@@ -29,6 +29,8 @@ LONG_ITERATION_MS = 50
 LONG_ITERATIONS_MAX = 3
 ITERATION_MS_MAX = 500
 
+BURST_INTERVAL_S = 4
+
 PORTS = "client", "peer", "metrics"
 TOKEN_KEYS = {
     "simple": None,
@@ -43,6 +45,8 @@ KNOWN_ATTACKS = {
         ("client peer", inputs.hello, {"group": "X25519"}),
         ("client peer", inputs.hello, {"group": "P-521"}),
         ("client peer", inputs.hello, {"group": "ffdhe8192"}),
+        ("client peer", inputs.long_hello, {"n_groups": 16000, "n_shares": 6500}),
+        ("client peer", inputs.long_hello, {"n_groups": 256, "n_shares": 12900}),
         ("client peer", inputs.chain, {"length": 400}),
         ("client peer", inputs.chain, {"length": 1, "key": "custom curve"}),
         ("client peer", inputs.chain, {"length": 1, "name_parts": 300, "crl_points": 250}),
@@ -52,6 +56,7 @@ KNOWN_ATTACKS = {
         ("peer", inputs.headers, {}),
         ("client", inputs.tokens, {"signature_bytes": 32}),
         ("client", inputs.json_body, {"value": "{}", "n": 49000}),
+        ("client", inputs.json_stream, {"n": 1500}),
         ("client", inputs.message, {"n_items": 500000}),
         ("peer", inputs.message, {"n_items": 130000, "path": "/pawl.peer.v1.Peer/Forward"}),
     ],
@@ -185,6 +190,14 @@ class Cluster(contextlib.ExitStack):
         return [int(line) for file in self.iterations for line in file]
 
 
+async def read_in_a_burst(reader, transport):
+    transport.pause_reading()
+    await asyncio.sleep(BURST_INTERVAL_S - time.monotonic() % BURST_INTERVAL_S)
+    transport.resume_reading()
+    with contextlib.suppress(asyncio.TimeoutError):
+        await asyncio.wait_for(reader.read(), BURST_INTERVAL_S / 4)
+
+
 async def send_repeatedly(port, source, tls, sent, counter):
     while True:
         with contextlib.suppress(OSError):  # the member may close the connection at any time
@@ -192,8 +205,11 @@ async def send_repeatedly(port, source, tls, sent, counter):
             try:
                 writer.write(sent.data)
                 counter[0] += 1
-                while await reader.read(65536) and not sent.is_client_hello:
-                    pass
+                if sent.reads_in_bursts:
+                    await read_in_a_burst(reader, writer.transport)
+                else:
+                    while await reader.read(65536) and not sent.is_client_hello:
+                        pass
             finally:
                 writer.transport.abort()
         await asyncio.sleep(0.05)  # otherwise rejected connections use up the local ports

@@ -28,6 +28,19 @@ for group in X25519 P-256 P-384 P-521; do
 done
 check "a finite-field key exchange is rejected" fails_with alert connect plain -groups ffdhe2048
 
+# Prints the type of the server's first record: 22 for a ServerHello, and 21 for an alert.
+offer_groups() { # N
+    PYTHONPATH=$sources/tests/hostile python3 -B - "${peer#*:}" "$1" <<'END'
+import socket, sys, inputs
+with socket.create_connection(("127.0.0.1", int(sys.argv[1]))) as server:
+    server.sendall(inputs.long_hello(int(sys.argv[2]), 0).data)
+    print(server.recv(1)[0])
+END
+}
+check "a client may offer 256 key exchanges" prints_exactly 22 offer_groups 256
+check "257 are rejected" prints_exactly 21 offer_groups 257
+check "the log says why" until_true logged n1 "too many key exchanges"
+
 for _ in {1..15}; do cat plain.crt; done >chain.crt
 check "a chain of 16 certificates is accepted" is_accepted plain -cert_chain chain.crt
 cat plain.crt >>chain.crt
