@@ -1,6 +1,7 @@
 /*
  * arena.c - a chain of blocks, allocated from the newest. With the address
  * sanitizer, each object has its own block, which ends where the object ends.
+ * The unused part of the spare block is poisoned instead.
  */
 #include "proto/base/arena.h"
 
@@ -113,10 +114,11 @@ static struct arena_block *take_spare_or_new_block(struct arena *a, size_t size)
 {
     struct arena_block *b = a->spare;
 
-    if (b == NULL || b->size < size) {
+    if (b == NULL || b->size < size || size <= LARGE_BYTES) {
         return new_block(a, size);
     }
     a->spare = NULL;
+    ASAN_UNPOISON_MEMORY_REGION(b->data, size);
     return b;
 }
 
@@ -209,8 +211,7 @@ char *arena_printf(struct arena *a, const char *format, ...)
 
 static bool is_better_spare(const struct arena *a, const struct arena_block *b)
 {
-    return !HAS_ADDRESS_SANITIZER && a->keeps_spare &&
-           b->size <= SPARE_BYTES_MAX &&
+    return a->keeps_spare && b->size <= SPARE_BYTES_MAX &&
            (a->spare == NULL || b->size > a->spare->size);
 }
 
@@ -225,6 +226,7 @@ void arena_reset(struct arena *a)
         } else if (is_better_spare(a, b)) {
             free_block(a, a->spare);
             a->spare = b;
+            ASAN_POISON_MEMORY_REGION(b->data, b->size);
         } else {
             free_block(a, b);
         }

@@ -1,7 +1,7 @@
 /*
  * sanitizer.h - whether this is a build with a sanitizer. Code that
- * pools or reuses memory must not do so with the address sanitizer, which
- * knows only the bounds and the lifetime of what malloc() returns.
+ * pools or reuses memory must poison it, or not reuse it, with the address
+ * sanitizer, which knows only the bounds and lifetime of what malloc() returns.
  */
 #ifndef PAWL_SANITIZER_H
 #define PAWL_SANITIZER_H
@@ -13,8 +13,12 @@
 #define HAS_ADDRESS_SANITIZER 1
 #endif
 #endif
-#ifndef HAS_ADDRESS_SANITIZER
+#ifdef HAS_ADDRESS_SANITIZER
+#include <sanitizer/asan_interface.h>
+#else
 #define HAS_ADDRESS_SANITIZER 0
+#define ASAN_POISON_MEMORY_REGION(address, size) ((void)0)
+#define ASAN_UNPOISON_MEMORY_REGION(address, size) ((void)0)
 #endif
 
 /* The address sanitizer, or the thread sanitizer. */

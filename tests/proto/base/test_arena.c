@@ -12,10 +12,6 @@
 #include "proto/base/sanitizer.h"
 #include "tests/suite.h"
 
-#if HAS_ADDRESS_SANITIZER
-#include <sanitizer/asan_interface.h>
-#endif
-
 static struct arena a;
 
 static void setup(void)
@@ -57,15 +53,14 @@ TEST(spare_block_is_reused_once_and_is_bounded)
     memset(arena_alloc(&a, mib), 0xee, mib);
     (void)arena_alloc(&a, 3 * mib);
     arena_reset(&a);
-    /* The address sanitizer must see every block being freed. */
-    ck_assert_uint_eq(a.bytes / (mib / 2), HAS_ADDRESS_SANITIZER ? 0 : 2);
+    ck_assert_uint_eq(a.bytes / (mib / 2), 2);
     first = arena_alloc(&a, mib);
     ck_assert_uint_eq(first[mib - 1], 0);
     ck_assert_uint_eq(a.bytes / mib, 1);
     ck_assert_ptr_ne(arena_alloc(&a, mib), first);
     arena_reset(&a);
     (void)arena_alloc(&a, mib + 100); /* too large for the spare block */
-    ck_assert_uint_eq(a.bytes / mib, HAS_ADDRESS_SANITIZER ? 1 : 2);
+    ck_assert_uint_eq(a.bytes / mib, 2);
 }
 
 TEST(memory_after_reset_is_zeroed_again)
@@ -174,6 +169,20 @@ TEST(sanitizer_detects_an_overflow_and_a_use_after_reset)
         arena_reset(&a);
         ck_assert(__asan_address_is_poisoned(p));
     }
+}
+
+TEST(sanitizer_detects_the_same_errors_in_the_spare_block)
+{
+    unsigned char *p;
+
+    a.keeps_spare = true;
+    p = arena_alloc(&a, 9000);
+    arena_reset(&a);
+    ck_assert(__asan_address_is_poisoned(p));
+    ck_assert_ptr_ne(arena_alloc(&a, 10), p); /* as without the sanitizer */
+    ck_assert_ptr_eq(arena_alloc(&a, 5001), p);
+    ck_assert(!__asan_address_is_poisoned(p + 5000));
+    ck_assert(__asan_address_is_poisoned(p + 5001));
 }
 #endif
 
