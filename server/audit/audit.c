@@ -19,6 +19,7 @@
 #include "proto/base/budget.h"
 #include "proto/base/fdwrite.h"
 #include "proto/base/text.h"
+#include "proto/base/timers.h"
 #include "server/base/logger.h"
 #include "server/base/worker.h"
 #include "server/state/access.h"
@@ -29,6 +30,9 @@
  */
 #define WAITING_BYTES_MAX ((size_t)32 << 20)
 #define WARNING_INTERVAL_MS 60000
+/* The lines of each enum audit_limit may have this many bytes per period. */
+#define PERIOD_BYTES_MAX ((size_t)64 << 10)
+#define PERIOD_MS 60000
 
 /* The size of a line is limited, because any client can cause one, and the main
  * thread formats it. */
@@ -69,6 +73,10 @@ struct audit {
     uint64_t reported; /* number of lost lines reported in text */
     /* clock_ms() when lost lines were last logged as an error; 0: never. */
     uint64_t warned_ms;
+    struct event_base *base;
+    struct timer period; /* begins with the first limited line */
+    size_t period_bytes[AUDIT_N_LIMITS];
+    uint64_t suppressed[AUDIT_N_LIMITS]; /* lines left out in this period */
     struct audit_stats stats;
 };
 
@@ -144,6 +152,7 @@ static void lose(struct audit *a, uint64_t n_lines, const char *why)
 }
 
 static void submit(struct audit *a);
+static void end_period(struct timer *t);
 
 static void batch_done(struct job *j)
 {
@@ -209,6 +218,8 @@ struct audit *audit_new(struct event_base *base, const char *path)
     a->path = is_file ? mem_strdup(path) : NULL;
     a->fd = fd;
     a->waiting.max = WAITING_BYTES_MAX;
+    a->base = base;
+    a->period.fire = end_period;
     config.context = a;
     a->worker = worker_new(base, &config);
     return a;
@@ -233,7 +244,8 @@ void audit_free(struct audit *a)
     a->is_stopping = true;
     /* Submit the last batch even during a write: the worker queues it. */
     a->is_writing = false;
-    submit(a);
+    timer_cancel(&a->period);
+    end_period(&a->period);
     worker_free(a->worker);
     if (a->path != NULL) {
         close(a->fd);
@@ -477,11 +489,42 @@ static void add_line(struct buffer *b, const struct audit_entry *e)
     text_add(b, "}\n");
 }
 
+/* Records how many lines were left out, and submits all waiting lines. */
+static void end_period(struct timer *t)
+{
+    static const char *const kinds[AUDIT_N_LIMITS] = {
+        [AUDIT_FAILED_LOGINS] = "failed_login",
+        [AUDIT_REJECTED] = "rejected",
+        [AUDIT_PUBLIC] = "public",
+    };
+    struct audit *a = CONTAINER_OF(t, struct audit, period);
+
+    for (size_t i = 0; i < AUDIT_N_LIMITS; i++) {
+        if (a->suppressed[i] > 0) {
+            begin_line(a);
+            text_printf(&a->text,
+                        ",\"suppressed\":%" PRIu64 ",\"kind\":\"%s\"}\n",
+                        a->suppressed[i], kinds[i]);
+        }
+        a->suppressed[i] = a->period_bytes[i] = 0;
+    }
+    submit(a);
+}
+
 void audit_record(struct audit *a, const struct audit_entry *e)
 {
-    struct line line = {budget_open_client(&a->waiting, e->user, e->client), 0};
+    struct line line = {0};
     size_t start = a->text.size;
 
+    if (e->limit != AUDIT_UNLIMITED && !a->period.is_set) {
+        timer_set(a->base, &a->period, clock_ms() + PERIOD_MS);
+    }
+    if (e->limit != AUDIT_UNLIMITED &&
+        a->period_bytes[e->limit] >= PERIOD_BYTES_MAX) {
+        a->suppressed[e->limit]++;
+        return;
+    }
+    line.client = budget_open_client(&a->waiting, e->user, e->client);
     if (budget_available(line.client) == 0) {
         budget_close(line.client);
         lose(a, 1, "the disk is too slow");
@@ -497,6 +540,7 @@ void audit_record(struct audit *a, const struct audit_entry *e)
     add_line(&a->text, e);
     budget_set_charge(line.client, &line.size, a->text.size - start);
     budget_close(line.client);
+    a->period_bytes[e->limit] += line.size;
     ARRAY_PUSH(a->lines, a->n_lines, a->lines_capacity, line);
     submit(a);
 }

@@ -30,6 +30,18 @@ void audit_set_waiting_max(struct audit *a, size_t bytes);
 void audit_reopen(struct audit *a);
 void audit_free(struct audit *a); /* flushes queued lines; NULL is fine */
 
+/*
+ * Anyone can cause lines without credentials, so their size per minute is
+ * limited. Each kind has its own limit, so that it cannot hide another kind.
+ */
+enum audit_limit {
+    AUDIT_UNLIMITED,
+    AUDIT_FAILED_LOGINS,
+    AUDIT_REJECTED, /* other failed requests */
+    AUDIT_PUBLIC,   /* successful requests, such as health checks */
+    AUDIT_N_LIMITS,
+};
+
 /* All pointers are borrowed during audit_record(). */
 struct audit_entry {
     const char *user; /* NULL without credentials or authentication */
@@ -43,6 +55,7 @@ struct audit_entry {
      */
     int64_t session, sequence;
     bool is_rejected; /* it is certain that nothing was written */
+    enum audit_limit limit;
     enum grpc_code code;
     const char *text; /* the error text; or "" */
 };

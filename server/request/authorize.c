@@ -99,6 +99,18 @@ static bool has_permissions(struct authorizer *a)
 
 /* ---- logs ---------------------------------------------------------------- */
 
+static enum audit_limit limit_of(struct rpc_call *c, enum grpc_code code)
+{
+    if (caller_of(c)->who.user != NULL || !auth_is_enabled(service_auth(c))) {
+        return AUDIT_UNLIMITED;
+    }
+    if (rpc_call_method(c)->request ==
+        &etcdserverpb__authenticate_request__descriptor) {
+        return code == GRPC_OK ? AUDIT_UNLIMITED : AUDIT_FAILED_LOGINS;
+    }
+    return code == GRPC_OK ? AUDIT_PUBLIC : AUDIT_REJECTED;
+}
+
 /* Adds a line to the audit log. m is NULL if the call was rejected before a
  * message was decoded. */
 static void record(struct rpc_call *c, const ProtobufCMessage *m,
@@ -113,6 +125,7 @@ static void record(struct rpc_call *c, const ProtobufCMessage *m,
         .request = m,
         .is_rejected = caller->held != NULL || caller->rejection != ST_OK ||
                        code == GRPC_INVALID_ARGUMENT,
+        .limit = limit_of(c, code),
         .code = code,
         .text = text,
     };

@@ -321,6 +321,68 @@ TEST(requests_are_recorded_while_authentication_is_off)
                      "\"result\":\"OK\"}");
 }
 
+#define FLOOD 700
+/* A login is slow, so this name makes its line about ten times as long. */
+#define TIMES_8(text) text text text text text text text text
+#define LONG_NAME TIMES_8(TIMES_8(TIMES_8("\\t")))
+
+static const struct {
+    const char *kind, *method, *request;
+    int n; /* enough requests to exceed the limit */
+} floods[] = {
+    {"rejected", "/etcdserverpb.KV/Range", "{\"key\":<b>}", FLOOD},
+    {"public", "/grpc.health.v1.Health/Check", "{}", FLOOD},
+    {"failed_login", "/etcdserverpb.Auth/Authenticate",
+     "{\"name\":\"" LONG_NAME "\",\"password\":\"x\"}", 27},
+};
+
+static void send_flood(size_t i, const char *user, int n)
+{
+    struct call x;
+
+    while (n-- > 0) {
+        users_call(&x, floods[i].method, user, floods[i].request);
+    }
+}
+
+TEST(flood_without_credentials_is_counted_and_hides_no_other_line,
+     .runs = ARRAY_LENGTH(floods))
+{
+    char summary[100];
+    uint64_t written = 0;
+
+    send_flood((size_t)_i, NULL, floods[_i].n);
+    for (size_t i = 0; i < ARRAY_LENGTH(floods); i++) {
+        send_flood(i, NULL, 1);
+    }
+    send_flood(0, "anna", 1);
+    test_clock_advance(60000);
+    one_node_until(strstr(content(path), "suppressed") != NULL);
+    ck_assert_uint_lt(strlen(content(path)), 70 << 10);
+    ck_assert_ptr_nonnull(strstr(content(path), "anna"));
+    for (size_t i = 0; i < ARRAY_LENGTH(floods); i++) {
+        ck_assert_ptr_nonnull(strstr(content(path), floods[i].method));
+    }
+    for (const char *at = content(path);
+         (at = strstr(at, "\"method\"")) != NULL; at++) {
+        written++;
+    }
+    snprintf(summary, sizeof(summary), "\"suppressed\":%d,\"kind\":\"%s\"}\n",
+             floods[_i].n + 4 - (int)written, floods[_i].kind);
+    ck_assert_ptr_nonnull(strstr(content(path), summary));
+
+    send_flood((size_t)_i, NULL, 1); /* in the next period */
+    wait_for_lines(written + 1);
+}
+
+TEST(lines_are_not_limited_for_a_user_or_without_authentication)
+{
+    send_flood(0, "anna", FLOOD);
+    users_apply("{\"auth\":{\"disable\":{}}}");
+    send_flood(0, NULL, FLOOD);
+    wait_for_lines(FLOOD + FLOOD);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);
