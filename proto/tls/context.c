@@ -2,6 +2,7 @@
  * context.c - certificates, keys and rules, as OpenSSL's SSL_CTX; and their
  * replacement when files change.
  */
+#include "proto/base/text.h"
 #include "proto/tls/internal.h"
 
 #include <arpa/inet.h>
@@ -313,18 +314,41 @@ static char *translate_suites(const char *names, char **error)
     return (char *)b.data;
 }
 
+/* Filter the current list, so that restrictions in openssl.cnf still apply. */
+static bool keep_forward_secret_suites(SSL_CTX *ctx)
+{
+    STACK_OF(SSL_CIPHER) *all = SSL_CTX_get_ciphers(ctx);
+    struct buffer names = {0};
+    bool ok;
+
+    for (int i = 0; i < sk_SSL_CIPHER_num(all); i++) {
+        const SSL_CIPHER *suite = sk_SSL_CIPHER_value(all, i);
+        int exchange = SSL_CIPHER_get_kx_nid(suite);
+
+        if (exchange == NID_kx_ecdhe || exchange == NID_kx_dhe) {
+            text_printf(&names, "%s:", SSL_CIPHER_get_name(suite));
+        }
+    }
+    buffer_append(&names, "", 1);
+    ok = SSL_CTX_set_cipher_list(ctx, (const char *)names.data) == 1;
+    buffer_release(&names);
+    return ok;
+}
+
 /* As in etcd, a list without a suite for TLS 1.2 leaves only TLS 1.3. */
 static bool use_suites(SSL_CTX *ctx, const char *suites, char **error)
 {
-    if (suites == NULL || SSL_CTX_set_cipher_list(ctx, suites) == 1) {
+    if (suites == NULL ? keep_forward_secret_suites(ctx)
+                       : SSL_CTX_set_cipher_list(ctx, suites) == 1) {
         return true;
     }
     if (SSL_CTX_get_max_proto_version(ctx) != TLS1_2_VERSION) {
         SSL_CTX_set_min_proto_version(ctx, TLS1_3_VERSION);
         return true;
     }
-    *error = mem_printf(
-        "none of the cipher suites can be used with TLS 1.2: %s", suites);
+    *error =
+        mem_printf("none of the cipher suites can be used with TLS 1.2: %s",
+                   suites != NULL ? suites : "see openssl.cnf");
     return false;
 }
 

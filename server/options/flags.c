@@ -142,7 +142,8 @@ static const struct flag flags[] = {
          "maximum TLS version (default: no limit)"),
     FLAG(CLIENT_TLS, cipher_suites, "cipher-suites", "NAMES", NULL,
          "cipher suites for TLS 1.2, such as "
-         "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 (default: OpenSSL's)"),
+         "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256 (default: OpenSSL's suites "
+         "with forward secrecy)"),
 
     FLAG(PEER_TLS, cluster_secret_file, "cluster-secret-file", "FILE", "",
          "file containing a secret of at least 32 characters, shared by all "

@@ -89,3 +89,19 @@ check "a client with an invalid token is told to log in again, before its reques
     prints "invalid auth token" post kv/put "${put/aw==/?}"
 auth_token=$(log_in root pw)
 check "with a valid token, a first request may be large" prints revision post kv/put "$put"
+
+# ---- cipher suites of TLS 1.2 ----------------------------------------------------------
+create rsa rsa:2048
+secure=127.0.0.1:$(free_ports 1)
+offer_suites() { openssl s_client -connect "$secure" -tls1_2 -cipher "$1" </dev/null; }
+negotiates() { until_true prints "Cipher is $1" offer_suites "$1"; }
+
+restart n1 --listen-client-urls "https://$secure" --cert-file "$dir/rsa.crt" --key-file "$dir/rsa.key"
+check "a suite with forward secrecy is accepted" negotiates ECDHE-RSA-AES128-SHA
+check "by default, no other suite is" fails_with alert offer_suites 'ALL:!kECDHE:!kDHE'
+printf '%s\n' openssl_conf=a '[a]' ssl_conf=b '[b]' system_default=c '[c]' CipherString=AESGCM >strict.cnf
+OPENSSL_CONF=$dir/strict.cnf restart n1
+check "a suite that openssl.cnf allows is accepted" negotiates ECDHE-RSA-AES128-GCM-SHA256
+check "one that it excludes is rejected" fails_with alert offer_suites ECDHE-RSA-AES128-SHA
+restart n1 --cipher-suites TLS_RSA_WITH_AES_128_CBC_SHA
+check "--cipher-suites can enable the RSA key exchange" negotiates AES128-SHA

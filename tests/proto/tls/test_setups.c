@@ -293,7 +293,17 @@ static const struct {
 TEST(cipher_lists_are_accepted_as_etcd_accepts_them,
      .runs = ARRAY_LENGTH(lists))
 {
-    const struct tls_config old = {.max_version = TLS_VERSION_1_2}, new = {0};
+    /* By default, a client does not offer the RSA key exchange either. */
+    const struct tls_config old = {
+        .max_version = TLS_VERSION_1_2,
+        .cipher_suites = "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305,"
+                         "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305,"
+                         "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA,"
+                         "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,"
+                         "TLS_RSA_WITH_AES_128_CBC_SHA256,"
+                         "TLS_RSA_WITH_AES_256_GCM_SHA384",
+    };
+    const struct tls_config new = {0};
     struct tls_config server = {.cipher_suites = lists[_i].suites};
     char *own;
 
