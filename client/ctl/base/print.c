@@ -128,9 +128,7 @@ static void print_duration(FILE *out, uint64_t us)
 static bool needs_escaping(const struct ctl_printer *p,
                            const struct ctl_field *f)
 {
-    bool is_value = f->column != NULL && strcmp(f->column, "VALUE") == 0;
-
-    return p->is_terminal && !(is_value && ctl_is_text(f->bytes));
+    return p->is_terminal && !(f->is_value && ctl_is_text(f->bytes));
 }
 
 static void print_bytes(struct ctl_printer *p, const struct ctl_field *f)

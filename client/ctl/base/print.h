@@ -71,6 +71,7 @@ struct ctl_field {
     enum { CTL_UNLESS_EMPTY, CTL_ALWAYS, CTL_NEVER } json;
     bool is_escaped;  /* escaped in text too, not only in tables */
     bool is_verbatim; /* not escaped in tables; only for the last column */
+    bool is_value;    /* a key's value; may span lines at a terminal */
     uint64_t number;
     struct pawl_bytes bytes;
     const struct ctl_field *fields;

@@ -42,7 +42,7 @@ void ctl_kv(struct ctl_printer *p, const void *result)
     const struct pawl_kv *kv = result;
     const struct ctl_field fields[] = {
         {"key", "KEY", CTL_BYTES(kv->key)},
-        {NULL, "VALUE", CTL_BYTES(kv->value)},
+        {NULL, "VALUE", CTL_BYTES(kv->value), .is_value = true},
         {"create_revision", "CREATE", CTL_NUMBER(kv->create_revision)},
         {"mod_revision", "MOD", CTL_NUMBER(kv->mod_revision)},
         {"version", "VERSION", CTL_NUMBER(kv->version)},

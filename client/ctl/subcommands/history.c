@@ -284,7 +284,7 @@ static void describe_change(struct ctl_printer *p, const void *result)
          CTL_BYTES(cell != NULL    ? pawl_text(cell)
                    : c->kv != NULL ? c->kv->value
                                    : pawl_text(c->reason)),
-         .is_verbatim = true},
+         .is_verbatim = true, .is_value = true},
         {"reason", NULL, CTL_TEXT(c->reason)},
         {"kv", NULL, CTL_RECORD(c->kv, ctl_kv)},
         {0},
