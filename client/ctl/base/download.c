@@ -9,6 +9,7 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <poll.h>
 #include <string.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
@@ -26,6 +27,7 @@
 /* A backup must leave this much space free, since a member may use the same
  * disk. On a small file system the reserve is an eighth of its size. */
 #define SPARE_BYTES (64 * MIB)
+#define ROUND_DELAY_MS 500 /* between two rounds over the endpoints */
 
 /* Each attempt passes through these states in order. */
 enum save_state {
@@ -42,6 +44,7 @@ struct save {
     uint64_t bytes;
     uint64_t next_check; /* the value of bytes at the next check of space */
     enum save_state state;
+    bool may_have_begun;     /* a member may have begun to make the backup */
     enum pawl_status failed; /* a local failure; PAWL_OK: none */
     char error[PAWL_ERROR_BYTES];
 };
@@ -176,6 +179,7 @@ static enum pawl_status receive(struct save *s, size_t endpoint)
     s->bytes = s->next_check = 0;
     s->state = SAVE_DATABASE;
     reply = call_run(s->p, &r);
+    s->may_have_begun |= reply.maybe_applied || s->bytes > 0;
     if (reply.status == PAWL_OK && s->state != SAVE_COMPLETE) {
         (void)fail(s, PAWL_INTERNAL, "the snapshot is incomplete");
     }
@@ -204,6 +208,24 @@ static enum pawl_status receive_from_any(struct save *s)
     return status;
 }
 
+/* Retries until the call timeout while all members are unreachable or not
+ * ready. A backup that has failed is too costly to retry in a loop. */
+static enum pawl_status receive_when_available(struct save *s)
+{
+    const int *fd = s->options->cancel_fd;
+    struct pollfd cancel = {.fd = fd != NULL ? *fd : -1, .events = POLLIN};
+    uint64_t deadline_ms = clock_ms() + s->p->call_timeout_ms;
+    enum pawl_status status = receive_from_any(s);
+
+    while (status == PAWL_UNAVAILABLE && !s->may_have_begun &&
+           clock_ms() + ROUND_DELAY_MS < deadline_ms) {
+        status = poll(&cancel, 1, ROUND_DELAY_MS) > 0
+                     ? pawl_fail(s->p, PAWL_TIMEOUT, "interrupted")
+                     : receive_from_any(s);
+    }
+    return status;
+}
+
 /* ---- the file ------------------------------------------------------------ */
 
 enum pawl_status ctl_download(struct pawl *p, const char *path,
@@ -227,7 +249,7 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
     ASSERT(s.hash != NULL);
     /* The space is checked before the request too, because a member records
      * every backup that it has sent as successful. */
-    status = check_space(&s, 0) ? receive_from_any(&s) : s.failed;
+    status = check_space(&s, 0) ? receive_when_available(&s) : s.failed;
     if (status == PAWL_OK && !outfile_commit(&s.file)) {
         (void)fail(&s, PAWL_LIMIT_EXCEEDED,
                    "cannot move the snapshot into place: %s", strerror(errno));

@@ -24,9 +24,10 @@ struct ctl_download_options {
  * followed. "-" is standard output. Standard output, a pipe or a device is
  * written as the data arrives.
  *
- * There is no timeout; a lost connection is detected. options may be NULL.
- * Returns PAWL_LIMIT_EXCEEDED if the file cannot be written, or would leave
- * less than 64 MiB free.
+ * The handle's call timeout limits the retries while no member is available.
+ * The transfer has no timeout; a lost connection is detected. options may be
+ * NULL. Returns PAWL_LIMIT_EXCEEDED if the file cannot be written, or would
+ * leave less than 64 MiB free.
  */
 enum pawl_status ctl_download(struct pawl *p, const char *path,
                               const struct ctl_download_options *options);

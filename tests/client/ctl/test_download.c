@@ -131,6 +131,18 @@ TEST(next_endpoint_is_used_after_a_failure)
     assert_file(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA) + 32);
 }
 
+TEST(backup_is_retried_while_no_member_is_ready)
+{
+    set_hash(&one);
+    fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
+                      "etcdserver: no leader");
+    fake_respond_with(&two, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,
+                      "etcdserver: no leader");
+    pawl_set_call_timeout(p, 100000);
+    ck_assert_int_eq(ctl_download(p, path, NULL), PAWL_OK);
+    assert_file(FAKE_SNAPSHOT_DATA, strlen(FAKE_SNAPSHOT_DATA) + 32);
+}
+
 TEST(no_file_is_created_if_all_endpoints_fail)
 {
     fake_respond_with(&one, FAKE_SNAPSHOT, FAKE_FAIL, GRPC_UNAVAILABLE,

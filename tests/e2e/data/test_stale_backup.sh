@@ -22,6 +22,11 @@ check "only for root" exits_with 1 "permission denied" ctl snapshot save --stale
 check "a password needs a quorum" exits_with 5 "client certificate" \
     ctl snapshot save --stale "$dir/backup" --user root:root --command-timeout 500ms
 check "it has the last write" exits_with 0 "2 keys" ctl snapshot save --stale "$dir/backup"
+kill -STOP "$(<"$dir/n1.pid")"
+ctl snapshot save --stale "$dir/late" --dial-timeout 1s &>"$dir/late.log" &
+sleep 3 # longer than a connection attempt
+kill -CONT "$(<"$dir/n1.pid")"
+check "a backup waits for an unresponsive member" wait $!
 check "status has the mark" exits_with 0 "may be stale" ctl snapshot status "$dir/backup"
 check "also in JSON" exits_with 0 '"stale":true' ctl snapshot status "$dir/backup" -w json
 check "other backups have none" prints_no_line stale ctl snapshot status "$dir/fresh"
