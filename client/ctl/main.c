@@ -9,7 +9,6 @@
 #include "client/ctl/abbreviations.h"
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
-#include "client/ctl/base/variables.h"
 #include "client/ctl/completion.h"
 #include "client/ctl/etcdctl.h"
 #include "client/ctl/subcommands/subcommands.h"
@@ -340,13 +339,15 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
     if (ctl_options_conflict(&ctl->options) != NULL) {
         return ctl_usage(ctl, NULL, "%s", ctl_options_conflict(&ctl->options));
     }
-    ctl_variables_warn(ctl->err);
     code = ctl_count_arguments(ctl);
     if (code == CTL_OK && sub->prepare != NULL) {
         code = sub->prepare(ctl);
     }
     if (code == CTL_OK && !sub->is_local) {
         code = ctl_open(ctl);
+    }
+    if (code == CTL_OK && ctl->command[0] != NULL) {
+        ctl_export_options(&ctl->options);
     }
     if (code == CTL_OK && needs_comparison(ctl)) {
         code = ctl_finish(ctl, pawl_compare_endpoints(ctl->pawl));

@@ -2,8 +2,6 @@ package pawl
 
 import (
 	"cmp"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"net"
@@ -11,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"strings"
 	"time"
 
@@ -21,7 +18,8 @@ import (
 
 // Config holds the options for [Connect]. An empty field defaults to one of pawlctl's
 // environment variables: PAWLCTL_NAME, or else ETCDCTL_NAME, where NAME is given in parentheses
-// in the field's comment.
+// in the field's comment. If Endpoints is empty, the two prefixes must not name different
+// endpoints.
 type Config struct {
 	// Endpoints lists the members, such as "host", "host:2379" or "https://host:2379"
 	// (ENDPOINTS). The default is 127.0.0.1:2379. An endpoint without a scheme uses TLS if any
@@ -47,21 +45,19 @@ type Config struct {
 }
 
 func variable(name string) string {
-	own, hasOwn := os.LookupEnv("PAWLCTL_" + name)
-	etcd := os.Getenv("ETCDCTL_" + name)
-	if !hasOwn || (etcd != "" && isInherited("PAWLCTL_"+name) && !isInherited("ETCDCTL_"+name)) {
-		return etcd
-	}
-	return own
+	return cmp.Or(os.Getenv("PAWLCTL_"+name), os.Getenv("ETCDCTL_"+name))
 }
 
-var beforePassword = regexp.MustCompile(`(?s)^(\w+_PASSWORD=|\w+_USER=[^:]*).*`)
-
-// isInherited reports whether a job has left this variable as pawlctl passed it; see pawlctl(1),
-// ENVIRONMENT.
-func isInherited(name string) bool {
-	digest := sha256.Sum256([]byte(beforePassword.ReplaceAllString(name+"="+os.Getenv(name), "$1")))
-	return strings.Contains(os.Getenv("PAWLCTL_INHERITED"), hex.EncodeToString(digest[:4]))
+// checkEndpointVariables fails if the environment is ambiguous; see pawlctl(1), ENVIRONMENT.
+func checkEndpointVariables() error {
+	const conflict = "PAWLCTL_ENDPOINTS and %s may name different clusters; unset one of them"
+	switch own, etcd := os.Getenv("PAWLCTL_ENDPOINTS"), os.Getenv("ETCDCTL_ENDPOINTS"); {
+	case own != "" && etcd != "" && etcd != own:
+		return fmt.Errorf(conflict, "ETCDCTL_ENDPOINTS")
+	case own != "" && os.Getenv("ETCDCTL_DISCOVERY_SRV") != "":
+		return fmt.Errorf(conflict, "ETCDCTL_DISCOVERY_SRV")
+	}
+	return nil
 }
 
 func isTrue(text string) bool { return text == "1" || strings.EqualFold(text, "true") }
@@ -114,6 +110,9 @@ func (cfg Config) endpoints() (endpoints []*endpoint, err error) {
 	}
 	texts := cfg.Endpoints
 	if len(texts) == 0 {
+		if err := checkEndpointVariables(); err != nil {
+			return nil, err
+		}
 		texts = strings.Split(cmp.Or(variable("ENDPOINTS"), "127.0.0.1"), ",")
 	}
 	for _, text := range texts {

@@ -2,6 +2,7 @@ package pawl
 
 import (
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -22,31 +23,38 @@ func TestEndpointURL(t *testing.T) {
 	}
 }
 
-func TestEmptyVariableOfAJobOverridesNothing(t *testing.T) {
-	t.Setenv("PAWLCTL_ENDPOINTS", "outer")
-	t.Setenv("ETCDCTL_ENDPOINTS", "")
-	t.Setenv("PAWLCTL_INHERITED", "14fffa58")
-	if got := variable("ENDPOINTS"); got != "outer" {
-		t.Errorf("got the endpoints %q", got)
-	}
-}
-
-func TestVariableOfAJobOverridesAnInheritedOne(t *testing.T) {
-	t.Setenv("PAWLCTL_ENDPOINTS", "outer")
-	t.Setenv("ETCDCTL_ENDPOINTS", "job")
-	for inherited, want := range map[string]string{"14fffa58": "job", "14fffa58,675ba4ca": "outer"} {
-		t.Setenv("PAWLCTL_INHERITED", inherited)
-		if got := variable("ENDPOINTS"); got != want {
-			t.Errorf("%s: got %q, want %q", inherited, got, want)
+func TestEndpointVariablesMustAgreeUnlessEndpointsAreGiven(t *testing.T) {
+	for _, row := range []struct{ own, etcd, domain, want string }{
+		{"", "", "", "http://127.0.0.1:2379"},
+		{"a", "", "", "http://a:2379"},
+		{"", "b", "", "http://b:2379"},
+		{"a", "a", "", "http://a:2379"},
+		{"a", "b", "", "PAWLCTL_ENDPOINTS and ETCDCTL_ENDPOINTS"},
+		{"a", "", "b", "PAWLCTL_ENDPOINTS and ETCDCTL_DISCOVERY_SRV"},
+	} {
+		t.Setenv("PAWLCTL_ENDPOINTS", row.own)
+		t.Setenv("ETCDCTL_ENDPOINTS", row.etcd)
+		t.Setenv("ETCDCTL_DISCOVERY_SRV", row.domain)
+		for want, cfg := range map[string]Config{row.want: {}, "http://c:2379": {Endpoints: []string{"c"}}} {
+			var got string
+			if endpoints, err := cfg.endpoints(); err != nil {
+				got = err.Error()
+			} else {
+				got = endpoints[0].url
+			}
+			if !strings.HasPrefix(got, want) {
+				t.Errorf("%q: got %q, want %q", row, got, want)
+			}
 		}
 	}
 }
 
 func TestVariables(t *testing.T) {
 	t.Setenv("PAWLCTL_ENDPOINTS", "a,http://b")
-	t.Setenv("ETCDCTL_ENDPOINTS", "c")
+	t.Setenv("PAWLCTL_USER", "")
 	t.Setenv("ETCDCTL_USER", "name:pass:word")
-	t.Setenv("ETCDCTL_INSECURE_TRANSPORT", "false")
+	t.Setenv("PAWLCTL_INSECURE_TRANSPORT", "false")
+	t.Setenv("ETCDCTL_INSECURE_TRANSPORT", "true")
 	c := (&fake{}).connect(t, Config{})
 	got := []string{c.links.endpoints[0].url, c.links.endpoints[1].url, c.user, c.password}
 	if want := []string{"https://a:2379", "http://b:2379", "name", "pass:word"}; !slices.Equal(got, want) {

@@ -24,6 +24,8 @@ func TestMain(m *testing.M) {
 	server = must(pawltest.New())
 	defer server.Close()
 	client = server.Client
+	os.Unsetenv("ETCDCTL_ENDPOINTS")
+	os.Unsetenv("ETCDCTL_DISCOVERY_SRV")
 	os.Setenv("PAWLCTL_ENDPOINTS", server.Endpoint)
 	m.Run()
 }

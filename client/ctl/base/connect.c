@@ -183,10 +183,17 @@ static void warn_of_repeated_endpoints(const struct ctl *ctl)
 
 int ctl_open(struct ctl *ctl)
 {
+    const char *conflict = ctl_conflicting_variable(&ctl->options);
     Etcdserverpb__MemberListResponse *r;
     enum pawl_status st;
     int code;
 
+    if (conflict != NULL) {
+        return ctl_usage(ctl, NULL,
+                         "PAWLCTL_ENDPOINTS and %s may name different "
+                         "clusters; unset one of them",
+                         conflict);
+    }
     if (!complete_user(ctl)) {
         return ctl_usage(ctl, NULL, "no password given for --user '%s'",
                          ctl->user);

@@ -12,7 +12,6 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "client/ctl/base/variables.h"
 #include "proto/base/base.h"
 #include "proto/base/distance.h"
 #include "proto/base/duration.h"
@@ -509,13 +508,35 @@ const char *ctl_flag_word(const struct ctl_flag *f, size_t i)
 
 /* ---- the environment ----------------------------------------------------- */
 
+#define VARIABLE_NAME_BYTES 64
+
+/* Like getenv(), but an empty variable counts as unset. */
+static const char *look_up(const char *name)
+{
+    const char *value = getenv(name);
+
+    return value != NULL && value[0] != '\0' ? value : NULL;
+}
+
+/* Returns the value of PAWLCTL_name, or else of ETCDCTL_name, or NULL. */
+static const char *variable(const char *name)
+{
+    char full[VARIABLE_NAME_BYTES];
+
+    snprintf(full, sizeof(full), "PAWLCTL_%s", name);
+    if (look_up(full) == NULL) {
+        snprintf(full, sizeof(full), "ETCDCTL_%s", name);
+    }
+    return look_up(full);
+}
+
 /* Reads a variable that disables a security check. Any text except "true" and
  * "1" keeps the check enabled. */
 static bool variable_is_true(const char *name, bool if_unset)
 {
-    const char *text = ctl_variable(name);
+    const char *text = variable(name);
 
-    if (text == NULL || text[0] == '\0') {
+    if (text == NULL) {
         return if_unset;
     }
     return strcasecmp(text, "true") == 0 || strcmp(text, "1") == 0;
@@ -530,12 +551,12 @@ void ctl_options_init(struct ctl_options *o)
         .wait_ms = -1,
         .ask = true,
     };
-    o->endpoints = ctl_variable("ENDPOINTS");
-    o->user = ctl_variable("USER");
-    o->password = ctl_variable("PASSWORD");
-    o->cacert = ctl_variable("CACERT");
-    o->cert = ctl_variable("CERT");
-    o->key = ctl_variable("KEY");
+    o->endpoints = variable("ENDPOINTS");
+    o->user = variable("USER");
+    o->password = variable("PASSWORD");
+    o->cacert = variable("CACERT");
+    o->cert = variable("CERT");
+    o->key = variable("KEY");
     o->skip_verify = variable_is_true("INSECURE_SKIP_TLS_VERIFY", false);
     o->insecure_transport = variable_is_true("INSECURE_TRANSPORT", true);
 }
@@ -544,7 +565,7 @@ void ctl_options_init(struct ctl_options *o)
  * overrides the environment. */
 const char *ctl_options_conflict(const struct ctl_options *o)
 {
-    bool has_endpoints_flag = o->endpoints != ctl_variable("ENDPOINTS");
+    bool has_endpoints_flag = o->endpoints != variable("ENDPOINTS");
 
     if (o->discovery_srv != NULL && has_endpoints_flag) {
         return "--discovery-srv cannot be used with --endpoints";
@@ -555,43 +576,83 @@ const char *ctl_options_conflict(const struct ctl_options *o)
     return NULL;
 }
 
+const char *ctl_conflicting_variable(const struct ctl_options *o)
+{
+    const char *own = look_up("PAWLCTL_ENDPOINTS");
+    const char *etcd = look_up("ETCDCTL_ENDPOINTS");
+    const char *domain = look_up("ETCDCTL_DISCOVERY_SRV");
+    /* A value from the command line does not point into the environment. */
+    bool has_srv_flag = o->discovery_srv != NULL && o->discovery_srv != domain;
+
+    if (own == NULL || o->endpoints != own || has_srv_flag) {
+        return NULL;
+    }
+    if (etcd != NULL && strcmp(own, etcd) != 0) {
+        return "ETCDCTL_ENDPOINTS";
+    }
+    return domain != NULL ? "ETCDCTL_DISCOVERY_SRV" : NULL;
+}
+
 bool ctl_is_human_readable(const struct ctl_options *o)
 {
     return o->format == CTL_SIMPLE || o->format == CTL_TABLE;
 }
 
-/* Exports the name of a file as an absolute path, because the command may
- * change its directory. */
-static void export_file(const char *name, const char *path)
+/* Exports a setting unless it is the very string that the environment gave. */
+static void export_flag(const char *name, const char *value, const char *preset)
 {
-    char *directory;
-    char *absolute;
-
-    if (path == NULL) {
-        return;
+    if (value != preset) {
+        setenv(name, value, 1);
     }
-    directory = path[0] != '/' && path[0] != '\0' ? getcwd(NULL, 0) : NULL;
-    absolute = directory != NULL ? mem_printf("%s/%s", directory, path)
-                                 : mem_strdup(path);
-    setenv(name, absolute, 1);
-    free(absolute);
+}
+
+static void export_switch(const char *name, bool value, bool preset)
+{
+    if (value != preset) {
+        setenv(name, value ? "true" : "false", 1);
+    }
+}
+
+/* Paths must be absolute, because the command may change its directory. */
+static void make_paths_absolute(void)
+{
+    static const char *const names[] = {"PAWLCTL_CACERT", "ETCDCTL_CACERT",
+                                        "PAWLCTL_CERT",   "ETCDCTL_CERT",
+                                        "PAWLCTL_KEY",    "ETCDCTL_KEY"};
+    char *directory = getcwd(NULL, 0);
+
+    for (size_t i = 0; directory != NULL && i < ARRAY_LENGTH(names); i++) {
+        const char *path = look_up(names[i]);
+
+        if (path != NULL && path[0] != '/') {
+            char *absolute = mem_printf("%s/%s", directory, path);
+
+            setenv(names[i], absolute, 1);
+            free(absolute);
+        }
+    }
     free(directory);
 }
 
+/* Only flags are exported: a copy of ETCDCTL_X in PAWLCTL_X would hide the
+ * command's own ETCDCTL_X. Exporting the ETCDCTL_ names instead would redirect
+ * a real etcdctl in the command. */
 void ctl_export_options(const struct ctl_options *o)
 {
-    ctl_variables_unset_overridden();
-    if (o->endpoints != NULL) {
-        setenv("PAWLCTL_ENDPOINTS", o->endpoints, 1);
+    if (!o->as_etcdctl) {
+        struct ctl_options preset;
+
+        ctl_options_init(&preset);
+        export_flag("PAWLCTL_ENDPOINTS", o->endpoints, preset.endpoints);
+        export_flag("PAWLCTL_CACERT", o->cacert, preset.cacert);
+        export_flag("PAWLCTL_CERT", o->cert, preset.cert);
+        export_flag("PAWLCTL_KEY", o->key, preset.key);
+        export_switch("PAWLCTL_INSECURE_SKIP_TLS_VERIFY", o->skip_verify,
+                      preset.skip_verify);
+        export_switch("PAWLCTL_INSECURE_TRANSPORT", o->insecure_transport,
+                      preset.insecure_transport);
     }
-    export_file("PAWLCTL_CACERT", o->cacert);
-    export_file("PAWLCTL_CERT", o->cert);
-    export_file("PAWLCTL_KEY", o->key);
-    setenv("PAWLCTL_INSECURE_SKIP_TLS_VERIFY",
-           o->skip_verify ? "true" : "false", 1);
-    setenv("PAWLCTL_INSECURE_TRANSPORT",
-           o->insecure_transport ? "true" : "false", 1);
-    ctl_variables_mark_inherited();
+    make_paths_absolute();
 }
 
 /* ---- the command line ---------------------------------------------------- */

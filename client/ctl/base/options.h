@@ -119,12 +119,15 @@ void ctl_options_init(struct ctl_options *o);
 /* Checks the flags after all are parsed. Returns NULL, or the reason why they
  * cannot be used together. */
 const char *ctl_options_conflict(const struct ctl_options *o);
+/* Returns the name of an ETCDCTL_ variable that may select another cluster than
+ * PAWLCTL_ENDPOINTS, or NULL if there is none or the command line decides. */
+const char *ctl_conflicting_variable(const struct ctl_options *o);
 /* Returns true if the output format is meant for humans, in which case a
  * subcommand may print additional lines. */
 bool ctl_is_human_readable(const struct ctl_options *o);
-/* Exports the endpoint and TLS settings to the environment, so that a pawlctl
- * started by the user's command uses the same servers. Call it before a thread
- * is started. */
+/* Prepares the environment for the user's command; see ENVIRONMENT in
+ * pawlctl(1). Call it after ctl_open(), which may discover the endpoints, and
+ * before a thread is started. */
 void ctl_export_options(const struct ctl_options *o);
 
 /*

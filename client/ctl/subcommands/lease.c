@@ -142,7 +142,6 @@ static void print_change(void *context, bool is_registered)
 
 static int prepare_register(struct ctl *ctl)
 {
-    ctl_export_options(&ctl->options);
     return ctl->command[0] != NULL
                ? CTL_OK
                : ctl_usage(ctl, ctl->subcommand, "expected a command after --");

@@ -334,7 +334,6 @@ static int prepare_lock(struct ctl *ctl)
         return ctl_usage(ctl, ctl->subcommand,
                          "--shared cannot be used with --permits");
     }
-    ctl_export_options(&ctl->options);
     return CTL_OK;
 }
 
@@ -542,7 +541,7 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "are passed in the environment as PAWL_LOCK_KEY and\n"
      "PAWL_FENCING_TOKEN. 'put --fenced' and 'del --fenced' use them: the\n"
      "server rejects such a write if another client holds the lock by then.\n"
-     "A pawlctl started by COMMAND inherits the endpoints and the TLS\n"
+     "A pawlctl started by COMMAND inherits the endpoint and TLS\n"
      "flags, but not --user and --password.\n\n"
      "The lock is released when COMMAND and all its descendants, including\n"
      "daemons, have exited. SIGINT, SIGTERM and SIGQUIT are forwarded to\n"

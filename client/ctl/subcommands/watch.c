@@ -188,7 +188,6 @@ static int prepare_watch(struct ctl *ctl)
             ctl, ctl->subcommand,
             "ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END are not supported");
     }
-    ctl_export_options(&ctl->options);
     return ctl_check_range(ctl);
 }
 

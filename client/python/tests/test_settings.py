@@ -14,27 +14,29 @@ def settings(user: str | None = None, password: str | None = None, **variables: 
         return resolve(None, 5, None, None, None, user, password)
 
 
-def test_variable_of_a_job_overrides_an_inherited_one() -> None:
-    for inherited, host in ("14fffa58", "job"), ("14fffa58,675ba4ca", "outer"):
-        job = settings(
-            PAWLCTL_ENDPOINTS="outer", ETCDCTL_ENDPOINTS="job", PAWLCTL_INHERITED=inherited
-        )
-        assert job.endpoints == [f"http://{host}:2379"]
+@pytest.mark.parametrize("other", ["ETCDCTL_ENDPOINTS", "ETCDCTL_DISCOVERY_SRV"])
+def test_endpoint_variables_must_agree_unless_endpoints_are_given(
+    other: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "environ", {"PAWLCTL_ENDPOINTS": "a", other: "b"})
+    with pytest.raises(ValueError, match=f"PAWLCTL_ENDPOINTS and {other} .* unset one"):
+        resolve(None, 5, None, None, None, None, None)
+    assert resolve("c", 5, None, None, None, None, None).endpoints == ["http://c:2379"]
 
 
-def test_empty_variable_of_a_job_overrides_nothing() -> None:
-    job = settings(PAWLCTL_ENDPOINTS="outer", ETCDCTL_ENDPOINTS="", PAWLCTL_INHERITED="14fffa58")
-    assert job.endpoints == ["http://outer:2379"]
+def test_empty_variable_counts_as_unset() -> None:
+    assert settings(PAWLCTL_ENDPOINTS="a", ETCDCTL_ENDPOINTS="").endpoints == ["http://a:2379"]
+    assert settings(PAWLCTL_ENDPOINTS="", ETCDCTL_ENDPOINTS="b").endpoints == ["http://b:2379"]
 
 
-def test_digest_of_an_inherited_user_has_no_password() -> None:
-    job = settings(PAWLCTL_USER="root:x", ETCDCTL_USER="app:y", PAWLCTL_INHERITED="bd9d9a16")
-    assert job.user == "app"
+def test_pawlctl_variable_wins_for_other_settings_unless_empty() -> None:
+    assert settings(PAWLCTL_USER="root:x", ETCDCTL_USER="app:y").user == "root"
+    assert settings(PAWLCTL_USER="", ETCDCTL_USER="app:y").user == "app"
 
 
 def test_endpoints_are_those_of_pawlctl() -> None:
     assert settings().endpoints == ["http://127.0.0.1:2379"]
-    assert settings(ETCDCTL_ENDPOINTS="a", PAWLCTL_ENDPOINTS="b").endpoints == ["http://b:2379"]
+    assert settings(ETCDCTL_ENDPOINTS="b", PAWLCTL_ENDPOINTS="b").endpoints == ["http://b:2379"]
     text = "a:1, http://[::1]/,unix:///run/pawl"
     assert settings(ETCDCTL_ENDPOINTS=text, PAWLCTL_INSECURE_TRANSPORT="false").endpoints == [
         "https://a:1",

@@ -67,6 +67,7 @@ as_etcd_user() { # USER ARGUMENTS
 begin_with_etcd() {
     step "etcd runs" set_up_etcd
     step "etcd has a key" as_etcd_user old 'put old/key 1'
+    on laptop 'echo export ETCDCTL_ENDPOINTS=https://10.0.0.1:2379 >>.profile'
     step "the CA is copied" migrate laptop "With TLS"
     install_members
     step "the migration" migrate laptop "With TLS 2" "1. Freeze etcd" "2. Save" \

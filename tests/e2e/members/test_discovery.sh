@@ -60,6 +60,9 @@ check "it asks for the records again" until_true grep -q "records have changed" 
 member_restart "$dir" n2
 check "the members bootstrap one cluster, and publish their names" until_true all_are_named
 check "a client finds them" discover put k v
+check "--discovery-srv overrides conflicting variables, and a job inherits its endpoints" \
+    prints h1.pawl.test:2379 env PAWLCTL_ENDPOINTS=a ETCDCTL_ENDPOINTS=b pawlctl --command-timeout 100s \
+    --discovery-srv pawl.test --discovery-srv-name a lock job --ttl 1h -- printenv PAWLCTL_ENDPOINTS
 check "a client with TLS uses no record without" fails_with "no SRV records found for _etcd-client-ssl-a" \
     discover --insecure-transport=false get k
 check "etcdctl's --insecure-discovery=false has the same effect" \

@@ -46,7 +46,8 @@ def connect(
     """Return a client, which opens connections when it needs them.
 
     An omitted option is read from the pawlctl environment variable shown in parentheses, or else
-    from the same variable with the prefix ETCDCTL_.
+    from the same variable with the prefix ETCDCTL_. If `endpoints` is omitted, the two prefixes
+    must not name different endpoints.
 
     Args:
         endpoints: The members, as a list or separated by commas (PAWLCTL_ENDPOINTS). The

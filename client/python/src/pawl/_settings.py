@@ -1,6 +1,5 @@
 """Client options, with defaults from pawlctl's environment variables."""
 
-import hashlib
 import os
 import pathlib
 import re
@@ -57,6 +56,7 @@ def resolve(
     skips_verify = _is_true("INSECURE_SKIP_TLS_VERIFY", "false")
     wants_tls = bool(ca or cert or skips_verify) or not _is_true("INSECURE_TRANSPORT", "true")
     if endpoints is None:
+        _check_endpoint_variables()
         endpoints = _option(None, "ENDPOINTS") or "127.0.0.1:2379"
     items = endpoints.split(",") if isinstance(endpoints, str) else endpoints
     urls = [_parse_endpoint(item.strip(), wants_tls) for item in items]
@@ -70,17 +70,17 @@ def resolve(
 def _option(given: Path | None, name: str) -> str:
     if given is not None:
         return os.fspath(given)
-    own, etcd = f"PAWLCTL_{name}", f"ETCDCTL_{name}"
-    if own in os.environ and os.environ.get(etcd):
-        return os.environ[min(own, etcd, key=_is_inherited)]
-    return os.environ.get(own, os.environ.get(etcd, ""))
+    return os.environ.get(f"PAWLCTL_{name}") or os.environ.get(f"ETCDCTL_{name}", "")
 
 
-def _is_inherited(name: str) -> bool:
-    """Whether a job has left this variable as pawlctl passed it; see pawlctl(1), ENVIRONMENT."""
-    public = re.sub(r"(?s)^(\w+_PASSWORD=|\w+_USER=[^:]*).*", r"\1", f"{name}={os.environ[name]}")
-    digest = hashlib.sha256(os.fsencode(public)).hexdigest()
-    return digest[:8] in os.environ.get("PAWLCTL_INHERITED", "")
+def _check_endpoint_variables() -> None:
+    """Fail if the environment is ambiguous; see pawlctl(1), ENVIRONMENT."""
+    conflict = "PAWLCTL_ENDPOINTS and {} may name different clusters; unset one of them"
+    own, etcd = os.environ.get("PAWLCTL_ENDPOINTS"), os.environ.get("ETCDCTL_ENDPOINTS")
+    if own and etcd and etcd != own:
+        raise ValueError(conflict.format("ETCDCTL_ENDPOINTS"))
+    if own and os.environ.get("ETCDCTL_DISCOVERY_SRV"):
+        raise ValueError(conflict.format("ETCDCTL_DISCOVERY_SRV"))
 
 
 def _is_true(name: str, default: str) -> bool:

@@ -2,20 +2,14 @@ package pawl;
 
 import java.io.IOException;
 import java.nio.channels.SocketChannel;
-import java.nio.charset.StandardCharsets;
 import java.nio.file.Path;
-import java.security.MessageDigest;
-import java.security.NoSuchAlgorithmException;
 import java.time.Duration;
 import java.util.Arrays;
-import java.util.Comparator;
 import java.util.HashMap;
-import java.util.HexFormat;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Objects;
-import java.util.stream.Stream;
 import javax.net.ssl.SSLContext;
 
 /**
@@ -45,7 +39,8 @@ public final class Pawl {
   /**
    * The options of a client. An option that is not set is read from the environment variable {@code
    * PAWLCTL_X}, or else {@code ETCDCTL_X}, where X is ENDPOINTS, USER, PASSWORD, CACERT, CERT, KEY,
-   * INSECURE_TRANSPORT or INSECURE_SKIP_TLS_VERIFY.
+   * INSECURE_TRANSPORT or INSECURE_SKIP_TLS_VERIFY. If the endpoints are not set, the two prefixes
+   * must not name different ones.
    */
   public static final class Builder {
     private final Map<String, String> given = new HashMap<>();
@@ -125,6 +120,7 @@ public final class Pawl {
      * @throws UnavailableException if the process is out of threads or file descriptors
      */
     public Client connect() {
+      checkEndpointVariables();
       Tls tls = tls();
       boolean useTls = tls != null || !flag("INSECURE_TRANSPORT", true);
       String list = Objects.requireNonNullElse(option("ENDPOINTS"), "127.0.0.1:2379");
@@ -149,31 +145,33 @@ public final class Pawl {
       return this;
     }
 
-    /** Returns an option, or null. An empty variable counts as missing. */
+    /** Returns an option, or null. */
     private String option(String name) {
       if (given.containsKey(name)) {
         return given.get(name);
       }
-      return Stream.of("PAWLCTL_" + name, "ETCDCTL_" + name)
-          .filter(variable -> !environment.getOrDefault(variable, "").isEmpty())
-          .sorted(Comparator.comparing(this::isInherited))
-          .map(environment::get)
-          .findFirst()
-          .orElse(null);
+      String own = variable("PAWLCTL_" + name);
+      return own != null ? own : variable("ETCDCTL_" + name);
     }
 
-    /** Whether a job has left this variable as pawlctl passed it; see pawlctl(1), ENVIRONMENT. */
-    private boolean isInherited(String variable) {
-      byte[] entry =
-          (variable + "=" + environment.get(variable))
-              .replaceFirst("(?s)^(\\w+_PASSWORD=|\\w+_USER=[^:]*).*", "$1")
-              .getBytes(StandardCharsets.UTF_8);
-      try {
-        byte[] digest = MessageDigest.getInstance("SHA-256").digest(entry);
-        String inherited = environment.getOrDefault("PAWLCTL_INHERITED", "");
-        return inherited.contains(HexFormat.of().formatHex(digest, 0, 4));
-      } catch (NoSuchAlgorithmException e) {
-        throw new AssertionError("every Java platform has SHA-256", e);
+    /** Returns a variable, or null if it is unset or empty. */
+    private String variable(String name) {
+      return environment.getOrDefault(name, "").isEmpty() ? null : environment.get(name);
+    }
+
+    /** Fails if the environment is ambiguous; see pawlctl(1), ENVIRONMENT. */
+    private void checkEndpointVariables() {
+      String conflict = "PAWLCTL_ENDPOINTS and %s may name different clusters; unset one of them";
+      String own = variable("PAWLCTL_ENDPOINTS");
+      String etcd = variable("ETCDCTL_ENDPOINTS");
+      if (own == null || given.containsKey("ENDPOINTS")) {
+        return;
+      }
+      if (etcd != null && !etcd.equals(own)) {
+        throw new IllegalArgumentException(conflict.formatted("ETCDCTL_ENDPOINTS"));
+      }
+      if (variable("ETCDCTL_DISCOVERY_SRV") != null) {
+        throw new IllegalArgumentException(conflict.formatted("ETCDCTL_DISCOVERY_SRV"));
       }
     }
 

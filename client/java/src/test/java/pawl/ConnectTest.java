@@ -58,19 +58,23 @@ class ConnectTest {
   }
 
   @Test
-  void variableOfJobOverridesInheritedOne(TestServer server) throws Exception {
-    Map<String, String> variables =
-        Map.of(
-            "ETCDCTL_ENDPOINTS",
-            server.endpoint(),
-            "PAWLCTL_ENDPOINTS",
-            "127.0.0.1:1",
-            "PAWLCTL_INHERITED",
-            "5734c9e3");
-    try (Client client = Pawl.builder().environment(variables).connect()) {
-      client.put("k", "v");
+  void endpointVariablesMustAgreeUnlessEndpointsAreGiven(TestServer server) throws Exception {
+    String url = server.endpoint();
+    for (String other : List.of("ETCDCTL_ENDPOINTS", "ETCDCTL_DISCOVERY_SRV")) {
+      var builder = Pawl.builder().environment(Map.of("PAWLCTL_ENDPOINTS", "a", other, "b"));
+      Exception e = assertThrows(IllegalArgumentException.class, builder::connect);
+      assertTrue(e.getMessage().startsWith("PAWLCTL_ENDPOINTS and " + other));
+      try (Client client = builder.endpoints(url).connect()) {
+        client.put("k", "v");
+      }
     }
-    assertEquals(1, server.client().history("k").size());
+    for (String[] row : new String[][] {{url, url}, {url, ""}, {"", url}}) {
+      var variables = Map.of("PAWLCTL_ENDPOINTS", row[0], "ETCDCTL_ENDPOINTS", row[1]);
+      try (Client client = Pawl.builder().environment(variables).connect()) {
+        client.put("k", "v");
+      }
+    }
+    assertEquals(5, server.client().history("k").size());
   }
 
   @Test

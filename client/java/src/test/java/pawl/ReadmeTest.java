@@ -59,6 +59,7 @@ class ReadmeTest {
             directory + File.pathSeparator + CLASS_PATH,
             example);
     builder.environment().keySet().removeIf(name -> name.matches("(PAWL|ETCD)CTL_.*"));
+    builder.environment().keySet().removeIf(name -> name.startsWith("ETCDCTL_"));
     builder.environment().put("PAWLCTL_ENDPOINTS", server.endpoint());
     process = builder.redirectError(ProcessBuilder.Redirect.INHERIT).start();
   }
