@@ -132,6 +132,10 @@ def _tls_context(ca: str, cert: str, key: str, skips_verify: bool) -> ssl.SSLCon
         raise ValueError(f"cannot load the TLS files {files}: {error}") from error
     # Since 3.13, Python by default rejects certificates that pawlctl accepts.
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # The CA file need not have a root.
+    context.hostname_checks_common_name = False
+    if ssl.OPENSSL_VERSION_INFO >= (3,):  # Level 1 allows RSA-1024, but no longer SHA-1.
+        context.set_ciphers(":".join(c["name"] for c in context.get_ciphers()) + ":@SECLEVEL=1")
     if skips_verify:
         context.check_hostname = False
         context.verify_mode = ssl.CERT_NONE

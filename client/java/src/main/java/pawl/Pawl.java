@@ -127,7 +127,7 @@ public final class Pawl {
       List<Endpoint> endpoints =
           Arrays.stream(list.split(",", -1)).map(url -> new Endpoint(url.strip(), useTls)).toList();
       if (tls == null && endpoints.stream().anyMatch(endpoint -> endpoint.usesTls)) {
-        tls = new Tls(() -> Tls.context(null, null, null, false), false);
+        tls = new Tls(() -> Tls.context(null, null, null, false), false, null, null, null);
       }
       try {
         // Initializing these classes needs file descriptors, and the JVM never retries a failed

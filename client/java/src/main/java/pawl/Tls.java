@@ -8,7 +8,11 @@ import java.net.Socket;
 import java.nio.ByteBuffer;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.security.AlgorithmConstraints;
+import java.security.AlgorithmParameters;
+import java.security.CryptoPrimitive;
 import java.security.GeneralSecurityException;
+import java.security.Key;
 import java.security.KeyFactory;
 import java.security.KeyStore;
 import java.security.PrivateKey;
@@ -23,6 +27,7 @@ import java.security.spec.PKCS8EncodedKeySpec;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.List;
+import java.util.Set;
 import java.util.function.Supplier;
 import java.util.regex.Matcher;
 import java.util.regex.Pattern;
@@ -60,6 +65,7 @@ final class Tls {
 
   /**
    * Creates an instance. {@code source} builds a context from the files, each of which may be null.
+   * Without a list of files, the context is the application's, and keeps its own rules.
    */
   Tls(Supplier<SSLContext> source, boolean skipVerify, String... files) {
     this.source = source;
@@ -98,16 +104,22 @@ final class Tls {
     SSLParameters parameters = socket.getSSLParameters();
     boolean jdkChecksName = !skipVerify && !jdkRejectsName;
     parameters.setEndpointIdentificationAlgorithm(jdkChecksName ? "HTTPS" : null);
+    boolean hasPawlRules = files.length > 0;
+    if (hasPawlRules && !skipVerify) {
+      parameters.setAlgorithmConstraints(new NoSha1());
+    }
     socket.setSSLParameters(parameters);
     socket.startHandshake();
-    boolean needsOwnCheck = !skipVerify && jdkRejectsName;
-    if (needsOwnCheck && !hasName(socket, host)) {
+    // For a name, the JDK also accepts the common name, and wildcards such as "a*".
+    boolean isName = !host.matches("[\\d.]+|.*:.*");
+    boolean needsOwnCheck = !skipVerify && (jdkRejectsName || (hasPawlRules && isName));
+    if (needsOwnCheck && !hasName(socket, host.replaceFirst("\\.$", ""))) {
       throw new IOException("the server certificate is not valid for host " + host);
     }
     return socket;
   }
 
-  /** Returns whether the server's certificate has exactly this name. No wildcard matches. */
+  /** Returns whether the server's certificate has this name, or a wildcard for its first label. */
   private static boolean hasName(SSLSocket socket, String host) throws IOException {
     try {
       var server = (X509Certificate) socket.getSession().getPeerCertificates()[0];
@@ -120,7 +132,9 @@ final class Tls {
 
   /** The JDK gives an alternative name as a list of its type and its value. */
   private static boolean isDnsName(List<?> name, String host) {
-    return DNS_NAME.equals(name.get(0)) && host.equalsIgnoreCase((String) name.get(1));
+    return DNS_NAME.equals(name.get(0))
+        && name.get(1) instanceof String text
+        && (text.equalsIgnoreCase(host) || text.equalsIgnoreCase(host.replaceFirst("[^.]+", "*")));
   }
 
   /** Returns a ClientHello, the first message of a handshake. */
@@ -256,6 +270,24 @@ final class Tls {
     }
     out.put(content);
     return Arrays.copyOf(out.array(), out.position());
+  }
+
+  /** Rejects SHA-1 signatures in a chain, which the JDK does only for its built-in CAs. */
+  private static final class NoSha1 implements AlgorithmConstraints {
+    @Override
+    public boolean permits(Set<CryptoPrimitive> uses, String name, Key key, AlgorithmParameters p) {
+      return !name.startsWith("SHA1with");
+    }
+
+    @Override
+    public boolean permits(Set<CryptoPrimitive> uses, String name, AlgorithmParameters p) {
+      return permits(uses, name, null, p);
+    }
+
+    @Override
+    public boolean permits(Set<CryptoPrimitive> uses, Key key) {
+      return true;
+    }
   }
 
   /** Accepts any server, for INSECURE_SKIP_TLS_VERIFY. */
