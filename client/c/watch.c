@@ -251,7 +251,9 @@ static void take_created(struct pawl_watch *w, int64_t revision)
 static bool has_event_without_key(const Etcdserverpb__WatchResponse *m)
 {
     for (size_t i = 0; i < m->n_events; i++) {
-        if (m->events[i]->kv == NULL) {
+        const Mvccpb__KeyValue *kv = m->events[i]->kv;
+
+        if (kv == NULL || kv->key.len == 0 || kv->mod_revision == 0) {
             return true;
         }
     }

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"strconv"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
@@ -282,7 +284,7 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 		if isOwnMethod(method) || len(header.Get("pawl-session")) > 0 {
 			c.isPawl.Store(true)
 		}
-		return c.checkCluster(out)
+		return c.checkResponse(in, out)
 	}
 	f := c.classify(method, err, trailer)
 	if to.Addr == nil {
@@ -298,11 +300,22 @@ func hasResponse(err error, trailer metadata.MD) bool { return err == nil || len
 
 var anySize = grpc.MaxCallRecvMsgSize(math.MaxInt32)
 
-// checkCluster stores the cluster ID from the first response, and compares later responses with
-// it. The member makes the same check, but only if the request carried the ID.
-func (c *Client) checkCluster(out headed) *failure {
-	if out.GetHeader() == nil && c.clusterID.Load() != 0 {
-		return &failure{err: errors.New("the response has no header"), kind: ErrNotApplied, outcome: outcomeUnknown, mayRetry: true}
+// isIncomplete reports whether a response lacks a field that protobuf cannot make mandatory.
+func isIncomplete(in, out any) bool {
+	if txn, ok := out.(*pb.TxnResponse); ok && !txn.Succeeded {
+		return len(txn.Responses) < len(in.(*pb.TxnRequest).Failure)
+	}
+	watch, _ := out.(*pb.WatchResponse)
+	return slices.ContainsFunc(watch.GetEvents(), func(e *mvccpb.Event) bool {
+		return len(e.Kv.GetKey()) == 0 || e.Kv.ModRevision == 0
+	})
+}
+
+// checkResponse rejects a response that is malformed, or has another cluster ID than the first
+// one. The member checks the ID too, but only if the request carried it.
+func (c *Client) checkResponse(in any, out headed) *failure {
+	if isIncomplete(in, out) || (out.GetHeader() == nil && c.clusterID.Load() != 0) {
+		return &failure{err: errors.New("the response is malformed"), kind: ErrNotApplied, outcome: outcomeUnknown, mayRetry: true}
 	}
 	id := out.GetHeader().GetClusterId()
 	c.clusterID.CompareAndSwap(0, id)

@@ -198,7 +198,7 @@ func TestOnlyAMemberEndsAHandleOfAClientThatHasReachedIt(t *testing.T) {
 		got := []bool{
 			c.classify(pb.KV_Range_FullMethodName, notFound, nil).mayRetry,
 			c.isTransient(wrongPassword),
-			c.checkCluster(&pb.RangeResponse{}) != nil,
+			c.checkResponse(nil, &pb.RangeResponse{}) != nil,
 			c.classify(acquire, notFound, nil).mayRetry,
 			c.classify(acquire, rpctypes.ErrGRPCPermissionDenied, nil).mayRetry,
 		}

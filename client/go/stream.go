@@ -66,7 +66,7 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, class trafficC
 			case err != nil:
 				return c.classify(method, err, s.Trailer())
 			}
-			if f := c.checkCluster(R(out)); f != nil {
+			if f := c.checkResponse(nil, R(out)); f != nil {
 				return f
 			}
 			arrived.raise()

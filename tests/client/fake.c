@@ -237,6 +237,7 @@ static void on_watch(struct rpc_call *c, const ProtobufCMessage *m)
         if (f->watch_revision != 0) {
             Mvccpb__KeyValue kv = MVCCPB__KEY_VALUE__INIT;
 
+            kv.key = (ProtobufCBinaryData){1, (uint8_t[]){'k'}};
             kv.mod_revision = f->watch_revision;
             send_event(c, to, &kv);
         }

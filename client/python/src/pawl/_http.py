@@ -25,7 +25,7 @@ from aiohttp.abc import AbstractResolver
 
 from ._base import in_thread, now, time_limit
 from ._settings import Settings
-from ._types import Json
+from ._types import Json, is_well_formed
 
 Headers = Mapping[str, str]
 
@@ -248,7 +248,7 @@ class Channel:
                     route.member.record_arrival()
                     data += piece
         self.has_session = "grpc-metadata-pawl-session" in reply.headers
-        return _parse(route, bytes(data), reply)
+        return _parse(route, body, bytes(data), reply)
 
     async def check_health(self, route: Route, limit: float, keeps_connection: bool) -> None:
         """Send the cheapest request that a member answers locally. Any response shows liveness."""
@@ -283,13 +283,13 @@ class Channel:
                     route.member.record_arrival()
                     *ends, rest = data.split(b"\n")
                     for end in ends:
-                        receive(_parse(route, bytes(line + end), response))
+                        receive(_parse(route, {}, bytes(line + end), response))
                         self.failures, self.alive_at = 0, now()
                         line.clear()
                         await asyncio.sleep(0)  # Let consumers and lease renewals run.
                     line += rest
                 if response.status != 200:  # The body is an error, which `_parse()` raises.
-                    _parse(route, bytes(line), response)
+                    _parse(route, {}, bytes(line), response)
         raise Failure(route, Code.UNAVAILABLE, "the server closed the stream")
 
     def interrupt(self) -> None:
@@ -421,19 +421,19 @@ class Channel:
             raise Failure(route, Code.UNAVAILABLE, text, "not-applied") from None
 
 
-def _parse(route: Route, data: bytes, response: aiohttp.ClientResponse) -> Json:
+def _parse(route: Route, request: Json, data: bytes, response: aiohttp.ClientResponse) -> Json:
     """Return the message, or raise its error. A proxy's error page becomes an unnamed error."""
-    status = response.status
+    status, method = response.status, response.url.name
     try:
         message = json.loads(data)
         result: Json = message.get("result", message)
-        if status == 200 and isinstance(result.get("header"), dict):
+        if status == 200 and "header" in result and is_well_formed(method, request, result):
             return result
         error = message["error"] if isinstance(message.get("error"), dict) else message
         code, text = int(error["code"]), str(error["message"])
         has_pawl_name = error.get("name", "").isupper()
         name = error["name"] if has_pawl_name else _name_for_etcd(text)
-    except (ValueError, LookupError, TypeError, AttributeError):
+    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, OSError):
         text = f"HTTP status {status}: {data[:200].decode(errors='replace').strip()}"
         code, name, error = _PROXY_STATUS_CODES.get(status, Code.UNAVAILABLE), "", {}
     if status == 404 and text == "Not Found":  # The server does not have this method.

@@ -145,7 +145,8 @@ class Registration:
             lease.end = ENDED
             self._notify()
             return False
-        self._learn(revision_of(response), first_pair(response["responses"][-1]["response_range"]))
+        found = response["responses"][-1].get("response_range", {})
+        self._learn(revision_of(response), first_pair(found))
         return bool(response.get("succeeded"))
 
     def _learn(self, revision: int, stored: KeyValue | None) -> None:

@@ -1,7 +1,7 @@
 """The values that calls take and return, and their form in the JSON API."""
 
 import base64
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timezone
 from typing import Any, Literal, TypeVar, overload
@@ -30,7 +30,7 @@ def encode(data: Data) -> str:
 
 
 def decode(field: str) -> str:
-    return to_text(base64.b64decode(field))
+    return to_text(base64.b64decode(field, validate=True))
 
 
 def prefix_range(prefix: Data) -> Json:
@@ -73,7 +73,7 @@ class KeyValue:
 def parse_pair(pair: Json) -> KeyValue:
     return KeyValue(
         decode(pair["key"]),
-        base64.b64decode(pair.get("value", "")),
+        base64.b64decode(pair.get("value", ""), validate=True),
         int(pair.get("create_revision", 0)),
         int(pair.get("mod_revision", 0)),
         int(pair.get("version", 0)),
@@ -274,3 +274,42 @@ def parse_result(result: Json) -> KeyValue | int | None:
     if "response_delete_range" in result:
         return int(result["response_delete_range"].get("deleted", 0))
     return first_pair(result.get("response_range", {}))
+
+
+# These functions read the fields of a response, or each element of a list.
+_READERS: dict[str, Callable[[Any], object]] = {
+    **dict.fromkeys(("deleted", "lease", "ttls", "watch_id", "holder_token"), int),
+    "header": lambda header: (int(header.get("cluster_id", 0)), int(header.get("revision", 0))),
+    "events": lambda event: (
+        parse_pair(event["kv"]),
+        event["kv"]["mod_revision"],
+        ("PUT", "DELETE").index(event.get("type", "PUT")),
+    ),
+    "reports": lambda one: (int(one["lease"]), int(one["token"]), decode(one.get("reason", ""))),
+    "keys": lambda key: (int(key["token"]), decode(key.get("owner", ""))),
+    **dict.fromkeys(("kv", "kvs"), parse_pair),
+    **dict.fromkeys(("cancel_reason", "session", "token"), str.strip),
+    "changes": parse_change,
+    "responses": parse_result,
+}
+
+
+def is_well_formed(method: str, request: Json, response: Json) -> bool:
+    """Check a response before it changes any state. A bad field may also raise a built-in error."""
+    for name in response.keys() & _READERS.keys():
+        for value in list.copy(response[name]) if name.endswith("s") else [response[name]]:
+            _READERS[name](value)
+    match method:
+        case "txn":
+            branch = request["success" if response.get("succeeded") else "failure"]
+            return len(response.get("responses", ())) == len(branch)
+        case "acquire" if "token" in response:
+            has_holder = "holder_token" in response or not response.get("acquired")
+            return has_holder and bool(int(response["token"]) and decode(response["key"]))
+        case "authenticate":
+            return "token" in response
+        case "open":
+            return "lease" in response and "session" in response
+        case "range" | "changes" if response.get("more"):
+            return bool(response.get("kvs") or response.get("changes"))
+    return True

@@ -6,6 +6,7 @@ import com.google.gson.JsonObject;
 import com.google.gson.JsonParser;
 import java.io.IOException;
 import java.util.List;
+import java.util.Map;
 import java.util.function.Function;
 
 /**
@@ -13,6 +14,8 @@ import java.util.function.Function;
  * field that cannot be converted throws a {@link PawlException}.
  */
 final class Json {
+  private static final Map<String, Boolean> FLAGS = Map.of("true", true, "false", false);
+
   private final JsonObject object;
 
   /** Whether this is the response to a write, or a part of one. */
@@ -110,7 +113,7 @@ final class Json {
   }
 
   boolean flag(String name) {
-    return field(name, JsonElement::getAsBoolean, false);
+    return field(name, value -> FLAGS.get(value.toString()).booleanValue(), false);
   }
 
   Json child(String name) {
@@ -136,11 +139,15 @@ final class Json {
     try {
       return has(name) ? convert.apply(object.get(name)) : ifMissing;
     } catch (RuntimeException e) {
-      String text = "malformed field \"" + name + "\" in the response";
-      throw isWriteResponse
-          ? new MaybeAppliedException("the write may have been applied: " + text, e)
-          : new UnavailableException(text, e);
+      throw malformed(name, e);
     }
+  }
+
+  PawlException malformed(String name, Exception cause) {
+    String text = "malformed field \"" + name + "\" in the response";
+    return isWriteResponse
+        ? new MaybeAppliedException("the write may have been applied: " + text, cause)
+        : new UnavailableException(text, cause);
   }
 
   /** Returns the revision in the header of a response. */

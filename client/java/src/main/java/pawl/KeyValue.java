@@ -15,6 +15,9 @@ import java.util.List;
 public record KeyValue(
     Bytes key, Bytes value, long createRevision, long modRevision, long version, long lease) {
   static KeyValue from(Json kv) {
+    if (!kv.has("key") || !kv.has("mod_revision")) {
+      throw kv.malformed("kv", null);
+    }
     return new KeyValue(
         kv.bytes("key"),
         kv.bytes("value"),

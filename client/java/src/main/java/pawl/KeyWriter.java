@@ -47,7 +47,12 @@ public abstract sealed class KeyWriter permits Client, Lock {
             .with("compare", compare.stream().map(condition -> condition.json).toList())
             .with("success", then.stream().map(op -> op.json).toList())
             .with("failure", otherwise.stream().map(op -> op.json).toList());
-    return TxnResult.from(write("txn", request));
+    Json response = write("txn", request);
+    TxnResult result = TxnResult.from(response);
+    if (result.results().size() < (result.succeeded() ? then : otherwise).size()) {
+      throw response.malformed("responses", null);
+    }
+    return result;
   }
 
   /**

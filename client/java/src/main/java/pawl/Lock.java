@@ -81,8 +81,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   public boolean isHeld() {
     Subscription.KeyStatus status = lease.keyState.status;
     if (status == Subscription.KeyStatus.DELETED) {
-      Json report = lease.keyState.deletion;
-      lose(report.has("reason") ? report.bytes("reason").toString() : DELETED);
+      lose(lease.keyState.deletion.isEmpty() ? DELETED : lease.keyState.deletion);
     } else if (status == Subscription.KeyStatus.MISSING) {
       loseAndAskWhy(DELETED);
     } else if (lease.isGone()) {

@@ -72,8 +72,8 @@ final class Subscription {
     /** The response or report with the grant. It is valid once the key has been GRANTED. */
     volatile Json grant;
 
-    /** The report of the key's deletion. It is valid once the key has been DELETED. */
-    volatile Json deletion;
+    /** The reason for the key's deletion, if any. It is valid once the key has been DELETED. */
+    volatile String deletion;
 
     /** The error with which the stream was permanently rejected, or null. */
     volatile NotAppliedException rejection;
@@ -147,6 +147,9 @@ final class Subscription {
 
   private synchronized void receive(Json message) {
     for (Json report : message.children("reports")) {
+      if (!report.has("lease") || !report.has("token")) {
+        throw report.malformed("reports", null);
+      }
       Lease lease = leases.byId.get(report.number("lease"));
       if (lease != null) {
         lease.keyState.reports.put(report.number("token"), report);
@@ -178,7 +181,7 @@ final class Subscription {
         keyState.moveTo(KeyStatus.MISSING);
       }
     } else if (report.flag("ended")) {
-      keyState.deletion = report;
+      keyState.deletion = report.bytes("reason").toString();
       keyState.moveTo(KeyStatus.DELETED);
     } else if (report.flag("holds")) {
       keyState.grant = report;

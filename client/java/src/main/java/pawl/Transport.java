@@ -391,6 +391,9 @@ final class Transport {
         return true;
       }
       endpoints.closeIdle();
+    } catch (UnavailableException e) { // A message is malformed.
+      endpoints.failOver(call.member);
+      throw e;
     } finally {
       streams.remove(call);
       call.stream.close();

@@ -130,10 +130,11 @@ abstract class Watch {
       createdAt = message.revision();
     }
     List<Json> events = message.children("events");
+    long[] revisions = events.stream().mapToLong(Watch::revisionOf).toArray();
     int start = 0;
     for (int end = 1; end <= events.size(); end++) {
-      long revision = revisionOf(events.get(start));
-      boolean isRevisionComplete = end == events.size() || revisionOf(events.get(end)) != revision;
+      long revision = revisions[start];
+      boolean isRevisionComplete = end == events.size() || revisions[end] != revision;
       if (isRevisionComplete) {
         apply(revision, events.subList(start, end));
         position = revision;
@@ -143,7 +144,11 @@ abstract class Watch {
     advance(position);
   }
 
+  /** Also checks the whole event, because {@link #apply} must not fail halfway. */
   private static long revisionOf(Json event) {
-    return event.child("kv").number("mod_revision");
+    if (!List.of("", "PUT", "DELETE").contains(event.text("type"))) {
+      throw event.malformed("type", null);
+    }
+    return KeyValue.from(event.child("kv")).modRevision();
   }
 }
