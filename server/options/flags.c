@@ -37,7 +37,8 @@ static const struct flag flags[] = {
     FLAG(COMMON, name, "name", "NAME", "default",
          "name of this member, which must be unique in the cluster"),
     FLAG(COMMON, data_dir, "data-dir", "DIR", NULL,
-         "data directory; the files are in DIR/member (default: NAME.pawl)"),
+         "data directory; the files are in DIR/member (default: NAME.pawl, or "
+         "NAME.etcd if a restore has created it)"),
     FLAG(COMMON, listen_client_urls, "listen-client-urls", "URLS",
          "http://127.0.0.1:2379",
          "URLs to listen on for client traffic: http:// or https:// with a "

@@ -212,6 +212,13 @@ static bool is_switch(const char *name)
     return f != NULL ? f->value == NULL : other != NULL && other->is_switch;
 }
 
+static const char *file_name(const char *path)
+{
+    const char *slash = strrchr(path, '/');
+
+    return slash != NULL ? slash + 1 : path;
+}
+
 /*
  * etcd's container image has no entry point, so a command that was written for
  * it begins with the name of the program. pawl's image has pawld as its entry
@@ -219,11 +226,20 @@ static bool is_switch(const char *name)
  */
 static bool is_program_name(const char *word)
 {
-    const char *slash = strrchr(word, '/');
-    const char *name = slash != NULL ? slash + 1 : word;
+    const char *name = file_name(word);
 
     return word[0] != '-' &&
            (strcmp(name, "etcd") == 0 || strcmp(name, "pawld") == 0);
+}
+
+/* Installers look for etcd's line, and some of them only in the first line. */
+static void print_version(const char *program)
+{
+    if (strcmp(file_name(program), "etcd") == 0) {
+        printf("etcd Version: %s\npawld %s\n", ETCD_VERSION, PAWL_VERSION);
+    } else {
+        printf("pawld %s\netcd Version: %s\n", PAWL_VERSION, ETCD_VERSION);
+    }
 }
 
 /*
@@ -263,11 +279,7 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
         }
         if (strcmp(name, "version") == 0) {
             free(name);
-            /*
-             * Installers look for the second line, so it has the form that etcd
-             * prints.
-             */
-            printf("pawld %s\netcd Version: %s\n", PAWL_VERSION, ETCD_VERSION);
+            print_version(argv[first - 1]);
             return OPTIONS_DONE;
         }
         if (value == NULL && is_switch(name)) {
@@ -318,23 +330,35 @@ static void fill_defaults(struct options *o)
 }
 
 /*
- * Refuse to start with a new default directory next to etcd's default,
- * NAME.etcd. After a migration from etcd with the same flags, clients would
- * otherwise find an empty store.
+ * etcd's default directory is NAME.etcd, and `etcdutl snapshot restore` creates
+ * it. A start without --data-dir uses that directory if it has pawl's data, and
+ * never creates an empty store next to it.
  */
-static bool check_default_data_dir(const struct options *o)
+static bool choose_default_data_dir(struct options *o)
 {
     char *of_etcd = mem_printf("%s.etcd", o->name);
-    bool ok = o->restore_from != NULL || files_exist(o->data_dir) ||
-              !files_exist(of_etcd);
+    char *state = mem_printf("%s/member/state.db", of_etcd);
+    bool has_own = files_exist(o->data_dir), ok = true;
 
-    if (!ok) {
+    if (files_exist(state) && has_own) {
+        report_line(LOG_ERROR,
+                    "both %s and %s exist; choose one with --data-dir",
+                    o->data_dir, of_etcd);
+        ok = false;
+    } else if (files_exist(state)) {
+        free(o->data_dir);
+        free(o->member_dir);
+        o->data_dir = mem_strdup(of_etcd);
+        o->member_dir = options_member_dir(of_etcd);
+    } else if (files_exist(of_etcd) && !has_own) {
         report_line(
             LOG_ERROR,
             "%s contains etcd data. To start without this data, set --data-dir "
             "%s; to migrate it, see --restore-from and docs/migrating.md",
             of_etcd, o->data_dir);
+        ok = false;
     }
+    free(state);
     free(of_etcd);
     return ok;
 }
@@ -487,8 +511,11 @@ enum options_result options_parse(struct options *o, int argc, char **argv)
     }
     has_data_dir = o->data_dir != NULL;
     fill_defaults(o);
-    return values_parse(o) && images_check_volumes(o, !has_data_dir) &&
-                   (has_data_dir || check_default_data_dir(o))
+    if (!has_data_dir && o->restore_from == NULL &&
+        !choose_default_data_dir(o)) {
+        return OPTIONS_BAD;
+    }
+    return values_parse(o) && images_check_volumes(o, !has_data_dir)
                ? OPTIONS_RUN
                : OPTIONS_BAD;
 }

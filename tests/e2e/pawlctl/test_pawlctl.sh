@@ -163,6 +163,8 @@ check "in JSON, beside that of etcd" prints_words "$(cat VERSION) 3.7" jq -r \
     '.[0].Status | .pawlVersion, .version[:3]' <(ctl endpoint status -w json)
 check "pawld --version has etcd's line too" \
     grep -qxE 'etcd Version: 3\.7\.[0-9]+' <(pawld --version)
+check_equal "under the name etcd, that line is the first" "$(pawld --version | tac)" \
+    "$(exec -a /opt/bin/etcd pawld --version)"
 
 move_leader() { # ENDPOINT ID
     pawlctl --endpoints "$1" move-leader --cluster "$2" >>"$dir/move.log" 2>&1 &&
