@@ -398,8 +398,10 @@ check-differential: ## compare pawld with etcd 3.7 on 10,000 random request sequ
 		STORES=$(or $(STORES),60) $(DIFFERENTIAL)/test_round_trip; \
 		ROUNDS=$(or $(ROUNDS),10000) $(DIFFERENTIAL)/test_differential
 
-check-etcdctl: $(PROGRAMS) build/bench/etcdctl ## compare pawlctl, under the name etcdctl, with etcdctl 3.7 (two minutes)
+check-etcdctl: $(PROGRAMS) build/bench/etcdctl $(ETCD_3_7) $(ETCDUTL_3_7) ## compare pawlctl with etcdctl and etcdutl 3.7, under their names (two minutes, needs root)
 	@scripts/deps --e2e
+	@B=$(B) ETCD_TOOLS=build/bench tests/e2e/data/test_restore_scripts.sh
+	@B=$(B) tests/e2e/data/test_restore_scripts.sh
 	@tests/clients/etcdctl/compare.py $(B) build/bench/etcdctl
 
 check-clients: $(PROGRAMS) ## test etcd clients in several languages, and Kubernetes; CLIENTS="go java" selects some

@@ -368,7 +368,8 @@ static int run_fish(struct ctl *ctl)
 static int run_version(struct ctl *ctl)
 {
     if (ctl->options.as_etcdctl) { /* scripts choose their flags by version */
-        fputs("etcdctl version: 3.7.0\nAPI version: 3.7\n", ctl->out);
+        fprintf(ctl->out, "%s version: 3.7.0\nAPI version: 3.7\n",
+                ctl->options.as_etcdutl ? "etcdutl" : "etcdctl");
         return CTL_OK;
     }
     fprintf(ctl->out, "pawlctl version: %s\nAPI version: 3\n", pawl_version());

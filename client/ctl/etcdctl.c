@@ -59,11 +59,20 @@ static const struct convention *convention_of(const struct ctl_subcommand *sub)
     return &usual;
 }
 
-bool ctl_is_etcdctl(const char *path)
+void ctl_etcdctl_check_name(struct ctl_options *o, const char *path)
 {
     const char *slash = strrchr(path, '/');
+    const char *name = slash != NULL ? slash + 1 : path;
 
-    return strcmp(slash != NULL ? slash + 1 : path, "etcdctl") == 0;
+    o->as_etcdutl = strcmp(name, "etcdutl") == 0;
+    o->as_etcdctl = o->as_etcdutl || strcmp(name, "etcdctl") == 0;
+}
+
+bool ctl_etcdutl_has(const struct ctl_subcommand *sub)
+{
+    return sub != NULL && sub->is_local &&
+           (strcmp(sub->name, "snapshot") == 0 ||
+            strcmp(sub->name, "version") == 0);
 }
 
 bool ctl_etcdctl_hoist_word(char **words)
@@ -86,7 +95,7 @@ int ctl_etcdctl_read_variables(struct ctl *ctl)
     for (size_t i = 0; i < ARRAY_LENGTH(variables); i++) {
         const char *name = variables[i].name, *value = getenv(name);
 
-        if (value == NULL || value[0] == '\0') {
+        if (value == NULL || value[0] == '\0' || ctl->options.as_etcdutl) {
             continue;
         }
         if (!ctl->options.as_etcdctl) {

@@ -8,8 +8,11 @@
 
 #include "client/ctl/base/ctl.h"
 
-/* Returns true if the last component of path is "etcdctl". */
-bool ctl_is_etcdctl(const char *path);
+/* Sets as_etcdctl and as_etcdutl from the last component of path. */
+void ctl_etcdctl_check_name(struct ctl_options *o, const char *path);
+/* Returns true if sub, which may be NULL, is available under the name etcdutl.
+ */
+bool ctl_etcdutl_has(const struct ctl_subcommand *sub);
 /* Moves the first word that is not a flag or its value to words[0], because
  * etcdctl accepts flags before and between the words of a subcommand. words
  * ends with NULL. Returns false if there is no such word. */

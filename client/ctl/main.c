@@ -45,8 +45,7 @@ static const struct {
 static const struct {
     const char *words, *advice;
 } substitutes[] = {
-    {"snapshot restore", "use 'pawld --restore-from FILE'"},
-    {"restore", "use 'pawld --restore-from FILE'"},
+    {"restore", "use 'pawlctl snapshot restore FILE'"},
     {"backup", "use 'pawlctl snapshot save FILE'"},
     {"status", "use 'pawlctl endpoint status'"},
     {"health", "use 'pawlctl endpoint health'"},
@@ -404,6 +403,13 @@ static int dispatch(struct ctl *ctl, int argc, char **argv)
         return help_subcommand(ctl, words);
     }
     sub = ctl_find_subcommand(w.name, w.subname);
+    if (ctl->options.as_etcdutl && !ctl_etcdutl_has(sub)) {
+        return ctl_error(
+            ctl, "pawl's etcdutl has only 'snapshot restore', 'snapshot "
+                 "status' and 'version'. On a running member, use 'etcdctl "
+                 "defrag', 'etcdctl endpoint hashkv' or 'etcdctl snapshot "
+                 "save'; pawl's files need no 'migrate'");
+    }
     if (sub == NULL) {
         return unknown_subcommand(ctl, w);
     }
@@ -419,10 +425,10 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
     *ctl = (struct ctl){.out = ctl->out, .err = ctl->err, .argv = argv};
     ctl_child_init();
     ctl_options_init(o);
-    if (!ctl_is_etcdctl(argv[0])) {
+    ctl_etcdctl_check_name(o, argv[0]);
+    if (!o->as_etcdctl) {
         return dispatch(ctl, argc, argv);
     }
-    o->as_etcdctl = true;
     /* With these defaults, a lock behaves as it does in etcdctl. */
     o->leave_daemons = o->quiet = true;
     o->owner = "";

@@ -44,7 +44,8 @@ struct ctl_options {
     enum ctl_format format;
     bool hex;
     bool help;
-    bool as_etcdctl;     /* the program was invoked under that name */
+    bool as_etcdctl; /* the program was invoked as etcdctl or etcdutl */
+    bool as_etcdutl;
     bool ignored_switch; /* for etcdctl's flags that have no effect */
     int64_t ignored_number;
     int64_t max_request_bytes, max_recv_bytes; /* only cause a warning */
@@ -96,6 +97,13 @@ struct ctl_options {
     /* snapshot save */
     bool stale;
     int64_t keep; /* 0: not given */
+    /* snapshot restore; NULL: not given */
+    const char *name, *data_dir, *wal_dir;
+    const char *initial_cluster, *cluster_token, *advertise_urls;
+    int64_t bump;
+    /* etcdutl's flags that have no effect */
+    bool mark_compacted, skip_hash_check;
+    int64_t map_bytes, file_lock_ms;
     /* compaction */
     bool physical;
     /* cert */

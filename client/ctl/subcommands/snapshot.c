@@ -1,5 +1,5 @@
 /*
- * snapshot.c - snapshot save, snapshot status.
+ * snapshot.c - snapshot save, snapshot status, snapshot restore.
  */
 #include <stdlib.h>
 #include <string.h>
@@ -11,6 +11,7 @@
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/download.h"
+#include "client/ctl/base/restore.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/outfile.h"
 #include "proto/etcdfile/etcdfile.h"
@@ -55,7 +56,8 @@ static bool count_keys(struct etcdfile *f, int64_t *n)
 }
 
 /* Verifies the file, and prints a summary or an error. */
-static int print_status(struct ctl *ctl, const char *path)
+static int print_status(struct ctl *ctl, const char *path,
+                        ctl_describe *describe)
 {
     struct ctl_backup c = {0};
     struct etcdfile f;
@@ -76,7 +78,7 @@ static int print_status(struct ctl *ctl, const char *path)
         for (size_t i = 0; i < f.hash.size; i++) {
             snprintf(c.hash + 2 * i, 3, "%02x", f.hash.data[i]);
         }
-        ctl_print(ctl->out, &ctl->options, ctl_backup_result, &c);
+        ctl_print(ctl->out, &ctl->options, describe, &c);
     }
     etcdfile_close(&f);
     return code;
@@ -156,7 +158,7 @@ static int report_saved(struct ctl *ctl, const char *path)
     if (ctl_is_human_readable(&ctl->options)) {
         fprintf(ctl->out, "Snapshot saved at %s\n", path);
     }
-    return print_status(ctl, path);
+    return print_status(ctl, path, ctl_backup_result);
 }
 
 static int save_to_directory(struct ctl *ctl, const char *directory)
@@ -225,9 +227,31 @@ static int run_save(struct ctl *ctl)
     return code;
 }
 
+/* etcdutl's hash has 32 bits, so this prints the beginning of the SHA-256. */
+static void describe_as_etcdutl(struct ctl_printer *p, const void *result)
+{
+    const struct ctl_backup *b = result;
+    char *digits = mem_printf("%.8s", b->hash);
+    const struct ctl_field fields[] = {
+        {"hash", "HASH", CTL_MEMBER(strtoul(digits, NULL, 16)),
+         .json = CTL_ALWAYS},
+        {"revision", "REVISION", CTL_NUMBER(b->revision), .json = CTL_ALWAYS},
+        {"totalKey", "TOTAL KEYS", CTL_NUMBER(b->keys), .json = CTL_ALWAYS},
+        {"totalSize", "TOTAL SIZE", CTL_SIZE(b->bytes), .json = CTL_ALWAYS},
+        {"version", "VERSION", CTL_TEXT(""), .json = CTL_ALWAYS},
+        {"stale", NULL, CTL_BOOL(b->is_stale)},
+        {0},
+    };
+
+    ctl_record(p, fields, NULL);
+    free(digits);
+}
+
 static int run_status(struct ctl *ctl)
 {
-    return print_status(ctl, ctl->arguments[0]);
+    return print_status(ctl, ctl->arguments[0],
+                        ctl->options.as_etcdctl ? describe_as_etcdutl
+                                                : ctl_backup_result);
 }
 
 const struct ctl_subcommand ctl_snapshot_subcommands[] = {
@@ -253,6 +277,20 @@ const struct ctl_subcommand ctl_snapshot_subcommands[] = {
      "Prints the backup's revision, number of keys and size. Needs no\n"
      "server. FILE may also be an etcd snapshot.\n",
      .min = 1, .max = 1, .expected = "one FILE", .is_local = true,
-     .run = run_status},
+     .flags = {CTL_FLAG(file_lock_ms)}, .run = run_status},
+    {"snapshot", "restore", "FILE", "create a data directory from a backup",
+     "Runs 'pawld --restore-from FILE' with the flags of etcdutl. The server\n"
+     "must be beside this program or in PATH, as pawld or as etcd. Its\n"
+     "variables, PAWL_* and ETCD_*, have no effect. A restore raises the\n"
+     "revision and orphans all leases; see docs/recovery.md.\n\n"
+     "Under the names etcdctl and etcdutl, the default directory is "
+     "NAME.etcd.\n",
+     .min = 1, .max = 1, .expected = "one FILE", .is_local = true,
+     .flags = {CTL_FLAG(data_dir), CTL_FLAG(name), CTL_FLAG(initial_cluster),
+               CTL_FLAG(cluster_token), CTL_FLAG(advertise_urls),
+               CTL_FLAG(bump), CTL_FLAG(mark_compacted),
+               CTL_FLAG(skip_hash_check), CTL_FLAG(wal_dir),
+               CTL_FLAG(map_bytes), CTL_FLAG(file_lock_ms)},
+     .run = ctl_restore},
     {0},
 };

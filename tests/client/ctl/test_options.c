@@ -195,7 +195,7 @@ static const struct {
     {"pawlctl", "no command given"},
     {"pawlctl gte k", "did you mean 'get'?"},
     {"pawlctl frobnicate", "unknown command 'frobnicate'\n"},
-    {"pawlctl snapshot restore f --name n1", "use 'pawld --restore-from FILE'"},
+    {"pawlctl restore f --name n1", "use 'pawlctl snapshot restore FILE'"},
     {"pawlctl set k v", "command 'set'; use 'pawlctl put KEY VALUE'"},
     {"pawlctl compact", "compaction: expected"},
     {"pawlctl mem re", "member remove: expected"},

@@ -1,0 +1,141 @@
+/*
+ * restore.c - finds pawl's server, and translates etcdutl's flags for it.
+ */
+#include "client/ctl/base/restore.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <libgen.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/mman.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "proto/base/array.h"
+#include "proto/base/text.h"
+
+/*
+ * Returns true if the program contains the name of pawl's peer service. It is
+ * not asked for its version, because it may be a real etcd, or a script that
+ * starts one.
+ */
+static bool is_pawl(const char *path, size_t size)
+{
+    static const char service[] = "/pawl.peer.v1.Peer/";
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    void *bytes;
+    bool found;
+
+    if (fd < 0) {
+        return false;
+    }
+    bytes = mmap(NULL, size, PROT_READ, MAP_PRIVATE, fd, 0);
+    close(fd);
+    if (bytes == MAP_FAILED) {
+        return false;
+    }
+    found = memmem(bytes, size, service, strlen(service)) != NULL;
+    munmap(bytes, size);
+    return found;
+}
+
+static bool is_program(const char *path, struct stat *file)
+{
+    return stat(path, file) == 0 && S_ISREG(file->st_mode) &&
+           access(path, X_OK) == 0;
+}
+
+static char *find_server_in(struct ctl *ctl, const char *directory)
+{
+    char *pawld = ctl_keep(ctl, mem_printf("%s/pawld", directory));
+    char *etcd = ctl_keep(ctl, mem_printf("%s/etcd", directory));
+    struct stat file;
+
+    if (is_program(pawld, &file)) {
+        return pawld;
+    }
+    return is_program(etcd, &file) && is_pawl(etcd, (size_t)file.st_size)
+               ? etcd
+               : NULL;
+}
+
+/* Looks beside this program, and then in PATH. Returns NULL if there is none.
+ */
+static char *find_server(struct ctl *ctl)
+{
+    char *self = ctl_keep(ctl, realpath("/proc/self/exe", NULL));
+    char *found = self != NULL ? find_server_in(ctl, dirname(self)) : NULL;
+    const char *path = getenv("PATH");
+    size_t n;
+    char **directories = ctl_split(ctl, path != NULL ? path : "", ":", &n);
+
+    for (size_t i = 0; found == NULL && i < n; i++) {
+        found = find_server_in(ctl, directories[i]);
+    }
+    return found;
+}
+
+/*
+ * As with etcdutl, only flags affect a restore. Scripts often load the member's
+ * variables first, such as ETCD_INITIAL_CLUSTER_STATE=existing.
+ */
+static char **environment_without_settings(struct ctl *ctl)
+{
+    char **kept = NULL;
+    size_t n = 0;
+
+    for (char **v = environ; *v != NULL; v++) {
+        if (!text_begins_with(*v, "ETCD_") && !text_begins_with(*v, "PAWL_")) {
+            ARRAY_APPEND(kept, n, *v);
+        }
+    }
+    ARRAY_APPEND(kept, n, NULL);
+    return ctl_keep(ctl, kept);
+}
+
+static const char *value_or(const char *value, const char *otherwise)
+{
+    return value != NULL && value[0] != '\0' ? value : otherwise;
+}
+
+int ctl_restore(struct ctl *ctl)
+{
+    const struct ctl_options *o = &ctl->options;
+    const char *etcd_dir =
+        ctl_keep(ctl, mem_printf("%s.etcd", value_or(o->name, "default")));
+    /* NULL leaves a flag at pawld's default. */
+    const char *flags[][2] = {
+        {"restore-from", ctl->arguments[0]},
+        {"name", o->name},
+        {"data-dir", value_or(o->data_dir, o->as_etcdctl ? etcd_dir : NULL)},
+        {"initial-advertise-peer-urls",
+         o->advertise_urls == NULL && o->as_etcdctl ? "http://localhost:2380"
+                                                    : o->advertise_urls},
+        {"initial-cluster", o->initial_cluster},
+        {"initial-cluster-token", value_or(o->cluster_token, NULL)},
+        {"wal-dir", value_or(o->wal_dir, NULL)},
+        {"bump-revision", ctl_keep(ctl, mem_printf("%" PRId64, o->bump))},
+    };
+    char *argv[ARRAY_LENGTH(flags) + 2] = {find_server(ctl)};
+    size_t n = 1;
+
+    if (argv[0] == NULL) {
+        return ctl_error(
+            ctl, "nothing was restored, because pawl's server was not found; "
+                 "install it as pawld or etcd, beside this program or in PATH");
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(flags); i++) {
+        /* pawld would use its default for a script's unset variable. */
+        if (flags[i][1] != NULL && flags[i][1][0] == '\0') {
+            return ctl_error(ctl, "--%s must not be empty", flags[i][0]);
+        }
+        if (flags[i][1] != NULL) {
+            argv[n++] =
+                ctl_keep(ctl, mem_printf("--%s=%s", flags[i][0], flags[i][1]));
+        }
+    }
+    execve(argv[0], argv, environment_without_settings(ctl));
+    return ctl_error(ctl, "cannot run %s: %s", argv[0], strerror(errno));
+}
