@@ -140,6 +140,7 @@ struct h2 {
     TAILQ_ENTRY(h2) queue_link;
     struct h2_turn_queue *turn_queue; /* NULL: it does not wait for a turn */
     TAILQ_ENTRY(h2) turn_link;
+    unsigned n_early_turns;    /* how often it has asked to go first */
     TAILQ_ENTRY(h2) loop_link; /* in loop->all */
 };
 

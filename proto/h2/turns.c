@@ -15,6 +15,9 @@
 #define ITERATION_US 3000
 /* HTTP/2: a turn ends with the first slice that ends after this time. */
 #define TURN_US 500
+/* A handshake goes first this many times, so a slow one cannot starve others.
+ */
+#define EARLY_TURNS_MAX 4
 
 static struct h2_turn_queue *queue_for(const struct h2 *c)
 {
@@ -67,7 +70,8 @@ void h2_wait_for_turn(struct h2 *c)
         TAILQ_INSERT_TAIL(&c->loop->turn_queues, q, link);
     }
     /* A handshake that has begun goes first, so that its work is not wasted. */
-    if (c->state == H2_HANDSHAKE && tls_has_begun(c->tls)) {
+    if (c->state == H2_HANDSHAKE && tls_has_begun(c->tls) &&
+        c->n_early_turns++ < EARLY_TURNS_MAX) {
         TAILQ_INSERT_HEAD(&q->waiting, c, turn_link);
     } else {
         TAILQ_INSERT_TAIL(&q->waiting, c, turn_link);

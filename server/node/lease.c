@@ -529,11 +529,10 @@ static void continue_renewals(struct node *n)
  * waiting for the leader, usually for the sync of a checkpoint, so a retry at
  * another member would not help. Some clients never renew again after an error.
  * The leader's copy of a forwarded renewal does time out, because it is resent.
- * So does a renewal that would make its client give up on other leases.
  */
 static bool waits_while_in_sync(const struct node_lease_query *q)
 {
-    return q->renew && q->origin == 0 && !q->delays_others;
+    return q->renew && q->origin == 0;
 }
 
 static bool is_overdue(const struct node_lease_query *q, uint64_t now_ms)

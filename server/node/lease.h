@@ -14,8 +14,7 @@
  * A request to renew a lease, or to get its remaining TTL. done() gets ST_OK
  * with the TTL in seconds. If the lease does not exist, that TTL is 0 for a
  * renewal, and -1 otherwise. The errors are ST_TIMEOUT, ST_NO_LEADER and
- * ST_NOT_CAUGHT_UP. Unless it has delays_others, a renewal does not time out
- * while this member is in sync.
+ * ST_NOT_CAUGHT_UP. A renewal does not time out while this member is in sync.
  */
 struct node_lease_query {
     /* The caller sets these fields, and read.give_up_ms. */
@@ -23,8 +22,6 @@ struct node_lease_query {
     bool renew; /* if false, get the remaining TTL */
     /* The query is sent, and succeeds, only while this member is in sync. */
     bool needs_in_sync;
-    /* Responses for other leases wait behind this one. It may be set later. */
-    bool delays_others;
     void (*done)(struct node_lease_query *q, enum status st, int64_t ttl_s,
                  int64_t granted_ttl_s);
 

@@ -251,6 +251,22 @@ TEST(wait_for_the_first_turn_does_not_shorten_a_handshake, .setup = start_crowd)
     release_crowd();
 }
 
+TEST(handshakes_that_trickle_in_do_not_starve_new_ones, .setup = start_crowd)
+{
+    static const char record[] = "\x17\x03\x03\x40\x00"; /* of 16 KiB */
+    const int n_slow = 10;
+
+    world_until(&w, has_input(n_slow - 1));
+    for (size_t n = 0; !has_input(CROWD - 1); n++) {
+        ck_assert_uint_lt(n, 1000);
+        for (int i = 0; i < n_slow; i++) {
+            (void)send(crowd[i].fd, &record[MIN(n, 4)], 1, MSG_NOSIGNAL);
+        }
+        world_iteration(&w);
+    }
+    release_crowd();
+}
+
 int main(void)
 {
     return suite_run(start, stop);
