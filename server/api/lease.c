@@ -85,6 +85,12 @@ static void on_revoke(struct rpc_call *c, const void *m)
 
 /* ---- LeaseKeepAlive: a stream; responses are in the order of requests ---- */
 
+/*
+ * A response does not wait for a request that had already been waiting for this
+ * long, usually for the disk. The client would give up its other leases.
+ */
+#define OVERTAKE_MS 400
+
 /* One request of a LeaseKeepAlive stream. */
 struct keep_alive {
     struct node_lease_query query;
@@ -92,8 +98,8 @@ struct keep_alive {
     struct keep_alive_stream *stream;
     enum { KEEP_ALIVE_WAITING, KEEP_ALIVE_STARTED, KEEP_ALIVE_DONE } state;
     int64_t ttl_s;
-    uint64_t done_ms; /* when ttl_s arrived, on node_now_ms() */
-    int64_t revision; /* the store's revision before the renewal */
+    uint64_t arrived_ms, done_ms; /* on node_now_ms() */
+    int64_t revision;             /* the store's revision before the renewal */
 };
 
 TAILQ_HEAD(keep_alive_list, keep_alive);
@@ -117,8 +123,6 @@ struct keep_alive_stream {
     struct task starter; /* starts the waiting keepalives */
     /* The client has finished sending. */
     bool half_closed;
-    /* The list has had keepalives for different leases at the same time. */
-    bool is_shared;
 };
 
 /*
@@ -268,6 +272,10 @@ static void keep_alive_done(struct node_lease_query *q, enum status st,
     if (can_start(ks)) {
         task_wake(node_tasks(ks->service->node), &ks->starter);
     }
+    if (k->arrived_ms >= TAILQ_FIRST(&ks->list)->arrived_ms + OVERTAKE_MS) {
+        send_keep_alive(ks, k);
+        keep_alive_free(ks, k);
+    }
     send_in_order(ks);
 }
 
@@ -286,17 +294,6 @@ static void on_keep_alive_open(struct rpc_call *c, const void *m)
     }
     TAILQ_INIT(&ks->list);
     rpc_call_set_context(c, ks);
-}
-
-static void mark_shared(struct keep_alive_stream *ks)
-{
-    struct keep_alive *k;
-
-    ks->is_shared = true;
-    TAILQ_FOREACH(k, &ks->list, link)
-    {
-        k->query.delays_others = true;
-    }
 }
 
 static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
@@ -319,16 +316,13 @@ static void on_keep_alive(struct rpc_call *c, const ProtobufCMessage *m)
     ks->n++;
     k = mem_alloc(1, sizeof(*k));
     k->stream = ks;
+    k->arrived_ms = node_now_ms(ks->service->node);
     k->revision = kv_revision(applier_kv(ks->service->applier));
     k->query.renew = true;
     k->query.needs_in_sync = ks->requires_leader;
     k->query.id = rq->id;
-    k->query.delays_others = ks->is_shared;
     k->query.done = keep_alive_done;
     TAILQ_INSERT_TAIL(&ks->list, k, link);
-    if (!ks->is_shared && TAILQ_FIRST(&ks->list)->query.id != rq->id) {
-        mark_shared(ks);
-    }
     if (ks->first_waiting == NULL) {
         ks->first_waiting = k;
     }

@@ -224,9 +224,10 @@ static const struct {
     unsigned pause_ms;
     bool is_confirmed;
 } behind_late[] = {
-    {1, 60, 20000, true},                       /* no other lease waits */
-    {2, 60, 6000, true},  {2, 60, 8000, false}, /* the request timeout */
-    {2, 3, 2000, true},   {2, 3, 3100, false},  /* the lease has expired */
+    {1, 60, 20000, true},
+    {2, 60, 20000, true},
+    {2, 3, 2000, true},
+    {2, 3, 3100, false}, /* the lease has expired */
 };
 
 TEST(response_behind_a_late_renewal_is_timely_or_an_error,
@@ -250,6 +251,25 @@ TEST(response_behind_a_late_renewal_is_timely_or_an_error,
         ck_assert_int_lt(r.n_messages, 2);
         ck_assert_int_eq(r.code, GRPC_UNAVAILABLE);
     }
+}
+
+TEST(renewal_overtakes_only_one_that_was_already_stalled)
+{
+    struct call r;
+
+    renew_late_while_the_disk_hangs(&r, 30);
+    one_node_settle();
+    one_node_pass_ms(350);
+    keep_alive(&r, 2);
+    one_node_settle();
+    one_node_pass_ms(50);
+    ck_assert_int_eq(r.n_messages, 0);
+    keep_alive(&r, 2);
+    one_node_until(r.n_messages == 1);
+    ck_assert_int_eq(r.keep_alive->ttl, 30);
+    one_node.disk_hangs = false;
+    one_node_until(r.n_messages == 3);
+    rpc_call_cancel(r.call);
 }
 
 TEST(delayed_response_does_not_confirm_a_revoked_lease)
