@@ -34,6 +34,7 @@
 #include "server/base/version.h"
 #include "server/base/worker.h"
 #include "server/daemon/connections.h"
+#include "server/daemon/crash.h"
 #include "server/daemon/daemon.h"
 #include "server/daemon/peertls.h"
 #include "server/daemon/readahead.h"
@@ -979,9 +980,13 @@ static struct event_base *new_event_base(void)
  * for a changed page, SIGBUS is the only report. The thread is then in SQLite,
  * and holds no lock of the logger or of libc, so it may log.
  */
-static void on_bus_error(int number)
+static void on_bus_error(int number, siginfo_t *info, void *context)
 {
-    (void)number;
+    (void)context;
+    if (info->si_code != BUS_ADRERR) { /* not caused by a mapped file */
+        crash_on_signal(number);
+        return;
+    }
     /* NOLINTNEXTLINE(bugprone-signal-handler,cert-sig30-c) */
     log_die("cannot access state.db-shm or another mapped file (SIGBUS): no "
             "space left, or the disk has failed; exiting. No acknowledged "
@@ -992,11 +997,14 @@ static void on_bus_error(int number)
  * needed. */
 static void configure_sqlite(void)
 {
+    const struct sigaction bus_error = {.sa_sigaction = on_bus_error,
+                                        .sa_flags = SA_SIGINFO | SA_NODEFER};
+
     (void)sqlite3_config(SQLITE_CONFIG_MEMSTATUS, 0); /* only for speed */
     (void)sqlite3_config(SQLITE_CONFIG_MULTITHREAD);
     sqlitehooks_install();
     lockwait_install();
-    signal(SIGBUS, on_bus_error);
+    (void)sigaction(SIGBUS, &bus_error, NULL); /* cannot fail */
 }
 
 static int restore(struct options *o)
@@ -1055,6 +1063,7 @@ int main(int argc, char **argv)
     struct pawld p = {.start_time = time(NULL)};
     enum options_result parsed;
 
+    crash_install();
     if (!tls_count_memory()) {
         log_die("cannot track TLS memory usage: a preloaded library has "
                 "already used OpenSSL");
