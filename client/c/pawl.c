@@ -122,7 +122,7 @@ static bool load_tls(struct pawl *p, const struct pawl_options *o, char *error)
         return false;
     }
     arena_init(&arena);
-    p->shared->tls = tls_new(
+    p->shared->tls = tls_context_new(
         &(struct tls_config){
             .check = o->tls_skip_verify ? TLS_CHECK_NONE : TLS_CHECK_CA,
             .role = TLS_ROLE_CLIENT,
@@ -343,7 +343,7 @@ void pawl_close_clone(struct pawl *p)
     endpoints_release(&p->endpoints);
     if (--p->shared->n_handles == 0) {
         listeners_free(p->shared->listeners);
-        tls_free(p->shared->tls);
+        tls_context_free(p->shared->tls);
         free(p->shared->user);
         mem_free_secret(p->shared->password);
         free(p->shared);

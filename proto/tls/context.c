@@ -538,7 +538,7 @@ static int version_of(enum tls_version version, int standard)
                                           : TLS1_3_VERSION;
 }
 
-struct tls *tls_new(const struct tls_config *config, char **error)
+struct tls *tls_context_new(const struct tls_config *config, char **error)
 {
     struct tls *t = mem_alloc(1, sizeof(*t));
 
@@ -573,13 +573,13 @@ struct tls *tls_new(const struct tls_config *config, char **error)
         t->is_new = load_all(t, &t->used, error);
     }
     if (t->used.ctx == NULL) {
-        tls_free(t);
+        tls_context_free(t);
         return NULL;
     }
     return t;
 }
 
-void tls_free(struct tls *t)
+void tls_context_free(struct tls *t)
 {
     if (t == NULL) {
         return;

@@ -2,7 +2,7 @@
  * tls.h - TLS 1.2 and 1.3, for servers and clients. Only this folder uses
  * OpenSSL's libssl.
  *
- *     tls_new()                  certificates and rules; for many connections
+ *     tls_context_new()          certificates and rules; for many connections
  *     tls_accept(), _connect()   one connection
  *     tls_decrypt()              what was read from the socket
  *     tls_encrypt()              what is to be written to the socket
@@ -106,8 +106,9 @@ struct tls_config {
 };
 
 /* Returns NULL if a file cannot be used; the caller then frees *error. */
-struct tls *tls_new(const struct tls_config *config, char **error);
-void tls_free(struct tls *t); /* free its sessions first; NULL is fine */
+struct tls *tls_context_new(const struct tls_config *config, char **error);
+/* Free its sessions first. NULL is fine. */
+void tls_context_free(struct tls *t);
 /*
  * By default each new session reads the files if they have changed, and so may
  * wait for their file system. After this call only tls_read_files() reads them.

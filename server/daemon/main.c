@@ -872,7 +872,7 @@ static void shut_down(struct pawld *p)
     start_free(p->start);
     /* This thread may hang, so it ends after the data is written. */
     worker_free(p->tls_reader);
-    tls_free(p->tls);
+    tls_context_free(p->tls);
     peertls_release(&p->peertls);
     rpc_loop_free(p->loop);
     event_free(p->interrupt);

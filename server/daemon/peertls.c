@@ -81,7 +81,7 @@ static bool use_own_key(struct peertls *p, const struct options *o,
         /* Accept any host name, because the key identifies the member. */
         config.any_host = true;
     }
-    p->tls = tls_new(&config, error);
+    p->tls = tls_context_new(&config, error);
     free(certificate);
     mem_free_secret(key);
     free(ca);
@@ -185,7 +185,7 @@ static bool use_certificates(struct peertls *p, const struct options *o,
         *error = mem_printf(
             "--cluster-secret-file cannot be used with --peer-cert-file");
     } else {
-        p->tls = tls_new(&config, error);
+        p->tls = tls_context_new(&config, error);
     }
     return p->tls != NULL;
 }
@@ -222,6 +222,6 @@ bool peertls_init(struct peertls *p, const struct options *o, char **error)
 void peertls_release(struct peertls *p)
 {
     trust_free(p->trust);
-    tls_free(p->tls);
+    tls_context_free(p->tls);
     explicit_bzero(&p->key, sizeof(p->key));
 }

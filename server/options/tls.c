@@ -275,7 +275,7 @@ struct tls *tlsoptions_load(const struct options *o)
         config.cert = own.certificate;
         config.key = own.key;
     }
-    tls = error == NULL ? tls_new(&config, &error) : NULL;
+    tls = error == NULL ? tls_context_new(&config, &error) : NULL;
     if (tls == NULL) {
         log_die("cannot set up TLS on the client port: %s", error);
     }

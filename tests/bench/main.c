@@ -51,7 +51,7 @@ int main(int argc, char **argv)
 
     options_parse(&o, argc, argv);
     if (o.tls) {
-        tls = tls_new(&any, &no_tls);
+        tls = tls_context_new(&any, &no_tls);
     }
     w = workload_new(&o.workload);
     g = start(&o, tls, w, error, sizeof(error));
@@ -64,6 +64,6 @@ int main(int argc, char **argv)
     (o.json ? report_json : report_text)(stdout, &stats, o.n_pids > 0);
     generator_free(g);
     workload_free(w);
-    tls_free(tls);
+    tls_context_free(tls);
     return stats.outcomes[OUTCOME_OK] > 0 ? 0 : 1;
 }

@@ -123,7 +123,7 @@ static void set_up(void)
     config.ca_file = path;
     config.cert = setup.cert.certificate;
     config.key = setup.cert.key;
-    setup.tls = tls_new(&config, &error);
+    setup.tls = tls_context_new(&config, &error);
     ASSERT(setup.tls != NULL);
     setup.peer[0] = new_peer_context(NULL);
     setup.peer[1] = new_peer_context(&setup.cert);

@@ -64,7 +64,7 @@ struct client *client_new_outsider(const char *address)
     ASSERT(cert_create(&request, NULL, &cert, &error));
     config.cert = cert.certificate;
     config.key = cert.key;
-    tls = tls_new(&config, &error);
+    tls = tls_context_new(&config, &error);
     ASSERT(tls != NULL);
     cert_release(&cert);
     return new_client(address, tls);
@@ -79,7 +79,7 @@ void client_free(struct client *c)
     rpc_loop_free(c->loop);
     event_free(c->alarm);
     event_base_free(c->base);
-    tls_free(c->tls);
+    tls_context_free(c->tls);
     free(c);
 }
 

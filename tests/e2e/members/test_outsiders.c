@@ -226,7 +226,7 @@ static void setup(void)
     ck_assert_msg(cert_create(&request, NULL, &cert, &error), "%s", error);
     config.cert = cert.certificate;
     config.key = cert.key;
-    own_key = tls_new(&config, &error);
+    own_key = tls_context_new(&config, &error);
     ck_assert_msg(own_key != NULL, "%s", error);
     cert_release(&cert);
     base = event_base_new();
@@ -236,7 +236,7 @@ static void setup(void)
 static void teardown(void)
 {
     rpc_loop_free(loop);
-    tls_free(own_key);
+    tls_context_free(own_key);
     event_base_free(base);
 }
 

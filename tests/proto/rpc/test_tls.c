@@ -31,7 +31,7 @@ static void start_with(uint64_t handshake_ms)
     config.key = c.key;
     world_init(&w);
     w.limits.handshake_ms = handshake_ms;
-    w.tls = tls_new(&config, &error);
+    w.tls = tls_context_new(&config, &error);
     ck_assert_ptr_nonnull(w.tls);
     world_start(&w);
     cert_release(&c);
@@ -47,7 +47,7 @@ static void stop(void)
     struct tls *tls = w.tls;
 
     world_release(&w);
-    tls_free(tls);
+    tls_context_free(tls);
 }
 
 static bool has_peer_key;

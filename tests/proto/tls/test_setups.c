@@ -228,8 +228,8 @@ static bool connects(const struct tls_config *server,
                      const struct tls_config *client, const char *host)
 {
     char *error = NULL;
-    struct tls *s = tls_new(server, &error);
-    struct tls *c = s != NULL ? tls_new(client, &error) : NULL;
+    struct tls *s = tls_context_new(server, &error);
+    struct tls *c = s != NULL ? tls_context_new(client, &error) : NULL;
     bool ok = c != NULL;
 
     if (ok) {
@@ -243,8 +243,8 @@ static bool connects(const struct tls_config *server,
         tls_session_free(a);
         tls_session_free(b);
     }
-    tls_free(s);
-    tls_free(c);
+    tls_context_free(s);
+    tls_context_free(c);
     free(error);
     return ok;
 }

@@ -62,7 +62,7 @@ static struct cert new_ca(void)
 static struct tls *new_tls(const struct tls_config *config)
 {
     char *error = NULL;
-    struct tls *t = tls_new(config, &error);
+    struct tls *t = tls_context_new(config, &error);
 
     ck_assert_msg(t != NULL, "%s", error);
     return t;
@@ -174,8 +174,8 @@ TEST(client_checks_the_issuer_and_the_name_of_the_certificate,
                   tls_error(p.client));
     ck_assert((tls_error(p.client) == NULL) == servers[_i].ok);
     pair_release(&p);
-    tls_free(s);
-    tls_free(c);
+    tls_context_free(s);
+    tls_context_free(c);
     remove_file(ca);
     cert_release(&server);
     cert_release(&other);
@@ -202,9 +202,9 @@ TEST(server_rejects_clients_without_a_trusted_certificate)
         /* The client received an alert. */
         ck_assert_int_eq(is_up(p.client), i == 0);
         pair_release(&p);
-        tls_free(c);
+        tls_context_free(c);
     }
-    tls_free(s);
+    tls_context_free(s);
     remove_file(ca);
     cert_release(&server);
     cert_release(&client);
@@ -231,8 +231,8 @@ TEST(each_side_gets_the_key_of_the_other_side)
     ck_assert_mem_eq(keys[0], keys[2], 32);
     ck_assert_mem_eq(keys[1], keys[3], 32);
     ck_assert_mem_ne(keys[0], keys[1], 32);
-    tls_free(s);
-    tls_free(c);
+    tls_context_free(s);
+    tls_context_free(c);
     cert_release(&one);
     cert_release(&two);
 }
@@ -331,7 +331,7 @@ static char *try_client(struct tls *server, const struct cert *client)
     ck_assert_int_eq(is_up(p.server), error == NULL);
     ck_assert_int_eq(is_up(p.client), error == NULL);
     pair_release(&p);
-    tls_free(c);
+    tls_context_free(c);
     return error;
 }
 
@@ -369,7 +369,7 @@ TEST(revoked_certificates_are_rejected_as_soon_as_the_list_has_them, .runs = 2)
     replace_list(list, &ca, b.certificate, is_der);
     ACCEPTED(s, &a);
     REJECTED(s, &b, "has been revoked");
-    tls_free(s);
+    tls_context_free(s);
     remove_file(trusted);
     remove_file(list);
     cert_release(&a);
@@ -411,7 +411,7 @@ TEST(only_allowed_names_are_accepted, .runs = ARRAY_LENGTH(allowed))
     } else {
         REJECTED(s, &c, "is not valid for this host name or address");
     }
-    tls_free(s);
+    tls_context_free(s);
     remove_file(trusted);
     cert_release(&c);
     cert_release(&ca);
@@ -470,8 +470,8 @@ TEST(new_connections_use_changed_files_once_they_are_complete)
     ck_assert_int_eq(reports.n_used, 1);
     ck_assert_mem_ne(now, before, 32);
     ck_assert_int_eq(reports.n_errors, 1);
-    tls_free(s);
-    tls_free(c);
+    tls_context_free(s);
+    tls_context_free(c);
     remove_file(cert);
     remove_file(key);
     cert_release(&old);
@@ -486,14 +486,14 @@ TEST(unusable_files_are_an_error)
 
     half[strlen(half) / 2] = '\0';
     ck_assert_ptr_null(
-        tls_new(&(struct tls_config){.cert_file = "/none"}, &error));
+        tls_context_new(&(struct tls_config){.cert_file = "/none"}, &error));
     ck_assert_str_eq(error, "/none: No such file or directory");
     free(error);
-    ck_assert_ptr_null(tls_new(
+    ck_assert_ptr_null(tls_context_new(
         &(struct tls_config){.cert = a.certificate, .key = b.key}, &error));
     free(error);
-    ck_assert_ptr_null(
-        tls_new(&(struct tls_config){.cert = half, .key = a.key}, &error));
+    ck_assert_ptr_null(tls_context_new(
+        &(struct tls_config){.cert = half, .key = a.key}, &error));
     free(error);
     free(half);
     cert_release(&a);
@@ -510,7 +510,7 @@ TEST(key_of_another_type_than_the_certificate_is_an_error)
     PEM_write_bio_PrivateKey(out, key, NULL, NULL, 0, NULL, NULL);
     BIO_write(out, "", 1);
     BIO_get_mem_data(out, &text);
-    ck_assert_ptr_null(tls_new(
+    ck_assert_ptr_null(tls_context_new(
         &(struct tls_config){.cert = a.certificate, .key = text}, &error));
     ck_assert_ptr_nonnull(strstr(error, "does not match the certificate"));
     free(error);
@@ -638,7 +638,7 @@ TEST(data_stays_intact_with_key_updates_and_split_records)
         receive_at_client(&p, 30000);
     }
     peer_release(&p);
-    tls_free(t);
+    tls_context_free(t);
     cert_release(&i);
 }
 
@@ -661,7 +661,7 @@ TEST(renegotiation_ends_the_session)
     ck_assert_str_eq(tls_error(p.server),
                      "the peer attempted TLS renegotiation");
     peer_release(&p);
-    tls_free(t);
+    tls_context_free(t);
     cert_release(&i);
 }
 
@@ -689,7 +689,7 @@ TEST(responses_to_key_updates_do_not_pile_up)
     ck_assert_uint_lt(out.size, 100000);
     buffer_release(&out);
     peer_release(&p);
-    tls_free(t);
+    tls_context_free(t);
     cert_release(&i);
 }
 
@@ -706,7 +706,7 @@ TEST(peer_detects_the_end_of_the_session)
     carry(p.client, p.server);
     ck_assert(tls_is_ended(p.server));
     pair_release(&p);
-    tls_free(t);
+    tls_context_free(t);
     cert_release(&i);
 }
 
@@ -745,8 +745,8 @@ TEST(changed_record_is_rejected, .runs = 2)
     ck_assert_int_eq(send_text(p.server, p.client, 0), 5);
     ck_assert_int_eq(send_text(p.client, p.server, 1), -1);
     pair_release(&p);
-    tls_free(client);
-    tls_free(server);
+    tls_context_free(client);
+    tls_context_free(server);
     cert_release(&a);
 }
 

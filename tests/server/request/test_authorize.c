@@ -438,7 +438,7 @@ static struct tls *new_tls_of_anna(void)
     ck_assert_int_eq(fclose(f), 0);
     config.cert = c.certificate;
     config.key = c.key;
-    new = tls_new(&config, &error);
+    new = tls_context_new(&config, &error);
     ck_assert_msg(new != NULL, "%s", error);
     cert_release(&c);
     return new;
@@ -470,7 +470,7 @@ static void setup_with_tls(void)
 static void teardown_with_tls(void)
 {
     one_node_teardown();
-    tls_free(tls);
+    tls_context_free(tls);
 }
 
 TEST(certificate_names_the_user_of_a_request_without_token,
