@@ -28,7 +28,7 @@ uninstall-packaging:
 		$(ZSH_COMPLETION) $(FISH_COMPLETION))
 
 ARCHS ?= x86_64 aarch64
-tarballs: ## build the static programs for any Linux in build/tarballs/ (on Debian 12); ARCHS=x86_64 selects one
+tarballs: ## build the static programs for any Linux in build/tarballs/ (on Debian 12 or 13); ARCHS=x86_64 selects one
 	@set -e; for arch in $(ARCHS); do packaging/tarball/make-tarball $$arch; done
 	@diff -rq build/portable/$(firstword $(ARCHS))/sources build/portable/$(lastword $(ARCHS))/sources || \
 		{ echo "the architectures have different versions of a library; try again later" >&2; exit 1; }

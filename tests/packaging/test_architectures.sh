@@ -70,3 +70,18 @@ for pair in "aarch64 x86_64" "x86_64 aarch64"; do
     member_restart "$dir/from-$old" "$new-9"
     check "and serves its data" at "from-$old" value_is writer "$old"
 done
+
+# ---- crash reports ---------------------------------------------------------------------
+ulimit -c 0 # for QEMU
+for arch in x86_64 aarch64; do
+    tar -xf "$sources/build/tarballs/pawl-$(<"$sources/VERSION")-$arch-symbols.tar.gz" --strip-components 1
+    build_id=$(readelf -n pawld.debug 2>/dev/null | sed -n 's/.*Build ID: //p')
+    until_true quietly at "$arch-1" pawlctl get writer --consistency s
+    member_stop "$dir" "$arch-1" SEGV
+    cp "$arch-1.log" report.txt
+    check "the crash report of $arch has the build ID of its symbols" \
+        logged "$arch-1" "build ID $build_id, SIGSEGV in thread main"
+    check "the command in CONTRIBUTING.md finds its files and lines" \
+        prints_line 'main at .*server/daemon/main\.c:[0-9]+' \
+        sh -c "$(guide ../CONTRIBUTING.md 'Read a crash report')"
+done
