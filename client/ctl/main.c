@@ -9,6 +9,8 @@
 #include "client/ctl/abbreviations.h"
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/period.h"
+#include "client/ctl/base/zone.h"
 #include "client/ctl/completion.h"
 #include "client/ctl/etcdctl.h"
 #include "client/ctl/subcommands/subcommands.h"
@@ -341,6 +343,11 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
     code = ctl_count_arguments(ctl);
     if (code == CTL_OK && sub->prepare != NULL) {
         code = sub->prepare(ctl);
+    }
+    if (code == CTL_OK &&
+        (ctl->options.at.is_local || ctl->options.to.is_local ||
+         ctl_period_is_local(ctl->options.period_s))) {
+        code = ctl_zone_check(ctl);
     }
     if (code == CTL_OK && !sub->is_local) {
         code = ctl_open(ctl);

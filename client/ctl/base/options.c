@@ -79,7 +79,7 @@ bool ctl_parse_seconds(const char *text, int64_t *seconds)
 
 /* Parses a date, which is in local time unless it has a zone. Returns -1 if
  * text is not a date. */
-static time_t parse_date(const char *text)
+static time_t parse_date(const char *text, bool *is_local)
 {
     static const char *const formats[] = {"%F %T", "%FT%T", "%F %R", "%FT%R",
                                           "%F"};
@@ -102,6 +102,7 @@ static time_t parse_date(const char *text)
         rest += 1 + strspn(rest + 1, "0123456789");
     }
     if (*rest == '\0') {
+        *is_local = true;
         return mktime(&tm);
     }
     rest = strptime(rest, "%z", &tm);
@@ -123,7 +124,7 @@ bool ctl_parse_history_point(const char *text, struct ctl_history_point *point)
         clock_gettime(CLOCK_REALTIME, &now);
         point->time_s = now.tv_sec - (int64_t)(ago_ms / 1000);
     } else {
-        point->time_s = parse_date(text);
+        point->time_s = parse_date(text, &point->is_local);
     }
     return point->time_s > 0;
 }

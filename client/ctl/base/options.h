@@ -27,6 +27,7 @@ enum ctl_source {
 struct ctl_history_point {
     int64_t revision;
     int64_t time_s; /* seconds since 1970 */
+    bool is_local;  /* time_s depends on the local time zone */
 };
 
 /* The values of all flags. Strings are borrowed from argv or the

@@ -32,7 +32,7 @@ static const char *start_text(struct ctl *ctl, const struct tm *start)
 
 /* Periods of up to an hour are counted in UTC: when daylight saving time ends,
  * a local hour repeats, and cron starts such jobs in both. */
-static bool is_local(int64_t period_s)
+bool ctl_period_is_local(int64_t period_s)
 {
     return period_s > 3600;
 }
@@ -42,7 +42,7 @@ static bool is_local(int64_t period_s)
  * everywhere. */
 static int64_t period_of(struct tm start, int64_t period_s)
 {
-    int64_t offset_s = is_local(period_s) ? 0 : start.tm_gmtoff;
+    int64_t offset_s = ctl_period_is_local(period_s) ? 0 : start.tm_gmtoff;
 
     return (timegm(&start) - offset_s) / period_s;
 }
@@ -55,7 +55,8 @@ static void export_period(int64_t period, int64_t period_s)
     struct tm fields;
     char text[40];
 
-    strftime(text, sizeof(text), is_local(period_s) ? "%FT%T" : "%FT%TZ",
+    strftime(text, sizeof(text),
+             ctl_period_is_local(period_s) ? "%FT%T" : "%FT%TZ",
              gmtime_r(&seconds, &fields));
     setenv("PAWL_PERIOD", text, 1);
 }

@@ -11,6 +11,9 @@
  * starts of a monthly job. */
 #define CTL_PERIOD_MAX_S (INT64_C(28) * 24 * 3600)
 
+/* Returns true if periods of this length depend on the local time zone. */
+bool ctl_period_is_local(int64_t period_s);
+
 /*
  * Like ctl_child_run_locked(), but returns CTL_OK without running the command
  * if the command has succeeded in the period of start_s, or in the next one.
