@@ -37,7 +37,7 @@ ACKNOWLEDGED = set()
 class Server:
     """A Patroni and its PostgreSQL."""
 
-    def __init__(self, name, sql_port, http_port, **login):
+    def __init__(self, name, sql_port, http_port, ttl_s=TTL_S, **login):
         self.name = name
         self.sql_port = sql_port
         self.url = f"http://127.0.0.1:{http_port}/patroni"
@@ -51,7 +51,7 @@ class Server:
                 "etcd3": {"hosts": [f"{host}:{port}" for host, port in ENDPOINTS],
                           **SECURE, **login},
                 "bootstrap": {
-                    "dcs": {"ttl": TTL_S, "loop_wait": 1, "retry_timeout": 9,
+                    "dcs": {"ttl": ttl_s, "loop_wait": 1, "retry_timeout": 9,
                             "synchronous_mode": True,
                             "postgresql": {"use_pg_rewind": True}},
                     "initdb": ["data-checksums", {"encoding": "UTF8"},

@@ -382,6 +382,7 @@ cannot_run 'README.md: Try it' 'test_demo.sh runs the demo; make check runs for 
 cannot_run 'operating.md: Unix sockets' 'it needs /run/pawl: test_unix_sockets.sh has such commands'
 cannot_run 'members.md: Numbered members' 'its hosts do not exist: test_pawlctl.sh has such commands'
 cannot_run 'recovery.md: Salvage corrupt files' 'it needs corruption: test_salvage.sh has such a command'
+cannot_run 'recovery.md: Patroni after a recovery' 'it needs Patroni: tests/clients/patroni runs it'
 rm "$dir"/recipes/install.md:* # tests/packaging/test_install.sh runs those for systemd
 rm "$dir"/recipes/{locks,lock-protocol,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/two-sites.md:* # the tests of sites/ run them
