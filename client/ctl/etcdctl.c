@@ -123,6 +123,9 @@ void ctl_etcdctl_adjust_options(struct ctl *ctl)
     if (o->password != NULL && o->password[0] == '\0') {
         o->password = NULL;
     }
+    if (o->new_password != NULL && o->new_password[0] == '\0') {
+        o->new_password = NULL;
+    }
     if (o->discovery_srv != NULL && o->discovery_srv[0] == '\0') {
         o->discovery_srv = NULL;
     }

@@ -440,5 +440,6 @@ int ctl_main(struct ctl *ctl, int argc, char **argv)
     o->leave_daemons = o->quiet = true;
     o->owner = "";
     code = dispatch(ctl, argc, argv);
+    free(o->joined_endpoints);
     return ctl_etcdctl_exit(ctl, code);
 }

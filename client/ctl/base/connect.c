@@ -181,6 +181,11 @@ static void warn_of_repeated_endpoints(const struct ctl *ctl)
     }
 }
 
+static bool is_empty(const char *value)
+{
+    return value != NULL && value[0] == '\0';
+}
+
 int ctl_open(struct ctl *ctl)
 {
     const char *conflict = ctl_conflicting_variable(&ctl->options);
@@ -193,6 +198,13 @@ int ctl_open(struct ctl *ctl)
                          "PAWLCTL_ENDPOINTS and %s may name different "
                          "clusters; unset one of them",
                          conflict);
+    }
+    /* A script's unset variable must not turn TLS off. */
+    if (ctl->options.as_etcdctl &&
+        (is_empty(ctl->options.cacert) || is_empty(ctl->options.cert) ||
+         is_empty(ctl->options.key))) {
+        return ctl_usage(ctl, NULL,
+                         "--cacert, --cert and --key must not be empty");
     }
     if (!complete_user(ctl)) {
         return ctl_usage(ctl, NULL, "no password given for --user '%s'",

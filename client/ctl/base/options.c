@@ -15,6 +15,7 @@
 #include "proto/base/base.h"
 #include "proto/base/distance.h"
 #include "proto/base/duration.h"
+#include "proto/base/text.h"
 
 /* ---- values -------------------------------------------------------------- */
 
@@ -723,6 +724,20 @@ static char *unknown_flag(const char *word, const struct option *options,
                           : "");
 }
 
+/* etcdctl combines its --endpoints flags. pawlctl does not, because a script
+ * that overrides an earlier flag would then write to the wrong cluster. */
+static void add_endpoints(struct ctl_options *o, const char *list)
+{
+    char *earlier = o->joined_endpoints;
+
+    o->joined_endpoints =
+        text_is_set(earlier)
+            ? mem_printf("%s%s%s", earlier, list[0] != '\0' ? "," : "", list)
+            : mem_strdup(list);
+    o->endpoints = o->joined_endpoints;
+    free(earlier);
+}
+
 char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
                       int argc, char **argv, int *rest)
 {
@@ -782,6 +797,8 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
         }
         if (o->as_etcdctl && f->kind == &a_lease && strcmp(value, "0") == 0) {
             o->lease = 0;
+        } else if (o->as_etcdctl && f->offset == CTL_FLAG(endpoints)) {
+            add_endpoints(o, value);
         } else if (!parse_value(f->kind, value, (char *)o + f->offset)) {
             return mem_printf("--%s: '%s' is not %s", f->name, value,
                               f->kind->expected);

@@ -35,6 +35,7 @@ struct ctl_history_point {
 struct ctl_options {
     /* all subcommands */
     const char *endpoints;
+    char *joined_endpoints; /* as etcdctl: all --endpoints; ctl_main() frees */
     const char *discovery_srv, *discovery_srv_name; /* NULL: not given */
     const char *user;     /* NAME or NAME:PASSWORD; NULL: none */
     const char *password; /* NULL: not given */

@@ -46,6 +46,15 @@ MASKS = (
     (r"(false(?:, |\|))(?:\d+(?:, |\|)){3}", r"\1RAFT "),
     (r"(?m)(\$URL(?:, |\|))\d+(?=(, |\|)\d+\|?$)", r"\1HASH"),
 )
+# The forms in which the rows must try a flag, by its type in etcdctl's help.
+EMPTY, ZERO = {"an empty value": "FLAG=( |$)"}, {"the value 0": "FLAG=0( |$)"}
+FORMS = {
+    "": {}, "string": EMPTY, "int": ZERO, "duration": ZERO,
+    "strings": {**EMPTY, "a repetition": "FLAG=.* FLAG=", "a list": r"FLAG=\S+,\S",
+                "an empty item": r"FLAG=\S+,( |$)", "a quoted item": "FLAG='\"",
+                "a space in its list": r'FLAG="\S+, '},
+}
+ENDPOINT_PREFIXES = ("$URL", "$TLS", "$URL/", "localhost:", "[", ":", "unix:")
 
 # `accepted` has the aspects that may differ; `entry` is their row in docs/migrating.md.
 Row = collections.namedtuple("Row", "kind command accepted entry")
@@ -184,7 +193,8 @@ def help_of(*words):
 
 
 def flags_in(text):
-    return set(re.findall(r"(?m)^  (?:-\w,|   ) --([a-z-]+)", text)) - {"help"}
+    """Returns the type of each flag, which is empty for a switch."""
+    return dict(re.findall(r"(?m)^  (?:-\w,|   ) --(?!help )([a-z-]+) ?(\w*)", text))
 
 
 def subcommands(*words):
@@ -195,6 +205,13 @@ def subcommands(*words):
         yield from subcommands(*words, name)
     if not lists:
         yield " ".join(words), flags_in(text)
+
+
+def check_forms(name, flags, rows):
+    for flag, flag_type in flags.items():
+        for form, pattern in FORMS[flag_type].items():
+            if not any(re.search(pattern.replace("FLAG", f"--{flag}"), row.command) for row in rows):
+                yield f"{name} --{flag} has no row with {form}"
 
 
 def check_coverage(rows):
@@ -210,6 +227,11 @@ def check_coverage(rows):
         for flag in flags:
             if not any(re.search(f"--{flag}( |=|$)", row.command) for row in own):
                 yield f"{name} has no row with --{flag}"
+        yield from check_forms(name, flags, own)
+    yield from check_forms("etcdctl", global_flags, rows)
+    for prefix in ENDPOINT_PREFIXES:
+        if not any(f"--endpoints={prefix}" in row.command for row in rows):
+            yield f"no row has an endpoint that begins with {prefix}"
     for flag in global_flags:
         if not any(row.command.startswith(variable_of(flag) + "=") for row in rows):
             yield f"--{flag} has no row of the kind flag"
