@@ -353,8 +353,10 @@ static bool choose_default_data_dir(struct options *o)
     } else if (files_exist(of_etcd) && !has_own) {
         report_line(
             LOG_ERROR,
-            "%s contains etcd data. To start without this data, set --data-dir "
-            "%s; to migrate it, see --restore-from and docs/migrating.md",
+            "%s contains etcd data. The data is unchanged: if pawld was "
+            "installed over etcd, it is safe to put etcd back. To migrate a "
+            "cluster, follow docs/migrating.md. To start without the data, "
+            "set --data-dir %s",
             of_etcd, o->data_dir);
         ok = false;
     }
