@@ -43,6 +43,7 @@ kubernetes-manifest: ## write packaging/kubernetes/pawl.yaml from the Helm chart
 check-tarballs: tarballs ## test the tarballs with BusyBox, on old and new Debian, and together under QEMU (needs root)
 	@scripts/deps --tarballs
 	@tests/packaging/test_tarball.sh
+	@tests/packaging/test_etcd_layout.sh
 	@tests/packaging/test_architectures.sh
 
 check-tarball-e2e: export TMPDIR ?= $(TEST_TMPDIR)

@@ -43,6 +43,7 @@ jobs:
       - run: scripts/deps --portable --tarballs
       - run: make tarballs
       - run: SUITES='' tests/packaging/test_tarball.sh
+      - run: tests/packaging/test_etcd_layout.sh
       - run: packaging/make-artefacts portable
       - uses: actions/upload-artifact@v4
         with:
