@@ -1064,6 +1064,7 @@ int main(int argc, char **argv)
     enum options_result parsed;
 
     crash_install();
+    images_exec_tool(argc, argv);
     if (!tls_count_memory()) {
         log_die("cannot track TLS memory usage: a preloaded library has "
                 "already used OpenSSL");

@@ -3,6 +3,7 @@
  */
 #include "server/options/images.h"
 
+#include <errno.h>
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
@@ -10,6 +11,7 @@
 
 #include "proto/base/base.h"
 #include "server/base/files.h"
+#include "server/base/logger.h"
 #include "server/options/report.h"
 
 #define BITNAMI_CONFIG_FILE "/opt/bitnami/etcd/conf/etcd.yaml"
@@ -23,6 +25,23 @@
 const char *images_own_volume(void)
 {
     return getenv("PAWLD_IMAGE_VOLUME"); /* see the Containerfile */
+}
+
+void images_exec_tool(int argc, char **argv)
+{
+    static const char *const tools[] = {
+        "/usr/local/bin/etcdctl", "/usr/local/bin/etcdutl", "/usr/bin/pawlctl"};
+
+    if (argc < 2 || images_own_volume() == NULL) {
+        return;
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(tools); i++) {
+        if (strcmp(argv[1], tools[i]) == 0 ||
+            strcmp(argv[1], strrchr(tools[i], '/') + 1) == 0) {
+            execv(tools[i], argv + 1);
+            log_die("cannot run %s: %s", tools[i], strerror(errno));
+        }
+    }
 }
 
 /*

@@ -14,6 +14,10 @@
  * there, or NULL if pawld does not run in that image. */
 const char *images_own_volume(void);
 
+/* In pawl's image, replace this process with the command-line client if argv[1]
+ * names it. pawld is the entry point, so it gets `docker run IMAGE etcdctl`. */
+void images_exec_tool(int argc, char **argv);
+
 /*
  * In pawl's image, check that no volume is mounted where an etcd image would
  * store the data, unless --data-dir is an absolute path. is_default says that

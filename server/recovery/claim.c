@@ -6,6 +6,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <linux/fs.h>
 #include <linux/magic.h>
 #include <stdlib.h>
@@ -149,6 +150,25 @@ char *claim_create_for_owner(const char *data_dir, const char *path)
     return error != 0 ? describe_failure("create", path, error) : NULL;
 }
 
+/* If --data-dir itself is missing, chown alone cannot help. */
+static char *describe_create_failure(const char *path, int error)
+{
+    char *copy = mem_strdup(path), *data_dir = dirname(copy), *why;
+
+    if (error == EACCES && access(data_dir, F_OK) != 0 && errno == ENOENT) {
+        why = mem_printf(
+            "cannot create the data directory %s: %s; %s does not exist. "
+            "Create it or mount a volume there, and give it to pawld's user "
+            "with 'chown -R %u:%u', or choose another --data-dir",
+            path, strerror(error), data_dir, (unsigned)geteuid(),
+            (unsigned)getegid());
+    } else {
+        why = describe_failure("create", path, error);
+    }
+    free(copy);
+    return why;
+}
+
 char *claim_lock(const char *path, bool create, int *fd)
 {
     int error = create ? files_make_directory(path) : 0;
@@ -156,7 +176,7 @@ char *claim_lock(const char *path, bool create, int *fd)
 
     if (error != 0) {
         *fd = -1;
-        return describe_failure("create", path, error);
+        return describe_create_failure(path, error);
     }
     why = claim_lock_to_read(path, fd);
     if (why == NULL) {

@@ -42,8 +42,10 @@ check "its only programs are pawl-salvage, pawlctl and pawld" \
 
 # What an engine adds.
 mkdir "$root/proc"
+echo '127.0.0.1 localhost' >"$root/etc/hosts"
 echo 'nameserver 127.0.0.1' >"$root/etc/resolv.conf"
 mount -t tmpfs none /run
+ip link set lo up
 ip link add name switch up type bridge
 
 # contained SERVICE COMMAND...: replaces the shell. Only the volume can be written.
@@ -94,11 +96,19 @@ done
 check "a command for etcd's image may begin with etcd" \
     grep -q '^pawld' <(contained n1 "$(instruction ENTRYPOINT | jq -r '.[0]')" etcd --version)
 check "a health check for etcd's image passes" until_true run n1 etcdctl endpoint health
+entrypoint=$(instruction ENTRYPOINT | jq -r '.[0]')
+for program in {,/usr/local/bin/}etcdctl pawlctl; do
+    check "a command may begin with $program" \
+        run n1 "$entrypoint" "$program" --command-timeout 1m member list
+done
 check "a put" run n1 pawlctl --command-timeout 1m put colour blue
 check "a get by host name" run n1 pawlctl --endpoints n3:2379 get colour
 check "it has the value" grep -qx blue "$dir/client.log"
 check "pawl-salvage finds its libraries" run n1 pawl-salvage --version
 check "a backup" run n2 pawlctl snapshot save /var/lib/pawl/backup.db
+check "etcdutl reads it" run n2 etcdutl snapshot status /var/lib/pawl/backup.db
+check "a command may begin with etcdutl, which finds the server for a restore" \
+    run n2 "$entrypoint" etcdutl snapshot restore /var/lib/pawl/backup.db --data-dir /var/lib/pawl/restored
 check "the data belongs to user 65532" test "$(stat -c %u "$dir/n1.data/member/raft.db")" = 65532
 
 warning='other containers and published ports cannot reach'
@@ -151,6 +161,12 @@ done
 check "without such a volume, no setting is needed" \
     exits_with 0 "created member" in_new_container '' "${pawld[@]}" --restore-from /backup.db
 check "the data is then in the image's volume" test -e "$dir/new$(instruction VOLUME)/member/state.db"
+
+check "without a volume at --data-dir, the advice is to mount one" \
+    exits_with 1 "/etcd-data does not exist*mount a volume there*chown -R 65532:65532" \
+    in_new_container '' "${pawld[@]}" etcd --data-dir /etcd-data
+check "with that volume, the directory can be used" exits_with 0 "created member" \
+    in_new_container /etcd-data "${pawld[@]}" --data-dir /etcd-data --restore-from /backup.db
 
 install -D -m 644 <(echo 'name: n1') "$root/opt/bitnami/etcd/conf/etcd.yaml"
 check "the configuration file of Bitnami's image is not ignored" \
