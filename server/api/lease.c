@@ -83,7 +83,7 @@ static void on_revoke(struct rpc_call *c, const void *m)
                   write_reply_header);
 }
 
-/* ---- LeaseKeepAlive: a stream; responses are in the order of requests ---- */
+/* ---- LeaseKeepAlive: a stream; responses are normally in order ----------- */
 
 /*
  * A response does not wait for a request that had already been waiting for this

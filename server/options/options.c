@@ -338,14 +338,16 @@ static bool choose_default_data_dir(struct options *o)
 {
     char *of_etcd = mem_printf("%s.etcd", o->name);
     char *state = mem_printf("%s/member/state.db", of_etcd);
+    char *draft = mem_printf("%s/member/restoring.db", of_etcd);
     bool has_own = files_exist(o->data_dir), ok = true;
 
     if (files_exist(state) && has_own) {
         report_line(LOG_ERROR,
-                    "both %s and %s exist; choose one with --data-dir",
+                    "both %s and %s exist; choose one with --data-dir, or move "
+                    "one away",
                     o->data_dir, of_etcd);
         ok = false;
-    } else if (files_exist(state)) {
+    } else if (!has_own && (files_exist(state) || files_exist(draft))) {
         free(o->data_dir);
         free(o->member_dir);
         o->data_dir = mem_strdup(of_etcd);
@@ -360,6 +362,7 @@ static bool choose_default_data_dir(struct options *o)
             of_etcd, o->data_dir);
         ok = false;
     }
+    free(draft);
     free(state);
     free(of_etcd);
     return ok;

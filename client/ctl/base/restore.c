@@ -107,7 +107,11 @@ int ctl_restore(struct ctl *ctl)
         ctl_keep(ctl, mem_printf("%s.etcd", value_or(o->name, "default")));
     /* NULL leaves a flag at pawld's default. */
     const char *flags[][2] = {
-        {"restore-from", ctl->arguments[0]},
+        /*
+         * FILE is empty if a script has found no backup. pawld must then fail,
+         * because that keeps a member from starting with an empty store.
+         */
+        {"restore-from", value_or(ctl->arguments[0], "/dev/null")},
         {"name", o->name},
         {"data-dir", value_or(o->data_dir, o->as_etcdctl ? etcd_dir : NULL)},
         {"initial-advertise-peer-urls",

@@ -168,13 +168,18 @@ for name in etcdctl pawlctl; do
 done
 check "etcdctl's status has etcdutl's format" prints ", 4, 1, " etcdctl snapshot status backup.db
 member_stop "$dir" n1
-for file in truncated.db missing.db; do
-    check "no member starts after a failed restore of $file" \
-        fails_with restore timeout 100 "${server[@]}" --data-dir $file.out
+for file in truncated.db missing.db ''; do
+    check "no member starts after a failed restore of '$file'" \
+        fails_with restore timeout 100 "${server[@]}" --data-dir "$file.out"
 done
+quietly etcdutl snapshot restore truncated.db --name n9
+check "nor in the default directory" fails_with restore timeout 100 "${server[@]}" --name n9 --initial-cluster "n9=$peer"
 quietly pawlctl snapshot restore backup.db "${usual[@]}"
 check "pawld does not choose between two default directories" \
     fails_with "both n1.pawl and n1.etcd exist" timeout 100 "${server[@]}"
+rm -r n1.etcd
+quietly etcdutl snapshot restore missing.db --name n1
+check "a failed restore does not block the member in NAME.pawl" serves_backup "${server[@]}"
 for words in defrag hashkv migrate "snapshot save"; do
     # shellcheck disable=SC2086 # word splitting is intended
     check "etcdutl $words fails with advice" exits_with 1 "'*$words'" etcdutl $words --data-dir only
