@@ -46,6 +46,10 @@ check-tarballs: tarballs ## test the tarballs with BusyBox, on old and new Debia
 	@tests/packaging/test_etcd_layout.sh
 	@tests/packaging/test_architectures.sh
 
+check-power-cut: tarballs ## kill a virtual machine under the tarball's pawld, and check that no acknowledged write is lost
+	@scripts/deps --power-cut
+	@tests/packaging/test_power_cut.sh
+
 check-tarball-e2e: export TMPDIR ?= $(TEST_TMPDIR)
 check-tarball-e2e: e2e-programs ## run the end-to-end tests with this machine's tarball; DIR is optional
 	@scripts/deps --e2e
@@ -75,6 +79,6 @@ check-publish: ## set different public names in a copy of the sources, and build
 	@scripts/deps --publish
 	@tests/packaging/test_publish.sh
 
-.PHONY: check-tarball-e2e check-tarballs
+.PHONY: check-power-cut check-tarball-e2e check-tarballs
 .PHONY: check-channels check-deb check-flags check-image check-publish deb install-completion \
 	install-units kubernetes-manifest tarballs uninstall-packaging
