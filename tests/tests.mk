@@ -385,6 +385,9 @@ build/bench/etcdctl: tests/clients/etcdctl/go.mod
 build/bench/kube: tests/bench/etcd/go.mod $(wildcard tests/bench/etcd/kube/*.go)
 	@scripts/deps --go
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./kube
+build/bench/mtls: tests/bench/etcd/go.mod tests/bench/etcd/mtls/main.go
+	@scripts/deps --go
+	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./mtls
 build/bench/canary: tests/bench/etcd/go.mod tests/bench/etcd/canary/main.go
 	@scripts/deps --go
 	go -C tests/bench/etcd build -o $(CURDIR)/$@ ./canary
