@@ -3,6 +3,7 @@
 `make site` runs MkDocs at the top of the sources, and lists all pages in $MARKDOWN.
 """
 
+import logging
 import os
 import re
 from pathlib import Path
@@ -11,6 +12,10 @@ from mkdocs.structure.files import File, Files
 
 # The path in "[text](PATH#anchor)" or in "[name]: PATH".
 LINK = re.compile(r"\](?:\(|: )([\w.][^\s)#]*)")
+# A line of text that begins with a list marker. On GitHub, it would begin a list item.
+STRAY_ITEM = re.compile(r"^ *(?:[-*+]|\d{1,2}\.) .*", re.MULTILINE)
+
+log = logging.getLogger("mkdocs.hooks.pages")
 
 
 def linked_files(page):
@@ -26,8 +31,15 @@ def on_page_markdown(markdown, **_):
     return re.sub(r"`[^`\n]+`", lambda span: span[0].replace(r"\|", "|"), markdown)
 
 
-def on_page_content(html, **_):
-    """Mark the flags in code spans, so that style.css keeps each on one line."""
+def report_stray_items(html, page):
+    """Warn, and so fail the build, if a list item has become part of the text before it."""
+    for line in STRAY_ITEM.findall(re.sub(r"(?s)<pre\b.*?</pre>", "", html)):
+        log.warning("%s: this list item needs a blank line before it: %s", page.file.src_uri, line)
+
+
+def on_page_content(html, page, **_):
+    """Check the lists, and mark the flags in code spans, so that style.css does not break them."""
+    report_stray_items(html, page)
 
     def mark_flags(span):
         return re.sub(r"--[a-z][\w-]*", r'<span class="flag">\g<0></span>', span[0])
