@@ -96,20 +96,27 @@ static void free_removed_keys(struct changes *c)
     c->n_removed = 0;
 }
 
-/* Limit the size of the list by dropping its highest revisions. A revision is
- * kept or dropped as a whole. */
+/*
+ * Limit the size of the sorted list by lowering c->to, the last revision that
+ * this walk collects. The list must have all changes up to c->to, so a revision
+ * is kept or dropped as a whole; a later walk collects the dropped ones.
+ */
 static void prune(struct changes *c)
 {
+    /* With long keys, the list counts as full at its present length. */
     if (c->arena.bytes > LIST_KEY_BYTES && c->n / 2 < c->max) {
         c->max = c->n / 2 > LIST_MIN ? c->n / 2 : LIST_MIN;
     }
+    /* A full list has twice c->max changes. Keep its first half. */
     if (c->n >= 2 * c->max && c->list[c->max - 1].mod_revision < c->to) {
         c->to = c->list[c->max - 1].mod_revision;
     }
+    /* add_changes() may have lowered c->to as well. */
     while (c->n > 0 && c->list[c->n - 1].mod_revision > c->to) {
         c->n--;
         c->n_removed++;
     }
+    /* Freeing copies the remaining keys, so wait until half are dropped. */
     if (c->n_removed > 0 && c->n_removed >= c->n) {
         free_removed_keys(c);
     }

@@ -255,8 +255,13 @@ void peers_bootstrap(struct peers *p, const struct member *members, size_t n)
     }
 }
 
-/* A working connection is not enough without a leader, because the list of the
- * connected member may be old too. */
+/*
+ * A member with a leader and a working connection gets the current list through
+ * Raft. A connection alone is not enough, because the list of the connected
+ * member may be old too. Any other member asks in two cases: it has no list at
+ * all, or its list may be outdated, because it has just met an unknown key and
+ * has therefore called peers_connect_soon().
+ */
 bool peers_needs_member_list(const struct peers *p)
 {
     bool has_leader = raft_has_active_leader(node_raft(p->node));
