@@ -12,9 +12,10 @@ from typing import Any
 import pytest
 
 import pawl
+import pawl.testing
 
 LIBRARY = Path(__file__).parent.parent
-JOB, ASYNC_JOB, LEADER, DISCOVERY, KEYS, FORKED, TEST, LOSS = re.findall(
+JOB, ASYNC_JOB, LEADER, DISCOVERY, KEYS, FORKED, TEST, LOSS, OUTAGE = re.findall(
     r"```python\n(.*?)```", (LIBRARY / "README.md").read_text(), re.DOTALL
 )
 
@@ -61,6 +62,12 @@ def test_leader_survives_an_outage_and_resigns_at_sigterm(pawl_client: pawl.Clie
     finally:
         signal.signal(signal.SIGTERM, handler)
     assert pawl_client.leader("worker") is None
+
+
+def test_outage_example_runs(pawl_server: pawl.testing.Server) -> None:
+    names: dict[str, Any] = {}
+    exec(TEST + OUTAGE, names)
+    names["test_client_recovers_from_an_outage"](pawl_server)
 
 
 def test_other_examples_run(pawl_client: pawl.Client) -> None:
