@@ -39,6 +39,23 @@ jobs:
           path: build/**/*.log
           if-no-files-found: ignore
 
+  library-updates:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    container:
+      image: debian:13 # the version in the latest release's SBOM
+    steps:
+      - name: Install the tools, and get the lists of source packages
+        run: |
+          sed -i 's/^Types: deb$/& deb-src/' /etc/apt/sources.list.d/debian.sources
+          apt-get update --error-on=any
+          apt-get install -y --no-install-recommends ca-certificates dpkg-dev gh jq
+      - uses: actions/checkout@v4
+      - run: packaging/tarball/check-updates
+        env:
+          GH_REPO: ${{ github.repository }}
+          GH_TOKEN: ${{ github.token }}
+
   search:
     runs-on: ubuntu-24.04
     timeout-minutes: 300
