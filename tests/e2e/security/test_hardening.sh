@@ -39,6 +39,8 @@ fi
 
 # ---- the unit -------------------------------------------------------------------
 make -s install-units DESTDIR= UNITDIR="$dir/units" BINDIR="$build"
+check "the units need no user namespace, which hardened hosts disable" \
+    prints_no_line '^PrivateUsers=' cat "$dir"/units/*.service
 if command -v systemd-analyze >/dev/null; then
     systemd-analyze verify --man=no "$dir"/units/* >"$dir/verify.log" 2>&1
     check "systemd accepts each line of the units" test ! -s "$dir/verify.log"
