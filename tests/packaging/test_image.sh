@@ -40,6 +40,13 @@ check "its only programs are pawl-salvage, pawlctl and pawld" \
     test "$(cd "$root" && LC_ALL=C && echo ./*bin/* usr/*bin/*)" = \
     './*bin/* usr/bin/pawl-salvage usr/bin/pawlctl usr/bin/pawld'
 
+debian=$(cut -d . -f 1 /etc/debian_version)
+[ -z "${TARBALL:-}" ] || debian=$(grep -m 1 -oP 'distro=debian-\K\d+' "$root/usr/share/doc/pawl/sbom.cdx.json")
+check "os-release names the libraries' distribution" grep -qx "VERSION_ID=\"$debian\"" "$root/etc/os-release"
+check "so does debian_version" grep -qw "^$debian" "$root/etc/debian_version"
+check "vulnerability scanners find a package record for OpenSSL" \
+    grep -rqE '^(Package|Source): openssl' "$root/var/lib/dpkg/status.d"
+
 # What an engine adds.
 mkdir "$root/proc"
 echo '127.0.0.1 localhost' >"$root/etc/hosts"
