@@ -126,7 +126,8 @@ build_artefacts() {
         >"$dir/artefacts.log" 2>&1
 }
 require "the packages are built" build_artefacts source deb chart wheel jar
-portable=("pawl-image-$version.tar" "pawl-$version"-{linux-{x86_64,aarch64}.tar.gz,lgpl-sources.tar}
+portable=("pawl-image-$version"-{oci,x86_64,aarch64}.tar
+    "pawl-$version"-{linux-{x86_64,aarch64}.tar.gz,lgpl-sources.tar}
     "pawl-$version"-{x86_64,aarch64}-symbols.tar.gz
     "pawl-$version"-as-etcd-{amd64,arm64}.tar.gz '*'_{x86_64,aarch64}.whl)
 check "publish lacks only the portable programs" prints_exactly \

@@ -130,6 +130,9 @@ for pair in x86_64:amd64 aarch64:arm64; do
     check "the release has an archive in etcd's layout for $arch" exits_with 0 "pawld $version" as_user \
         "tar -xf $release/pawl-$version-as-etcd-${pair#*:}.tar.gz &&
         qemu-$arch etcd-v*-linux-${pair#*:}/etcd --version"
+    check "the release has a tagged image for $arch in the format of docker load" \
+        prints_exactly "${pair#*:}" skopeo inspect --format '{{.Architecture}}' \
+        "docker-archive:$release/pawl-image-$version-$arch.tar:pawl:$version"
     require "the tag has an image for $arch" \
         capture skopeo --override-arch "${pair#*:}" copy "$image" "dir:$root"
     tar -x -C "$root" --numeric-owner -f "$root/$(jq -r '.layers[0].digest[7:]' "$root/manifest.json")"
