@@ -24,6 +24,7 @@ examples=(
 # Each block becomes a file "DOCUMENT: HEADING", with " 2" for the second one of a section.
 # Output to another directory goes to a file of the test instead.
 mkdir "$dir"/{blocks,home}
+touch "$dir/home/backup.db" # a block reads it as standard input
 awk -v to="$dir/blocks" '
     /^<!-- download/ { heading = "download in " heading }
     /^<!-- \/download/ { sub("download in ", "", heading); n = 0 }
