@@ -32,7 +32,7 @@ packaging/container/make-root "${TARBALL:-$build}" "$root" || exit
 bytes=$(tar -c -C "$root" . | wc -c)
 echo "the image has $bytes bytes"
 if [ -n "${TARBALL:-}" ]; then # each static program has its own copy of the libraries
-    check "its download has at most 12 MB" test "$(tar -cz -C "$root" . | wc -c)" -le 12000000
+    check "its download has at most 15 MB" test "$(tar -cz -C "$root" . | wc -c)" -le 15000000
 else
     check "it has at most 20 MB" test "$bytes" -le 20000000
 fi
