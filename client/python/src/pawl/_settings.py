@@ -134,7 +134,8 @@ def _tls_context(ca: str, cert: str, key: str, skips_verify: bool) -> ssl.SSLCon
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # The CA file need not have a root.
     context.hostname_checks_common_name = False
-    if ssl.OPENSSL_VERSION_INFO >= (3,):  # Level 1 allows RSA-1024, but no longer SHA-1.
+    # Like pawlctl, level 1 allows RSA-1024 but not SHA-1. A host's stricter policy is kept.
+    if ssl.OPENSSL_VERSION_INFO >= (3,) and context.security_level == 2:
         context.set_ciphers(":".join(c["name"] for c in context.get_ciphers()) + ":@SECLEVEL=1")
     if skips_verify:
         context.check_hostname = False
