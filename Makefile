@@ -237,7 +237,15 @@ endef
 install-programs: $(PROGRAMS) # for the tarballs
 	$(install_programs)
 
-install: all ## install under PREFIX (/usr/local); supports DESTDIR
+install-docs:
+	$(INSTALL) -d $(addprefix $(DESTDIR)$(DOCDIR)/,docs/reference examples)
+	$(INSTALL) -m 644 COPYING *.md $(DESTDIR)$(DOCDIR)
+	$(INSTALL) -m 644 docs/*.md docs/*.png $(DESTDIR)$(DOCDIR)/docs
+	$(INSTALL) -m 644 docs/reference/*.md $(DESTDIR)$(DOCDIR)/docs/reference
+	$(INSTALL) -m 644 examples/* $(DESTDIR)$(DOCDIR)/examples
+	packaging/fix-links $(DESTDIR)$(DOCDIR) *.md docs/*.md docs/reference/*.md examples/*.md
+
+install: all install-docs ## install under PREFIX (/usr/local); supports DESTDIR
 	$(install_programs)
 	$(INSTALL) -d $(addprefix $(DESTDIR),$(LIBDIR)/pkgconfig $(INSTALLED_DIRS) $(MANDIR)/man3)
 	$(INSTALL) -m 644 $(PAWL_A) $(PAWL_RAFT_A) $(DESTDIR)$(LIBDIR)
@@ -252,11 +260,6 @@ install: all ## install under PREFIX (/usr/local); supports DESTDIR
 	$(call write_pc,pawl,client/c,$(LIBPAWL_PKGS),$(VERSION))
 	$(call write_pc,pawl-raft,raft,$(RAFT_PKGS),$(RAFT_VERSION))
 	$(INSTALL) -m 644 client/c/libpawl.3 $(DESTDIR)$(MANDIR)/man3
-	$(INSTALL) -m 644 COPYING *.md $(DESTDIR)$(DOCDIR)
-	$(INSTALL) -m 644 docs/*.md docs/*.png $(DESTDIR)$(DOCDIR)/docs
-	$(INSTALL) -m 644 docs/reference/*.md $(DESTDIR)$(DOCDIR)/docs/reference
-	$(INSTALL) -m 644 examples/* $(DESTDIR)$(DOCDIR)/examples
-	packaging/fix-links $(DESTDIR)$(DOCDIR) *.md docs/*.md docs/reference/*.md examples/*.md
 
 uninstall: ## remove the files that `make install` has created
 	rm -f $(addprefix $(DESTDIR),$(INSTALLED))
@@ -281,6 +284,6 @@ help: ## print this list
 	@$(HELP)
 
 .PHONY: all clean compile_commands.json demo deps dist distcheck distclean format help \
-	install install-programs libraries lines lint print-cflags print-cppflags reference site \
-	surface tinylock uninstall FORCE
+	install install-docs install-programs libraries lines lint print-cflags print-cppflags \
+	reference site surface tinylock uninstall FORCE
 .SECONDARY:

@@ -29,9 +29,12 @@ PATH=$dir/$top/bin:$PATH
 
 # ---- the files -------------------------------------------------------------------------
 for file in lib/systemd/system/pawld.service share/man/man{1/pawlctl.1,8/pawld.8} \
-    share/bash-completion/completions/pawlctl share/doc/pawl/licenses/{LGPL-2.1,libc6}; do
+    share/bash-completion/completions/pawlctl share/doc/pawl/licenses/{LGPL-2.1,libc6} \
+    share/doc/pawl/{COPYING,README.md,examples/{alerts.yml,grafana.json}}; do
     check "it has $file" test -s "$top/$file"
 done
+check "it has every guide that a program names" capture "$sources/tests/packaging/check-guides" "$top"
+check "its guides have no dead link" capture "$sources/tests/packaging/check-links" "$top/share/doc/pawl"
 openssl=$(jq -r '.components[] | select(.name == "openssl").version' "$top"/share/doc/pawl/sbom.*)
 check "the SBOM has the version of the linked OpenSSL" \
     grep -qzxF "${openssl%%-*}" "$top/bin/pawld"
