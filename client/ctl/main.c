@@ -15,6 +15,7 @@
 #include "client/ctl/etcdctl.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
+#include "proto/base/site.h"
 
 /* The tables of subcommands in the order of --help, where everyday commands
  * come first. A table without a heading continues the group before it. */
@@ -124,7 +125,7 @@ static void print_help(FILE *out)
         "When 'pawlctl lock' or 'watch' runs a command, it returns that\n"
         "command's exit code.\n\n"
         "'pawlctl COMMAND --help' explains each command, and 'man pawlctl'\n"
-        "has examples.\n");
+        "has examples.\n" SITE_HELP);
 }
 
 static void print_subcommand_help(FILE *out, const struct ctl_subcommand *sub)

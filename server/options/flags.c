@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "proto/base/base.h"
+#include "proto/base/site.h"
 #include "server/options/options.h"
 
 #define FLAG(group, field, name, value, default_value, help)                   \
@@ -403,5 +404,5 @@ void flags_print_help(void)
     for (size_t g = FLAGS_COMMON + 1; g < ARRAY_LENGTH(group_titles); g++) {
         print_group((enum flag_group)g);
     }
-    printf("\n%s\n%s", environment, exit_statuses);
+    printf("\n%s\n%s%s", environment, exit_statuses, SITE_HELP);
 }

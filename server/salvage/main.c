@@ -7,6 +7,7 @@
 #include <sys/stat.h>
 
 #include "proto/base/portable.h"
+#include "proto/base/site.h"
 #include "server/base/logger.h"
 #include "server/base/owner.h"
 #include "server/salvage/salvage.h"
@@ -27,7 +28,7 @@ static const char help[] =
     "  2  the command line is invalid\n"
     "  3  data is lost, and --accept-loss is not set; nothing was written\n"
     "  4  the state cannot be verified; only DIR/" SALVAGE_KEYS "\n"
-    "     was written\n";
+    "     was written\n" SITE_HELP;
 
 static void print_line(enum log_level level, const char *text)
 {

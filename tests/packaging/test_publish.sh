@@ -24,6 +24,7 @@ artefacts=build/artefacts
 # The two sets have only reserved domains. In the first one, names are parts of each other,
 # and of host names that the documents and other tests use.
 first_names='home = https://example.com/pawl
+site = https://example.com/pawl/docs
 go-module = example.com/pawl
 maven-group = example.com
 python-name = example
@@ -32,6 +33,7 @@ maintainer = A & B <pawl@example.com>
 security = pawl@example.com
 registry = example.com'
 second_names="home = https://git.second.test/Team/pawl
+site = https://docs.second.test/pawl-site
 go-module = git.second.test/Team/pawl/client/go
 maven-group = test.second.pawl-team
 python-name = second-pawl
@@ -157,3 +159,21 @@ check "the wheel has the name" grep -qx 'Name: second-pawl' whl/second_pawl-*.di
 check "no package has a placeholder" has_no_placeholder
 check "the documents of the Debian packages have no dead link" \
     capture "$sources/tests/packaging/check-links" usr/share/doc/pawl
+
+# ---- the links to the site ------------------------------------------------------
+site=https://docs.second.test/pawl-site/
+for program in pawld pawlctl pawl-salvage; do
+    check "the help of $program links to the site" prints "Documentation: $site" "usr/bin/$program" --help
+done
+for manual in usr/share/man/*/*; do
+    check "so does ${manual##*/}" zgrep -qF "${site//-/\\-}" "$manual"
+done
+check "so does the README" grep -qF "<$site>" usr/share/doc/pawl/README.md
+require "the site is built" capture make -C "$dir/copy" site
+check "it links to the repository" \
+    grep -qF 'href="https://git.second.test/Team/pawl"' "$dir/copy/build/site/index.html"
+check "the wheel's description has no relative link" fails grep -P '\]\((?!https://|#)' whl/*/METADATA
+require "the wheel links to the site" grep -q "^Project-URL: Documentation, $site" whl/*/METADATA
+while read -r page; do
+    check "the site has the wheel's link $page" test -f "$dir/copy/build/site/$page"
+done < <(grep -oP "$site\K[^#)]+" whl/*/METADATA | sort -u)

@@ -25,6 +25,7 @@ cd "$dir/copy" || exit
 ln -s "$sources/build/tarballs" build/
 cat >packaging/names.txt <<END
 home = https://127.0.0.1/team/pawl
+site = https://127.0.0.1/site
 go-module = $module
 maven-group = test.example
 python-name = rehearsal-client
@@ -95,6 +96,11 @@ check "the checksums cover all files" prints_exactly \
 check "the digest for the provenance is that of the image's tag" \
     grep -qx "digest=sha256:$(skopeo inspect --raw "$image" | sha256sum | cut -c -64)" "$dir/outputs"
 check "twine accepts the wheels" capture twine check --strict build/artefacts/*.whl
+for wheel in build/artefacts/*.whl; do
+    python3 -m zipfile --extract "$wheel" "$dir/$wheel"
+    check "${wheel##*/} links to the site" \
+        grep -q '^Project-URL: Documentation, https://127.0.0.1/site/' "$dir/$wheel"/*/METADATA
+done
 require "it uploads them" capture twine upload --repository-url "$index" -u a -p b build/artefacts/*.whl
 
 # ---- downloading ----------------------------------------------------------------
