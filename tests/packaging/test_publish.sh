@@ -54,7 +54,10 @@ has_no_placeholder() {
 }
 
 changed_lines_without_a_name() {
-    changes | grep '^<' | grep -vF "$(sed -n 's/^[a-z-]* *= *//p' "$dir/original/packaging/names.txt")"
+    local values
+    values=$(cut -d ' ' -f 1 <<<"$first_names" | xargs -n 1 "$dir/original/packaging/set-names" --get)
+    # A manual escapes its hyphens.
+    changes | grep '^<' | sed 's/\\-/-/g' | grep -vF "${values:?}"
 }
 
 # ---- malformed names ------------------------------------------------------------
@@ -63,6 +66,8 @@ while IFS= read -r line; do
 done <<'END'
 home = example.com/pawl
 home = https://example.com/$(id)
+home = https://github.com/example
+home = https://github.com/example/pawl.git
 go-module = https://example.com/pawl
 go-module = example.com/pawl/
 go-module = example.com/../pawl
@@ -95,6 +100,17 @@ check "no placeholder is left" has_no_placeholder
 check "a second run changes nothing" prints_exactly '' packaging/set-names
 require "other names are set" capture set_names "$second_names"
 check "only lines with a name have changed" prints_exactly '' changed_lines_without_a_name
+on_github=$(first_names_with 'home = https://github.com/Example/Pawl' |
+    grep -vE '^(site|registry|go-module|maven-group) ')
+for module in github.com/Example/{Pawl,other/client/go}; do
+    check "the module $module, which nobody could import, is rejected" \
+        fails_with 'go-module must be' set_names "$on_github"$'\n'"go-module = $module"
+done
+check "a home on GitHub needs fewer names" capture set_names "$on_github"
+for pair in site=https://example.github.io/Pawl registry=ghcr.io/example \
+    go-module=github.com/Example/Pawl/client/go maven-group=io.github.example; do
+    check "it implies $pair" prints_exactly "${pair#*=}" packaging/set-names --get "${pair%=*}"
+done
 require "the original names are set" capture set_names "$(<"$dir/original/packaging/names.txt")"
 check "the sources are the original ones again" is_unchanged
 
