@@ -87,8 +87,11 @@ publish() { # PASSWORD
     GITHUB_OUTPUT=$dir/outputs GH_TOKEN=a REGISTRY_USER=owner REGISTRY_PASSWORD=$1 \
         packaging/publish "v$version"
 }
+push_go_tag() { publish secret 2>&1 | sed -n 's/.*has no tag; run: //p' | sh; }
+check "publish requires the Go module's tag" fails_with 'Go module has no tag' publish secret
+require "the command that it suggests succeeds" capture push_go_tag
 check "a wrong password stops publish" fails_with 'invalid username/password' publish wrong
-check "it has pushed no tag" prints_no_line client/go git ls-remote origin
+check "it has created no release" test ! -e "$release"
 require "publish succeeds" capture publish secret
 check "it can be repeated" capture publish secret
 check "the checksums cover all files" prints_exactly \
@@ -158,5 +161,5 @@ echo | tee -a client/go/go.mod >>client/python/src/pawl/testing.py && tag_releas
 check "a changed Go library may not" fails_with 'Go library has changed' publish secret
 sed -i 's/@v[0-9.]*/&1/' client/go/README.md && tag_release
 check "nor may a changed Python library" fails_with 'Python library has changed' publish secret
-sed -i 's/^version = "/&1/' client/python/pyproject.toml && tag_release
+sed -i 's/^version = "/&1/' client/python/pyproject.toml && tag_release && quietly push_go_tag
 check "with new versions, they are accepted" capture publish secret
