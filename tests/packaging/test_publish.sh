@@ -130,6 +130,15 @@ require "these names are set" capture packaging/set-names
 check "publish rejects the tag of another version" fails_with 'the tag is v0' packaging/publish v0
 check "SECURITY.md has the address" grep -qF '<security+pawl@second.test>' SECURITY.md
 
+# ---- the release page -----------------------------------------------------------
+notes_of() { printf '## 3\n\nnew\n\n## 2\n\n%s\n\n## 1\n\nold\n' "$1" | packaging/release-notes URL 2; }
+check "the notes are one section, with absolute links" prints_exactly \
+    '[a](URL/blob/v2/a.md#b) [c](URL/blob/v2/NEWS.md#c) [d](https://d)' \
+    notes_of '[a](a.md#b) [c](#c) [d](https://d)'
+check "their lines are joined, except for list items and code" \
+    prints_exactly $'- a b\n- c\n```\nd\ne\n```' notes_of $'- a\n  b\n- c\n```\nd\ne\n```'
+check "a version without notes is rejected" fails_with 'no section' packaging/release-notes URL 0 <NEWS.md
+
 # ---- the packages ---------------------------------------------------------------
 check "the Go module has its path" \
     prints_exactly git.second.test/Team/pawl/client/go go -C client/go list -m

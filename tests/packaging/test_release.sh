@@ -79,6 +79,7 @@ tag_release && git push -q origin main "v$version" || exit
 release=$dir/web/team/pawl/releases/download/v$version
 install /dev/stdin "$dir/venv/bin/gh" <<END
 #!/bin/sh
+printf %s "\$*" >"$dir/gh-arguments"
 for word; do case \$word in ./*) install -D -t "$release" "\$word" ;; esac; done
 END
 
@@ -94,6 +95,8 @@ check "a wrong password stops publish" fails_with 'invalid username/password' pu
 check "it has created no release" test ! -e "$release"
 require "publish succeeds" capture publish secret
 check "it can be repeated" capture publish secret
+check "the release page has the version's notes" prints \
+    "$(packaging/release-notes https://127.0.0.1/team/pawl "$version" <NEWS.md)" cat "$dir/gh-arguments"
 check "the checksums cover all files" prints_exactly \
     "$(cd build/artefacts && sha256sum -- * | grep -v SHA256SUMS)" cat "$release/SHA256SUMS"
 check "the digest for the provenance is that of the image's tag" \
