@@ -26,7 +26,7 @@ jobs:
             command: .ci/run
           - name: tests-arm64
             runner: ubuntu-24.04-arm
-            command: .ci/run
+            command: scripts/deps && make check
           - name: lint
             runner: ubuntu-24.04
             command: scripts/deps --lint && make lint

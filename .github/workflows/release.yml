@@ -3,6 +3,7 @@ name: Release
 on:
   push:
     tags: ["v*"]
+  workflow_dispatch: # builds the files, but publishes nothing
 
 permissions:
   contents: read
@@ -68,6 +69,7 @@ jobs:
   # Only the following jobs have secrets or may write, and they run no downloaded build tool.
   # Each can be run again by itself if it fails.
   publish:
+    if: github.event_name == 'push'
     needs: [debian, portable, others]
     runs-on: ubuntu-24.04 # has gh, helm and skopeo
     timeout-minutes: 30
