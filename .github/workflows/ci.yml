@@ -41,14 +41,17 @@ jobs:
           apt-get update
           apt-get install -y --no-install-recommends ca-certificates git make
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
-      - uses: actions/setup-go@v5 # Debian's Go is too old for etcd's client
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      # Debian's Go is too old for etcd's client.
+      - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version-file: client/go/go.mod
       - run: ${{ matrix.command }}
       - name: Keep the logs
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: logs-${{ matrix.name }}
           path: build/**/*.log
