@@ -8,7 +8,7 @@ test_begin
 
 # These blocks show commands to try one by one, or a program. No failure in them harms data.
 examples=(
-    'README.md: Try it'
+    'README.md: Build it'
     'exactly-once.md: How to use it'
     'history.md: View and undo changes'
     'kubernetes.md: Install 3'
