@@ -90,7 +90,7 @@ for name in pawlctl etcdctl; do
         fails_with "$conflict" run_with P=p,E=s "$name" lock job true
     check "$name does not choose between endpoints and an SRV domain" \
         fails_with "PAWLCTL_ENDPOINTS and ETCDCTL_DISCOVERY_SRV" \
-        at production env ETCDCTL_DISCOVERY_SRV=pawl.invalid "$dir/$name" get name
+        at production env ETCDCTL_DISCOVERY_SRV=cluster.invalid "$dir/$name" get name
 done
 check "a conflict does not affect a local subcommand" quietly run_with P=p,E=s pawlctl version
 check "or one whose arguments are endpoints" \
