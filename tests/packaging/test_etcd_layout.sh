@@ -37,7 +37,7 @@ require "the programs are also where kubespray expects them" \
     cp -P "download/etcd-v$etcd_version-linux-$arch"/{etcd,etcdctl,etcdutl} bin
 
 check "the ordinary tarball has no file that could overwrite etcd" \
-    prints_no_line /etcd tar -xvf "$tarballs/$ordinary.tar.gz" -C download
+    prints_no_line /etcd tar -xvf "$tarballs/$ordinary.tar.gz" -C download --exclude '*.md'
 for pair in etcd:pawld etcdctl:pawlctl etcdutl:pawlctl; do
     check "${pair%:*} is its ${pair#*:}" cmp "bin/${pair%:*}" "download/$ordinary/bin/${pair#*:}"
 done
