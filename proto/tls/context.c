@@ -27,9 +27,22 @@ static void record_expiry(int64_t *expires, const X509 *cert)
     }
 }
 
-const char *tls_last_error(void)
+unsigned long tls_last_error_code(void)
 {
     unsigned long error = ERR_peek_last_error();
+
+#ifdef SSL_R_RECORD_LAYER_FAILURE
+    /* Since OpenSSL 3.2, this general error follows the specific one. */
+    if (ERR_GET_REASON(error) == SSL_R_RECORD_LAYER_FAILURE) {
+        return ERR_peek_error();
+    }
+#endif
+    return error;
+}
+
+const char *tls_last_error(void)
+{
+    unsigned long error = tls_last_error_code();
     const char *text = ERR_reason_error_string(error);
 
     if (ERR_GET_LIB(error) == ERR_LIB_X509 &&

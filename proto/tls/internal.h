@@ -74,6 +74,8 @@ struct tls {
 void tls_reload_changed_files(struct tls *t);
 /* The text of OpenSSL's last error, such as "no start line". */
 const char *tls_last_error(void);
+/* The same error as one of OpenSSL's codes. */
+unsigned long tls_last_error_code(void);
 
 /* ---- verify.c ------------------------------------------------------------ */
 

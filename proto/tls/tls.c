@@ -325,7 +325,7 @@ static char *describe_certificate(const struct tls_session *s, long verified)
 static char *describe_error(struct tls_session *s)
 {
     long verified = SSL_get_verify_result(s->ssl);
-    int reason = ERR_GET_REASON(ERR_peek_last_error());
+    int reason = ERR_GET_REASON(tls_last_error_code());
     const char *text = explain(reason, SSL_is_server(s->ssl));
 
     if (s->owner->unknown_ca_error != NULL &&
