@@ -102,6 +102,10 @@ check "by default, no other suite is" fails_with alert offer_suites 'ALL:!kECDHE
 printf '%s\n' openssl_conf=a '[a]' ssl_conf=b '[b]' system_default=c '[c]' CipherString=AESGCM >strict.cnf
 OPENSSL_CONF=$dir/strict.cnf restart n1
 check "a suite that openssl.cnf allows is accepted" negotiates ECDHE-RSA-AES128-GCM-SHA256
-check "one that it excludes is rejected" fails_with alert offer_suites ECDHE-RSA-AES128-SHA
+if prints libssl ldd "$build/pawld"; then
+    check "one that it excludes is rejected" fails_with alert offer_suites ECDHE-RSA-AES128-SHA
+else
+    check "a static pawld does not read that file" negotiates ECDHE-RSA-AES128-SHA
+fi
 restart n1 --cipher-suites TLS_RSA_WITH_AES_128_CBC_SHA
 check "--cipher-suites can enable the RSA key exchange" negotiates AES128-SHA
