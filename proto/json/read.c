@@ -9,6 +9,7 @@
 
 #include "proto/h2/grpc.h"
 #include "proto/json/json.h"
+#include "proto/json/strict.h"
 
 /*
  * The deepest nesting of JSON. One message takes up to three levels: object,
@@ -395,10 +396,7 @@ bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
     if (tokener == NULL) {
         abort(); /* out of memory */
     }
-    json_tokener_set_flags(tokener,
-                           JSON_TOKENER_STRICT | JSON_TOKENER_VALIDATE_UTF8);
-    object =
-        json_tokener_parse_ex(tokener, (const char *)text.data, (int)text.size);
+    object = json_parse_strictly(tokener, text, JSON_TOKENER_VALIDATE_UTF8);
     result = json_tokener_get_error(tokener);
     if (result == json_tokener_continue) {
         snprintf(error, JSON_ERROR_BYTES, "unexpected EOF");

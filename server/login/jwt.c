@@ -14,6 +14,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/json/strict.h"
+
 #define SIGNATURE_BYTES_MAX 1024 /* RSA with 8192 bits */
 
 enum family { HMAC_SHA, RSA_PKCS1, RSA_PSS, ECDSA, EDDSA };
@@ -394,8 +396,8 @@ static struct json_object *parse(struct slice text, struct arena *arena)
     if (tokener == NULL) {
         abort(); /* out of memory */
     }
-    json_tokener_set_flags(tokener, JSON_TOKENER_STRICT);
-    value = json_tokener_parse_ex(tokener, (const char *)json.data, -1);
+    json.size++; /* the final zero byte tells json-c that the text has ended */
+    value = json_parse_strictly(tokener, json, 0);
     json_tokener_free(tokener);
     return value;
 }

@@ -23,6 +23,7 @@
 #include "proto/base/arena.h"
 #include "proto/base/array.h"
 #include "proto/h2/grpc.h"
+#include "proto/json/strict.h"
 
 #define FILE_BYTES_MAX ((size_t)1 << 30)
 
@@ -406,8 +407,9 @@ static int read_export(struct ctl *ctl)
         memset(ctl->input, ' ', 3); /* the byte order mark of UTF-8 */
     }
     t = json_tokener_new();
-    json_tokener_set_flags(t, JSON_TOKENER_STRICT | JSON_TOKENER_VALIDATE_UTF8);
-    root = json_tokener_parse_ex(t, ctl->input, (int)ctl->input_size);
+    root = json_parse_strictly(
+        t, (struct slice){(const uint8_t *)ctl->input, ctl->input_size},
+        JSON_TOKENER_VALIDATE_UTF8);
     error = json_tokener_get_error(t);
     for (size_t i = 0; i < json_tokener_get_parse_end(t); i++) {
         line += ctl->input[i] == '\n';

@@ -62,6 +62,7 @@ static const struct {
     {LEASE, "{\"TTL\":\"60\",\"ID\":\"-1\"}", NULL},
     {MEMBER, "{\"peerURLs\":[\"http://a\",\"\\\"\\\\\\u00e4/\\n\"]}",
      "{\"peerURLs\":[\"http://a\",\"\\\"\\\\\xc3\xa4/\\n\"]}"},
+    {MEMBER, "{\"peerURLs\":[\"\xc3\xa4\xe2\x82\xac\"]}", NULL},
     /* numbers */
     {RANGE, "{\"limit\":9223372036854775807}",
      "{\"limit\":\"9223372036854775807\"}"},
@@ -213,6 +214,15 @@ TEST(single_quotes_do_not_hide_values_from_the_scan)
     body[json_scan(&s, (const uint8_t *)body, sizeof(body) - 1)] = '\0';
     ck_assert(s.state == JSON_SCAN_COMPLETE);
     ck_assert(!read_text(RANGE, body));
+}
+
+TEST(text_that_is_not_ascii_is_parsed_strictly_too)
+{
+    ck_assert(read_text(MEMBER, "{\"peerURLs\":[\"\xc3\xa4\"]}"));
+    ck_assert(!read_text(MEMBER, "{\"peerURLs\":[\"\xc3\xa4\",]}"));
+    ck_assert(!read_text(MEMBER, "{\"peerURLs\":[\"\xc3\"]}"));
+    ck_assert(!read_text(MEMBER, "{/* \xc3\xa4 */}"));
+    ck_assert(!read_text(MEMBER, "{}\xc3\xa4"));
 }
 
 int main(void)
