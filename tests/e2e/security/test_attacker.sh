@@ -87,7 +87,7 @@ truncated() {
     until_true logged server "rejected: connection closed by the peer during the TLS handshake"
 }
 check "a truncated handshake" truncated
-check "a record that is too large" answered '\x16\x03\x01\xff\xff\x01' "TLS: packet length"
+check "a record that is too large" answered '\x16\x03\x01\xff\xff\x01' "TLS: (packet|data) length"
 check "a handshake that is too large" answered '\x16\x03\x01\x00\x04\x01\xff\xff\xff' \
     "TLS: excessive message size"
 

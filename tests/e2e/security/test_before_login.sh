@@ -74,6 +74,8 @@ check "the metrics port serves a client that offers an upgrade to HTTP/2" \
     prints '"health":"true"' curl -s --http2 "http://$metrics/health"
 check "it does not speak HTTP/2" \
     fails_with "does not speak HTTP/2" pawlctl --endpoints "$metrics" get k
+check "a client that expects TLS there is told so" \
+    fails_with "does not use TLS on this port" pawlctl --endpoints "https://$metrics" get k
 
 # ---- large messages --------------------------------------------------------------------
 value=$(printf '%020000d' 0)
