@@ -130,7 +130,7 @@ usual=(--name n1 --initial-cluster "n1=$peer" --initial-advertise-peer-urls "$pe
 server=(etcd "${usual[@]}" --listen-peer-urls "$peer" --initial-cluster-token "$dir/"
     --listen-client-urls "http://$PAWLCTL_ENDPOINTS" --advertise-client-urls "http://$PAWLCTL_ENDPOINTS")
 serves_backup() { # COMMAND...
-    member_stop "$dir" n1
+    [ ! -e n1.pid ] || member_stop "$dir" n1
     server_start n1 "$@"
     has_backup && accepts_writes
 }
@@ -170,10 +170,11 @@ check "etcdctl's status has etcdutl's format" prints ", 4, 1, " etcdctl snapshot
 member_stop "$dir" n1
 for file in truncated.db missing.db ''; do
     check "no member starts after a failed restore of '$file'" \
-        fails_with restore timeout 100 "${server[@]}" --data-dir "$file.out"
+        exits_with 1 restore timeout 100 "${server[@]}" --data-dir "$file.out"
 done
 quietly etcdutl snapshot restore truncated.db --name n9
-check "nor in the default directory" fails_with restore timeout 100 "${server[@]}" --name n9 --initial-cluster "n9=$peer"
+check "nor in the default directory" \
+    exits_with 1 restore timeout 100 "${server[@]}" --name n9 --initial-cluster "n9=$peer"
 quietly pawlctl snapshot restore backup.db "${usual[@]}"
 check "pawld does not choose between two default directories" \
     fails_with "both n1.pawl and n1.etcd exist" timeout 100 "${server[@]}"
