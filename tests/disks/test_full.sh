@@ -255,6 +255,12 @@ delete_or_end() { quietly pawlctl del absent --command-timeout 1s; has_ended "$1
 
 reads_or_has_ended() { has_ended "$1" || quietly at "$1" pawlctl get absent --command-timeout 1s; }
 
+# Whether a member can start on a full disk depends on how much of its WALs it must recover, and on
+# the space that the file system still finds. It must either serve reads, or exit with the reason.
+reads_or_ends_without_space() {
+    until_true reads_or_has_ended "$1" && { ! has_ended "$1" || ends_with "$no_space" "$1"; }
+}
+
 # The first start releases the reserve, and the next ballast takes it. On XFS the member then ends.
 # On other file systems it may still find the little space that it needs.
 another_program_takes_the_reserve() {
@@ -262,10 +268,7 @@ another_program_takes_the_reserve() {
         must each crash
         must fill_disk n1
         must each start
-        must until_true reads_or_has_ended n1
-        if has_ended n1; then
-            must ends_with "$no_space" n1
-        fi
+        must reads_or_ends_without_space n1
     done
     must crash n1
     must clear_disk n1
@@ -279,8 +282,9 @@ btrfs_snapshot_holds_the_reserve() {
     must until_true delete_or_end n1
     must ends_with "$no_space" n1
     must member_restart "$dir" n1
-    must ends_with "$no_space" n1
+    must reads_or_ends_without_space n1
     must log_has 'freed only 0 MiB: a file system snapshot' n1
+    must crash n1
     must delete_snapshot n1
     must start n1
     must each has_all_values
