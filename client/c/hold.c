@@ -70,6 +70,7 @@ struct pawl_waiter {
     Pawl__V1__ChangesRequest changes;
     /* These fields describe the key of the current lease. */
     struct pawl_lock_result *lock; /* NULL until Acquire has returned */
+    int64_t first_token;           /* of the first Acquire response, or 0 */
     bool may_exist;                /* an Acquire may have put the key */
     bool is_granted; /* a server has reported that the key holds the lock */
     struct report *reports; /* from the current stream, oldest first */
@@ -333,6 +334,7 @@ static void forget_lease(struct job *j)
     free(w->reports);
     w->hold.keepalive = NULL;
     w->lock = NULL;
+    w->first_token = 0;
     w->reports = NULL;
     w->n_reports = 0;
     w->may_exist = false;
@@ -405,6 +407,7 @@ static void take_key(struct pawl_waiter *w, const Pawl__V1__AcquireResponse *r)
 
     ASSERT(w->lock == NULL);
     w->lock = lock_result(r);
+    w->first_token = r->token;
     w->is_granted = r->acquired;
     k->has_lock_key = true;
     k->acquired_ms = clock_boot_ms();
@@ -425,7 +428,11 @@ static void on_acquired(struct job *j, struct reply *reply)
     if (w->state != WAITING) {
         return;
     }
-    if (is_failed_try) {
+    if (r != NULL && w->first_token != 0 && r->token != w->first_token) {
+        /* A copy of this process may own the lease and its new key. */
+        w->hold.keepalive->is_disowned = true;
+        lose_key(w, "");
+    } else if (is_failed_try) {
         give_up(w, lock_not_acquired(j->engine->p, w->acquire.campaign, r),
                 NULL);
     } else if (r != NULL) {

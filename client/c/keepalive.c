@@ -354,7 +354,7 @@ static void on_granted(struct job *j, struct reply *reply)
 
     if (reply->status != PAWL_OK) {
         /* If an attempt has granted the lease, it expires without keys. */
-        k->is_missing = k->state == LEASE_GRANTING;
+        k->is_disowned = k->state == LEASE_GRANTING;
         keepalive_end(k, reply->status, NULL);
         k->is_replaceable = reply->is_transient;
         if (reply->status == PAWL_EXISTS) {
@@ -416,7 +416,7 @@ static void on_revoked(struct job *j, struct reply *reply)
 
 bool keepalive_revoke(struct pawl_keepalive *k, uint64_t timeout_ms)
 {
-    if (k->is_missing) {
+    if (k->is_disowned) {
         k->state = LEASE_GONE;
         job_set_status(&k->job, PAWL_OK, "");
     } else if (k->state < LEASE_REVOKING) {

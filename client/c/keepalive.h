@@ -54,8 +54,10 @@ struct pawl_keepalive {
     bool is_relied_on;
     /* ready_ms is before valid_ms, because the last confirmation is too old. */
     bool lacks_confirmation;
-    bool is_missing;     /* the grant has failed: there is nothing to revoke */
-    bool is_replaceable; /* in ENDED: granting another lease may succeed */
+    /* It must not be revoked: its grant has failed, or another process may have
+     * granted its id again. */
+    bool is_disowned;
+    bool is_replaceable;   /* in ENDED: granting another lease may succeed */
     struct buffer session; /* the lease's pawl-session value; empty with etcd */
     Etcdserverpb__LeaseGrantRequest grant;
     Etcdserverpb__LeaseRevokeRequest revoke;

@@ -72,6 +72,8 @@ var (
 	errLeaseGone   = fmt.Errorf("%w: the lease expired or was revoked", ErrLockLost)
 	errUnconfirmed = fmt.Errorf("%w: timed out confirming that the lock key still exists", ErrLockLost)
 	errKeyGone     = fmt.Errorf("%w: the lock key was deleted", ErrLockLost)
+	// errDisowned ends a lease without revoking it, because a copy of this process may be using it.
+	errDisowned = fmt.Errorf("%w: the lease may belong to another process", ErrLockLost)
 )
 
 // recordSendTime returns a request.prepare that stores when the last attempt was sent.
@@ -133,7 +135,7 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 	context.AfterFunc(l.ctx, func() {
 		cause := context.Cause(l.ctx)
 		isByClock := cause == errExpired || cause == errUnconfirmed
-		mustExpire := letExpire && isByClock
+		mustExpire := cause == errDisowned || (letExpire && isByClock)
 		if !mustExpire {
 			l.revokeErr = c.revoke(id)
 		}

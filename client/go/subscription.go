@@ -52,11 +52,16 @@ func (l *lease) expectReports() {
 	}
 }
 
-// queued records the Acquire response.
+// queued records the Acquire response. If the token differs from that of an earlier response, it
+// ends the lease instead, so that the waiter starts again with a new one.
 func (l *lease) queued(out *acquireResponse) {
 	l.client.leases.mu.Lock()
 	defer l.client.leases.mu.Unlock()
 	p := l.keyState
+	if p.token != 0 && p.token != out.Token {
+		l.end(errDisowned)
+		return
+	}
 	p.key, p.token, p.holderToken = string(out.Key), out.Token, out.HolderToken
 	switch {
 	case out.Acquired:

@@ -105,8 +105,6 @@ class Leases:
     def track_key(self, lease: Lease, response: Json) -> None:
         """Keep `lease` up to date with the key that Acquire has returned."""
         self._stream = self._stream or self._connection.start_loop("lock events", self._subscribe)
-        if lease.token != int(response["token"]):  # A retried Acquire may have made a new key.
-            lease.holder_token = 0
         lease.token, lease.acquired_at, lease.error = int(response["token"]), now(), None
         if response.get("acquired"):
             lease.holder_token = int(response["holder_token"])

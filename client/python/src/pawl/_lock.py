@@ -213,6 +213,12 @@ class Lock(Writer):
         wait_mode = "try_only" if self._timeout == 0 else "queue_only"
         request = {**self._request, "lease": str(lease.id), wait_mode: True}
         response = await connection.call("pawl/lock/acquire", request, check=check)
+        if lease.token and lease.token != int(response.get("token", 0)):
+            # The key was deleted, and a copy of this process may own the lease and its new key.
+            # So the lease is not revoked, and the request starts again with another one.
+            self._lease = None
+            connection.leases.forget(lease)
+            return
         if "token" not in response:
             raise NotAcquired(f"lock {self.name!r} is already held")
         connection.leases.track_key(lease, response)

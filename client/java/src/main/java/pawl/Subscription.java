@@ -102,6 +102,11 @@ final class Subscription {
     transport = leases.transport;
   }
 
+  /** Returns whether an Acquire response has another token than the first one for this lease. */
+  synchronized boolean changesToken(Lease lease, Json response) {
+    return lease.keyState.token != 0 && lease.keyState.token != response.number("token");
+  }
+
   /** Records the Acquire response. */
   synchronized void queued(Lease lease, Json response) {
     KeyState keyState = lease.keyState;

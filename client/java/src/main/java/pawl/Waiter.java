@@ -6,7 +6,7 @@ import java.util.concurrent.TimeUnit;
 /**
  * Adds a key to a lock's queue and waits for the grant, in the caller's thread. Every path that
  * abandons the request revokes the lease, so a delayed duplicate of the request cannot acquire the
- * lock.
+ * lock. The only exception is a lease that may belong to another process by now.
  */
 final class Waiter {
   private final Client client;
@@ -107,6 +107,10 @@ final class Waiter {
       Json queued =
           persist(
               () -> transport.callInterruptibly(transport.newCall("pawl/lock/acquire", request)));
+      if (client.subscription.changesToken(lease, queued)) {
+        lease.needsRevoke = false; // A copy of this process may own the lease and its new key.
+        return null;
+      }
       client.subscription.queued(lease, queued);
       return queued;
     } catch (NotAppliedException e) {

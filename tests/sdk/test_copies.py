@@ -1,0 +1,60 @@
+"""A process that was frozen, or has copies: see "Forks and snapshots" in docs/locks.md.
+
+The scenario itself plays the copy, through the JSON API.
+"""
+
+import base64
+import math
+
+import pytest
+from cluster import until
+
+pytestmark = pytest.mark.cluster(size=1)
+
+
+@pytest.mark.parametrize(
+    ("command", "mode"),
+    [
+        ("lock job ttl=6", {}),
+        ("lock job ttl=6 permits=2", {"permits": 2}),
+        ("lead job me ttl=6", {"campaign": True}),
+    ],
+    ids=["exclusive", "semaphore", "election"],
+)
+def test_waiter_does_not_adopt_the_key_of_its_copy(start, cluster, network, command, mode):
+    def acquire(lease, ttl_s=600):
+        cluster.post("lease/grant", {"ID": lease, "TTL": ttl_s})
+        request = {"name": base64.b64encode(b"job").decode(), "lease": lease, "try_only": True}
+        return int(cluster.post("pawl/lock/acquire", request | mode)["token"])
+
+    def keys_after(token):
+        return [key for key in cluster.pairs("job/", "--prefix") if key["create_revision"] > token]
+
+    def granted_token():
+        if "campaign" in mode:
+            return waiter.all_events("leading") and int(waiter.event("leading"))
+        return not waiter.responses.empty() and int(waiter.receive())
+
+    def reaction():
+        cluster.post("pawl/lease/renew", {"leases": [lease]})  # the copy keeps its lock
+        return granted_token() or keys_after(token_of_copy)
+
+    # Without reports, the waiter repeats Acquire before it learns that its key is gone.
+    network.set(reads_requests=True, delays_s={"subscribe": math.inf})
+    holders = [acquire(1 + n) for n in range(mode.get("permits", 1))]
+    waiter = start(timeout_s=3)
+    waiter.send(command)
+    (key,) = until(lambda: keys_after(holders[-1]))
+    until(lambda: network.count("acquire") > 1)  # so it has received the first response
+
+    network.cut()
+    lease = str(key["lease"])
+    for ended in (lease, 1):
+        cluster.post("lease/revoke", {"ID": ended})
+    token_of_copy = acquire(lease, ttl_s=6)  # libpawl adopts the TTL that a renewal returns
+    network.heal()
+
+    assert until(reaction) != token_of_copy
+    assert token_of_copy in cluster.queue("job"), "the waiter has revoked the lease of its copy"
+    cluster.post("lease/revoke", {"ID": lease})
+    assert until(granted_token) > token_of_copy
