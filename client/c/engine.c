@@ -119,11 +119,6 @@ static struct engine *engine_new(const struct pawl *p)
     pthread_mutexattr_destroy(&recursive);
     TAILQ_INIT(&g->woken);
     g->n_users = 1;
-    /*
-     * The shift makes the id positive, and bit 62 keeps its block number above
-     * 0.
-     */
-    g->last_lease = (int64_t)(random_u64() >> 1) | (INT64_C(1) << 62);
     g->p = pawl_clone(p);
     g->wake_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
     if (g->p == NULL || g->wake_fd < 0 ||

@@ -88,7 +88,8 @@ struct engine {
     _Atomic bool has_failed;
     /*
      * The most recently chosen lease id. All ids of an engine are in the same
-     * block, that is, they have the same high bits (keepalive.h).
+     * block, that is, they have the same high bits (keepalive.h). It is 0 until
+     * the first grant, so that earlier copies of the process differ.
      */
     int64_t last_lease;
     /*

@@ -334,9 +334,14 @@ static void add_lease(struct pawl_keepalive *k, int64_t key)
 static int64_t next_id(struct engine *g)
 {
     const int64_t counter_mask = (INT64_C(1) << LEASE_COUNTER_BITS) - 1;
-    const int64_t block_start = g->last_lease & ~counter_mask;
     struct pawl_keepalive *used;
+    int64_t block_start;
 
+    if (g->last_lease == 0) {
+        /* The shift makes the id positive; bit 62 keeps its block above 0. */
+        g->last_lease = (int64_t)(random_u64() >> 1) | (INT64_C(1) << 62);
+    }
+    block_start = g->last_lease & ~counter_mask;
     ASSERT(block_start > 0);
     do {
         int64_t counter = g->last_lease & counter_mask;

@@ -45,7 +45,6 @@ func Connect(cfg Config) (*Client, error) {
 		opening:  make(semaphore, 1),
 		slots:    slots{busy: make(semaphore, slotCount)},
 		leases: leases{
-			block:    1 + rand.Int64N(blockMax),
 			counter:  rand.Int64N(1 << counterBits),
 			wake:     newSignal(),
 			queueing: make(semaphore, inFlightMax),

@@ -206,3 +206,15 @@ func TestARenewedCAIsFoundAfterChdir(t *testing.T) {
 	_, _, err = files.Clone().ClientHandshake(t.Context(), "pawl_1:2379", near)
 	wantKind(t, err, nil)
 }
+
+func TestCopiesOfAnUnusedClientChooseDifferentBlocks(t *testing.T) {
+	c, err := Connect(Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	copied := leases{block: c.leases.block, counter: c.leases.counter}
+	if id := c.leases.nextID(); id>>counterBits == copied.nextID()>>counterBits {
+		t.Errorf("both copies use the block of lease %x", id)
+	}
+}

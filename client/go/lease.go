@@ -3,6 +3,8 @@ package pawl
 import (
 	"cmp"
 	"context"
+	cryptorand "crypto/rand"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/bits"
@@ -30,7 +32,9 @@ const (
 // leases holds all leases of a client. See "Leases" in docs/lock-protocol.md. All times come
 // from now().
 type leases struct {
-	block     int64  // the high bits of all IDs; one Subscribe stream covers a whole block
+	// block has the high bits of all IDs; one Subscribe stream covers a whole block. The first
+	// grant chooses it, so that copies of an unused client differ. It is constant afterwards.
+	block     int64
 	wake      signal // wakes renewLeases
 	queueing  semaphore
 	revoking  semaphore
@@ -84,9 +88,19 @@ func recordSendTime(sentAt *time.Duration) func() error {
 	}
 }
 
+// randomBlock asks the operating system, because copies of a process share the state of math/rand.
+func randomBlock() int64 {
+	var b [8]byte
+	_, _ = cryptorand.Read(b[:]) // This never returns an error.
+	return 1 + int64(binary.BigEndian.Uint64(b[:])%blockMax)
+}
+
 func (ls *leases) nextID() int64 {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
+	if ls.block == 0 {
+		ls.block = randomBlock()
+	}
 	for {
 		ls.counter = (ls.counter + 1) % (1 << counterBits)
 		if id := ls.block<<counterBits | ls.counter; ls.byID[id] == nil {

@@ -60,7 +60,7 @@ class Leases:
     def __init__(self, connection: "Connection") -> None:
         self._connection = connection
         self._renewals, self._reports = connection.new_channel(), connection.new_channel()
-        self._block = 1 + secrets.randbelow(2**39 - 1)
+        self._block = 0  # The first grant chooses it, so copies of an unused client differ.
         self._counter = itertools.count(secrets.randbelow(_BLOCK))
         self._leases: dict[int, Lease] = {}
         self._shortest_ttl = math.inf
@@ -72,6 +72,7 @@ class Leases:
         self._reported_at = -math.inf  # When a stream with a complete list last sent a message.
 
     async def grant(self, ttl: float, delay: float, notify: Callable[[], None]) -> Lease:
+        self._block = self._block or 1 + secrets.randbelow(2**39 - 1)
         exact = {"pawl-exact-ttl": "true"}
         while True:
             number = self._block * _BLOCK + next(self._counter) % _BLOCK

@@ -31,13 +31,11 @@ final class Leases {
 
   private static final int COUNTER_MASK = (1 << COUNTER_BITS) - 1;
 
-  /** The high bits of this client's lease IDs. One Subscribe stream covers a whole block. */
-  final long block = RANDOM.nextLong(1, 1L << (63 - COUNTER_BITS));
-
   final Map<Long, Lease> byId = new ConcurrentHashMap<>();
   final Transport transport;
   private final AtomicInteger counter = new AtomicInteger(RANDOM.nextInt());
   private final Thread renewer = Background.daemon("pawl-renew", this::run);
+  private long block; // 0 until block() has chosen it
   private Deadline wakeAt = Deadline.now();
   private Duration shortest = Duration.ZERO; // the shortest TTL, or 3 call timeouts if less
 
@@ -47,12 +45,23 @@ final class Leases {
     transport.ended.thenRun(renewer::interrupt);
   }
 
+  /**
+   * Returns the high bits of this client's lease IDs. One Subscribe stream covers a whole block.
+   * The first grant chooses it, so that copies of an unused client differ.
+   */
+  synchronized long block() {
+    if (block == 0) {
+      block = RANDOM.nextLong(1, 1L << (63 - COUNTER_BITS));
+    }
+    return block;
+  }
+
   /** Grants a lease in this client's block. The lock-delay does not count towards its validity. */
   Lease grant(Duration ttl, Duration delay) throws InterruptedException {
     long seconds = ttl.plus(delay).plusNanos(999_999_999).toSeconds(); // rounded up
     Deadline deadline = Deadline.in(transport.timeout);
     while (true) {
-      long id = (block << COUNTER_BITS) | (counter.incrementAndGet() & COUNTER_MASK);
+      long id = (block() << COUNTER_BITS) | (counter.incrementAndGet() & COUNTER_MASK);
       Call call = transport.newCall("lease/grant", new Json().with("ID", id).with("TTL", seconds));
       call.headers.put("pawl-exact-ttl", "true");
       try {

@@ -137,7 +137,8 @@ final class Subscription {
       leases.byId.values().forEach(lease -> lease.keyState.reports.clear());
     }
     try {
-      Call call = transport.newCall("pawl/lock/subscribe", new Json().with("block", leases.block));
+      Json request = new Json().with("block", leases.block());
+      Call call = transport.newCall("pawl/lock/subscribe", request);
       transport.stream(call, transport.heartbeat, this::receive);
     } catch (NotAppliedException e) {
       for (Lease lease : leases.byId.values()) {
