@@ -112,10 +112,10 @@ func write[T any, R response[T]](ctx context.Context, w *writer, method string, 
 		}
 		// ErrMaybeApplied never matches an error name, so such a write is not resent: a new
 		// session could apply it again.
-		if s == nil || !isNamed(err, "SESSION_ENDED") {
+		if s == nil || !isNamed(err, "SESSION_ENDED", "SEQUENCE_TOO_OLD", "SEQUENCE_REUSED") {
 			return out, err
 		}
-		s.lease.end(errLeaseGone) // The write gets one more try, in a new session.
+		s.lease.end(errDisowned) // The write gets one more try, in a new session.
 		if !isFirst {
 			return nil, err
 		}

@@ -158,9 +158,9 @@ class Cluster:
         assert done.returncode == 0, done.stderr
         return done.stdout
 
-    def fetch(self, path, body=None, token=""):
+    def fetch(self, path, body=None, token="", metadata=()):
         """Send an HTTP request to the first member, and return the text of the response."""
-        headers = {"Authorization": token} if token else {}
+        headers = dict(metadata) | ({"Authorization": token} if token else {})
         request = urllib.request.Request(f"http://{self.members[0].endpoint}/{path}", body, headers)
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request) as response:
             return response.read().decode()

@@ -5,9 +5,11 @@ The scenario itself plays the copy, through the JSON API.
 
 import base64
 import math
+import re
 
 import pytest
 from cluster import until
+from proxy import Proxy
 
 pytestmark = pytest.mark.cluster(size=1)
 
@@ -58,3 +60,32 @@ def test_waiter_does_not_adopt_the_key_of_its_copy(start, cluster, network, comm
     assert token_of_copy in cluster.queue("job"), "the waiter has revoked the lease of its copy"
     cluster.post("lease/revoke", {"ID": lease})
     assert until(granted_token) > token_of_copy
+
+
+class Recorder(Proxy):
+    """Keeps the data of all responses."""
+
+    responses = b""
+
+    def response_filter(self):
+        def record(data):
+            self.responses += data
+            return data
+
+        return record
+
+
+@pytest.mark.parametrize("sequence", [128, 6400], ids=["reused", "too_old"])
+def test_write_leaves_a_session_that_its_copy_uses(start, cluster, stack, sequence):
+    def write_as_copy(number):
+        metadata = {"pawl-session": session, "pawl-sequence": number}
+        cluster.fetch("v3/pawl/kv/put", b'{"key": "eA=="}', metadata=metadata)
+
+    recorder = Recorder(cluster.members[0].address)
+    stack.callback(recorder.close)
+    client = start(endpoints=recorder.endpoint)
+    assert client("increment n") == "1"
+    session = re.findall(rb"[0-9a-f]{8,16}(?:\.[0-9a-f]+)+", recorder.responses)[-1]
+    write_as_copy(sequence)
+    assert client("increment n") == "2"
+    write_as_copy(sequence + 64)  # The session still exists.
