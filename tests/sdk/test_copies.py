@@ -89,3 +89,20 @@ def test_write_leaves_a_session_that_its_copy_uses(start, cluster, stack, sequen
     write_as_copy(sequence)
     assert client("increment n") == "2"
     write_as_copy(sequence + 64)  # The session still exists.
+
+
+def test_first_write_after_a_freeze_does_not_use_the_expired_session(start, cluster, network):
+    network.set(reads_requests=True)
+    client = start(timeout_s=6)
+    assert client("put k before") == "ok"
+    client.pause()
+    until(lambda: not cluster.post("lease/leases", {}).get("leases"))
+    # Only the client's clock shows the expiry, and its first attempt gets no response.
+    network.set(reset=False, delays_s={"renew": math.inf})
+    network.forget_connections()
+    requests = network.proxies[0].requests
+    requests.clear()
+    client.send("put k after")
+    client.resume()
+    assert client.receive() == "ok"
+    assert requests.index("open") < requests.index("put")

@@ -383,6 +383,10 @@ class Connection:
     async def _open_session(self, channel: Channel, token: str | None) -> _Session | None:
         """Return the session. None means that the cluster is too full to grant one."""
         async with self._opening:
+            # After a freeze, the session may have expired, and could not tell a retry's outcome.
+            if self._session and self._session.lease.time_left() <= 0:
+                self.leases.forget(self._session.lease)
+                self._session = None
             if not self._session:
                 ttl = math.ceil(2 * self.timeout) + 10
                 try:

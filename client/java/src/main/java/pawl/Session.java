@@ -97,7 +97,12 @@ final class Session {
   private OpenSession open(Deadline deadline) {
     deadline.lock(openLock, "timed out opening a client session");
     try {
-      if (opened == null || opened.lease().isGone()) {
+      // After a freeze, the session may have expired, and could not tell the outcome of a retry.
+      if (opened != null && !opened.lease().isValidNow()) {
+        opened.lease().stop();
+        opened = null;
+      }
+      if (opened == null) {
         opened = openNew(deadline);
       }
       return opened;
