@@ -58,7 +58,11 @@ static void propose_grant(struct rpc_call *c,
     }
     grant.id = rq->id != 0 ? rq->id : write_new_lease_id(s);
     grant.ttl = MAX(rq->ttl, min_s);
-    grant.is_session = is_session;
+    /*
+     * The libraries ask for an exact TTL for their locks. Such a lease has a
+     * predictable id, and at first no key whose permissions would protect it.
+     */
+    grant.is_session = is_session || is_exact;
     write_command(c, COMMAND_WITH(LEASE_GRANT, lease_grant, &grant), reply);
 }
 

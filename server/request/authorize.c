@@ -194,7 +194,7 @@ static enum status find_denied(void *context, const struct access *a)
         lease_is_session_of_another(
             applier_leases(applier), a->lease,
             auth_user_id(applier_auth(applier), who.user))) {
-        d->what = "modify the lease, which is another user's session";
+        d->what = "modify the lease, which belongs to another user";
     } else if (a->lease != 0) {
         d->what =
             arena_printf(arena, "%s all keys attached to the lease", verb);

@@ -184,8 +184,9 @@ struct lease_slot {
 
 /* Only the user that has granted a lease may use it as a session. */
 struct lease_owner {
-    uint64_t user;       /* auth_user_id(); 0: none */
-    bool wanted_session; /* the lease was granted by Session/Open */
+    uint64_t user; /* auth_user_id(); 0: none */
+    /* The lease was granted by Session/Open, or with pawl-exact-ttl. */
+    bool wanted_session;
 };
 
 void lease_set_owner(struct leases *ls, int64_t id, /* the lease must exist */

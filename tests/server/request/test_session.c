@@ -528,6 +528,32 @@ TEST(J4_other_users_cannot_change_a_session)
     use_lease_as("anna", false);
 }
 
+static void grant_lease_for_a_lock(const char *owner)
+{
+    char *token = users_token(owner);
+    const char *const metadata[] = {"token", token, "pawl-exact-ttl", "true",
+                                    NULL};
+    struct call x;
+
+    call_open(&x, LEASE "LeaseGrant", metadata);
+    free(token);
+    users_send(&x, LEASE "LeaseGrant", "{\"ID\":78,\"TTL\":1000}");
+    rpc_call_half_close(x.call);
+    wait_until(x.closed, one_node_pass_ms(50));
+    ck_assert_status(x, ST_OK);
+}
+
+TEST(lease_for_a_lock_is_protected_from_its_grant_on)
+{
+    users_apply(ENABLE);
+    grant_lease_for_a_lock("anna");
+    use_lease_as("anna", true);
+
+    grant_lease_for_a_lock("nina");
+    use_lease_as("anna", false);
+    use_lease_as("root", true);
+}
+
 TEST(J5_further_slots_count_as_leases)
 {
     const struct leases *leases = applier_leases(one_node.applier);
