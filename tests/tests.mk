@@ -443,7 +443,7 @@ check-s3: $(PROGRAMS) ## test the guide to encrypted backups against an S3 serve
 
 RECIPE_TESTS := $(wildcard tests/recipes/test_*.sh)
 check-recipes: $(PROGRAMS) $(B)/tests/e2e/preload/wallclock.so
-check-recipes: ## test the PostgreSQL, S3, cron, nginx and gunicorn recipes with paused lock holders (five minutes)
+check-recipes: ## test the PostgreSQL, S3, cron, nginx, gunicorn and Celery recipes with paused lock holders (five minutes)
 	@scripts/deps --recipes
 	@tests/recipes/build
 	@for test in $(RECIPE_TESTS); do B=$(B) scripts/run-test $(B)/$$test.log $$test; done

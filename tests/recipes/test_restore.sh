@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_restore.sh - the recipes that keep running start during an outage, and continue
-# without help after pawl is restored from a backup.
+# after pawl is restored from a backup. Only gunicorn needs a reload, as its guide says.
 cd "$(dirname "$0")/../.." || exit
 . tests/lib.bash
 test_begin
@@ -28,10 +28,9 @@ script render-nginx.sh <<<'pawlctl get web/a --print-value-only >rendered'
 guide ../client/python/README.md 'gunicorn and Celery' >web.py
 cat >>web.py <<'END'
 def application(environ, start_response):
-    client, config = client_and_config()
     client.put("visited", "yes")
     start_response("200 OK", [])
-    return [config.snapshot["config/a"].value]
+    return [config().snapshot["config/a"].value]
 END
 port=$(free_ports 1)
 page() { curl -s -m 100 --noproxy '*' "http://127.0.0.1:$port/"; }
@@ -59,7 +58,7 @@ member_stop "$dir" n1
 start reload "$(guide recipes.md 'Configuration with live reload')"
 start election "$(guide recipes.md 'Leader election for any service')"
 start render "$(guide recipes.md 'A prefix as a configuration file')"
-start gunicorn "HOME=$dir $python -m gunicorn --preload --threads 4 --bind 127.0.0.1:$port web"
+start gunicorn "HOME=$dir $python -m gunicorn --preload --threads 4 --pid web.pid --bind 127.0.0.1:$port web"
 check "gunicorn fails during the outage" until_true prints 'Internal Server Error' page
 for name in reload election render; do
     check "$name fails during the outage" until_true logged $name Error
@@ -69,6 +68,8 @@ check_all "after the outage" lost
 
 rm -rf serves follows has-failed
 require "pawl is restored" restore_pawl backup
+check "gunicorn fails after the restore" until_true prints 'Internal Server Error' page
+kill -HUP "$(<web.pid)"
 check_all "after the restore" saved
 put_all new
 check_all "after the next change" new

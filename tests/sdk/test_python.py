@@ -125,6 +125,78 @@ def test_child_of_multiprocessing_releases_only_its_own_locks(cluster):
     run(cluster, program)
 
 
+def test_children_get_independent_clients_from_an_unused_one(cluster):
+    program = """
+        import multiprocessing, os, pawl
+
+        def work(n):
+            global kept
+            kept = client.lock(f"child/{n}", ttl=600)
+            kept.put(f"block/{kept.key.split('/')[-1][:-6]}", "")
+
+        client = pawl.connect(timeout=15)
+        client.on_connection(print)
+        assert len(os.listdir("/proc/self/task")) == 1
+        for n in range(3):
+            child = multiprocessing.get_context("fork").Process(target=work, args=[n])
+            child.start()
+            child.join()
+        assert len(client.get_prefix("block/")) == 3
+        assert not client.get_prefix("child/")
+    """
+    run(cluster, program)
+
+
+def test_child_cannot_use_the_asyncio_client_that_its_parent_has_used(cluster):
+    program = """
+        import asyncio, os, pawl
+
+        async def child():
+            try:
+                async with client:
+                    assert not lock.is_held and not key.is_registered
+                    await client.put("k", "child")
+            except pawl.NotApplied as error:
+                os._exit("fork()" not in str(error))
+            os._exit(1)
+
+        client, loop = pawl.aio.connect(timeout=15), asyncio.new_event_loop()
+        lock = loop.run_until_complete(client.lock("job", ttl=600))
+        key = loop.run_until_complete(client.register("web", "", ttl=600))
+        if os.fork() == 0:
+            asyncio.run(child())
+        assert os.wait()[1] == 0
+        loop.run_until_complete(lock.put("k", "parent"))
+        loop.run_until_complete(client.close())
+    """
+    run(cluster, program)
+
+
+def test_first_calls_of_threads_and_a_signal_handler_start_one_thread(cluster):
+    program = """
+        import signal, sys, time, pawl
+        from concurrent.futures import ThreadPoolExecutor
+
+        def counted_main(thread, loop, main=pawl._thread.LoopThread._main):
+            started.append(loop)
+            main(thread, loop)
+
+        pawl._thread.LoopThread._main = counted_main
+        sys.setswitchinterval(1e-6)
+        signal.signal(signal.SIGALRM, lambda *_: results.append(client.get("k")))
+        for n in range(1, 200):
+            with pawl.connect(timeout=15) as client, ThreadPoolExecutor(4) as pool:
+                started, results = [], []
+                calls = pool.map(client.get, "k" * 4 * (n % 2))
+                signal.setitimer(signal.ITIMER_REAL, n * 2e-6)
+                assert not client.get("k") and not any(calls)
+                while not results:
+                    time.sleep(0.001)
+            assert len(started) == 1
+    """
+    run(cluster, program)
+
+
 @pytest.mark.parametrize(
     "patch",
     ["import gevent.monkey; gevent.monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"],

@@ -24,7 +24,7 @@ CANNOT_FAIL = {
     "wait_lost",
 }
 # These fail only in the blocking interface, or when their result is awaited.
-CANNOT_FAIL_IN_ASYNCIO = {"is_current", "stale_since", "view"}
+CANNOT_FAIL_IN_ASYNCIO = {"view"}
 
 
 def public_functions() -> Iterator[tuple[str, object]]:

@@ -4,8 +4,6 @@ import asyncio
 import importlib.metadata
 import re
 import signal
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -86,16 +84,10 @@ def test_installed_wheel_has_the_licence() -> None:
     assert importlib.metadata.distribution("pawl-client").read_text("licenses/COPYING")
 
 
-@pytest.mark.usefixtures("pawl_server")
-def test_concurrent_first_requests_keep_one_client(monkeypatch: pytest.MonkeyPatch) -> None:
-    with pawl.connect() as first, pawl.connect() as second:
-        both = threading.Barrier(2, timeout=60)
-        monkeypatch.setattr(pawl, "connect", lambda: (first, second)[both.wait()])
-        names: dict[str, Any] = {}
-        exec(FORKED, names)
-        with ThreadPoolExecutor(2) as pool:
-            one, other = pool.map(lambda _: names["client_and_config"]()[0], range(2))
-        assert one is other
-        one.put("key", "open")
-        with pytest.raises(pawl.NotApplied, match="closed"):
-            (second if one is first else first).get("key")
+def test_worker_opens_its_view_once(pawl_client: pawl.Client) -> None:
+    pawl_client.put("config/a", "1")
+    names: dict[str, Any] = {}
+    exec(FORKED, names)
+    with names["client"]:
+        assert names["config"]().snapshot.text("config/a") == "1"
+        assert names["config"]() is names["config"]()

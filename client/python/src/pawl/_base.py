@@ -1,14 +1,16 @@
-"""The logger, the clock, and helpers for waiting."""
+"""The logger, the clock, fork detection, and helpers for waiting."""
 
 import _thread
 import asyncio
 import logging
+import os
 import sys
 import time
 from collections.abc import Callable
 from concurrent.futures import Future
 from contextlib import suppress
 
+from ._errors import NotApplied
 from ._types import T
 
 if sys.version_info >= (3, 11):
@@ -16,9 +18,28 @@ if sys.version_info >= (3, 11):
 else:
     from async_timeout import timeout as time_limit
 
-__all__ = ["in_thread", "log", "next_change", "now", "time_limit"]
+__all__ = ["Process", "in_thread", "log", "next_change", "now", "time_limit"]
 
 log = logging.getLogger("pawl")
+
+
+class Process:
+    """The process that owns a client, which is the first one to use it."""
+
+    _pid = 0
+
+    @property
+    def is_forked(self) -> bool:
+        """Whether the caller is a child of the owner."""
+        return self._pid not in (0, os.getpid())
+
+    def claim(self) -> None:
+        """Become the owner if there is none. Raise `NotApplied` if another process is the owner."""
+        self._pid = self._pid or os.getpid()
+        if self.is_forked:
+            raise NotApplied(
+                "the client cannot be used after fork(); create a new one in the child process"
+            )
 
 
 def now() -> float:

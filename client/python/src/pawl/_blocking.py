@@ -43,7 +43,7 @@ def connect(
     user: str | None = None,
     password: str | None = None,
 ) -> "Client":
-    """Return a client, which opens connections when it needs them.
+    """Return a client, which starts its thread and opens connections when it needs them.
 
     An omitted option is read from the pawlctl environment variable shown in parentheses, or else
     from the same variable with the prefix ETCDCTL_. If `endpoints` is omitted, the two prefixes
@@ -61,7 +61,6 @@ def connect(
 
     Raises:
         ValueError: An option is invalid, or a TLS file cannot be loaded.
-        RuntimeError: The thread of the client cannot be started.
     """
     return Client(
         aio.connect(
@@ -150,18 +149,19 @@ class Writer:
 
 
 class Client(Writer):
-    """A client, as returned by `connect()`. Threads may share it; a forked process needs its own.
+    """A client, as returned by `connect()`. Threads may share it.
 
-    Every call that sends a request raises `NotApplied` after `close()` or in a forked process, and
-    `MaybeApplied` if the client's thread is blocked. A key or value that is neither str nor bytes
-    raises `TypeError`.
+    Every call that sends a request raises `NotApplied` after `close()`, in a process that was
+    forked after the client's first call, or if the client's thread cannot be started. It raises
+    `MaybeApplied` if that thread is blocked. A key or value that is neither str nor bytes raises
+    `TypeError`.
     """
 
     _core: aio.Client
 
     def __init__(self, core: aio.Client) -> None:
         self._core = core
-        self._thread = LoopThread(core.close, core._connection.timeout)
+        self._thread = LoopThread(core.close, core._connection.timeout, core._connection.process)
 
     def get(self, key: Data) -> KeyValue | None:
         """Return `key` with its value, or None if it does not exist.
@@ -299,6 +299,7 @@ class Client(Writer):
         while not is_stopped():
             core = self._core._candidate(name, value, ttl, delay)
             if stop:
+                self._thread.start()
                 self._thread.post(partial(_stop_at, stop, core))
             try:
                 with Lock(core, self._thread) as lock:
@@ -351,7 +352,11 @@ class Client(Writer):
 
     def on_connection(self, listener: Listener) -> None:
         """Call `listener` with False when the cluster is unreachable, and True when it is back."""
-        self._thread.post(partial(self._core.on_connection, partial(_call_in_thread, listener)))
+        add = partial(self._core.on_connection, partial(_call_in_thread, listener))
+        if self._thread.is_started:
+            self._thread.post(add)
+        else:  # A listener that is added on import must not start the thread.
+            add()
 
     def view(self, prefix: Data) -> "View":
         """Read the keys that begin with `prefix`, and keep a local copy of them up to date.
@@ -443,12 +448,12 @@ class Lock(Writer):
     @property
     def is_held(self) -> bool:
         """Whether the lock is held, as far as this process knows. Once false, it stays false."""
-        return not self._thread.is_forked and self._core.is_held
+        return self._core.is_held
 
     @property
     def loss(self) -> LockLost | None:
         """The reason why the lock was lost. None while it is held, and after a release."""
-        return None if self._thread.is_forked else self._core.loss
+        return None if self._thread.process.is_forked else self._core.loss
 
     def wait_lost(self, timeout: float | None = None) -> bool:
         """Wait until the lock is lost or released. Return False if `timeout` passes first."""
@@ -513,7 +518,6 @@ class View:
             NotApplied: The view has failed permanently (e.g. `Denied` or `ClusterIdMismatch`).
                 A forked process gets this too.
         """
-        self._thread.check_process()
         return self._core.snapshot
 
     @property
@@ -532,7 +536,6 @@ class View:
         Raises:
             NotApplied: The view belongs to the parent of this forked process.
         """
-        self._thread.check_process()
         return self._core.stale_since
 
     def wait(self, after: int, timeout: float | None = None) -> Snapshot | None:
@@ -576,7 +579,7 @@ class Registration:
     @property
     def is_registered(self) -> bool:
         """Whether the key exists and belongs to this registration, as far as the client knows."""
-        return not self._thread.is_forked and self._core.is_registered
+        return self._core.is_registered
 
     def on_change(self, listener: Listener) -> None:
         """Call `listener` with False when the key is lost, and with True when it is re-created."""

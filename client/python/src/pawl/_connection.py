@@ -16,7 +16,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from . import _errors as errors
-from ._base import log, now, time_limit
+from ._base import Process, log, now, time_limit
 from ._http import Channel, Code, Failure, Headers, Route, name_of
 from ._leases import Lease, Leases
 from ._members import Members
@@ -140,6 +140,7 @@ class Connection:
         self.idle_timeout = max(self.timeout, 0.3)  # In seconds. A stream idle for this long fails.
         self.end: errors.NotApplied | None = None  # Why the client has terminated, if it has.
         self.on_end: set[Callable[[], object]] = set()
+        self.process = Process()
         self._settings = settings
         self._served_at = self._warned_at = -math.inf
         self._is_closed = False
@@ -185,6 +186,7 @@ class Connection:
         The request must be idempotent unless `is_write` is set. `check` runs before each attempt,
         and can abort the call.
         """
+        self.process.claim()  # A forked child would share the session, leases and sockets.
         write = _Write(headers, check or self.check)
         start = now()
         channel = last = None
@@ -325,6 +327,8 @@ class Connection:
 
     async def close(self) -> None:
         """Wait for revocations as long as members respond, then close all tasks and channels."""
+        if self.process.is_forked:
+            return
         session, self._session = self._session, None
         try:
             while self._revocations:

@@ -94,6 +94,8 @@ class Lock(Writer):
     @property
     def is_held(self) -> bool:
         """Whether the lock is held, as far as this process knows. Once false, it stays false."""
+        if self._connection.process.is_forked:
+            return False
         self._detect_loss()
         return bool(self.token) and not self._ends
 

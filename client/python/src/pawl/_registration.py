@@ -44,6 +44,8 @@ class Registration:
     @property
     def is_registered(self) -> bool:
         """Whether the key exists and belongs to this registration, as far as the client knows."""
+        if self._connection.process.is_forked:
+            return False
         lease, stored = self._lease, self._stored
         is_own = stored is not None and stored.lease == lease.id
         return is_own and not lease.end and lease.time_left() > 0

@@ -1,8 +1,8 @@
 """The background thread in which the blocking client runs the asyncio client.
 
-Signal handlers and destructors may call this code at any point, so it uses no mutex. Under gevent
-and eventlet, the thread is a greenlet. They may patch the standard library after this module has
-been imported.
+Signal handlers and destructors may call this code at any point, so its only mutex is reentrant.
+Under gevent and eventlet, the thread is a greenlet. They may patch the standard library after this
+module has been imported.
 """
 
 import _thread
@@ -19,7 +19,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
-from ._base import log
+from ._base import Process, log
 from ._errors import MaybeApplied, NotApplied
 from ._types import T
 
@@ -29,11 +29,16 @@ class _Loop(asyncio.SelectorEventLoop):
 
     def __init__(self) -> None:
         self.pid, self.iterations = os.getpid(), 0
+        self.running = threading.Lock()  # Held until the loop's thread exits.
+        self.running.acquire()
         # Avoid epoll: a forked child would share the parent's instance, and modify it on exit.
         selector: Any = getattr(selectors, "PollSelector", selectors.SelectSelector)()
         self._select = selector.select
         selector.select = self._select_and_count
         super().__init__(selector)
+
+    def __del__(self) -> None:
+        """Do nothing, because asyncio's destructor fails if the constructor got no descriptor."""
 
     def _select_and_count(self, timeout: float | None) -> object:
         events = self._select(timeout)
@@ -66,49 +71,76 @@ class _Tracer:
 
 
 class LoopThread:
-    """An event loop in a daemon thread. `cleanup` runs on `close()` or when the process exits."""
+    """An event loop in a daemon thread. `cleanup` runs on `close()` or when the process exits.
 
-    def __init__(self, cleanup: Callable[[], Coroutine[Any, Any, None]], timeout: float) -> None:
+    The first call starts the thread, so a forked child can use an instance that its parent has not.
+    """
+
+    def __init__(
+        self, cleanup: Callable[[], Coroutine[Any, Any, None]], timeout: float, process: Process
+    ) -> None:
         self._cleanup = cleanup
-        self._stall_timeout = min(
-            max(timeout, 1), 3600
-        )  # The loop counts as blocked after this many seconds without an iteration.
-        self._loop = _Loop()
+        # The loop counts as blocked after this many seconds without an iteration.
+        self._stall_timeout = min(max(timeout, 1), 3600)
+        self.process = process
+        self._loop: _Loop | None = None  # None until the thread is started.
+        self._starting = threading.RLock()
         self._hub = 0  # The thread ID of the hub, the greenlet that schedules all others.
         self._is_closed = False
         self._closing = asyncio.Event()
-        self._running = threading.Lock()  # Held until the thread exits.
-        self._running.acquire()
-        _thread.start_new_thread(self._main, ())
         atexit.register(self.close)
-        self._finalizer = multiprocessing.util.Finalize(None, self._end_child, exitpriority=-99)
+        self._add_finalizer()
+        multiprocessing.util.register_after_fork(self, LoopThread._add_finalizer)
 
     @property
-    def is_forked(self) -> bool:
-        return os.getpid() != self._loop.pid
+    def is_started(self) -> bool:
+        return self._loop is not None
 
-    def check_process(self) -> None:
-        if self.is_forked:
-            raise NotApplied(
-                "the client cannot be used after fork(); create a new one in the child process"
-            )
+    def start(self) -> None:
+        """Start the thread unless it was started or closed. After `NotApplied`, try again later."""
+        self.process.claim()
+        if self._loop or self._is_closed:
+            return
+        try:
+            with self._starting:
+                self._start_with(_Loop())
+        except (OSError, RuntimeError) as error:
+            raise NotApplied(f"cannot start the client's background thread: {error}") from error
+
+    def _start_with(self, loop: _Loop) -> None:
+        # Another thread or a signal handler may have been faster. No call may come between this
+        # test and the start, because a handler could run there and wait for the thread in vain.
+        try:
+            if not self._loop and not self._is_closed:
+                self._loop = loop
+                _thread.start_new_thread(self._main, (loop,))
+        except RuntimeError:
+            self._loop = None
+            raise
+        finally:
+            if self._loop is not loop:
+                loop.close()
 
     def post(self, function: Callable[[], object]) -> bool:
-        """Have the loop call `function`. Return False if the client is closed or forked."""
+        """Have the loop call `function`. Return False if the client is unused, closed or forked."""
         with suppress(RuntimeError):  # The loop is closed.
-            if not self.is_forked and not self._is_closed:
+            if self._loop and not self.process.is_forked and not self._is_closed:
                 self._loop.call_soon_threadsafe(function)
                 return True
         return False
 
     def run(self, work: Coroutine[Any, Any, T], *, is_wait: bool = False) -> T:
         """Return the result of `work`. An exception from a signal handler cancels it."""
-        if not self._may_block():
+        try:
+            if not self._may_block():
+                raise NotApplied(
+                    "cannot call the client from a destructor or signal handler "
+                    "that runs on the client's background thread"
+                )
+            self.start()
+        except BaseException:
             work.close()
-            raise NotApplied(
-                "cannot call the client from a destructor or signal handler "
-                "that runs on the client's background thread"
-            )
+            raise
         done = threading.Lock()
         done.acquire()
         task: asyncio.Task[T] | None = None  # It stays None if the loop ends first.
@@ -125,7 +157,7 @@ class LoopThread:
         try:
             is_stuck = self.post(start) and not self._wait(done, is_wait)
             if is_stuck:
-                may_have_run = task is not None or not self._loop.is_closed()
+                may_have_run = task is not None or (self._loop and not self._loop.is_closed())
                 if may_have_run:
                     raise MaybeApplied("the client's background thread is blocked or has crashed")
         except BaseException:
@@ -133,7 +165,6 @@ class LoopThread:
             raise
         if not task:
             work.close()
-            self.check_process()
             raise NotApplied("the client is closed")
         return task.result()
 
@@ -142,7 +173,7 @@ class LoopThread:
         try:
             return self.run(work, is_wait=True)
         except NotApplied as error:
-            if type(error) is NotApplied and (self._is_closed or self.is_forked):
+            if type(error) is NotApplied and (self._is_closed or self.process.is_forked):
                 return None
             raise
 
@@ -158,13 +189,15 @@ class LoopThread:
             self._wait(done)
 
     def close(self) -> None:
-        self.post(self._closing.set)
         self._is_closed = True
-        if not self.is_forked and self._wait(self._running):
-            # The thread does not exist in a forked child.
-            self._running.release()
-            self._finalizer.cancel()
-            atexit.unregister(self.close)
+        if self._loop and not self.process.is_forked:  # A forked child does not have the thread.
+            with suppress(RuntimeError):  # The loop is closed.
+                self._loop.call_soon_threadsafe(self._closing.set)
+            if not self._wait(self._loop.running):
+                return
+            self._loop.running.release()
+        self._finalizer.cancel()
+        atexit.unregister(self.close)
 
     def _may_block(self) -> bool:
         """Return False in the event loop or the hub, where a destructor or handler may run.
@@ -177,7 +210,7 @@ class LoopThread:
     def _wait(self, done: threading.Lock, waits_forever: bool = False) -> bool:
         """Acquire `done`. Give up if the loop is blocked, for example on the caller's mutex."""
         iterations = None  # The loop's iteration count before the last wait.
-        while self._may_block() and not self._loop.is_closed():
+        while self._may_block() and self._loop and not self._loop.is_closed():
             is_blocked = iterations == self._loop.iterations
             if is_blocked and not waits_forever:
                 break
@@ -185,6 +218,10 @@ class LoopThread:
             if done.acquire(timeout=self._stall_timeout * 1.1):
                 return True
         return done.acquire(blocking=False)
+
+    def _add_finalizer(self) -> None:
+        """Register `_end_child`. Each multiprocessing child discards the inherited finalizers."""
+        self._finalizer = multiprocessing.util.Finalize(None, self._end_child, exitpriority=-99)
 
     def _end_child(self) -> None:
         """Close the client in a multiprocessing child, after waiting for the child's threads.
@@ -209,20 +246,20 @@ class LoopThread:
             tracer = _Tracer(greenlet)
         tracer.swap(current)
 
-    def _main(self) -> None:
+    def _main(self, loop: _Loop) -> None:
         self._hide_from_greenlets()
         try:
-            serving = self._loop.create_task(self._serve())
+            serving = loop.create_task(self._serve())
             while not serving.done():
                 try:
-                    self._loop.run_until_complete(serving)
+                    loop.run_until_complete(serving)
                 except Exception:  # The event loop itself has failed, as with a MemoryError.
                     time.sleep(0.1)
                     with suppress(MemoryError):
                         log.exception("the client's event loop failed")
         finally:
-            self._loop.close()
-            self._running.release()
+            loop.close()
+            loop.running.release()
 
     async def _serve(self) -> None:
         await self._closing.wait()

@@ -46,8 +46,9 @@ def connect(
 class Client(_keys.Writer):
     """A client, from `connect()`. All tasks of one event loop may share it.
 
-    Each call that sends a request raises `NotApplied` after `close()`. A key or value that is
-    neither str nor bytes raises `TypeError`.
+    Each call that sends a request raises `NotApplied` after `close()`, or in a process that was
+    forked after the client's first call. A key or value that is neither str nor bytes raises
+    `TypeError`.
     """
 
     def __init__(self, connection: Connection) -> None:
@@ -299,8 +300,10 @@ class View:
 
         Raises:
             NotApplied: The view has failed permanently (e.g. `Denied` or `ClusterIdMismatch`).
+                A forked process gets this too.
             RuntimeError: The view is not open yet.
         """
+        self._connection.process.claim()
         if self._error:
             raise self._error.with_traceback(None)
         if self._snapshot is None:
@@ -309,12 +312,21 @@ class View:
 
     @property
     def is_current(self) -> bool:
-        """Whether a member is keeping the snapshot up to date."""
+        """Whether a member is keeping the snapshot up to date.
+
+        Raises:
+            NotApplied: The view belongs to the parent of this forked process.
+        """
         return self.stale_since is None
 
     @property
     def stale_since(self) -> datetime | None:
-        """When the view was last known to be current, or None if it is current now."""
+        """When the view was last known to be current, or None if it is current now.
+
+        Raises:
+            NotApplied: The view belongs to the parent of this forked process.
+        """
+        self._connection.process.claim()
         since = self._mirror.stale_since
         return None if since is None else datetime.fromtimestamp(since, timezone.utc)
 
