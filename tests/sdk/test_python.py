@@ -233,6 +233,21 @@ def test_two_clients_work_with_green_threads(cluster, patch):
     until(lambda: cluster.get("child"))
 
 
+def test_client_keeps_real_time_under_freezegun(cluster):
+    program = """
+        import time, freezegun, pawl
+
+        client = pawl.connect(timeout=15)
+        with client.lock("job", ttl=6) as lock, client.view("config/") as view:
+            with freezegun.freeze_time("2100-01-01"):
+                assert view.is_current
+                lock.put("k", "frozen")
+                time.sleep(2)  # a renewal is due
+            assert not lock.wait_lost(7)  # the TTL passes; nothing must happen
+    """
+    run(cluster, program)
+
+
 def test_one_unanswered_attempt_ends_all_idle_connections(start_driver, network):
     """A retry has a new connection anyway, so only the proxy sees the use of a dead one."""
     client, (proxy,) = start_driver("asyncio", timeout_s=9), network.proxies

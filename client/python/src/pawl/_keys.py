@@ -1,6 +1,5 @@
 """Writes, range reads, and local copies of a range that a watch keeps up to date."""
 
-import time
 from collections.abc import Callable, Iterable
 from typing import TypeVar
 
@@ -165,7 +164,8 @@ class Mirror(Watch):
 
     async def read(self) -> None:
         self.pairs, self.revision = await read(self._connection, self.keys)
-        self.position, self._current_at = self.revision, time.time()
+        self.position = self.revision
+        self._confirm()
 
     async def advance(self, *, to_newest: bool = False) -> None:
         """Wait for the next revision and apply it, or with `to_newest` all that have arrived."""

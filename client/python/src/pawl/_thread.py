@@ -19,7 +19,7 @@ from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from typing import Any
 
-from ._base import Process, log
+from ._base import Process, log, now
 from ._errors import MaybeApplied, NotApplied
 from ._types import T
 
@@ -39,6 +39,10 @@ class _Loop(asyncio.SelectorEventLoop):
 
     def __del__(self) -> None:
         """Do nothing, because asyncio's destructor fails if the constructor got no descriptor."""
+
+    def time(self) -> float:
+        """Avoid `time.monotonic()`, which freezegun replaces during an application's tests."""
+        return now()
 
     def _select_and_count(self, timeout: float | None) -> object:
         events = self._select(timeout)

@@ -47,8 +47,8 @@ class Watch:
         self._unread: deque[list[Json]] = deque()
         self._end: Json | PawlError | None = None  # The message or error that has ended it.
         self._rejections = 0  # The number of rejections since it was last current.
-        self._current_at = time.time()  # The wall-clock time when it was last known to be current.
-        # That time, once it has been removed from the stream.
+        self._confirm()
+        # The value of `_current_at` when it was removed from the stream.
         self._stale_since: float | None = None
 
     @property
@@ -65,8 +65,12 @@ class Watch:
         current_at, stale_since = self._current_at, self._stale_since
         if stale_since is not None:
             return stale_since
-        is_idle = time.time() - current_at > self._connection.idle_timeout
+        is_idle = now() - self._confirmed_at > self._connection.idle_timeout
         return current_at if is_idle else None
+
+    def _confirm(self) -> None:
+        """Record that the watch is current. The wall clock may jump, so it is only reported."""
+        self._current_at, self._confirmed_at = time.time(), now()
 
     async def check_access(self) -> None:
         """Read one key. That renews the login, or fails with a named error."""
@@ -120,7 +124,7 @@ class Watch:
                 self._unread.append(list(group))
                 self.position = int(revision)
         if self.has_caught_up:
-            self._current_at = time.time()
+            self._confirm()
         self.changed.set()
 
     async def _skip_gap(self, end: Json) -> None:
