@@ -11,6 +11,7 @@ import java.util.Queue;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Consumer;
 import java.util.stream.Stream;
 
@@ -30,6 +31,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
   final Set<Lock> locks = ConcurrentHashMap.newKeySet();
   volatile boolean isClosed;
   final Map<Object, FencedLock.Hold> holdsByThread = new ConcurrentHashMap<>();
+  private final ReentrantLock closeLock = new ReentrantLock(); // A monitor pins virtual threads.
 
   Client(Transport transport) {
     this.transport = transport;
@@ -240,9 +242,13 @@ public final class Client extends KeyWriter implements AutoCloseable {
    * throw {@link NotAppliedException}.
    */
   @Override
-  public synchronized void close() {
+  public void close() {
     // A second caller must wait too, or the program could exit before the locks are released.
-    if (!isClosed) {
+    closeLock.lock();
+    try {
+      if (isClosed) {
+        return;
+      }
       isClosed = true;
       locks.forEach(Lock::giveUp);
       Set<Lease> all = new HashSet<>(leases.byId.values());
@@ -251,6 +257,8 @@ public final class Client extends KeyWriter implements AutoCloseable {
       transport.end(Client::closedError);
       // Wake the waiters, because no report does so for a revoked lease.
       all.forEach(lease -> lease.onChange.run());
+    } finally {
+      closeLock.unlock();
     }
   }
 

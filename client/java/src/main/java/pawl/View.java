@@ -7,6 +7,7 @@ import java.util.List;
 import java.util.Optional;
 import java.util.SortedMap;
 import java.util.TreeMap;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
 /**
@@ -27,6 +28,7 @@ public final class View implements AutoCloseable {
   private long revision;
   private Snapshot snapshot; // a copy of the entries; null until it is asked for
   private RuntimeException error; // why the view has terminated, or null
+  private CountDownLatch changed; // opens at the next change; null until a thread waits for that
 
   View(Watches watches, Json range) {
     this.watches = watches;
@@ -78,14 +80,28 @@ public final class View implements AutoCloseable {
    */
   public Snapshot awaitChange(Snapshot seen, Duration timeout) throws InterruptedException {
     Deadline deadline = Deadline.in(timeout);
-    synchronized (monitor) {
-      while (error == null && revision <= seen.revision() && !deadline.hasPassed()) {
-        TimeUnit.NANOSECONDS.timedWait(monitor, deadline.nanosLeft());
+    while (true) {
+      CountDownLatch next;
+      synchronized (monitor) {
+        if (error != null) {
+          throw error;
+        } else if (revision > seen.revision() || deadline.hasPassed()) {
+          return snapshot();
+        } else if (changed == null) {
+          changed = new CountDownLatch(1);
+        }
+        next = changed;
       }
-      if (error != null) {
-        throw error;
-      }
-      return snapshot();
+      // Before Java 24, a virtual thread that waits inside a monitor pins its carrier thread.
+      next.await(deadline.nanosLeft(), TimeUnit.NANOSECONDS);
+    }
+  }
+
+  /** Wakes the waiting threads, without allocating memory. The caller must hold the monitor. */
+  private void signalChange() {
+    if (changed != null) {
+      changed.countDown();
+      changed = null;
     }
   }
 
@@ -107,7 +123,7 @@ public final class View implements AutoCloseable {
         if (error == null) {
           error = reason;
         }
-        monitor.notifyAll();
+        signalChange();
       }
     }
 
@@ -118,7 +134,7 @@ public final class View implements AutoCloseable {
         unapplied = null;
         revision = all.revision();
         snapshot = all;
-        monitor.notifyAll();
+        signalChange();
       }
     }
 
@@ -129,7 +145,7 @@ public final class View implements AutoCloseable {
         unapplied = events;
         revision = changedAt;
         snapshot = null;
-        monitor.notifyAll();
+        signalChange();
         completeRevision();
       }
     }
