@@ -27,6 +27,9 @@ class Row:
     days: int = 2
     sha1: str = ""  # the certificate whose signature uses SHA-1
     issuer_is_ca: bool = True
+    root_extension: str = ""
+    root_days: int = 2
+    exceptions: tuple = ()  # the libraries that are documented to decide otherwise
     trusted: str = "root"
     sent: str = "server issuing"
 
@@ -41,6 +44,13 @@ ROWS = {
     "issuer_is_not_a_ca": Row(False, issuer_is_ca=False),
     "expired": Row(False, days=0),
     "only_for_clients": Row(False, extension="extendedKeyUsage=clientAuth"),
+    "expired_root": Row(False, root_days=0, exceptions=("java",)),
+    "root_only_for_clients": Row(
+        False, root_extension="extendedKeyUsage=clientAuth", exceptions=("java",)
+    ),
+    "root_for_other_names": Row(
+        False, root_extension="nameConstraints=permitted;DNS:other.test", exceptions=("java",)
+    ),
     "rsa_1024": Row(True, key="rsa:1024"),
     "rsa_768": Row(False, key="rsa:768"),
     "sha1_server": Row(False, sha1="server"),
@@ -77,13 +87,13 @@ def create_files(row, directory):
             f" -{'sha1' if row.sha1 == name else 'sha256'} -out {name}.crt"
         )
 
-    issue("root", None, "basicConstraints=CA:true")
+    issue("root", None, f"basicConstraints=CA:true\n{row.root_extension}", days=row.root_days)
     issue("other", None, "basicConstraints=CA:true")
     issue("issuing", "root", f"basicConstraints=CA:{str(row.issuer_is_ca).lower()}")
     names = row.names and f"subjectAltName={row.names}"
     extensions = f"basicConstraints=CA:false\n{names}\n{row.extension}"
     issue("server", "issuing", extensions, row.host, row.key, row.days)
-    if not row.days:
+    if not row.days or not row.root_days:
         time.sleep(2)  # the certificate expires
     for file, parts in {"trusted": row.trusted, "sent": row.sent}.items():
         texts = [(directory / f"{part}.crt").read_text() for part in parts.split()]
@@ -135,4 +145,4 @@ def test_libraries_judge_a_server_certificate_as_pawlctl_does(row, tmp_path, sta
     create_files(row, tmp_path)
     names = ["pawlctl", *NAMES]
     wrong = [name for name in names if is_accepted(name, row, tmp_path, stack) != row.is_valid]
-    assert wrong == []
+    assert wrong == [name for name in names if name in row.exceptions]
