@@ -39,6 +39,8 @@ enum property {
     EXECUTED_TWICE,
     /* A replay returns the outcome of that one execution. */
     WRONG_REPLAY,
+    /* A waiter never accepts a key whose lease another client has granted. */
+    FOREIGN_TOKEN,
 };
 
 /* ---- the state ----------------------------------------------------------- */
@@ -86,6 +88,13 @@ struct request {
     num lease, grant, sequence;
     bool is_executed;
     num outcome;
+};
+
+/* A lock request of a client library, which repeats Acquire while it waits. */
+struct waiting_request {
+    num lease;         /* 0 if there is no request */
+    num token;         /* of the first response, or 0 */
+    bool is_id_reused; /* another client has granted the lease id since */
 };
 
 struct locks_spec {
@@ -283,6 +292,27 @@ static inline bool grant_lock(struct locks_spec *s, num lock, num lease)
     if (find_key(&s->assumed_held, lock, lease) == NULL) {
         s->assumed_held.at[s->assumed_held.n++] = *k;
     }
+    return true;
+}
+
+/*
+ * A waiter accepts the key that Acquire returns for its lease id. If it does
+ * not, it starts again with a new lease.
+ *
+ * W1: the id is not granted again before the first response. Only copies of a
+ * client that was already used draw the same ids.
+ */
+static inline bool accept_key(struct locks_spec *s, num lock,
+                              struct waiting_request *w)
+{
+    const struct queued_key *k = find_key(&s->data.queue, lock, w->lease);
+
+    REQUIRE(k != NULL && is_usable(&s->data, w->lease));
+    REQUIRE(w->token != 0 || !w->is_id_reused); /* W1 */
+    REQUIRE(w->token == 0 || w->token == k->token);
+    w->token = k->token;
+
+    check(s, !w->is_id_reused, FOREIGN_TOKEN);
     return true;
 }
 
@@ -484,6 +514,7 @@ static inline const char *locks_violation(const struct locks_spec *s)
         [TOKEN_SURVIVES_RECOVERY] = "a token survives a recovery",
         [EXECUTED_TWICE] = "a request is executed twice",
         [WRONG_REPLAY] = "a replay has another outcome",
+        [FOREIGN_TOKEN] = "a waiter has the token of another client",
     };
 
     return names[violated_property(s)];

@@ -8,11 +8,16 @@
  *     MODES       1: exclusive; 2: also shared; 3: also a semaphore of 2
  *     SEQUENCES   requests in each session
  *     RECOVERIES  how often the cluster goes back to its one backup
+ *     WAITERS     1: one client repeats Acquire while it waits; default 0
  */
 #ifndef TESTS_SPEC_LOCKS_SMALL_H
 #define TESTS_SPEC_LOCKS_SMALL_H
 
 #include <stdint.h>
+
+#ifndef WAITERS
+#define WAITERS 0
+#endif
 
 typedef uint8_t num;
 #define LOCKS 1
@@ -26,6 +31,7 @@ struct world {
     bool has_backup;
     num n_tokens, n_recoveries;
     struct request requests[GRANTS + 1][SEQUENCES + 1]; /* by grant */
+    struct waiting_request waiter;
 };
 
 #define STATE struct world
@@ -45,7 +51,16 @@ static bool open_session(STATE *s, num id, num grant)
             *r = (struct request){.lease = id, .grant = grant, .sequence = i};
         }
     }
+    s->waiter.is_id_reused |= s->waiter.lease == id;
     return grant_lease(&s->spec, id, grant);
+}
+
+/* The waiter starts, or starts again, with a new lease. */
+static bool start_waiter(STATE *s, num id, num grant)
+{
+    REQUIRE(WAITERS > 0 && open_session(s, id, grant));
+    s->waiter = (struct waiting_request){.lease = id};
+    return true;
 }
 
 static void lease_steps(const STATE *now, num id)
@@ -57,6 +72,7 @@ static void lease_steps(const STATE *now, num id)
         TRY(open_session(s, id, next), "lease %d is granted at index %d", id,
             next);
         TRY(open_session(s, id, 1), "lease %d is granted at index 1", id);
+        TRY(start_waiter(s, id, next), "the waiter grants lease %d", id);
     }
     TRY(expire_lease(&s->spec, id), "lease %d expires", id);
     TRY(revoke_lease(&s->spec, id), "lease %d is revoked", id);
@@ -156,6 +172,10 @@ static void steps(const STATE *now)
         for (num sequence = 0; sequence < SEQUENCES; sequence++) {
             request_steps(now, grant, sequence);
         }
+    }
+    if (now->waiter.lease != 0 && !now->spec.is_recovering) {
+        TRY(accept_key(&s->spec, 0, &s->waiter),
+            "the waiter accepts the key of lease %d", now->waiter.lease);
     }
     recovery_steps(now);
 }
