@@ -684,7 +684,8 @@ static void pump(struct rpc_channel *ch)
             call_set_state(c, CALL_SENT);
             continue;
         }
-        retire(ch, "too many concurrent requests on the connection");
+        h2_drain(ch->current->h2); /* the server has no reason to close it */
+        retire(ch, "the connection has used up its stream IDs");
         connect_if_needed(ch);
     }
 }

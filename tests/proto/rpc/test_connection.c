@@ -7,6 +7,8 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include "proto/h2/internal.h"
+#include "proto/rpc/internal.h"
 #include "tests/proto/rpc/world.h"
 #include "tests/suite.h"
 
@@ -252,6 +254,37 @@ TEST(call_sent_before_goaway_arrived_is_served)
     ck_assert_int_eq(r.code, GRPC_OK);
     world_wait(&w, &drained);
     result_release(&first);
+}
+
+static uint64_t count_connections(void)
+{
+    struct rpc_stats stats;
+
+    rpc_server_get_stats(w.server, &stats);
+    return stats.connections_now;
+}
+
+TEST(connection_without_stream_ids_is_closed_after_its_last_call)
+{
+    struct result echoes[2] = {0};
+    struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
+
+    world_send(c, "x", 1, 0);
+    rpc_call_half_close(c);
+    world_until(&w, w.held != NULL);
+    ck_assert_int_eq(
+        nghttp2_session_set_next_stream_id(c->stream.h2->session, INT32_MAX),
+        0);
+    for (size_t i = 0; i < ARRAY_LENGTH(echoes); i++) {
+        world_unary(&w, &echoes[i], "/test.T/Echo", "x", 0);
+        ck_assert_int_eq(echoes[i].code, GRPC_OK);
+        result_release(&echoes[i]);
+    }
+    ck_assert_uint_eq(count_connections(), 2);
+    rpc_call_finish(w.held, GRPC_OK, NULL);
+    world_wait(&w, &r.closed);
+    ck_assert_int_eq(r.code, GRPC_OK);
+    world_until(&w, count_connections() == 1);
 }
 
 int main(void)
