@@ -14,6 +14,7 @@
 
 #include "proto/base/base.h"
 #include "proto/base/fdwrite.h"
+#include "proto/base/path.h"
 
 bool outfile_is_stdout(const char *path)
 {
@@ -57,22 +58,42 @@ static bool open_temporary(struct outfile *f, mode_t mode)
     return f->fd >= 0;
 }
 
+/*
+ * Walks to the file. Returns false if its directory is missing or planted.
+ * *is_trusted says whether the file exists and is not planted.
+ */
+static bool find_file(struct path_walk *w, const char *path, bool *is_trusted)
+{
+    bool is_planted = path_find_planted(w, path, 0);
+    bool is_new = is_planted ? !S_ISDIR(w->st.st_mode) : w->error == ENOENT;
+
+    *is_trusted = !is_planted && w->error == 0;
+    errno = is_planted ? EACCES : w->error;
+    return *is_trusted || (is_new && w->rest[0] == '\0');
+}
+
 bool outfile_open(struct outfile *f, const char *path, mode_t mode)
 {
+    struct path_walk w = {0};
     struct stat old;
-    bool exists = lstat(path, &old) == 0;
+    bool is_trusted = strcmp(path, "-") == 0;
 
     *f = (struct outfile){.fd = -1};
-    if (outfile_is_stream(path)) {
+    if (!is_trusted && !find_file(&w, path, &is_trusted)) {
+        return false;
+    }
+    if (is_trusted && outfile_is_stream(path)) {
         f->fd = outfile_is_stdout(path)
                     ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
                     : open(path, O_WRONLY | O_NOCTTY | O_CLOEXEC);
         return f->fd >= 0;
     }
-    f->path =
-        exists || path[0] == '\0' ? realpath(path, NULL) : mem_strdup(path);
+    if (!is_trusted && w.error == ENOENT && lstat(path, &old) == 0) {
+        return false; /* a dangling link */
+    }
+    f->path = is_trusted ? realpath(path, NULL) : mem_strdup(w.entry);
     if (f->path == NULL) {
-        return false; /* an empty path, or a dangling link */
+        return false; /* an empty path */
     }
     f->temporary =
         mem_printf("%s.part-%08" PRIx32, f->path, (uint32_t)random_u64());
@@ -83,20 +104,35 @@ bool outfile_open(struct outfile *f, const char *path, mode_t mode)
      * Copy the old permissions only together with the old owner and group;
      * otherwise they could reveal the data.
      */
-    if (stat(f->path, &old) == 0 &&
+    if (is_trusted && stat(f->path, &old) == 0 &&
         fchown(f->fd, old.st_uid, old.st_gid) == 0) {
-        /* Ignore an error: the file system may not support permissions. */
-        (void)fchmod(f->fd, old.st_mode & 0777);
+        /*
+         * Another user may have moved a readable file of ours into a shared
+         * directory. Ignore an error: some file systems have no permissions.
+         */
+        (void)fchmod(f->fd, old.st_mode & (w.is_shared ? mode : 0777));
     }
     return true;
 }
 
 bool outfile_create(struct outfile *f, const char *path, mode_t mode)
 {
+    struct path_walk w;
+    bool is_trusted;
+
     /* No temporary name is needed: open() and linkat() never replace a file. */
     *f = (struct outfile){
         .fd = -1, .path = mem_strdup(path), .temporary = mem_strdup(path)};
-    return open_temporary(f, mode);
+    return find_file(&w, path, &is_trusted) && open_temporary(f, mode);
+}
+
+char *outfile_describe_error(const char *path)
+{
+    int error = errno;
+    struct path_walk w;
+
+    return path_find_planted(&w, path, 0) ? path_describe_planted(&w)
+                                          : mem_strdup(strerror(error));
 }
 
 bool outfile_write(struct outfile *f, const void *data, size_t size)

@@ -38,6 +38,10 @@ bool outfile_is_stream(const char *path);
  * Open path for writing. Symbolic links are followed. An existing file is
  * replaced by one with its owner and permissions, if this user may set them.
  * Otherwise the file gets mode, less the umask.
+ *
+ * A planted file or link (path.h) is replaced as if it did not exist. A planted
+ * directory in path is an error, also for outfile_create(). In a shared
+ * directory, the permissions never exceed mode.
  */
 bool outfile_open(struct outfile *f, const char *path, mode_t mode);
 /*
@@ -45,6 +49,8 @@ bool outfile_open(struct outfile *f, const char *path, mode_t mode);
  * EEXIST.
  */
 bool outfile_create(struct outfile *f, const char *path, mode_t mode);
+/* Returns a message for errno after a failure on path. The caller frees it. */
+char *outfile_describe_error(const char *path);
 bool outfile_write(struct outfile *f, const void *data, size_t size);
 bool outfile_commit(struct outfile *f);
 void outfile_close(struct outfile *f); /* preserves errno */

@@ -7,7 +7,6 @@
 #include <fcntl.h>
 #include <grp.h>
 #include <libgen.h>
-#include <limits.h>
 #include <linux/capability.h>
 #include <linux/securebits.h>
 #include <pwd.h>
@@ -19,80 +18,31 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "proto/base/path.h"
+#include "server/base/files.h"
 #include "server/base/logger.h"
 
-#define LINKS_MAX 40 /* the kernel follows no more in one path */
 #define NO_GROUP 65534
-
-/* In a user namespace, the system's directories may have an owner other than 0.
- */
-static bool is_operator(uid_t user)
-{
-    const char *sudo = getenv("SUDO_UID");
-    struct stat top;
-
-    return user == 0 || (sudo != NULL && user == strtoul(sudo, NULL, 10)) ||
-           (stat("/", &top) == 0 && user == top.st_uid);
-}
-
-/* Returns the absolute path of the link's target, with rest appended. */
-static char *follow(const char *link, const char *rest)
-{
-    char target[PATH_MAX] = {0};
-    int parent_size = (int)(strrchr(link, '/') - link) + 1;
-
-    if (readlink(link, target, sizeof(target) - 1) < 0) {
-        log_die("cannot read the symbolic link %s: %s", link, strerror(errno));
-    }
-    return mem_printf("%.*s%s%s", target[0] == '/' ? 0 : parent_size, link,
-                      target, rest);
-}
-
-static char *make_absolute(const char *path)
-{
-    char current[PATH_MAX] = "";
-
-    if (path[0] != '/' && getcwd(current, sizeof(current)) == NULL) {
-        log_die("cannot determine the current directory: %s", strerror(errno));
-    }
-    return mem_printf("%s/%s", current, path);
-}
 
 /* Returns 0 if only the operator controls the path. The search examines nothing
  * below a directory of another user, so that user cannot mislead it. */
-static uid_t find_controlling_user(const char *given)
+static uid_t find_controlling_user(struct path_walk *w, const char *path)
 {
-    char *path = make_absolute(given);
-    size_t size = 0, n_links = 0;
-    uid_t user = 0;
-
-    while (user == 0 && path[size] != '\0' && n_links <= LINKS_MAX) {
-        struct stat st;
-        char *prefix;
-        bool exists;
-
-        size += 1 + strcspn(path + size + 1, "/");
-        prefix = mem_printf("%.*s", (int)size, path);
-        exists = lstat(prefix, &st) == 0;
+    for (path_walk_begin(w, path); path_walk_next(w);) {
         /* "missing/.." leads to unexamined files once "missing" is created. */
-        if (!exists && strcmp(strrchr(prefix, '/'), "/..") == 0) {
-            log_die("cannot resolve %s: %s; use a path without '..'", given,
-                    strerror(errno));
+        if (w->error != 0 && strcmp(basename(w->entry), "..") == 0) {
+            log_die("cannot resolve %s: %s; use a path without '..'", path,
+                    strerror(w->error));
         }
-        if (exists && !is_operator(st.st_uid)) {
-            user = st.st_uid;
-        } else if (exists && S_ISLNK(st.st_mode)) {
-            char *followed = follow(prefix, path + size);
-
-            free(path);
-            path = followed;
-            size = 0;
-            n_links++;
+        if (w->error == 0 && !path_is_operator(w->st.st_uid)) {
+            return w->st.st_uid;
         }
-        free(prefix);
     }
-    free(path);
-    return user;
+    /* The kernel may accept a path that the walk could not examine. */
+    if (w->error == ENAMETOOLONG) {
+        log_die("cannot resolve the path (%s): %s", strerror(w->error), path);
+    }
+    return 0;
 }
 
 static bool set_capabilities(uint32_t mask)
@@ -123,7 +73,7 @@ static bool switch_user(uid_t user, bool reads_all)
  * or to create it. */
 static bool is_write_denied(const char *directory)
 {
-    char *path = make_absolute(directory), *part = path;
+    char *path = mem_strdup(directory), *part = path;
     int error;
 
     do {
@@ -134,16 +84,14 @@ static bool is_write_denied(const char *directory)
     return error == EACCES;
 }
 
-void owner_become(const char *directory, char *const *inputs, size_t n_inputs)
+static void become(uid_t user, const char *directory, char *const *inputs,
+                   size_t n_inputs)
 {
-    uid_t user = geteuid() == 0 ? find_controlling_user(directory) : 0;
     bool reads_all = true;
+    struct path_walk w;
 
-    if (user == 0) {
-        return;
-    }
     for (size_t i = 0; i < n_inputs; i++) {
-        reads_all &= find_controlling_user(inputs[i]) != user;
+        reads_all &= find_controlling_user(&w, inputs[i]) != user;
     }
     if (!switch_user(user, reads_all)) {
         log_die("cannot switch to user %u, who owns a component of the path "
@@ -165,14 +113,33 @@ void owner_become(const char *directory, char *const *inputs, size_t n_inputs)
              (unsigned)user, directory);
 }
 
+void owner_become(const char *directory, char *const *inputs, size_t n_inputs)
+{
+    struct path_walk w;
+    uid_t user = geteuid() == 0 ? find_controlling_user(&w, directory) : 0;
+
+    if (user != 0 && !path_is_planted(&w)) {
+        become(user, directory, inputs, n_inputs);
+    }
+    /* In a shared directory, create a missing entry before another user can. */
+    while (!path_find_planted(&w, directory, 0)) {
+        if (w.error != ENOENT || !w.is_shared ||
+            files_make_directory(w.entry) != 0) {
+            return; /* the caller reports why it cannot create the directory */
+        }
+    }
+    log_die("cannot write to %s: %s", directory, path_describe_planted(&w));
+}
+
 int owner_open_input(const char *path)
 {
     char *copy = mem_strdup(path);
+    struct path_walk w;
     struct stat st;
     int fd = -1;
 
     if (geteuid() == 0 && stat(path, &st) == 0 && S_ISREG(st.st_mode) &&
-        find_controlling_user(dirname(copy)) == 0) {
+        find_controlling_user(&w, dirname(copy)) == 0) {
         /* In /tmp, the owner of the file could replace it with a link. */
         fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     }

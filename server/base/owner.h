@@ -21,6 +21,9 @@
  * read all files, unless that user also controls one of the paths in inputs,
  * and so could have a secret file copied into the directory.
  *
+ * For any user, a planted entry (proto/base/path.h) in directory is a failure.
+ * A missing entry that another user could plant is created.
+ *
  * Call this before the first write, and before any thread starts. A failure
  * terminates the process.
  */

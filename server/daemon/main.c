@@ -906,6 +906,11 @@ static void drop_privileges(struct pawld *p)
     if (o->restore_from != NULL) {
         restore_drop_privileges(&p->options);
     } else if (o->is_init) {
+        /* With a mistyped path, no member would ever see the request. */
+        if (!files_exist(o->data_dir)) {
+            log_die("--init: the data directory %s does not exist",
+                    o->data_dir);
+        }
         owner_become(o->member_dir, NULL, 0);
     }
     /* Except for sockets, only this user may access the files of pawld. */
@@ -1034,10 +1039,6 @@ static int request_init(struct options *o)
     static const char *const of_waiting_member[] = {"peerkey*", NULL};
     char *error = claim_check_data_dir(o->data_dir, o->member_dir);
 
-    /* With a mistyped path, no member would ever see the request. */
-    if (!files_exist(o->data_dir)) {
-        log_die("--init: the data directory %s does not exist", o->data_dir);
-    }
     if (error == NULL) {
         error = claim_check_unused(o->member_dir, of_waiting_member);
     }

@@ -13,6 +13,7 @@
 #include <unistd.h>
 
 #include "proto/base/array.h"
+#include "proto/base/path.h"
 #include "proto/etcdfile/etcdfile.h"
 
 #define NAME_FORMAT "pawl-%Y%m%dT%H%M%SZ.db"
@@ -105,10 +106,15 @@ int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
     for (int i = 0; i < n_entries; i++) {
         char *path =
             ctl_keep(ctl, mem_printf("%s/%s", directory, entries[i]->d_name));
+        struct path_walk w;
         struct stat st;
 
-        if (strcmp(entries[i]->d_name, newest) <= 0 && lstat(path, &st) == 0 &&
-            S_ISREG(st.st_mode)) {
+        /* Planted files must not displace the real backups. */
+        if (path_find_planted(&w, path, 0)) {
+            fprintf(ctl->err, "Warning: ignoring a backup: %s\n",
+                    (char *)ctl_keep(ctl, path_describe_planted(&w)));
+        } else if (w.error == 0 && strcmp(entries[i]->d_name, newest) <= 0 &&
+                   lstat(path, &st) == 0 && S_ISREG(st.st_mode)) {
             ARRAY_APPEND(paths, n, path);
         }
         free(entries[i]);

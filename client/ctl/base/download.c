@@ -236,9 +236,12 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
     enum pawl_status status;
 
     if (!outfile_open(&s.file, path, 0600)) {
+        char *why = outfile_describe_error(path);
+
         outfile_close(&s.file);
-        return pawl_fail(p, PAWL_INVALID, "cannot create %s: %s", path,
-                         strerror(errno));
+        status = pawl_fail(p, PAWL_INVALID, "cannot create %s: %s", path, why);
+        free(why);
+        return status;
     }
     if (isatty(s.file.fd)) {
         outfile_close(&s.file);

@@ -13,6 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/ctl/base/child.h"
 #include "proto/base/array.h"
 #include "proto/base/text.h"
 
@@ -41,10 +42,11 @@ static bool is_pawl(const char *path, size_t size)
     return found;
 }
 
-static bool is_program(const char *path, struct stat *file)
+static bool is_program(const struct ctl *ctl, const char *path,
+                       struct stat *file)
 {
     return stat(path, file) == 0 && S_ISREG(file->st_mode) &&
-           access(path, X_OK) == 0;
+           access(path, X_OK) == 0 && ctl_child_is_trusted(ctl, path);
 }
 
 static char *find_server_in(struct ctl *ctl, const char *directory)
@@ -53,10 +55,10 @@ static char *find_server_in(struct ctl *ctl, const char *directory)
     char *etcd = ctl_keep(ctl, mem_printf("%s/etcd", directory));
     struct stat file;
 
-    if (is_program(pawld, &file)) {
+    if (is_program(ctl, pawld, &file)) {
         return pawld;
     }
-    return is_program(etcd, &file) && is_pawl(etcd, (size_t)file.st_size)
+    return is_program(ctl, etcd, &file) && is_pawl(etcd, (size_t)file.st_size)
                ? etcd
                : NULL;
 }

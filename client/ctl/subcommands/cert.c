@@ -48,7 +48,8 @@ static int64_t valid_s(const struct ctl *ctl, unsigned uses)
 
 static int fail_file(struct ctl *ctl, const char *path)
 {
-    return ctl_error(ctl, "%s: %s", path, strerror(errno));
+    return ctl_error(ctl, "%s: %s", path,
+                     (char *)ctl_keep(ctl, outfile_describe_error(path)));
 }
 
 /* Prints an error from proto/tls/cert.h about a file, and frees the error. */

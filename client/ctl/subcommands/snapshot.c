@@ -14,6 +14,7 @@
 #include "client/ctl/base/restore.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/outfile.h"
+#include "proto/base/path.h"
 #include "proto/etcdfile/etcdfile.h"
 
 /* ---- inspecting a backup ------------------------------------------------- */
@@ -184,6 +185,7 @@ static int save_to_directory(struct ctl *ctl, const char *directory)
 static int prepare_save(struct ctl *ctl)
 {
     const char *path = ctl->arguments[0];
+    struct path_walk w;
     struct stat st;
     bool is_directory = stat(path, &st) == 0 && S_ISDIR(st.st_mode);
 
@@ -192,7 +194,8 @@ static int prepare_save(struct ctl *ctl)
         fputs("Warning: --command-timeout does not limit the download\n",
               ctl->err);
     }
-    if (is_directory && ctl->options.keep == 0) {
+    if (is_directory && ctl->options.keep == 0 &&
+        !path_find_planted(&w, path, 0)) {
         return ctl_usage(
             ctl, ctl->subcommand,
             "'%s' is a directory; use --keep to save backups into a directory",

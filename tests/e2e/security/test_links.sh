@@ -43,8 +43,10 @@ while read -r command result; do
 
     start_over
     create_link victim data/member
+    error="without '..'"
+    [ "$command" != init ] || error='does not exist' # it never creates a data directory
     check "$command: '..' after a missing directory is rejected" \
-        exits_with 1 "without '..'" "$command" "missing-$command/../data"
+        exits_with 1 "$error" "$command" "missing-$command/../data"
     check "$command: the link's target is untouched" is_untouched
 
     start_over
