@@ -100,6 +100,13 @@ done
 for program in etcd /usr/local/bin/etcd; do
     check "$program is pawld" grep -q '^pawld' <(contained n1 $program --version)
 done
+for pair in etcd:pawld etcd{ctl,utl}:pawlctl; do
+    check_equal "${pair%:*} is a hard link, which docker cp can copy" \
+        "$(stat -c %i "$root/usr/bin/${pair#*:}")" "$(stat -c %i "$root/usr/local/bin/${pair%:*}")"
+done
+for file in passwd group; do
+    check "/etc/$file has root, for 'user: root'" grep -q '^root:x:0:' "$root/etc/$file"
+done
 check "a command for etcd's image may begin with etcd" \
     grep -q '^pawld' <(contained n1 "$(instruction ENTRYPOINT | jq -r '.[0]')" etcd --version)
 check "a health check for etcd's image passes" until_true run n1 etcdctl endpoint health
