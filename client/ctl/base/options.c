@@ -738,6 +738,14 @@ static void add_endpoints(struct ctl_options *o, const char *list)
     free(earlier);
 }
 
+static bool is_listed(const size_t *list, const struct ctl_flag *f)
+{
+    while (*list != 0 && *list != f->offset) {
+        list++;
+    }
+    return *list != 0;
+}
+
 char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
                       int argc, char **argv, int *rest)
 {
@@ -792,6 +800,9 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
         }
         ASSERT(i < n);
         f = flags[i];
+        if (o->txn_flags != NULL && !is_listed(o->txn_flags, f)) {
+            return mem_printf("--%s cannot be used in a transaction", f->name);
+        }
         if (f->letter != 0 && value[0] == '=') {
             value++; /* -w=json */
         }

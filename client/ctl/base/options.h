@@ -111,6 +111,8 @@ struct ctl_options {
     /* cert */
     int64_t days;    /* 0: not given */
     const char *out; /* NULL: not given */
+    /* For an operation of txn: the list of permitted flags. Otherwise NULL. */
+    const size_t *txn_flags;
 };
 
 /*

@@ -220,6 +220,29 @@ static bool add_operation(struct ctl *line, struct pawl_txn *t)
     return true;
 }
 
+/* The flags that add_command() handles. The parser rejects all others. */
+static const size_t operation_flags[] = {CTL_FLAG(lease),
+                                         CTL_FLAG(prev_kv),
+                                         CTL_FLAG(ignore_value),
+                                         CTL_FLAG(ignore_lease),
+                                         CTL_FLAG(prefix),
+                                         CTL_FLAG(from_key),
+                                         CTL_FLAG(limit),
+                                         CTL_FLAG(count_only),
+                                         CTL_FLAG(keys_only),
+                                         CTL_FLAG(serializable),
+                                         CTL_FLAG(revision),
+                                         CTL_FLAG(at),
+                                         CTL_FLAG(order),
+                                         CTL_FLAG(sort_by),
+                                         CTL_FLAG(min_mod_revision),
+                                         CTL_FLAG(max_mod_revision),
+                                         CTL_FLAG(min_create_revision),
+                                         CTL_FLAG(max_create_revision),
+                                         CTL_FLAG(ignored_switch),
+                                         CTL_FENCE_FLAGS,
+                                         0};
+
 /* Adds a get, put or del, whose flags apply only to this command. Prints an
  * error and returns false on failure. */
 static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
@@ -251,6 +274,7 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
     }
     ctl_options_init(&line.options);
     line.options.as_etcdctl = ctl->options.as_etcdctl;
+    line.options.txn_flags = operation_flags;
     if (ctl_parse(&line, false, n, words) != CTL_OK) {
         return false;
     }
@@ -262,11 +286,6 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
     if (line.options.at.time_s != 0) {
         return reject(ctl,
                       "--at must be a revision, not a time, in a transaction");
-    }
-    if (line.options.stream || line.options.print_value_only) {
-        return reject(
-            ctl,
-            "--stream and --print-value-only cannot be used in a transaction");
     }
     return add_operation(&line, t);
 }

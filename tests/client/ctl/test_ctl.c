@@ -235,6 +235,7 @@ static const struct {
     {"\nput a b --fence-key=x\n\n\n", "cannot be fenced individually"},
     {"\nput a b --endpoints=other\n\n\n", "unknown flag --endpoints"},
     {"\nget a --print-value-only\n\n\n", "cannot be used in a transaction"},
+    {"\nget a --min-revision=5\n\n\n", "--min-revision cannot be used in a"},
     {"\nput a b\n\n", "must end with an empty line"},
 };
 
