@@ -158,10 +158,6 @@ static const char *hint_of(const struct ctl_subcommand *sub, const char *error)
         strstr(error, "unknown flag") != error) {
         return "";
     }
-    if (strcmp(sub->name, "put") == 0 && strstr(error, " --ttl") != NULL) {
-        return "\nto make a key expire, run 'pawlctl lease grant TTL', and "
-               "pass the ID as --lease";
-    }
     if (strstr(sub->arguments, "-- COMMAND") != NULL) {
         return "\nif the flag belongs to COMMAND, put -- before COMMAND: ... "
                "-- sh -c date";

@@ -345,6 +345,8 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "also print periodic progress notifications"},
     {"lease", "ID", &a_lease, CTL_FLAG(lease),
      .help = "ID of the lease to attach the key to, in hex"},
+    {"ttl", "TIME", &a_ttl, CTL_FLAG(key_ttl_s),
+     .help = "delete the key after this time (never)"},
     {"fence-key", "KEY", &a_text, CTL_FLAG(fence_key),
      .help = "write only while the lock with this key is held"},
     {"fence-token", "N", &a_token, CTL_FLAG(fence_token),

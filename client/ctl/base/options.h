@@ -74,8 +74,9 @@ struct ctl_options {
     const char *fence_key; /* NULL: not given */
     int64_t fence_token;   /* 0: not given */
     /* lock, lease */
-    int64_t ttl_s;   /* 0: not given */
-    int64_t wait_ms; /* -1: not given */
+    int64_t ttl_s;     /* 0: not given */
+    int64_t key_ttl_s; /* of put; 0: the key does not expire */
+    int64_t wait_ms;   /* -1: not given */
     bool try_only, quiet;
     const char *owner; /* for lock; NULL: user, host and process id */
     int64_t token;     /* for lock-check; 0: none */

@@ -101,6 +101,11 @@ static int prepare_put(struct ctl *ctl)
         return ctl_usage(ctl, ctl->subcommand,
                          "--ignore-value cannot be used with a value");
     }
+    if (ctl->options.key_ttl_s != 0 &&
+        (ctl->options.lease != 0 || ctl->options.ignore_lease)) {
+        return ctl_usage(ctl, ctl->subcommand,
+                         "--ttl cannot be used with --lease or --ignore-lease");
+    }
     if (ctl_prepare_fence(ctl) != CTL_OK) {
         return CTL_USAGE;
     }
@@ -128,10 +133,20 @@ static int run_put(struct ctl *ctl)
 {
     struct pawl_put_options options = ctl_put_options(ctl);
     struct pawl_put_result *r;
-    enum pawl_status st =
-        pawl_put(ctl->pawl, pawl_text(ctl->arguments[0]),
-                 pawl_bytes_of(ctl->input, ctl->input_size), &options, &r);
+    enum pawl_status st;
 
+    if (ctl->options.key_ttl_s != 0) {
+        struct pawl_lease_result *grant;
+
+        st = pawl_lease_grant(ctl->pawl, ctl->options.key_ttl_s, 0, &grant);
+        if (st != PAWL_OK) {
+            return ctl_finish(ctl, st);
+        }
+        options.lease = grant->lease; /* it expires even if the put fails */
+        pawl_free(grant);
+    }
+    st = pawl_put(ctl->pawl, pawl_text(ctl->arguments[0]),
+                  pawl_bytes_of(ctl->input, ctl->input_size), &options, &r);
     return ctl_report(ctl, st, ctl_put_result, r);
 }
 
@@ -268,13 +283,15 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
      "If VALUE is omitted or is -, the value is read from standard input\n"
      "until end of file; empty input is rejected. Put -- before a value\n"
      "that begins with a dash.\n\n"
+     "--ttl attaches the key to a new lease, which nothing renews. A later\n"
+     "put without --ttl removes the expiry, unless it has --ignore-lease.\n\n"
      "Exits with 6 if there was no response, in which case the value may or\n"
      "may not have been stored. Exits with 7 if the write is fenced and\n"
      "its fencing token is stale or invalid.\n",
      .min = 1, .max = 2, .expected = "a key and a value",
      .prepare = prepare_put,
      .flags = {CTL_FLAG(lease), CTL_FLAG(prev_kv), CTL_FLAG(ignore_value),
-               CTL_FLAG(ignore_lease), CTL_FENCE_FLAGS},
+               CTL_FLAG(ignore_lease), CTL_FLAG(key_ttl_s), CTL_FENCE_FLAGS},
      .run = run_put},
     {"get", NULL, "KEY [END]", "print keys and values",
      "With END, gets all keys from KEY up to, but not including, END. If no\n"

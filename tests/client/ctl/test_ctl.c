@@ -236,6 +236,7 @@ static const struct {
     {"\nput a b --endpoints=other\n\n\n", "unknown flag --endpoints"},
     {"\nget a --print-value-only\n\n\n", "cannot be used in a transaction"},
     {"\nget a --min-revision=5\n\n\n", "--min-revision cannot be used in a"},
+    {"\nput a b --ttl=5\n\n\n", "--ttl cannot be used in a transaction"},
     {"\nput a b\n\n", "must end with an empty line"},
 };
 

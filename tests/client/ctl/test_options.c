@@ -208,7 +208,6 @@ static const struct {
     {"pawlctl --endpint=x get k", "did you mean --endpoints?"},
     {"pawlctl get --prefx k", "get: unknown flag --prefx; did you mean"},
     {"pawlctl get --prefx=1 k", "did you mean --prefix?"},
-    {"pawlctl put --ttl 10 k v", "run 'pawlctl lease grant TTL'"},
     {"pawlctl get -x k", "unknown flag -x"},
     {"pawlctl put temperature -15", "-1\nif it is an argument, put -- before"},
     {"pawlctl get --limit", "--limit requires a value"},

@@ -1,0 +1,23 @@
+#!/usr/bin/env bash
+# test_ctl_times.sh - the TTLs and timeouts of pawlctl.
+cd "$(dirname "$0")/../../.." || exit
+. tests/lib.bash
+test_begin
+cluster_up pawld one
+
+lease_of() { ctl get "$1" -w json | jq -r '.kvs[0].lease // 0'; }
+has_ttl() { prints "TTL($2s)" ctl lease timetolive "$(printf %x "$(lease_of "$1")")"; } # KEY SECONDS
+
+check "put --ttl stores a key" prints_exactly OK ctl put short v --ttl 2s
+check "the key expires" until_true value_is short ''
+check "it can be fenced" \
+    quietly ctl lock job -- pawlctl --command-timeout 100s put k v --fenced --ttl 1h
+check "the key outlives the lock" has_ttl k 3600
+check "a stale token is rejected" exits_with 7 token ctl put k w --ttl 2h --fence-key job/1 --fence-token 1
+quietly ctl put k w --ignore-lease
+check "--ignore-lease keeps the expiry" has_ttl k 3600
+quietly ctl put k w
+check "a plain put removes it" prints_exactly 0 lease_of k
+for flag in --lease=7 --ignore-lease; do
+    check "--ttl excludes $flag" exits_with 2 'cannot be used with' ctl put k v --ttl 1h $flag
+done
