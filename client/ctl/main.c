@@ -372,6 +372,25 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
     return code;
 }
 
+/* These override etcdctl's variables, and are overridden by the flags. */
+static int read_timeout_variables(struct ctl *ctl)
+{
+    static const struct {
+        const char *name, *flag;
+    } variables[] = {{"PAWLCTL_COMMAND_TIMEOUT", "command-timeout"},
+                     {"PAWLCTL_DIAL_TIMEOUT", "dial-timeout"}};
+
+    for (size_t i = 0; i < ARRAY_LENGTH(variables); i++) {
+        const char *name = variables[i].name, *value = getenv(name);
+
+        if (value != NULL && value[0] != '\0' &&
+            !ctl_set_flag(&ctl->options, variables[i].flag, value)) {
+            return ctl_usage(ctl, NULL, "%s: invalid value '%s'", name, value);
+        }
+    }
+    return CTL_OK;
+}
+
 static int dispatch(struct ctl *ctl, int argc, char **argv)
 {
     const struct ctl_subcommand *sub;
@@ -392,6 +411,7 @@ static int dispatch(struct ctl *ctl, int argc, char **argv)
         (void)ctl_etcdctl_hoist_word(argv + 2); /* it is checked below */
     }
     if (ctl_etcdctl_read_variables(ctl) != CTL_OK ||
+        read_timeout_variables(ctl) != CTL_OK ||
         ctl_parse(ctl, true, argc, argv) != CTL_OK) {
         return CTL_USAGE;
     }

@@ -21,3 +21,13 @@ check "a plain put removes it" prints_exactly 0 lease_of k
 for flag in --lease=7 --ignore-lease; do
     check "--ttl excludes $flag" exits_with 2 'cannot be used with' ctl put k v --ttl 1h $flag
 done
+
+for name in PAWLCTL_{COMMAND,DIAL}_TIMEOUT; do
+    check "$name must be a time" exits_with 2 "$name: invalid value" env "$name=soon" pawlctl get k
+    check "$name may be empty" quietly env "$name=" pawlctl version
+done
+dead=(pawlctl --endpoints "unix://$dir/missing" get k)
+check "the variable sets the timeout" \
+    exits_with 124 '' env PAWLCTL_COMMAND_TIMEOUT=1h timeout 7 "${dead[@]}"
+check "the flag overrides it" \
+    exits_with 5 '' env PAWLCTL_COMMAND_TIMEOUT=1h timeout 100 "${dead[@]}" --command-timeout 100ms
