@@ -8,6 +8,7 @@
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/subcommands/subcommands.h"
+#include "proto/base/base.h"
 
 static int parse_id(struct ctl *ctl)
 {
@@ -65,9 +66,9 @@ static void sleep_third(int64_t ttl_s)
  * not stop keep-alive while the lease is valid. */
 static void allow_rest_of_ttl(struct ctl *ctl, int64_t ttl_s)
 {
-    uint64_t left_ms = (uint64_t)ttl_s * 1000 / 3 * 2;
+    uint64_t left_ms = MIN((uint64_t)ttl_s * 1000 / 3 * 2, UINT32_MAX);
 
-    if (left_ms > ctl->options.command_timeout_ms && left_ms <= UINT32_MAX) {
+    if (left_ms > ctl->options.command_timeout_ms) {
         pawl_set_call_timeout(ctl->pawl, (uint32_t)left_ms);
     }
 }

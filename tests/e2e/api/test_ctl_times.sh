@@ -31,3 +31,17 @@ check "the variable sets the timeout" \
     exits_with 124 '' env PAWLCTL_COMMAND_TIMEOUT=1h timeout 7 "${dead[@]}"
 check "the flag overrides it" \
     exits_with 5 '' env PAWLCTL_COMMAND_TIMEOUT=1h timeout 100 "${dead[@]}" --command-timeout 100ms
+
+# strace shortens the 30 days between renewals to 0.2 s.
+disable_leak_check
+read -r _ lease _ < <(ctl lease grant $((90 * 86400)))
+strace -qq -o /dev/null -e inject=clock_nanosleep:retval=0:delay_enter=200000 \
+    pawlctl lease keep-alive "$lease" >"$dir/keep.log" 2>&1 &
+keeper=$!
+require "a lease of 90 days is renewed" until_true logged keep keepalived
+member_stop "$dir" one
+sleep 7 # the command timeout passes; nothing must happen
+member_restart "$dir" one
+quietly ctl lease revoke "$lease"
+wait $keeper
+check "keep-alive outlasts an outage, and ends with the lease" logged keep 'lease not found'
