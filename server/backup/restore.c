@@ -140,6 +140,12 @@ void restore_backup(const struct options *o)
             ". Start it only if no earlier cluster has reached that revision; "
             "otherwise revisions and fencing tokens will be reused",
             state.revision + 1);
+    } else {
+        log_line(LOG_INFO,
+                 "the new cluster will raise its revision far above %" PRId64
+                 " when it starts, so that no revision or fencing token is "
+                 "reused (see docs/recovery.md)",
+                 state.revision);
     }
     log_line(LOG_INFO, "created member %" PRIx64 " of a new cluster in %s: %s",
              o->member_id, o->data_dir,

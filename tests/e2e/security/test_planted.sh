@@ -114,7 +114,7 @@ for night in 1 2; do
     chown nobody: tmp/nightly
 done
 check "root restores that file in the same directory" \
-    quietly pawlctl snapshot restore tmp/nightly --data-dir tmp/new/data
+    exits_with 0 'will raise its revision' pawlctl snapshot restore tmp/nightly --data-dir tmp/new/data
 
 chmod 640 tmp/nightly
 check "a user replaces their own backup" quietly as nobody bin/pawlctl snapshot save tmp/nightly
