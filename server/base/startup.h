@@ -18,8 +18,8 @@ struct startup_text {
 };
 
 /*
- * Set the message, such as "waiting for all members of --initial-cluster: 1 of
- * 2 reachable". Clients get it without authentication: it may have names and
+ * Set the message, such as "waiting for all members of --initial-cluster: 2 of
+ * 3 reachable". Clients get it without authentication: it may have names and
  * addresses of members, but no keys, values, users or paths of files.
  */
 void startup_report(const char *format, ...)

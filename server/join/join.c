@@ -415,7 +415,7 @@ static bool have_all_confirmed(const struct joiner *j,
 {
     const struct join_config *c = &j->config;
     const struct identify_call *missing = NULL;
-    size_t n_ready = 0;
+    size_t n_ready = 1; /* this member counts too, as in the quorum error */
 
     for (size_t i = 0; i < c->n_servers; i++) {
         const struct identify_call *call = find_call(j, r, c->servers[i].id);
@@ -435,7 +435,7 @@ static bool have_all_confirmed(const struct joiner *j,
         (void)report(out, JOIN_WAITING,
                      "waiting for all members of --initial-cluster: %zu of %zu "
                      "reachable; %s (%s): %s%s",
-                     n_ready, c->n_servers - 1, missing->server->name,
+                     n_ready, c->n_servers, missing->server->name,
                      missing->address, find_obstacle(j, missing),
                      advise_restored(j, missing));
     }

@@ -54,7 +54,7 @@ check "a member waits for its own record" \
     until_true grep -qs "waiting for DNS.*exactly one SRV record" "$dir/n3.log"
 publish 1
 check "a member with an incomplete list waits for the others" \
-    until_true grep -q "0 of 1 reachable" "$dir/n1.log"
+    until_true grep -q "1 of 2 reachable" "$dir/n1.log"
 publish 3
 check "it asks for the records again" until_true grep -q "records have changed" "$dir/n1.log"
 member_restart "$dir" n2

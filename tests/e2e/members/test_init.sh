@@ -118,7 +118,7 @@ quietly pawld --restore-from "$dir/backup.db" --data-dir "$dir/n1.data" --name n
     --initial-advertise-peer-urls "$peer_url" --initial-cluster-token "${dir##*/}"
 start n1 n2
 check "a member that was restored alone waits for all that it lists" \
-    until_true at n1 prints '1 of 2 reachable; n3' http /readyz
+    until_true at n1 prints '2 of 3 reachable; n3' http /readyz
 start n3
 check "it needs no other request" until_true at n1 value_is colour red
 

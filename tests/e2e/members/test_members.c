@@ -598,7 +598,7 @@ TEST(data_that_came_while_a_member_waited_is_not_replaced)
     member_wipe(c, 2);
     member_bootstrap(c, 2, 3);
     step_wait_for_log(c, 2,
-                      "waiting for all members of --initial-cluster: 0 of 2");
+                      "waiting for all members of --initial-cluster: 1 of 3");
     ck_assert_int_eq(rename(kept, log), 0);
     member_bootstrap(c, 0, 3);
     member_bootstrap(c, 1, 3);

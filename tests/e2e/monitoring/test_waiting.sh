@@ -33,7 +33,7 @@ n1=https://$n1 n2=https://$n2 n3=https://$n3
 use_endpoints "$n1"
 member_restart "$dir" n1
 
-reason='this member is starting: waiting for all members of --initial-cluster: 0 of 2 '
+reason='this member is starting: waiting for all members of --initial-cluster: 1 of 3 '
 check "not ready" until_true responds /readyz "*$reason* 503"
 check "alive" responds /livez 'ok? 200'
 check "not healthy" responds /health '{"health":"false","reason":"'"$reason"'*"}? 503'

@@ -205,7 +205,7 @@ TEST(
     prepare(1);
     others[1].is_up = false;
     ck_assert_int_eq(run(), JOIN_WAITING);
-    assert_text("--initial-cluster: 1 of 2 reachable; n3 (127.0.0.1:");
+    assert_text("--initial-cluster: 2 of 3 reachable; n3 (127.0.0.1:");
     others[1].is_up = true;
     ck_assert_int_eq(run(), JOIN_DONE);
     ck_assert(raft_configuration_decode(&c, entry->data, entry->size));
@@ -321,7 +321,7 @@ TEST(J7_member_that_was_restored_alone_asks_all_listed_servers, .runs = 2)
     others[0].has_other_flags = others[1].has_other_flags = true;
     others[1].is_up = false;
     ck_assert_int_eq(run(), JOIN_WAITING);
-    assert_text("1 of 2 reachable; n3");
+    assert_text("2 of 3 reachable; n3");
     others[1].is_up = true;
     others[1].backup_hash = 1;
     ck_assert_int_eq(run(), JOIN_WAITING);
