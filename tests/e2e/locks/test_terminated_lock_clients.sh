@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_paused_lock_clients.sh - a lock's holder and its first waiter are stopped
+# test_terminated_lock_clients.sh - a lock's holder and its first waiter get SIGTERM
 # together, again and again: the next waiter gets the lock at once, not when a
 # lease ends.
 cd "$(dirname "$0")/../../.." || exit
