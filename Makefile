@@ -199,9 +199,10 @@ print-cflags: # for packaging/tarball/make-tarball
 print-cppflags: $(GEN_H) # for scripts/lint
 	@echo '$(subst \",",$(CPPFLAGS_ALL)) $(CHECK_CFLAGS)'
 
-JSON_COMMAND = $(subst ",\",$(subst \,\\,$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(CHECK_CFLAGS)))
+# The examples include <pawl.h> as if it were installed.
+JSON_COMMAND = $(subst ",\",$(subst \,\\,$(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(CHECK_CFLAGS) -Iclient/c))
 compile_commands.json: $(GEN_H) ## write the compilation database, for editors and clangd
-	@separator=[; for file in $(call sources,raft proto server client tests,c); do \
+	@separator=[; for file in $(call sources,raft proto server client tests examples,c); do \
 		printf '%s\n{"directory": "%s", "file": "%s", "command": "%s -c %s"}' \
 			"$$separator" '$(CURDIR)' $$file '$(JSON_COMMAND)' $$file; \
 		separator=,; done >$(OUT_PREFIX)$@
