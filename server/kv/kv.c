@@ -1,6 +1,19 @@
 /*
  * kv.c - creates the store, loads it, and writes changes into its records.
  * Ranges are read by range.c and scan.c, and compact.c removes old changes.
+ *
+ * Each key has one record, with its newest pair and the positions of its older
+ * changes. Loading and writing both go through record_write(), which moves the
+ * newest change into that history. A replaced value stays in memory until
+ * state.db has it.
+ *
+ * kv_begin() opens a revision (KV_WRITING). Its changes modify the records at
+ * once, but have the number revision + 1, so readers see them only after
+ * kv_end() has raised the revision (KV_IDLE). To keep the main thread
+ * responsive, a large revision is written in steps with a limited amount of
+ * work. The caller collects kv_changes() after each step, and begins the next
+ * with kv_step(). A range delete that fills its step leaves the store in
+ * KV_DELETING, and later steps finish it before any other write.
  */
 #include "server/kv/kv.h"
 

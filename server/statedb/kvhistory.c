@@ -1,6 +1,17 @@
 /*
  * kvhistory.c - queues the batches of readers, and lends them to the history
- * threads. These are the states of a batch:
+ * threads.
+ *
+ * The main thread never waits for the disk. A reader that needs values from
+ * state.db lists them in a batch, and continues when a thread has fetched them.
+ * Clients take turns, and large batches have their own threads if there are
+ * several, so that one large read does not delay the small ones. The same
+ * threads have two more duties. They fetch cold values, that is, newest values
+ * that have left the cache, for example when the next Raft entry needs one. And
+ * after a snapshot has replaced state.db, each closes its connection to the old
+ * file, which would otherwise keep that file's disk space in use.
+ *
+ * These are the states of a batch:
  *
  *     IDLE --> WAITING --> LENT --> IDLE, and on_fetched()
  *                 ^----------'      the job has ended before this batch
