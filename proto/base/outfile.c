@@ -5,6 +5,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -14,9 +15,8 @@
 
 #include "proto/base/base.h"
 #include "proto/base/fdwrite.h"
-#include "proto/base/path.h"
 
-bool outfile_is_stdout(const char *path)
+static bool is_stdout(const char *path)
 {
     struct stat file, out;
 
@@ -25,12 +25,48 @@ bool outfile_is_stdout(const char *path)
             file.st_dev == out.st_dev && file.st_ino == out.st_ino);
 }
 
+/* Only root and the kernel can create these names, so they may be followed. */
+static bool is_system_stream(const char *path)
+{
+    bool is_system = fnmatch("/dev/*", path, FNM_PATHNAME) == 0 ||
+                     fnmatch("/dev/fd/*", path, FNM_PATHNAME) == 0 ||
+                     fnmatch("/proc/self/fd/*", path, FNM_PATHNAME) == 0;
+    struct stat st;
+
+    return strcmp(path, "-") == 0 ||
+           (is_system && lstat(path, &st) == 0 && !S_ISREG(st.st_mode));
+}
+
+static bool is_own_pipe(const struct stat *st)
+{
+    return S_ISFIFO(st->st_mode) && st->st_uid == geteuid();
+}
+
 bool outfile_is_stream(const char *path)
 {
     struct stat st;
 
-    return outfile_is_stdout(path) ||
-           (stat(path, &st) == 0 && !S_ISREG(st.st_mode));
+    return is_system_stream(path) ||
+           (lstat(path, &st) == 0 && is_own_pipe(&st));
+}
+
+static bool open_stream(struct outfile *f, const char *path)
+{
+    struct stat st;
+
+    if (is_system_stream(path)) {
+        f->fd = is_stdout(path)
+                    ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
+                    : open(path, O_WRONLY | O_TRUNC | O_NOCTTY | O_CLOEXEC);
+        return f->fd >= 0;
+    }
+    f->fd = open(path, O_WRONLY | O_NOFOLLOW | O_NOCTTY | O_CLOEXEC);
+    if (f->fd < 0 || fstat(f->fd, &st) != 0) {
+        return false;
+    }
+    /* Another user may have exchanged the pipe since it was examined. */
+    errno = EEXIST;
+    return is_own_pipe(&st);
 }
 
 static int open_directory_of(const char *path, int flags, mode_t mode)
@@ -44,11 +80,16 @@ static int open_directory_of(const char *path, int flags, mode_t mode)
     return fd;
 }
 
-static bool open_temporary(struct outfile *f, mode_t mode)
+/* Open the file that the commit will rename to path. */
+static bool open_temporary(struct outfile *f, const char *path, mode_t mode)
 {
+    f->path = mem_strdup(path);
+    f->temporary = f->replaces ? mem_printf("%s.part-%08" PRIx32, path,
+                                            (uint32_t)random_u64())
+                               : mem_strdup(path);
     /* give_name() needs /proc to link a file of O_TMPFILE. */
     if (access("/proc/self/fd", F_OK) == 0) {
-        f->fd = open_directory_of(f->path, O_TMPFILE | O_WRONLY, mode);
+        f->fd = open_directory_of(path, O_TMPFILE | O_WRONLY, mode);
     }
     if (f->fd < 0) {
         f->fd =
@@ -58,81 +99,54 @@ static bool open_temporary(struct outfile *f, mode_t mode)
     return f->fd >= 0;
 }
 
-/*
- * Walks to the file. Returns false if its directory is missing or planted.
- * *is_trusted says whether the file exists and is not planted.
- */
-static bool find_file(struct path_walk *w, const char *path, bool *is_trusted)
+/* Nobody means to replace a pipe or a device, or a link to one, with a file. */
+static bool is_replaceable(const char *path)
 {
-    bool is_planted = path_find_planted(w, path, 0);
-    bool is_new = is_planted ? !S_ISDIR(w->st.st_mode) : w->error == ENOENT;
+    struct stat st;
 
-    *is_trusted = !is_planted && w->error == 0;
-    errno = is_planted ? EACCES : w->error;
-    return *is_trusted || (is_new && w->rest[0] == '\0');
+    if (stat(path, &st) != 0 || S_ISREG(st.st_mode)) {
+        return path[0] != '\0'; /* an empty path has set ENOENT */
+    }
+    errno = S_ISDIR(st.st_mode) ? EISDIR : EEXIST;
+    return false;
 }
 
-bool outfile_open(struct outfile *f, const char *path, mode_t mode)
+bool outfile_open_private(struct outfile *f, const char *path)
 {
-    struct path_walk w = {0};
-    struct stat old;
-    bool is_trusted = strcmp(path, "-") == 0;
+    *f = (struct outfile){.fd = -1, .replaces = true};
+    if (outfile_is_stream(path)) {
+        return open_stream(f, path);
+    }
+    return is_replaceable(path) && open_temporary(f, path, 0600);
+}
 
-    *f = (struct outfile){.fd = -1};
-    if (!is_trusted && !find_file(&w, path, &is_trusted)) {
-        return false;
+bool outfile_open_public(struct outfile *f, const char *path)
+{
+    struct stat old;
+    char *target;
+    bool ok;
+
+    *f = (struct outfile){.fd = -1, .replaces = true};
+    if (lstat(path, &old) != 0) {
+        return errno == ENOENT && open_temporary(f, path, 0644);
     }
-    if (is_trusted && outfile_is_stream(path)) {
-        f->fd = outfile_is_stdout(path)
-                    ? fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0)
-                    : open(path, O_WRONLY | O_NOCTTY | O_CLOEXEC);
-        return f->fd >= 0;
+    target = realpath(path, NULL);
+    ok = target != NULL && is_replaceable(target) && stat(target, &old) == 0 &&
+         open_temporary(f, target, 0644);
+    free(target);
+    /* The old permissions make sense only with the old owner and group. */
+    if (ok && fchown(f->fd, old.st_uid, old.st_gid) == 0) {
+        /* Ignore an error: some file systems have no permissions. */
+        (void)fchmod(f->fd, old.st_mode & 0777);
     }
-    if (!is_trusted && w.error == ENOENT && lstat(path, &old) == 0) {
-        return false; /* a dangling link */
-    }
-    f->path = is_trusted ? realpath(path, NULL) : mem_strdup(w.entry);
-    if (f->path == NULL) {
-        return false; /* an empty path */
-    }
-    f->temporary =
-        mem_printf("%s.part-%08" PRIx32, f->path, (uint32_t)random_u64());
-    if (!open_temporary(f, mode)) {
-        return false;
-    }
-    /*
-     * Copy the old permissions only together with the old owner and group;
-     * otherwise they could reveal the data.
-     */
-    if (is_trusted && stat(f->path, &old) == 0 &&
-        fchown(f->fd, old.st_uid, old.st_gid) == 0) {
-        /*
-         * Another user may have moved a readable file of ours into a shared
-         * directory. Ignore an error: some file systems have no permissions.
-         */
-        (void)fchmod(f->fd, old.st_mode & (w.is_shared ? mode : 0777));
-    }
-    return true;
+    return ok;
 }
 
 bool outfile_create(struct outfile *f, const char *path, mode_t mode)
 {
-    struct path_walk w;
-    bool is_trusted;
-
     /* No temporary name is needed: open() and linkat() never replace a file. */
-    *f = (struct outfile){
-        .fd = -1, .path = mem_strdup(path), .temporary = mem_strdup(path)};
-    return find_file(&w, path, &is_trusted) && open_temporary(f, mode);
-}
-
-char *outfile_describe_error(const char *path)
-{
-    int error = errno;
-    struct path_walk w;
-
-    return path_find_planted(&w, path, 0) ? path_describe_planted(&w)
-                                          : mem_strdup(strerror(error));
+    *f = (struct outfile){.fd = -1};
+    return open_temporary(f, path, mode);
 }
 
 bool outfile_write(struct outfile *f, const void *data, size_t size)
@@ -172,7 +186,7 @@ bool outfile_commit(struct outfile *f)
         return fsync(f->fd) == 0 || errno == EINVAL;
     }
     if (fsync(f->fd) != 0 || !give_name(f) ||
-        rename(f->temporary, f->path) != 0) {
+        (f->replaces && rename(f->temporary, f->path) != 0)) {
         return false;
     }
     f->has_name = false;

@@ -2,7 +2,8 @@
  * outfile.h - writes an output file atomically. It appears under its name only
  * when it is complete and synced.
  *
- *     outfile_open() or outfile_create(), outfile_write()..., outfile_commit()
+ *     outfile_open_private(), outfile_open_public() or outfile_create()
+ *     outfile_write()..., outfile_commit()
  *     outfile_close()      always; discards what was not committed
  *
  * Until the commit the file has no name (O_TMPFILE), so nothing is left behind,
@@ -23,34 +24,34 @@ struct outfile {
     int fd;
     char *path;      /* NULL: a stream, see outfile_is_stream() */
     char *temporary; /* the file's name until the commit */
+    bool replaces;   /* otherwise, temporary is the same as path */
     bool has_name;   /* a file named temporary exists */
 };
 
-/* Returns true if path is "-", or another name of standard output. */
-bool outfile_is_stdout(const char *path);
 /*
- * Returns true for standard output, a pipe or a device. These are written
- * directly, without a temporary file.
+ * Returns true for "-", which is standard output, for a device or link directly
+ * in /dev, /dev/fd or /proc/self/fd, and for a pipe of this user. Nobody else
+ * can have put a reader behind these names.
  */
 bool outfile_is_stream(const char *path);
 
 /*
- * Open path for writing. Symbolic links are followed. An existing file is
- * replaced by one with its owner and permissions, if this user may set them.
- * Otherwise the file gets mode, less the umask.
- *
- * A planted file or link (path.h) is replaced as if it did not exist. A planted
- * directory in path is an error, also for outfile_create(). In a shared
- * directory, the permissions never exceed mode.
+ * Open path for secret data. A stream is written directly. Otherwise, a new
+ * file of mode 0600 replaces the name, even if that is a link, and inherits
+ * nothing. Any other pipe or device, or a link to one, fails with EEXIST.
  */
-bool outfile_open(struct outfile *f, const char *path, mode_t mode);
+bool outfile_open_private(struct outfile *f, const char *path);
+/*
+ * Open path for data that anyone may read. Links are followed. An existing file
+ * is replaced by one with its owner and permissions, if this user may set them.
+ * Otherwise the file gets mode 0644, less the umask.
+ */
+bool outfile_open_public(struct outfile *f, const char *path);
 /*
  * Create a new file. If path exists, this function or the commit fails with
  * EEXIST.
  */
 bool outfile_create(struct outfile *f, const char *path, mode_t mode);
-/* Returns a message for errno after a failure on path. The caller frees it. */
-char *outfile_describe_error(const char *path);
 bool outfile_write(struct outfile *f, const void *data, size_t size);
 bool outfile_commit(struct outfile *f);
 void outfile_close(struct outfile *f); /* preserves errno */

@@ -18,32 +18,16 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
-#include "proto/base/path.h"
-#include "server/base/files.h"
 #include "server/base/logger.h"
+#include "server/base/pathwalk.h"
 
 #define NO_GROUP 65534
 
-/* Returns 0 if only the operator controls the path. The search examines nothing
- * below a directory of another user, so that user cannot mislead it. */
-static uid_t find_controlling_user(struct path_walk *w, const char *path)
-{
-    for (path_walk_begin(w, path); path_walk_next(w);) {
-        /* "missing/.." leads to unexamined files once "missing" is created. */
-        if (w->error != 0 && strcmp(basename(w->entry), "..") == 0) {
-            log_die("cannot resolve %s: %s; use a path without '..'", path,
-                    strerror(w->error));
-        }
-        if (w->error == 0 && !path_is_operator(w->st.st_uid)) {
-            return w->st.st_uid;
-        }
-    }
-    /* The kernel may accept a path that the walk could not examine. */
-    if (w->error == ENAMETOOLONG) {
-        log_die("cannot resolve the path (%s): %s", strerror(w->error), path);
-    }
-    return 0;
-}
+/* This ends the errors about a user. Its argument is that user's ID. */
+#define TRUST_ADVICE                                                           \
+    "If you trust that user, put 'env PAWLD_TRUSTED_UID=%u' directly before "  \
+    "this program's name, and afterwards give the result to the member's "     \
+    "user with 'chown -R'"
 
 static bool set_capabilities(uint32_t mask)
 {
@@ -69,77 +53,104 @@ static bool switch_user(uid_t user, bool reads_all)
            set_capabilities(0);
 }
 
-/* Returns true if this process lacks the permission to write to the directory,
- * or to create it. */
-static bool is_write_denied(const char *directory)
+/* Returns true unless it is certain that the user cannot redirect the input. */
+static bool may_control(uid_t user, const char *input)
 {
-    char *path = mem_strdup(directory), *part = path;
-    int error;
+    struct path_entry e;
 
-    do {
-        error = access(part, W_OK | X_OK) != 0 ? errno : 0;
-        part = dirname(part);
-    } while (error == ENOENT);
-    free(path);
-    return error == EACCES;
+    if (strcmp(input, "-") == 0 ||
+        !pathwalk_find(input, false, pathwalk_is_foreign, &e)) {
+        return false;
+    }
+    if (e.error == ENOENT) {
+        /* The link for a pipe in /dev/fd also points to a missing name. */
+        return e.is_shared;
+    }
+    return e.error != 0 || e.owner == user;
 }
 
-static void become(uid_t user, const char *directory, char *const *inputs,
-                   size_t n_inputs)
+/* Become the owner of e, which is the first foreign entry of directory. */
+static void become(const struct path_entry *e, const char *directory,
+                   char *const *inputs, size_t n_inputs)
 {
+    unsigned user = e->owner;
     bool reads_all = true;
-    struct path_walk w;
 
     for (size_t i = 0; i < n_inputs; i++) {
-        reads_all &= find_controlling_user(&w, inputs[i]) != user;
+        reads_all = reads_all && !may_control(user, inputs[i]);
+    }
+    /*
+     * The user may have planted the working directory in /tmp, and moved it
+     * after root has entered it. That user must not receive root's input.
+     */
+    if (e->is_in_working_directory && n_inputs > 0 && reads_all) {
+        log_die("cannot write to %s: user %u controls the working directory, "
+                "and would be able to read the result; if that is intended, "
+                "use an absolute path",
+                directory, user);
     }
     if (!switch_user(user, reads_all)) {
         log_die("cannot switch to user %u, who owns a component of the path "
                 "%s: %s; run the command as that user",
-                (unsigned)user, directory, strerror(errno));
-    }
-    if (is_write_denied(directory)) {
-        log_die(
-            "cannot write to %s as user %u, who owns a component of that path: "
-            "%s. "
-            "Check with 'namei -l' that the user has not planted a link in it. "
-            "If you trust the user, "
-            "put 'env SUDO_UID=%u' directly before this program's name, and "
-            "afterwards give the result to the member's user with 'chown -R'",
-            directory, (unsigned)user, strerror(EACCES), (unsigned)user);
+                user, directory, strerror(errno));
     }
     log_line(LOG_INFO,
-             "running as user %u, who owns a component of the path %s",
-             (unsigned)user, directory);
+             "running as user %u, who owns a component of the path %s", user,
+             directory);
+}
+
+/* Terminate the process because a search has stopped at e. */
+static void reject(const char *directory, const struct path_entry *e)
+{
+    if (e->error != 0) {
+        log_die("cannot create %s: %s: %s", directory, e->path,
+                strerror(e->error));
+    }
+    log_die("cannot write to %s: %s belongs to user %u, and is in a directory "
+            "where anyone could have created it. Use another path, or run the "
+            "command as that user. " TRUST_ADVICE,
+            directory, e->path, (unsigned)e->owner, (unsigned)e->owner);
 }
 
 void owner_become(const char *directory, char *const *inputs, size_t n_inputs)
 {
-    struct path_walk w;
-    uid_t user = geteuid() == 0 ? find_controlling_user(&w, directory) : 0;
+    bool was_root = geteuid() == 0, found;
+    struct path_entry e;
 
-    if (user != 0 && !path_is_planted(&w)) {
-        become(user, directory, inputs, n_inputs);
-    }
-    /* In a shared directory, create a missing entry before another user can. */
-    while (!path_find_planted(&w, directory, 0)) {
-        if (w.error != ENOENT || !w.is_shared ||
-            files_make_directory(w.entry) != 0) {
-            return; /* the caller reports why it cannot create the directory */
+    if (was_root) {
+        if (!pathwalk_find(directory, true, pathwalk_is_foreign, &e)) {
+            return;
         }
+        if (e.error != 0 || pathwalk_is_planted(&e)) {
+            reject(directory, &e);
+        }
+        become(&e, directory, inputs, n_inputs);
     }
-    log_die("cannot write to %s: %s", directory, path_describe_planted(&w));
+    found = pathwalk_find(directory, true, pathwalk_is_planted, &e);
+    if (!found && access(directory, W_OK | X_OK) != 0) {
+        e.error = errno;
+    }
+    if (was_root && e.error == EACCES) {
+        log_die("cannot write to %s as user %u, who owns a component of that "
+                "path: %s. Check with 'namei -l' that the user has not planted "
+                "a link in it. " TRUST_ADVICE,
+                directory, (unsigned)geteuid(), strerror(EACCES),
+                (unsigned)geteuid());
+    }
+    if (found) {
+        reject(directory, &e);
+    }
 }
 
 int owner_open_input(const char *path)
 {
     char *copy = mem_strdup(path);
-    struct path_walk w;
+    struct path_entry e;
     struct stat st;
     int fd = -1;
 
     if (geteuid() == 0 && stat(path, &st) == 0 && S_ISREG(st.st_mode) &&
-        find_controlling_user(&w, dirname(copy)) == 0) {
+        !pathwalk_find(dirname(copy), false, pathwalk_is_foreign, &e)) {
         /* In /tmp, the owner of the file could replace it with a link. */
         fd = open(path, O_RDONLY | O_CLOEXEC | O_NOFOLLOW);
     }

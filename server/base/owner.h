@@ -8,7 +8,7 @@
  * user could not make. This also covers the files that SQLite opens.
  *
  * A path is controlled by the owner of its first directory, link or file that
- * does not belong to the operator: root, or the user who has run sudo.
+ * does not belong to the operator (pathwalk.h).
  */
 #ifndef PAWL_OWNER_H
 #define PAWL_OWNER_H
@@ -16,13 +16,14 @@
 #include <stddef.h>
 
 /*
- * If this process runs as root, and another user controls directory, become
- * that user permanently. The directory need not exist. The process may still
- * read all files, unless that user also controls one of the paths in inputs,
- * and so could have a secret file copied into the directory.
+ * Create directory if it is missing. If this process runs as root, and another
+ * user controls that path, first become that user permanently. The process may
+ * still read all files, unless that user may control one of the paths in
+ * inputs, and so could have a secret file copied into the directory. The input
+ * "-" is standard input.
  *
- * For any user, a planted entry (proto/base/path.h) in directory is a failure.
- * A missing entry that another user could plant is created.
+ * For any user, it is a failure if an entry of directory is planted
+ * (pathwalk.h), or cannot be examined or created.
  *
  * Call this before the first write, and before any thread starts. A failure
  * terminates the process.

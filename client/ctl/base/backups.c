@@ -13,7 +13,6 @@
 #include <unistd.h>
 
 #include "proto/base/array.h"
-#include "proto/base/path.h"
 #include "proto/etcdfile/etcdfile.h"
 
 #define NAME_FORMAT "pawl-%Y%m%dT%H%M%SZ.db"
@@ -93,8 +92,16 @@ static bool revisions_are_monotonic(struct ctl *ctl, char *const *paths,
 int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
                            const char *newest, int64_t keep)
 {
+    const char *newest_path =
+        ctl_keep(ctl, mem_printf("%s/%s", directory, newest));
+    /* The newest backup shows who owns this writer's files. On NFS, that may
+     * not be the user of this process. */
+    struct stat parent, own;
     struct dirent **entries;
-    int n_entries = scandir(directory, &entries, has_backup_name, alphasort);
+    int n_entries =
+        stat(directory, &parent) == 0 && lstat(newest_path, &own) == 0
+            ? scandir(directory, &entries, has_backup_name, alphasort)
+            : -1;
     char **paths = NULL; /* the backups up to the newest, in order */
     size_t n = 0;
     bool may_remove, ok;
@@ -106,15 +113,18 @@ int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
     for (int i = 0; i < n_entries; i++) {
         char *path =
             ctl_keep(ctl, mem_printf("%s/%s", directory, entries[i]->d_name));
-        struct path_walk w;
         struct stat st;
+        bool is_backup = strcmp(entries[i]->d_name, newest) <= 0 &&
+                         lstat(path, &st) == 0 && S_ISREG(st.st_mode);
 
-        /* Planted files must not displace the real backups. */
-        if (path_find_planted(&w, path, 0)) {
-            fprintf(ctl->err, "Warning: ignoring a backup: %s\n",
-                    (char *)ctl_keep(ctl, path_describe_planted(&w)));
-        } else if (w.error == 0 && strcmp(entries[i]->d_name, newest) <= 0 &&
-                   lstat(path, &st) == 0 && S_ISREG(st.st_mode)) {
+        /* Another user's files must not displace the real backups. */
+        if (is_backup && (parent.st_mode & S_IWOTH) != 0 &&
+            st.st_uid != own.st_uid) {
+            fprintf(ctl->err,
+                    "Warning: ignoring %s, because it belongs to user %u and "
+                    "everyone can write to its directory\n",
+                    path, (unsigned)st.st_uid);
+        } else if (is_backup) {
             ARRAY_APPEND(paths, n, path);
         }
         free(entries[i]);

@@ -17,7 +17,8 @@ void ctl_backups_new_name(char name[CTL_BACKUP_NAME_BYTES]);
 /*
  * Keeps the backup named by newest, and the (keep - 1) backups before it.
  * Removes the older ones, and prints their paths. Only regular files with names
- * of this form are considered.
+ * of this form are considered. If everyone can write to the directory, they
+ * must also have the same owner as the newest one.
  *
  * Backups with later names are never removed, so two concurrent runs cannot
  * remove each other's files, and the newest backups survive if the clock goes

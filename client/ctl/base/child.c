@@ -27,7 +27,6 @@
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/supervisor.h"
 #include "proto/base/base.h"
-#include "proto/base/path.h"
 
 #define GRACE_MAX_MS 2000
 #define GRACE_DIVISOR 5 /* the grace period is a fifth of the TTL */
@@ -387,33 +386,13 @@ static void receive_signals(struct child *c, sigset_t *before)
     sigprocmask(SIG_BLOCK, &set, before);
 }
 
-bool ctl_child_is_trusted(const struct ctl *ctl, const char *path)
-{
-    struct stat self = {0};
-    struct path_walk w;
-
-    (void)stat("/proc/self/exe", &self); /* a failure leaves root as owner */
-    if (path_find_planted(&w, path, self.st_uid)) {
-        char *why = path_describe_planted(&w);
-
-        fprintf(ctl->err, "Not running %s: %s\n", path, why);
-        free(why);
-        w.error = EACCES;
-    }
-    errno = w.error;
-    return w.error == 0;
-}
-
 static int run(struct child *c, const struct ctl_command *command)
 {
-    const char *program = command->words[0];
     sigset_t before;
 
     c->has_terminal = ctl_has_terminal();
     receive_signals(c, &before);
-    if ((strchr(program, '/') == NULL ||
-         ctl_child_is_trusted(c->ctl, program)) &&
-        ctl_supervisor_start(&c->supervisor, command, c->ctl->argv)) {
+    if (ctl_supervisor_start(&c->supervisor, command, c->ctl->argv)) {
         bool is_done = run_until_end(c);
 
         if (!is_done) {
@@ -422,7 +401,7 @@ static int run(struct child *c, const struct ctl_command *command)
         ctl_supervisor_stop(&c->supervisor, is_done);
     } else {
         c->code = errno == ENOENT ? 127 : 126;
-        ctl_error(c->ctl, "%s: %s", program, strerror(errno));
+        ctl_error(c->ctl, "%s: %s", command->words[0], strerror(errno));
     }
     sigprocmask(SIG_SETMASK, &before, NULL);
     close(c->signals);

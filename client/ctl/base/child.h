@@ -60,11 +60,4 @@ int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input);
  * lost first. */
 int ctl_child_hold(struct pawl_keepalive *keepalive);
 
-/*
- * Returns false and sets errno if a program is missing, or planted
- * (proto/base/path.h). Prints the reason in the latter case. The owner of
- * pawlctl's own file is trusted.
- */
-bool ctl_child_is_trusted(const struct ctl *ctl, const char *path);
-
 #endif

@@ -235,13 +235,13 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
     struct save s = {.p = p, .options = options != NULL ? options : &defaults};
     enum pawl_status status;
 
-    if (!outfile_open(&s.file, path, 0600)) {
-        char *why = outfile_describe_error(path);
-
+    if (!outfile_open_private(&s.file, path)) {
         outfile_close(&s.file);
-        status = pawl_fail(p, PAWL_INVALID, "cannot create %s: %s", path, why);
-        free(why);
-        return status;
+        return pawl_fail(p, PAWL_INVALID, "cannot create %s: %s", path,
+                         errno != EEXIST
+                             ? strerror(errno)
+                             : "it leads to a pipe or a device; to write to "
+                               "that, save to - and redirect the output");
     }
     if (isatty(s.file.fd)) {
         outfile_close(&s.file);

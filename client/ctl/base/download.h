@@ -19,9 +19,8 @@ struct ctl_download_options {
 
 /*
  * Downloads a backup to path. The file is created or replaced only after the
- * data is complete, verified against its SHA-256, and synced. A new file has
- * mode 0600, a replaced one keeps its permissions, and a symbolic link is
- * followed. "-" is standard output. Standard output, a pipe or a device is
+ * data is complete, verified against its SHA-256, and synced. See
+ * outfile_open_private() for the file's mode, and for the paths that are
  * written as the data arrives.
  *
  * The handle's call timeout limits the retries while no member is available.

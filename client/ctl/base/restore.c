@@ -13,7 +13,6 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "client/ctl/base/child.h"
 #include "proto/base/array.h"
 #include "proto/base/text.h"
 
@@ -42,41 +41,76 @@ static bool is_pawl(const char *path, size_t size)
     return found;
 }
 
-static bool is_program(const struct ctl *ctl, const char *path,
-                       struct stat *file)
+/* Returns true for root, this user, and the owner of pawlctl's own file.
+ * Otherwise, it explains why path is skipped. */
+static bool is_trusted(const struct ctl *ctl, const char *path, uid_t owner)
 {
-    return stat(path, file) == 0 && S_ISREG(file->st_mode) &&
-           access(path, X_OK) == 0 && ctl_child_is_trusted(ctl, path);
-}
+    struct stat self;
 
-static char *find_server_in(struct ctl *ctl, const char *directory)
-{
-    char *pawld = ctl_keep(ctl, mem_printf("%s/pawld", directory));
-    char *etcd = ctl_keep(ctl, mem_printf("%s/etcd", directory));
-    struct stat file;
-
-    if (is_program(ctl, pawld, &file)) {
-        return pawld;
+    if (owner == 0 || owner == geteuid() ||
+        (stat("/proc/self/exe", &self) == 0 && owner == self.st_uid)) {
+        return true;
     }
-    return is_program(ctl, etcd, &file) && is_pawl(etcd, (size_t)file.st_size)
-               ? etcd
-               : NULL;
+    fprintf(ctl->err,
+            "Not running %s: it belongs to user %u, and not to root, to you "
+            "or to the owner of this program\n",
+            path, (unsigned)owner);
+    return false;
 }
 
-/* Looks beside this program, and then in PATH. Returns NULL if there is none.
+/*
+ * Returns a descriptor for fexecve() if path is a trusted server, or -1. A link
+ * must be trusted too, because it could point to any of root's programs.
  */
-static char *find_server(struct ctl *ctl)
+static int open_server(const struct ctl *ctl, const char *path, bool is_etcd)
+{
+    struct stat st;
+    int fd;
+
+    if (access(path, X_OK) != 0 || lstat(path, &st) != 0 ||
+        !is_trusted(ctl, path, st.st_uid)) {
+        return -1;
+    }
+    fd = open(path, O_PATH); /* an interpreter must inherit it */
+    if (fd < 0) {
+        return -1;
+    }
+    if (fstat(fd, &st) != 0 || !S_ISREG(st.st_mode) ||
+        !is_trusted(ctl, path, st.st_uid) ||
+        (is_etcd && !is_pawl(path, (size_t)st.st_size))) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
+
+static int find_server_in(struct ctl *ctl, const char *directory, char **path)
+{
+    int fd;
+
+    *path = ctl_keep(ctl, mem_printf("%s/pawld", directory));
+    fd = open_server(ctl, *path, false);
+    if (fd >= 0) {
+        return fd;
+    }
+    *path = ctl_keep(ctl, mem_printf("%s/etcd", directory));
+    return open_server(ctl, *path, true);
+}
+
+/* Looks beside this program, and then in PATH. Returns the open server and sets
+ * its path, or returns -1. */
+static int find_server(struct ctl *ctl, char **path)
 {
     char *self = ctl_keep(ctl, realpath("/proc/self/exe", NULL));
-    char *found = self != NULL ? find_server_in(ctl, dirname(self)) : NULL;
-    const char *path = getenv("PATH");
+    int fd = self != NULL ? find_server_in(ctl, dirname(self), path) : -1;
+    const char *list = getenv("PATH");
     size_t n;
-    char **directories = ctl_split(ctl, path != NULL ? path : "", ":", &n);
+    char **directories = ctl_split(ctl, list != NULL ? list : "", ":", &n);
 
-    for (size_t i = 0; found == NULL && i < n; i++) {
-        found = find_server_in(ctl, directories[i]);
+    for (size_t i = 0; fd < 0 && i < n; i++) {
+        fd = find_server_in(ctl, directories[i], path);
     }
-    return found;
+    return fd;
 }
 
 /*
@@ -124,10 +158,11 @@ int ctl_restore(struct ctl *ctl)
         {"wal-dir", value_or(o->wal_dir, NULL)},
         {"bump-revision", ctl_keep(ctl, mem_printf("%" PRId64, o->bump))},
     };
-    char *argv[ARRAY_LENGTH(flags) + 2] = {find_server(ctl)};
+    char *argv[ARRAY_LENGTH(flags) + 2] = {0};
+    int server = find_server(ctl, &argv[0]);
     size_t n = 1;
 
-    if (argv[0] == NULL) {
+    if (server < 0) {
         return ctl_error(
             ctl, "nothing was restored, because pawl's server was not found; "
                  "install it as pawld or etcd, beside this program or in PATH");
@@ -142,6 +177,7 @@ int ctl_restore(struct ctl *ctl)
                 ctl_keep(ctl, mem_printf("--%s=%s", flags[i][0], flags[i][1]));
         }
     }
-    execve(argv[0], argv, environment_without_settings(ctl));
+    /* By now, the name may belong to a file that was not checked. */
+    fexecve(server, argv, environment_without_settings(ctl));
     return ctl_error(ctl, "cannot run %s: %s", argv[0], strerror(errno));
 }

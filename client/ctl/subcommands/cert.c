@@ -48,8 +48,7 @@ static int64_t valid_s(const struct ctl *ctl, unsigned uses)
 
 static int fail_file(struct ctl *ctl, const char *path)
 {
-    return ctl_error(ctl, "%s: %s", path,
-                     (char *)ctl_keep(ctl, outfile_describe_error(path)));
+    return ctl_error(ctl, "%s: %s", path, strerror(errno));
 }
 
 /* Prints an error from proto/tls/cert.h about a file, and frees the error. */
@@ -158,7 +157,7 @@ static bool create_file(const char *path, const char *text, mode_t mode)
 static int replace_file(struct ctl *ctl, const char *path, const char *text)
 {
     struct outfile f;
-    bool ok = outfile_open(&f, path, 0644) && write_text(&f, text);
+    bool ok = outfile_open_public(&f, path) && write_text(&f, text);
 
     outfile_close(&f);
     return ok ? CTL_OK : fail_file(ctl, path);

@@ -14,7 +14,6 @@
 #include "client/ctl/base/restore.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/outfile.h"
-#include "proto/base/path.h"
 #include "proto/etcdfile/etcdfile.h"
 
 /* ---- inspecting a backup ------------------------------------------------- */
@@ -185,7 +184,6 @@ static int save_to_directory(struct ctl *ctl, const char *directory)
 static int prepare_save(struct ctl *ctl)
 {
     const char *path = ctl->arguments[0];
-    struct path_walk w;
     struct stat st;
     bool is_directory = stat(path, &st) == 0 && S_ISDIR(st.st_mode);
 
@@ -194,8 +192,7 @@ static int prepare_save(struct ctl *ctl)
         fputs("Warning: --command-timeout does not limit the download\n",
               ctl->err);
     }
-    if (is_directory && ctl->options.keep == 0 &&
-        !path_find_planted(&w, path, 0)) {
+    if (is_directory && ctl->options.keep == 0) {
         return ctl_usage(
             ctl, ctl->subcommand,
             "'%s' is a directory; use --keep to save backups into a directory",
@@ -267,7 +264,8 @@ const struct ctl_subcommand ctl_snapshot_subcommands[] = {
      "backup. While none is available, the command retries until\n"
      "--command-timeout, which does not limit the download. If FILE is -, the\n"
      "backup is written to standard output, and is complete only if the\n"
-     "exit code is 0.\n\n"
+     "exit code is 0. Otherwise, a new file of mode 0600 replaces the name\n"
+     "FILE, even if that is a symbolic link.\n\n"
      "With --keep N, the file is DIR/pawl-TIME.db. After it has been\n"
      "verified, older files with such names are removed, so that N remain.\n"
      "If a backup in DIR has a lower revision than an older one, the\n"

@@ -43,9 +43,9 @@ while read -r command result; do
 
     start_over
     create_link victim data/member
-    error="without '..'"
+    error='Permission denied'
     [ "$command" != init ] || error='does not exist' # it never creates a data directory
-    check "$command: '..' after a missing directory is rejected" \
+    check "$command: '..' after a missing directory hides no link" \
         exits_with 1 "$error" "$command" "missing-$command/../data"
     check "$command: the link's target is untouched" is_untouched
 
@@ -122,7 +122,7 @@ restores_with_advice() {
     local trust=() from=from/backup
     for _ in 1 2 3; do
         capture "$1" env "${trust[@]}" pawld --data-dir to/data --restore-from "$from" <from/backup && return
-        [[ $printed =~ SUDO_UID=[0-9]+ ]] && trust=("${BASH_REMATCH[0]}")
+        [[ $printed =~ PAWLD_TRUSTED_UID=[0-9]+ ]] && trust=("${BASH_REMATCH[0]}")
         [[ $printed == *"--restore-from - <'from/backup'"* ]] && from=-
     done
     return 1

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# test_planted.sh - in a directory such as /tmp, the entries of a third user are never trusted,
-# and the ordinary uses of such a directory work. See SECURITY.md. Needs root.
+# test_planted.sh - entries that another user has created in a directory such as /tmp reveal no
+# data and run no code, and the ordinary uses of such a directory work. See SECURITY.md. Needs root.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
@@ -33,28 +33,48 @@ start_over() {
 # ---- output files ---------------------------------------------------------------
 
 echo original >precious
-ln -s tmp/out own-link
-for plant in touch mkfifo "ln -s "{"$dir/precious","$dir/victim","$dir/victim/new",/dev/null}; do
-    for path in tmp/out "$dir//tmp/./out" own-link; do
-        start_over
-        as nobody sh -c "$plant tmp/out"
-        check "$plant: root saves to $path" save "$path"
-        check "$plant: the backup replaces the entry" is_file root 600 tmp/out
-    done
+for plant in touch "ln -s "{"$dir/precious","$dir/victim/new"}; do
+    start_over
+    as nobody sh -c "$plant tmp/out"
+    check "$plant: root saves" save tmp/out
+    check "$plant: the backup replaces the entry" is_file root 600 tmp/out
     check "$plant: nothing is created elsewhere" is_empty victim
 done
 check "the target of a link is unchanged" prints_exactly original cat precious
+
+for plant in mkfifo "ln -s /dev/null"; do
+    start_over
+    as nobody sh -c "$plant tmp/out"
+    check "$plant: the backup is rejected" fails_with 'a pipe or a device' pawlctl snapshot save tmp/out
+    check "$plant: the entry is not replaced" test ! -f tmp/out
+done
+
+start_over
+as nobody sh -c 'mkdir tmp/d && touch tmp/d/out'
+check "root saves into another user's directory" save tmp/d/out
+check "that user cannot read the backup" is_file root 600 tmp/d/out
 
 start_over
 as nobody install -m 666 /dev/null tmp/out
 check "an ordinary user cannot replace the file" fails quietly as daemon bin/pawlctl snapshot save tmp/out
 check "and does not write to it" test ! -s tmp/out
 
-start_over
-cp backup tmp/pawl-20200101T000000Z.db
-as nobody touch tmp/pawl-20210101T000000Z.db
-check "--keep warns about a planted backup" exits_with 0 "$names_owner" pawlctl snapshot save tmp --keep 2
-check "and does not count it" test -e tmp/pawl-20200101T000000Z.db
+for mode in 1777 777 775; do
+    start_over
+    chmod "$mode" tmp
+    cp backup tmp/pawl-20190101T000000Z.db
+    cp backup tmp/pawl-20200101T000000Z.db
+    install -o nobody backup tmp/pawl-20210101T000000Z.db
+    if [ "$mode" = 775 ]; then
+        check "$mode: --keep succeeds" save tmp --keep 1
+        check "$mode: it removes the backups of all users" prints_exactly '' find tmp -name 'pawl-202[01]*'
+    else
+        check "$mode: --keep warns about another user's file" \
+            exits_with 0 "$names_owner" pawlctl snapshot save tmp --keep 2
+        check "$mode: it does not count that file" test -e tmp/pawl-20200101T000000Z.db
+        check "$mode: it removes its own oldest one" test ! -e tmp/pawl-20190101T000000Z.db
+    fi
+done
 
 # ---- directories ----------------------------------------------------------------
 
@@ -65,8 +85,6 @@ for plant in 'mkdir -m 777' "ln -s $dir/victim"; do
         check "$plant: ${command[*]} names the owner" fails_with "$names_owner" "${command[@]}"
         check "$plant: it writes nothing" is_empty tmp/d/
     done <<'END'
-pawlctl snapshot save tmp/d/out
-pawlctl snapshot save tmp/d --keep 1
 pawlctl snapshot restore backup --data-dir tmp/d
 pawld --init --data-dir tmp/d
 pawl-salvage --output tmp/d one.data
@@ -75,16 +93,30 @@ END
 done
 start_over
 as nobody mkdir tmp/d
-check "a directory in place of the file is an error" fails_with "$names_owner" pawlctl snapshot save tmp/d
-check "the working directory counts too" fails_with "$names_owner" env -C tmp/d pawlctl cert all 127.0.0.1
-check "it gets no key" is_empty tmp/d
-check "the advice of the error works" quietly env SUDO_UID="$third" pawlctl snapshot save tmp/d/out
-check "a container's volume is trusted" capture unshare --mount sh -c \
-    'mount --bind tmp/d tmp/d && pawlctl snapshot save ./tmp/d/out && pawld --init --data-dir tmp/d'
+check "the working directory counts too" fails_with "$names_owner" env -C tmp/d pawld --init --data-dir .
+check "a container's volume is trusted" exits_with 0 "running as user $third" unshare --mount sh -c \
+    "mount -t ramfs volume tmp/d && chown nobody tmp/d && pawlctl snapshot restore backup --data-dir tmp/d"
 check "a path that is too long to examine is rejected" \
-    fails_with 'too long' pawld --init --data-dir "tmp/d/$(printf './%.0s' {1..2036})"
-check "a path through /proc is examined" fails_with "$names_owner" env -C tmp pawlctl snapshot save /proc/self/cwd/d/x
+    fails quietly pawld --restore-from backup --data-dir "tmp/$(printf './%.0s' {1..2050})d"
+check "a path through /proc is examined" \
+    fails_with "$names_owner" env -C tmp pawld --init --data-dir /proc/self/cwd/d
+check "the advice of the error works" \
+    quietly env PAWLD_TRUSTED_UID="$third" pawlctl snapshot restore backup --data-dir tmp/d
 check "--init does not create a mistyped directory" fails_with 'does not exist' pawld --init --data-dir tmp/typo
+
+# The user moves the directory after root has entered it, so that it no longer looks planted.
+start_over
+install -d -o nobody home home/moved
+install -m 600 backup secret
+for input in "$dir/secret" -; do
+    check "root's input $input is not restored for the owner of the working directory" \
+        fails_with 'use an absolute path' env -C home/moved pawld --restore-from "$input" --data-dir data <secret
+done
+check "that user gets nothing" is_empty home/moved
+check "the advice of the error works" quietly pawld --restore-from secret --data-dir "$dir/home/moved/data"
+install -o nobody backup home
+check "that user's own backup is restored" quietly env -C home pawld --restore-from backup --data-dir data
+check "--init works there" quietly env -C home/moved pawld --init --data-dir .
 
 # ---- programs -------------------------------------------------------------------
 
@@ -98,13 +130,29 @@ install -o nobody script tmp/pawld
 check "a planted server is skipped" exits_with 0 "$names_owner" restore_with tmp/etcdutl
 mv tmp/etcdutl .
 check "also in PATH" exits_with 0 "$names_owner" restore_with ./etcdutl
-check "a planted command is rejected" exits_with 126 "$names_owner" bin/pawlctl lock job -- tmp/pawld
+mv tmp/pawld planted
+ln -s ../planted tmp/pawld
+check "also behind root's link" exits_with 0 "$names_owner" restore_with ./etcdutl
+rm tmp/pawld
+chmod 755 script
+as nobody ln -s ../script tmp/pawld
+check "a planted link to root's program is skipped" exits_with 0 "$names_owner" restore_with ./etcdutl
 check "none of them has run" is_empty victim
+check "a command that the user names is run, as in a shell" quietly bin/pawlctl lock job -- ./planted
+
+start_over
+printf '#!/bin/sh\nexec %s "$@"\n' "$dir/bin/etcd" >tmp/pawld
+chmod 755 tmp/pawld
+check "the server may be a script" quietly restore_with ./etcdutl
+check "the server is run by its descriptor, and not by its name" exits_with 0 AT_EMPTY_PATH \
+    env ASAN_OPTIONS="${ASAN_OPTIONS:-}:detect_leaks=0" \
+    strace -e trace=execveat bin/etcdutl snapshot restore backup --data-dir tmp/traced
 
 start_over
 as nobody cp bin/etcd bin/etcdutl tmp
-SUDO_UID=$third check "root runs the server of the user of sudo" quietly restore_with ./etcdutl
-check "and that of the client's owner" quietly restore_with tmp/etcdutl
+check "root runs the programs that the user of sudo has unpacked" quietly restore_with tmp/etcdutl
+check "a user runs their own server" \
+    quietly as nobody env PATH="$dir/tmp" ./etcdutl snapshot restore backup --data-dir tmp/own
 
 # ---- other ordinary uses --------------------------------------------------------
 
@@ -123,7 +171,7 @@ check "only they can read it" is_file nobody 600 tmp/nightly
 install -d -o nobody service
 install -o nobody -m 640 /dev/null service/out
 check "root saves over a file in the service user's directory" save service/out
-check "it keeps its owner and mode" is_file nobody 640 service/out
+check "it does not keep that file's owner and mode" is_file root 600 service/out
 
 mkdir -m 700 private
 install -d -o nobody private/below

@@ -19,6 +19,22 @@
 
 static char directory[32];
 static bool has_tmpfile;
+static bool is_other_user;        /* the test's files belong to somebody else */
+static void (*before_open)(void); /* runs once, as another process might */
+static int n_directory_syncs;
+
+uid_t geteuid(void)
+{
+    return getuid() + is_other_user;
+}
+
+int fsync(int fd)
+{
+    struct stat st;
+
+    n_directory_syncs += fstat(fd, &st) == 0 && S_ISDIR(st.st_mode);
+    return (int)syscall(SYS_fsync, fd);
+}
 
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
 int open(const char *path, int flags, ...)
@@ -30,6 +46,10 @@ int open(const char *path, int flags, ...)
     va_start(ap, flags);
     mode = is_tmpfile || (flags & O_CREAT) != 0 ? va_arg(ap, int) : 0;
     va_end(ap);
+    if (before_open != NULL) {
+        before_open();
+        before_open = NULL;
+    }
     if (is_tmpfile && !has_tmpfile) {
         errno = EOPNOTSUPP;
         return -1;
@@ -52,14 +72,25 @@ static void teardown(void)
     ck_assert_int_eq(rmdir(directory), 0); /* nothing else was left */
 }
 
-static bool save(const char *path, const char *text)
+static bool save_with(bool (*open_file)(struct outfile *, const char *),
+                      const char *path, const char *text)
 {
     struct outfile f;
-    bool ok = outfile_open(&f, path, 0600) &&
-              outfile_write(&f, text, strlen(text)) && outfile_commit(&f);
+    bool ok = open_file(&f, path) && outfile_write(&f, text, strlen(text)) &&
+              outfile_commit(&f);
 
     outfile_close(&f);
     return ok;
+}
+
+static bool save(const char *path, const char *text)
+{
+    return save_with(outfile_open_private, path, text);
+}
+
+static bool publish(const char *path, const char *text)
+{
+    return save_with(outfile_open_public, path, text);
 }
 
 static void assert_reads(int fd, const char *text)
@@ -87,7 +118,7 @@ TEST(file_has_no_name_until_it_is_complete, .runs = 2)
     int n;
 
     has_tmpfile = _i;
-    ck_assert(outfile_open(&f, "file", 0600) && outfile_write(&f, "x", 1));
+    ck_assert(outfile_open_private(&f, "file") && outfile_write(&f, "x", 1));
     ck_assert_int_ne(access("file", F_OK), 0);
     n = scandir(".", &names, NULL, NULL);
     ck_assert_int_eq(n, has_tmpfile ? 2 : 3); /* with . and .. */
@@ -98,15 +129,50 @@ TEST(file_has_no_name_until_it_is_complete, .runs = 2)
     outfile_close(&f);
 }
 
-TEST(replaced_file_keeps_its_permissions_and_symbolic_links, .runs = 2)
+TEST(committed_file_survives_a_power_failure)
+{
+    ck_assert(save("file", "data"));
+    ck_assert_int_eq(n_directory_syncs, 1);
+}
+
+TEST(private_file_inherits_nothing_and_replaces_a_link, .runs = 2)
 {
     has_tmpfile = _i;
     ck_assert_int_eq(symlink("file", "link"), 0);
-    ck_assert(!save("link", "to nothing"));
-    ck_assert(save("file", "old"));
-    ck_assert_uint_eq(mode_of("file"), S_IFREG | 0600);
-    ck_assert_int_eq(chmod("file", 0660), 0);
+    ck_assert(publish("file", "old"));
     ck_assert(save("link", "new"));
+    ck_assert_uint_eq(mode_of("link"), S_IFREG | 0600);
+    assert_reads(open("file", O_RDONLY), "old");
+    ck_assert(save("file", "new"));
+    ck_assert_uint_eq(mode_of("file"), S_IFREG | 0600);
+}
+
+/* The directory of these tests is in /dev/shm. */
+TEST(link_below_a_system_directory_is_not_followed, .runs = 3)
+{
+    char path[64];
+
+    ck_assert_int_eq(symlink("file", "link"), 0);
+    ck_assert(publish("file", "old"));
+    if (_i == 0) {
+        snprintf(path, sizeof(path), "%s/link", directory);
+    } else {
+        snprintf(path, sizeof(path), "/%s/fd/%d/link",
+                 _i == 1 ? "dev" : "proc/self", open(".", O_RDONLY));
+    }
+    ck_assert(save(path, "new"));
+    assert_reads(open("file", O_RDONLY), "old");
+}
+
+TEST(public_file_keeps_its_permissions_and_symbolic_links, .runs = 2)
+{
+    has_tmpfile = _i;
+    ck_assert_int_eq(symlink("file", "link"), 0);
+    ck_assert(!publish("link", "to nothing"));
+    ck_assert(publish("file", "old"));
+    ck_assert_uint_eq(mode_of("file"), S_IFREG | 0644);
+    ck_assert_int_eq(chmod("file", 0660), 0);
+    ck_assert(publish("link", "new"));
     ck_assert(S_ISLNK(mode_of("link")));
     ck_assert_uint_eq(mode_of("file"), S_IFREG | 0660);
     assert_reads(open("file", O_RDONLY), "new");
@@ -148,7 +214,7 @@ TEST(failed_write_keeps_the_old_file, .runs = 2)
     assert_reads(open("file", O_RDONLY), "old");
 }
 
-TEST(pipe_is_written_and_not_replaced)
+TEST(own_pipe_is_written_and_not_replaced)
 {
     int reader;
 
@@ -157,6 +223,56 @@ TEST(pipe_is_written_and_not_replaced)
     ck_assert(save("file", "data"));
     assert_reads(reader, "data");
     ck_assert(S_ISFIFO(mode_of("file")));
+}
+
+TEST(pipe_of_another_user_is_neither_written_nor_replaced)
+{
+    int reader;
+
+    ck_assert_int_eq(mkfifo("file", 0666), 0);
+    reader = open("file", O_RDONLY | O_NONBLOCK);
+    is_other_user = true;
+    ck_assert(!save("file", "data"));
+    ck_assert_int_eq(errno, EEXIST);
+    ck_assert(!publish("file", "data"));
+    assert_reads(reader, "");
+    ck_assert(S_ISFIFO(mode_of("file")));
+}
+
+static void exchange_pipe(void)
+{
+    rename("link", "file");
+}
+
+TEST(pipe_that_is_exchanged_before_it_is_opened_gets_nothing, .runs = 2)
+{
+    ck_assert_int_eq(mkfifo("file", 0600), 0);
+    ck_assert(_i == 0 ? publish("link", "")
+                      : symlink("/dev/null", "link") == 0);
+    before_open = exchange_pipe;
+    ck_assert(!save("file", "data"));
+    assert_reads(open("file", O_RDONLY), "");
+}
+
+TEST(device_is_written_only_by_its_system_name)
+{
+    ck_assert(save("/dev/null", "data"));
+    ck_assert_int_eq(symlink("/dev/null", "link"), 0);
+    ck_assert(!save("link", "data"));
+    ck_assert_int_eq(errno, EEXIST);
+    ck_assert(S_ISLNK(mode_of("link")));
+}
+
+TEST(file_behind_a_descriptor_gets_only_the_new_data, .runs = 2)
+{
+    char path[32];
+    int fd;
+
+    ck_assert(save("file", "older"));
+    fd = open("file", O_RDONLY);
+    snprintf(path, sizeof(path), "/%s/fd/%d", _i ? "dev" : "proc/self", fd);
+    ck_assert(save(path, "new"));
+    assert_reads(fd, "new");
 }
 
 /* The shell has opened standard output with >>. */
@@ -174,13 +290,16 @@ TEST(standard_output_is_continued)
     assert_reads(open("file", O_RDONLY), "123");
 }
 
-TEST(directory_is_rejected_before_anything_is_written)
+TEST(directory_or_empty_path_is_rejected_before_anything_is_written)
 {
     struct outfile f;
 
-    ck_assert(!outfile_open(&f, ".", 0600));
+    ck_assert(!outfile_open_private(&f, "."));
     outfile_close(&f);
     ck_assert_int_eq(errno, EISDIR);
+    ck_assert(!outfile_open_private(&f, ""));
+    outfile_close(&f);
+    ck_assert_int_eq(errno, ENOENT);
 }
 
 int main(void)

@@ -1,0 +1,159 @@
+/*
+ * pathwalk.c - examines each prefix of a path in turn. The kernel resolves the
+ * prefix, and so takes care of "..", and of links that were examined before.
+ */
+#include "server/base/pathwalk.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
+#include <sys/stat.h>
+#include <sys/vfs.h>
+#include <unistd.h>
+
+#include "proto/base/base.h"
+#include "server/base/files.h"
+
+#define LINKS_MAX 40 /* the kernel follows no more in one path */
+#define FUSE_MAGIC 0x65735546
+
+struct walk {
+    pathwalk_predicate *matches;
+    struct path_entry *entry;
+    size_t n_links; /* how many links were followed */
+};
+
+/* Sets the entry's owners. Returns 0 or an errno. */
+static int examine(struct path_entry *e, bool creates, bool *is_link)
+{
+    struct stat st;
+    int error;
+
+    if (stat(e->parent, &st) != 0) {
+        return errno;
+    }
+    e->parent_owner = st.st_uid;
+    e->is_shared = (st.st_mode & S_IWOTH) != 0;
+    if (creates && lstat(e->path, &st) != 0) {
+        error = errno == ENOENT ? files_make_directory(e->path) : errno;
+        if (error != 0) {
+            return error;
+        }
+    }
+    if (lstat(e->path, &st) != 0) {
+        return errno;
+    }
+    e->owner = st.st_uid;
+    *is_link = S_ISLNK(st.st_mode);
+    return 0;
+}
+
+static bool find_in_link(struct walk *w);
+
+/* Searches the components of path that come after its first `end` bytes. */
+static bool find(struct walk *w, const char *path, size_t end, bool creates)
+{
+    struct path_entry *e = w->entry;
+
+    while (path[end] != '\0') {
+        size_t begin = end + strspn(path + end, "/");
+        bool is_link = false;
+
+        end = begin + strcspn(path + begin, "/");
+        snprintf(e->path, PATH_MAX, "%.*s", (int)end, path);
+        snprintf(e->parent, PATH_MAX, "%.*s.", (int)begin, path);
+        e->error =
+            end + 1 < PATH_MAX ? examine(e, creates, &is_link) : ENAMETOOLONG;
+        if (e->error != 0 || w->matches(e) || (is_link && find_in_link(w))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Searches the target of the current entry, which is a link. */
+static bool find_in_link(struct walk *w)
+{
+    struct path_entry *e = w->entry;
+    char target[PATH_MAX] = {0}, *path;
+    bool found;
+
+    if (++w->n_links > LINKS_MAX) {
+        e->error = ELOOP;
+        return true;
+    }
+    if (readlink(e->path, target, sizeof(target) - 1) < 0) {
+        e->error = errno;
+        return true;
+    }
+    if (target[0] == '/') {
+        return find(w, target, 0, false);
+    }
+    path = mem_printf("%s/%s", e->parent, target);
+    found = find(w, path, strlen(e->parent), false);
+    free(path);
+    return found;
+}
+
+bool pathwalk_find(const char *path, bool creates, pathwalk_predicate *matches,
+                   struct path_entry *e)
+{
+    struct walk w = {.matches = matches, .entry = e};
+    char current[PATH_MAX];
+
+    *e = (struct path_entry){.path = ".", .is_in_working_directory = true};
+    if (path[0] != '/') {
+        e->error = getcwd(current, sizeof(current)) != NULL ? 0 : errno;
+        if (e->error != 0 || find(&w, current, 0, false)) {
+            return true;
+        }
+    }
+    e->is_in_working_directory = false;
+    return find(&w, path, 0, creates);
+}
+
+static bool variable_names(const char *variable, uid_t user)
+{
+    const char *value = getenv(variable);
+
+    return value != NULL && strtoul(value, NULL, 10) == user;
+}
+
+bool pathwalk_is_foreign(const struct path_entry *e)
+{
+    struct stat top;
+    /* In a user namespace, the system's directories need not belong to 0. */
+    bool owns_system = stat("/", &top) == 0 && e->owner == top.st_uid;
+
+    return e->owner != 0 && !owns_system &&
+           !variable_names("SUDO_UID", e->owner) &&
+           !variable_names("PAWLD_TRUSTED_UID", e->owner);
+}
+
+/*
+ * A container's volume, such as /tmp/data, often belongs to a user of the host.
+ * It is recognised by having another type of file system than its parent. Only
+ * root can mount one, unless it uses FUSE.
+ */
+static bool is_volume(const struct path_entry *e)
+{
+    int fd = open(e->path, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
+    struct statfs own, parent;
+    bool is_known;
+
+    if (fd < 0) {
+        return false;
+    }
+    is_known = fstatfs(fd, &own) == 0 && statfs(e->parent, &parent) == 0;
+    close(fd);
+    return is_known && own.f_type != parent.f_type && own.f_type != FUSE_MAGIC;
+}
+
+bool pathwalk_is_planted(const struct path_entry *e)
+{
+    return e->is_shared && e->owner != geteuid() &&
+           e->owner != e->parent_owner && pathwalk_is_foreign(e) &&
+           !is_volume(e);
+}
