@@ -115,6 +115,18 @@ create_link backup shared/latest
 check "a link in a shared directory cannot have root's file copied" \
     exits_with 1 'Permission denied' restore data shared/latest
 
+# A moment after the check, another user could turn such an input into a link to root's file.
+keeps_capability() { # INPUT
+    quietly strace -o trace -e trace=capset pawld --data-dir data --restore-from "$1"
+    grep -q CAP_DAC_READ_SEARCH trace
+}
+ln -s loop loop
+check "root's input is read with root's capability" keeps_capability backup
+check "an input that is missing from a shared directory is not" fails keeps_capability shared/missing
+check "nor is one that cannot be examined" fails keeps_capability loop
+check "an output that cannot be examined is an error" exits_with 1 'levels of symbolic links' restore loop
+check "that error comes before any change of user" fails grep -q 'running as' <<<"$printed"
+
 # ---- ordinary combinations of owners ------------------------------------------
 
 # restores_with_advice WRAPPER: the restore works, if need be after the changes that its errors suggest.

@@ -53,6 +53,8 @@ start_over
 as nobody sh -c 'mkdir tmp/d && touch tmp/d/out'
 check "root saves into another user's directory" save tmp/d/out
 check "that user cannot read the backup" is_file root 600 tmp/d/out
+check "a regular file in /dev is no stream" prints_exactly 600 unshare --mount sh -c \
+    'mount -t tmpfs dev /dev && touch /dev/out && pawlctl snapshot save /dev/out >log && stat -c %a /dev/out'
 
 start_over
 as nobody install -m 666 /dev/null tmp/out
@@ -143,7 +145,8 @@ check "a command that the user names is run, as in a shell" quietly bin/pawlctl 
 start_over
 printf '#!/bin/sh\nexec %s "$@"\n' "$dir/bin/etcd" >tmp/pawld
 chmod 755 tmp/pawld
-check "the server may be a script" quietly restore_with ./etcdutl
+mkdir pawld # beside ./etcdutl
+check "a directory is skipped, and the server may be a script" quietly restore_with ./etcdutl
 check "the server is run by its descriptor, and not by its name" exits_with 0 AT_EMPTY_PATH \
     env ASAN_OPTIONS="${ASAN_OPTIONS:-}:detect_leaks=0" \
     strace -e trace=execveat bin/etcdutl snapshot restore backup --data-dir tmp/traced
@@ -152,7 +155,10 @@ start_over
 as nobody cp bin/etcd bin/etcdutl tmp
 check "root runs the programs that the user of sudo has unpacked" quietly restore_with tmp/etcdutl
 check "a user runs their own server" \
-    quietly as nobody env PATH="$dir/tmp" ./etcdutl snapshot restore backup --data-dir tmp/own
+    quietly as nobody env PATH="$dir/tmp" ./etcdutl snapshot restore backup --data-dir tmp/first
+rm tmp/etcd
+check "a user's own pawlctl runs root's server" \
+    quietly as nobody env PATH="$dir/bin" tmp/etcdutl snapshot restore backup --data-dir tmp/second
 
 # ---- other ordinary uses --------------------------------------------------------
 
