@@ -147,6 +147,24 @@ def test_children_get_independent_clients_from_an_unused_one(cluster):
     run(cluster, program)
 
 
+def test_copies_with_the_same_random_numbers_get_different_blocks(cluster):
+    """A snapshot can copy the state of getrandom(), as the fork copies this generator."""
+    program = """
+        import os, random, pawl
+
+        random._urandom = os.urandom = random.Random(1).randbytes
+        client = pawl.connect(timeout=15)
+        for _ in range(2):
+            if os.fork() == 0:
+                with client, client.lock("job", ttl=600) as lock:
+                    lock.put(f"block/{lock.key.split('/')[-1][:-6]}", "")
+                os._exit(0)
+            assert os.wait()[1] == 0
+        assert len(client.get_prefix("block/")) == 2
+    """
+    run(cluster, program)
+
+
 def test_child_cannot_use_the_asyncio_client_that_its_parent_has_used(cluster):
     program = """
         import asyncio, os, pawl

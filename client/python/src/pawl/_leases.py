@@ -6,6 +6,7 @@ import itertools
 import math
 import random
 import secrets
+import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
@@ -72,7 +73,8 @@ class Leases:
         self._reported_at = -math.inf  # When a stream with a complete list last sent a message.
 
     async def grant(self, ttl: float, delay: float, notify: Callable[[], None]) -> Lease:
-        self._block = self._block or 1 + secrets.randbelow(2**39 - 1)
+        # Copies of a process can share the state of getrandom(), so the wall clock is mixed in.
+        self._block = self._block or 1 + (secrets.randbits(64) ^ time.time_ns()) % (2**39 - 1)
         exact = {"pawl-exact-ttl": "true"}
         while True:
             number = self._block * _BLOCK + next(self._counter) % _BLOCK
