@@ -360,7 +360,7 @@ class Channel:
         )
 
     def _new_connector(self, route: Route) -> aiohttp.BaseConnector:
-        """Return a connector that records when a request gets its connection."""
+        """Return a connector that checks a request's connection, and records when it gets one."""
         connector = (
             aiohttp.UnixConnector(route.url.removeprefix("unix://"))
             if route.url.startswith("unix://")
@@ -371,6 +371,9 @@ class Channel:
         async def connect(*arguments: Any, **options: Any) -> Any:
             began = now()
             connection = await plain_connect(*arguments, **options)
+            if route.url.startswith("https:") and not _is_verified(connection.transport):
+                connection.close()
+                raise OSError("the connection is closed, or bypasses the client's TLS settings")
             self._is_connected = True
             route.member.time_to_connect = route.member.time_to_connect or now() - began
             return connection
@@ -419,6 +422,18 @@ class Channel:
             cause = str(error.__cause__) if error.__cause__ else ""
             text = f"cannot connect: {cause or str(error) or 'timed out'}"
             raise Failure(route, Code.UNAVAILABLE, text, "not-applied") from None
+
+
+def _is_verified(transport: asyncio.Transport | None) -> bool:
+    """Return whether our own context has checked a certificate of the server.
+
+    aiohttp silently verifies nothing if it does not recognise a context, OpenSSL accepts any name
+    if it is given none, and its configuration file can enable ciphers that need no certificate.
+    """
+    if not transport or transport.get_extra_info("peercert") is None:
+        return False
+    tls = transport.get_extra_info("ssl_object")
+    return hasattr(tls, "is_from_pawl") and bool(tls.server_hostname)
 
 
 def _parse(route: Route, request: Json, data: bytes, response: aiohttp.ClientResponse) -> Json:

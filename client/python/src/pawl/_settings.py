@@ -6,7 +6,7 @@ import re
 import ssl
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, cast
 
 from ._base import log
 
@@ -16,6 +16,8 @@ _PORT = 2379
 _ENDPOINT = re.compile(
     r"(?:(?P<scheme>https?)://)?(?P<host>\[[\w:.%]+\]|[\w.-]+)(?::(?P<port>\d{1,5}))?/?", re.ASCII
 )
+# gevent, eventlet and truststore replace `ssl.SSLContext` with a subclass, at any time.
+_STANDARD_CONTEXT, _NATIVE_CONTEXT = cast(Any, ssl.SSLContext.__mro__[-3:-1])
 
 
 @dataclass(frozen=True)
@@ -100,6 +102,18 @@ def _parse_endpoint(text: str, wants_tls: bool) -> str:
     return f"{match['scheme'] or default_scheme}://{match['host']}:{match['port'] or _PORT}"
 
 
+class _StandardContext(_STANDARD_CONTEXT):  # type: ignore[misc, valid-type]
+    """The standard class. Its setters recurse endlessly once `ssl.SSLContext` has been replaced."""
+
+    verify_flags, verify_mode = _NATIVE_CONTEXT.verify_flags, _NATIVE_CONTEXT.verify_mode
+
+
+class _OuterContext(ssl.SSLContext):
+    """A context that aiohttp still recognises after `ssl.SSLContext` has been replaced."""
+
+    __class__ = property(lambda _: ssl.SSLContext)
+
+
 def _reloading_context(files: list[str], skips_verify: bool) -> ssl.SSLContext:
     """Return a context that reloads the files for each connection, or uses the last valid ones."""
     # The program may change its working directory.
@@ -115,16 +129,23 @@ def _reloading_context(files: list[str], skips_verify: bool) -> ssl.SSLContext:
                 good, loaded = _tls_context(ca, cert, key, skips_verify), present
         except (OSError, ValueError) as error:
             log.warning("TLS reload failed; still using the previous certificates: %s", error)
-        return good.wrap_bio(*arguments, **options)
+        connection = good.wrap_bio(*arguments, **options)
+        vars(connection)["is_from_pawl"] = True  # `Channel` sends nothing on other connections.
+        return connection
 
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # This outer context trusts no CA.
+    context = _OuterContext(ssl.PROTOCOL_TLS_CLIENT)  # It trusts no CA.
     context.wrap_bio = wrap_bio  # type: ignore[method-assign]
     return context
 
 
 def _tls_context(ca: str, cert: str, key: str, skips_verify: bool) -> ssl.SSLContext:
+    # truststore's class would add the system's CAs to those of the file.
+    context = (_StandardContext if ca else ssl.SSLContext)(ssl.PROTOCOL_TLS_CLIENT)
     try:
-        context = ssl.create_default_context(cafile=ca or None)
+        if ca:
+            context.load_verify_locations(ca)
+        else:
+            context.load_default_certs()
         if cert:
             context.load_cert_chain(cert, key or None)
     except OSError as error:  # The original message does not name the file.
