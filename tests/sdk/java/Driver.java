@@ -5,6 +5,7 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
+import java.security.GeneralSecurityException;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayDeque;
@@ -22,6 +23,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import javax.net.ssl.SSLContext;
 import pawl.Bytes;
 import pawl.Client;
 import pawl.ClusterIdMismatchException;
@@ -70,10 +72,15 @@ public final class Driver {
   }
 
   /** Executes the commands of the standard input. The argument is the timeout in milliseconds. */
-  public static void main(String[] args) throws IOException {
+  public static void main(String[] args) throws IOException, GeneralSecurityException {
     BufferedReader in = new BufferedReader(new InputStreamReader(System.in, UTF_8));
     Duration timeout = Duration.ofMillis(Long.parseLong(args[0]));
-    try (Client client = Pawl.builder().timeout(timeout).connect()) {
+    Defaults.weaken(System.getProperty("driver.defaults", ""));
+    Pawl.Builder builder = Pawl.builder().timeout(timeout);
+    if (Boolean.getBoolean("driver.ownContext")) {
+      builder.sslContext(SSLContext.getDefault());
+    }
+    try (Client client = builder.connect()) {
       Driver driver = new Driver(client);
       for (String line = in.readLine(); line != null; line = in.readLine()) {
         try {

@@ -6,9 +6,11 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"log"
+	"net/http"
 	"os"
 	"strconv"
 	"strings"
@@ -434,6 +436,8 @@ func (d *driver) drop(ctx context.Context, n int) {
 }
 
 func main() {
+	// Applications do this for their own requests. It must not affect the library.
+	http.DefaultTransport.(*http.Transport).TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
 	client, err := pawl.Connect(pawl.Config{Timeout: time.Duration(number(os.Args[1])) * time.Millisecond})
 	if err != nil {
 		log.Fatal(err)

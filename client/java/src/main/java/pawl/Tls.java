@@ -110,19 +110,20 @@ final class Tls {
     }
     socket.setSSLParameters(parameters);
     socket.startHandshake();
+    // This throws after an anonymous cipher suite, with which the JDK has verified nothing.
+    var server = (X509Certificate) socket.getSession().getPeerCertificates()[0];
     // For a name, the JDK also accepts the common name, and wildcards such as "a*".
     boolean isName = !host.matches("[\\d.]+|.*:.*");
     boolean needsOwnCheck = !skipVerify && (jdkRejectsName || (hasPawlRules && isName));
-    if (needsOwnCheck && !hasName(socket, host.replaceFirst("\\.$", ""))) {
+    if (needsOwnCheck && !hasName(server, host.replaceFirst("\\.$", ""))) {
       throw new IOException("the server certificate is not valid for host " + host);
     }
     return socket;
   }
 
   /** Returns whether the server's certificate has this name, or a wildcard for its first label. */
-  private static boolean hasName(SSLSocket socket, String host) throws IOException {
+  private static boolean hasName(X509Certificate server, String host) {
     try {
-      var server = (X509Certificate) socket.getSession().getPeerCertificates()[0];
       var names = server.getSubjectAlternativeNames();
       return names != null && names.stream().anyMatch(name -> isDnsName(name, host));
     } catch (CertificateException e) {
@@ -146,23 +147,17 @@ final class Tls {
     return hello.flip();
   }
 
-  /** Returns the context. Each file may be null. */
+  /**
+   * Returns the context. Each file may be null. The JVM's default context and default trust manager
+   * are never used, because other code in the process may have made them accept any server.
+   */
   static SSLContext context(String ca, String cert, String key, boolean skipVerify) {
     if ((cert == null) != (key == null)) {
       throw new IllegalArgumentException("a client certificate and its key must be given together");
     }
     try {
-      boolean hasNoOption = ca == null && cert == null && !skipVerify;
-      if (hasNoOption) {
-        return SSLContext.getDefault();
-      }
       SSLContext context = SSLContext.getInstance("TLS");
-      TrustManager[] trust = null; // the CAs of the JVM
-      if (skipVerify) {
-        trust = new TrustManager[] {new TrustAll()};
-      } else if (ca != null) {
-        trust = trust(ca);
-      }
+      TrustManager[] trust = skipVerify ? new TrustManager[] {new TrustAll()} : trust(ca);
       context.init(cert == null ? null : identity(cert, key), trust, null);
       return context;
     } catch (IOException | GeneralSecurityException e) {
@@ -171,11 +166,14 @@ final class Tls {
   }
 
   private static TrustManager[] trust(String ca) throws IOException, GeneralSecurityException {
-    KeyStore store = emptyStore();
-    for (Certificate certificate : certificates(ca)) {
-      store.setCertificateEntry("ca" + store.size(), certificate);
+    KeyStore store = null; // the CAs of the JVM
+    if (ca != null) {
+      store = emptyStore();
+      for (Certificate certificate : certificates(ca)) {
+        store.setCertificateEntry("ca" + store.size(), certificate);
+      }
     }
-    var factory = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());
+    var factory = TrustManagerFactory.getInstance("PKIX");
     factory.init(store);
     return factory.getTrustManagers();
   }
