@@ -14,6 +14,7 @@
 #include "client/c/keepalive.h"
 
 #include <stdio.h>
+#include <time.h>
 
 #define BATCH_MAX 1000 /* the maximum number of leases in one renewal */
 /*
@@ -338,8 +339,15 @@ static int64_t next_id(struct engine *g)
     int64_t block_start;
 
     if (g->last_lease == 0) {
-        /* The shift makes the id positive; bit 62 keeps its block above 0. */
-        g->last_lease = (int64_t)(random_u64() >> 1) | (INT64_C(1) << 62);
+        struct timespec now;
+        uint64_t bits = random_u64();
+
+        /* Copies of a process can get the same random number: add the time. */
+        clock_gettime(CLOCK_REALTIME, &now);
+        bits += ((uint64_t)now.tv_sec * 1000000000 + (uint64_t)now.tv_nsec)
+                << LEASE_COUNTER_BITS;
+        /* The mask makes the id positive; bit 62 keeps its block above 0. */
+        g->last_lease = (int64_t)(bits & INT64_MAX) | (INT64_C(1) << 62);
     }
     block_start = g->last_lease & ~counter_mask;
     ASSERT(block_start > 0);

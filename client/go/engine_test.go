@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 	"time"
 
@@ -214,7 +215,11 @@ func TestCopiesOfAnUnusedClientChooseDifferentBlocks(t *testing.T) {
 	}
 	defer c.Close()
 	copied := leases{block: c.leases.block, counter: c.leases.counter}
-	if id := c.leases.nextID(); id>>counterBits == copied.nextID()>>counterBits {
+	// Copies of a process can get the same random numbers.
+	cryptotest.SetGlobalRandom(t, 1)
+	id := c.leases.nextID()
+	cryptotest.SetGlobalRandom(t, 1)
+	if id>>counterBits == copied.nextID()>>counterBits {
 		t.Errorf("both copies use the block of lease %x", id)
 	}
 }

@@ -88,11 +88,11 @@ func recordSendTime(sentAt *time.Duration) func() error {
 	}
 }
 
-// randomBlock asks the operating system, because copies of a process share the state of math/rand.
+// randomBlock mixes in the time, because copies of a process can share even the state of crypto/rand.
 func randomBlock() int64 {
 	var b [8]byte
 	_, _ = cryptorand.Read(b[:]) // This never returns an error.
-	return 1 + int64(binary.BigEndian.Uint64(b[:])%blockMax)
+	return 1 + int64((binary.BigEndian.Uint64(b[:])^uint64(time.Now().UnixNano()))%blockMax)
 }
 
 func (ls *leases) nextID() int64 {

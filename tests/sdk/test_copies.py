@@ -9,6 +9,7 @@ import re
 
 import pytest
 from cluster import until
+from driver import NAMES
 from proxy import Proxy
 
 pytestmark = pytest.mark.cluster(size=1)
@@ -60,6 +61,17 @@ def test_waiter_does_not_adopt_the_key_of_its_copy(start, cluster, network, comm
     assert token_of_copy in cluster.queue("job"), "the waiter has revoked the lease of its copy"
     cluster.post("lease/revoke", {"ID": lease})
     assert until(granted_token) > token_of_copy
+
+
+@pytest.mark.parametrize("name", [name for name in NAMES if name == "java"])
+def test_processes_with_the_same_random_numbers_choose_different_blocks(start, cluster):
+    """SecureRandom reads these devices. The other libraries have unit tests for this."""
+    script = 'mount -B /dev/zero /dev/random && mount -B /dev/zero /dev/urandom && exec "$@"'
+    for lock in ("job/a", "job/b"):
+        client = start(wrapper=["unshare", "-rm", "sh", "-c", script, "sh"])
+        assert client(f"lock {lock} ttl=600").isdigit()
+    first, second = (int(key["lease"]) >> 24 for key in cluster.pairs("job/", "--prefix"))
+    assert first != second
 
 
 class Recorder(Proxy):

@@ -1,11 +1,14 @@
 /*
  * test_engine.c - the lifetime of an engine, its streams, and its writes. The
- * clock moves only in pass_time().
+ * clock moves only when a test moves it, and random numbers are constant.
  */
 #include <stdio.h>
+#include <string.h>
+#include <sys/random.h>
 #include <time.h>
 
 #include "client/c/internal.h"
+#include "client/c/keepalive.h"
 #include "tests/client/fake.h"
 #include "tests/suite.h"
 
@@ -24,6 +27,14 @@ int clock_gettime(clockid_t id, struct timespec *ts)
     (void)id;
     *ts = (struct timespec){(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
     return 0;
+}
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+ssize_t getrandom(void *data, size_t size, unsigned flags)
+{
+    (void)flags;
+    memset(data, 0x5a, size);
+    return (ssize_t)size;
 }
 
 static void open_at(const char *endpoints)
@@ -84,6 +95,17 @@ TEST(hold_outlives_its_handle_and_is_released_with_another)
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 0);
     ck_assert_int_eq(pawl_hold_release(p, h), PAWL_OK);
     ck_assert_uint_eq(fake_calls(&one, FAKE_REVOKE), 1);
+}
+
+/* Copies of a process can get the same random numbers, as these engines do. */
+TEST(engines_with_the_same_random_numbers_choose_different_blocks)
+{
+    hold_once();
+    open_at(one.address);
+    now_ms++;
+    hold_once();
+    ck_assert_int_ne(one.leases[0] >> LEASE_COUNTER_BITS,
+                     one.leases[1] >> LEASE_COUNTER_BITS);
 }
 
 /* After each step, round_trip() lets the engine and the server run. */

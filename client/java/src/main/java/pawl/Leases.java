@@ -2,6 +2,7 @@ package pawl;
 
 import java.security.SecureRandom;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.Collections;
 import java.util.Comparator;
 import java.util.List;
@@ -47,11 +48,13 @@ final class Leases {
 
   /**
    * Returns the high bits of this client's lease IDs. One Subscribe stream covers a whole block.
-   * The first grant chooses it, so that copies of an unused client differ.
+   * The first grant chooses it, so that copies of an unused client differ. They may share the state
+   * of SecureRandom, so the time is mixed in.
    */
   synchronized long block() {
     if (block == 0) {
-      block = RANDOM.nextLong(1, 1L << (63 - COUNTER_BITS));
+      long bits = RANDOM.nextLong() ^ Duration.between(Instant.EPOCH, Instant.now()).toNanos();
+      block = 1 + Math.floorMod(bits, Long.MAX_VALUE >> COUNTER_BITS);
     }
     return block;
   }
