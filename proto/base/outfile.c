@@ -99,12 +99,13 @@ static bool open_temporary(struct outfile *f, const char *path, mode_t mode)
     return f->fd >= 0;
 }
 
-/* Nobody means to replace a pipe or a device, or a link to one, with a file. */
+/* Nobody means to replace a pipe, a device or standard output, or a link to one
+ * of them, with a file. */
 static bool is_replaceable(const char *path)
 {
     struct stat st;
 
-    if (stat(path, &st) != 0 || S_ISREG(st.st_mode)) {
+    if (stat(path, &st) != 0 || (S_ISREG(st.st_mode) && !is_stdout(path))) {
         return path[0] != '\0'; /* an empty path has set ENOENT */
     }
     errno = S_ISDIR(st.st_mode) ? EISDIR : EEXIST;

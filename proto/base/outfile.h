@@ -38,7 +38,8 @@ bool outfile_is_stream(const char *path);
 /*
  * Open path for secret data. A stream is written directly. Otherwise, a new
  * file of mode 0600 replaces the name, even if that is a link, and inherits
- * nothing. Any other pipe or device, or a link to one, fails with EEXIST.
+ * nothing. Any other name of a pipe, a device or standard output fails with
+ * EEXIST.
  */
 bool outfile_open_private(struct outfile *f, const char *path);
 /*

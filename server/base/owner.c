@@ -85,7 +85,7 @@ static void become(const struct path_entry *e, const char *directory,
      */
     if (e->is_in_working_directory && n_inputs > 0 && reads_all) {
         log_die("cannot write to %s: user %u controls the working directory, "
-                "and would be able to read the result; if that is intended, "
+                "and could get access to the result; if that is intended, "
                 "use an absolute path",
                 directory, user);
     }
@@ -107,7 +107,7 @@ static void reject(const char *directory, const struct path_entry *e)
                 strerror(e->error));
     }
     log_die("cannot write to %s: %s belongs to user %u, and is in a directory "
-            "where anyone could have created it. Use another path, or run the "
+            "where other users can create files. Use another path, or run the "
             "command as that user. " TRUST_ADVICE,
             directory, e->path, (unsigned)e->owner, (unsigned)e->owner);
 }

@@ -5,19 +5,17 @@
 #include "server/base/pathwalk.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
-#include <sys/vfs.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "proto/base/base.h"
 #include "server/base/files.h"
 
 #define LINKS_MAX 40 /* the kernel follows no more in one path */
-#define FUSE_MAGIC 0x65735546
 
 struct walk {
     pathwalk_predicate *matches;
@@ -35,7 +33,7 @@ static int examine(struct path_entry *e, bool creates, bool *is_link)
         return errno;
     }
     e->parent_owner = st.st_uid;
-    e->is_shared = (st.st_mode & S_IWOTH) != 0;
+    e->is_shared = (st.st_mode & (S_IWOTH | S_ISVTX)) != 0;
     if (creates && lstat(e->path, &st) != 0) {
         error = errno == ENOENT ? files_make_directory(e->path) : errno;
         if (error != 0) {
@@ -105,7 +103,14 @@ bool pathwalk_find(const char *path, bool creates, pathwalk_predicate *matches,
 
     *e = (struct path_entry){.path = ".", .is_in_working_directory = true};
     if (path[0] != '/') {
-        e->error = getcwd(current, sizeof(current)) != NULL ? 0 : errno;
+        /*
+         * glibc's getcwd() would hide that the directory is in another mount
+         * namespace, where its path names other files than here.
+         */
+        bool is_reachable = syscall(SYS_getcwd, current, sizeof(current)) > 0 &&
+                            current[0] == '/';
+
+        e->error = is_reachable ? 0 : ENOENT;
         if (e->error != 0 || find(&w, current, 0, false)) {
             return true;
         }
@@ -132,28 +137,8 @@ bool pathwalk_is_foreign(const struct path_entry *e)
            !variable_names("PAWLD_TRUSTED_UID", e->owner);
 }
 
-/*
- * A container's volume, such as /tmp/data, often belongs to a user of the host.
- * It is recognised by having another type of file system than its parent. Only
- * root can mount one, unless it uses FUSE.
- */
-static bool is_volume(const struct path_entry *e)
-{
-    int fd = open(e->path, O_PATH | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
-    struct statfs own, parent;
-    bool is_known;
-
-    if (fd < 0) {
-        return false;
-    }
-    is_known = fstatfs(fd, &own) == 0 && statfs(e->parent, &parent) == 0;
-    close(fd);
-    return is_known && own.f_type != parent.f_type && own.f_type != FUSE_MAGIC;
-}
-
 bool pathwalk_is_planted(const struct path_entry *e)
 {
     return e->is_shared && e->owner != geteuid() &&
-           e->owner != e->parent_owner && pathwalk_is_foreign(e) &&
-           !is_volume(e);
+           e->owner != e->parent_owner && pathwalk_is_foreign(e);
 }

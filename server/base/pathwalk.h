@@ -21,7 +21,7 @@ struct path_entry {
     int error;             /* an errno if it cannot be examined or created */
     uid_t owner;           /* of a link itself, and not of its target */
     uid_t parent_owner;
-    bool is_shared; /* everyone can write to the parent */
+    bool is_shared; /* the parent is world-writable or sticky */
     /* The entry is part of the working directory's path. */
     bool is_in_working_directory;
 };
@@ -45,7 +45,7 @@ bool pathwalk_find(const char *path, bool creates, pathwalk_predicate *matches,
  */
 bool pathwalk_is_foreign(const struct path_entry *e);
 /*
- * Matches a foreign entry that anyone could have created, as in /tmp, unless it
+ * Matches a foreign entry in a shared directory, such as /tmp, unless it
  * belongs to this process's user or to the owner of its parent.
  */
 bool pathwalk_is_planted(const struct path_entry *e);

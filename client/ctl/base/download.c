@@ -237,11 +237,12 @@ enum pawl_status ctl_download(struct pawl *p, const char *path,
 
     if (!outfile_open_private(&s.file, path)) {
         outfile_close(&s.file);
-        return pawl_fail(p, PAWL_INVALID, "cannot create %s: %s", path,
-                         errno != EEXIST
-                             ? strerror(errno)
-                             : "it leads to a pipe or a device; to write to "
-                               "that, save to - and redirect the output");
+        return pawl_fail(
+            p, PAWL_INVALID, "cannot create %s: %s", path,
+            errno != EEXIST
+                ? strerror(errno)
+                : "it leads to a pipe, a device or standard output; to write "
+                  "to that, save to - and redirect the output");
     }
     if (isatty(s.file.fd)) {
         outfile_close(&s.file);

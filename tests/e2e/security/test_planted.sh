@@ -45,7 +45,7 @@ check "the target of a link is unchanged" prints_exactly original cat precious
 for plant in mkfifo "ln -s /dev/null"; do
     start_over
     as nobody sh -c "$plant tmp/out"
-    check "$plant: the backup is rejected" fails_with 'a pipe or a device' pawlctl snapshot save tmp/out
+    check "$plant: the backup is rejected" fails_with 'a pipe, a device' pawlctl snapshot save tmp/out
     check "$plant: the entry is not replaced" test ! -f tmp/out
 done
 
@@ -96,8 +96,8 @@ done
 start_over
 as nobody mkdir tmp/d
 check "the working directory counts too" fails_with "$names_owner" env -C tmp/d pawld --init --data-dir .
-check "a container's volume is trusted" exits_with 0 "running as user $third" unshare --mount sh -c \
-    "mount -t ramfs volume tmp/d && chown nobody tmp/d && pawlctl snapshot restore backup --data-dir tmp/d"
+check "a mount point is no exception" fails_with "$names_owner" unshare --mount sh -c \
+    'mount --bind tmp/d tmp/d && pawlctl snapshot restore backup --data-dir tmp/d'
 check "a path that is too long to examine is rejected" \
     fails quietly pawld --restore-from backup --data-dir "tmp/$(printf './%.0s' {1..2050})d"
 check "a path through /proc is examined" \
@@ -119,6 +119,14 @@ check "the advice of the error works" quietly pawld --restore-from secret --data
 install -o nobody backup home
 check "that user's own backup is restored" quietly env -C home pawld --restore-from backup --data-dir data
 check "--init works there" quietly env -C home/moved pawld --init --data-dir .
+
+# A planted link has led root's shell into another mount namespace.
+exec {holder}> >(exec unshare --mount sh -c ': >mounted && exec cat')
+until_true test -e mounted
+check "a working directory in another mount namespace is rejected" \
+    fails quietly env -C "/proc/$!/root$dir/victim" pawld --restore-from "$dir/secret" --data-dir hidden
+check "nothing is written there" is_empty victim
+exec {holder}>&-
 
 # ---- programs -------------------------------------------------------------------
 

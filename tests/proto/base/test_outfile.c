@@ -286,6 +286,7 @@ TEST(standard_output_is_continued)
     fd = open("file", O_WRONLY | O_APPEND);
     ck_assert_int_eq(dup2(fd, STDOUT_FILENO), STDOUT_FILENO);
     ck_assert(save("-", "2") && save("/dev/fd/1", "3"));
+    ck_assert(symlink("/dev/stdout", "link") == 0 && !save("link", "4"));
     ck_assert_int_eq(dup2(out, STDOUT_FILENO), STDOUT_FILENO);
     close(out);
     close(fd);

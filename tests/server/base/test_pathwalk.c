@@ -48,7 +48,8 @@ static void setup(void)
     for (size_t i = 0; i < ARRAY_LENGTH(links); i++) {
         ck_assert_int_eq(symlink(links[i][0], links[i][1]), 0);
     }
-    ck_assert(mkdir("tmp", 0) == 0 && chmod("tmp", 01777) == 0);
+    ck_assert(mkdir("tmp", 0) == 0 && chmod("tmp", 0777) == 0);
+    ck_assert(mkdir("group", 0) == 0 && chmod("group", 01770) == 0);
     unsetenv("SUDO_UID");
 }
 
@@ -66,6 +67,7 @@ static const struct search {
     {"a/new/../../stop", .stops = true, .error = ENOENT, .visited = "a "},
     {"a/new/../../stop", true, true, .visited = "a new .. .. stop "},
     {"tmp/new/data", true, .visited = "tmp new(shared) data "},
+    {"group/new", true, .visited = "group new(shared) "},
     {"dangling/data", true, true, ENOENT, "dangling "},
     {"loop", true, true, ELOOP, NULL},
     {"/dev/null/data", true, true, ENOTDIR, "dev null "},
@@ -146,18 +148,6 @@ TEST(variable_makes_only_its_user_an_operator, .runs = 2)
     setenv(_i == 0 ? "SUDO_UID" : "PAWLD_TRUSTED_UID", "4242", 1);
     ck_assert(!pathwalk_is_foreign(&e) && !pathwalk_is_planted(&e));
     e.owner = THIRD;
-    ck_assert(pathwalk_is_planted(&e));
-}
-
-TEST(volume_is_not_planted_but_a_link_to_one_is)
-{
-    struct path_entry e = {"/proc", "/", .owner = THIRD, .is_shared = true};
-
-    ck_assert(!pathwalk_is_planted(&e));
-    snprintf(e.parent, PATH_MAX, "missing"); /* the check cannot decide */
-    ck_assert(pathwalk_is_planted(&e));
-    ck_assert_int_eq(symlink("/proc", "link"), 0);
-    e = (struct path_entry){"link", ".", .owner = THIRD, .is_shared = true};
     ck_assert(pathwalk_is_planted(&e));
 }
 
