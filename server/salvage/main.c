@@ -1,11 +1,11 @@
 /*
  * main.c - the command line of pawl-salvage.
  */
-#include <getopt.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "proto/base/longopt.h"
 #include "proto/base/portable.h"
 #include "proto/base/site.h"
 #include "server/base/logger.h"
@@ -61,7 +61,7 @@ int main(int argc, char **argv)
     int flag;
 
     portable_init();
-    while ((flag = getopt_long(argc, argv, "", flags, NULL)) != -1) {
+    while ((flag = longopt_next(argc, argv, "", flags)) != -1) {
         switch (flag) {
         case 'o':
             o.output = optarg;
@@ -76,6 +76,8 @@ int main(int argc, char **argv)
             puts("pawl-salvage " PAWL_VERSION);
             return SALVAGE_OK;
         default:
+            fprintf(stderr, "pawl-salvage: invalid flag %s\n",
+                    argv[optind - 1]);
             return usage_error();
         }
     }

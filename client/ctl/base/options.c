@@ -6,7 +6,6 @@
 
 #include <ctype.h>
 #include <errno.h>
-#include <getopt.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
@@ -15,6 +14,7 @@
 #include "proto/base/base.h"
 #include "proto/base/distance.h"
 #include "proto/base/duration.h"
+#include "proto/base/longopt.h"
 #include "proto/base/text.h"
 
 /* ---- values -------------------------------------------------------------- */
@@ -778,8 +778,7 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
         }
     }
     optind = 0; /* 0 makes glibc restart its parser */
-    opterr = 0; /* pawlctl prints its own errors */
-    while ((got = getopt_long(argc, argv, letters, options, NULL)) != -1) {
+    while ((got = longopt_next(argc, argv, letters, options)) != -1) {
         const char letter[] = {'-', (char)optopt, '\0'};
         /* Only a switch can be given without a value. */
         const char *value = optarg != NULL ? optarg : "true";

@@ -93,3 +93,6 @@ check "a later salvage refers to that warning" prints 'discarded an invalid tran
 change_last_frame 4 "\$_ = pack 'N', 0" # no commit mark, as after kill -9 between two frames
 start_with_new_log
 check "an incomplete transaction is not a warning" logged one 'info .*discarded an incomplete transaction'
+
+check "an abbreviated flag is rejected" \
+    exits_with 2 'invalid flag --accept' pawl-salvage --accept --output "$dir/abbreviated" "$dir"
