@@ -299,6 +299,7 @@ static int parse_words(struct ctl *ctl, int argc, char **argv)
     if (code != CTL_OK) {
         goto out;
     }
+    ctl->has_dashes = dashes < argc;
     if (sub->has_optional_dashes) {
         n_command = MAX(ctl->n - sub->max, 0);
     } else if (sub->takes_command && dashes < argc) {

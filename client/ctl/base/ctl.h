@@ -40,6 +40,7 @@ struct ctl {
     char **arguments;
     int n;                /* the number of positional arguments */
     char **command;       /* the words after the arguments; ends with NULL */
+    bool has_dashes;      /* the command line contains "--" */
     bool has_run_command; /* the exit code comes from that command */
     /* The subcommand's prepare() sets these for its run(). */
     int64_t number; /* an argument: an id, a TTL, a revision or a token */

@@ -337,6 +337,35 @@ static int prepare_lock(struct ctl *ctl)
     return CTL_OK;
 }
 
+/*
+ * Other subcommands have the form NOUN VERB. But "lock break deploy" would take
+ * the lock "break", and run the program "deploy" beside its real holder.
+ */
+static int reject_verb_as_name(struct ctl *ctl)
+{
+    static const struct {
+        const char *verb, *meant;
+    } verbs[] = {
+        {"acquire", "lock NAME"},        {"break", "lock-break NAME"},
+        {"check", "lock-check NAME"},    {"list", "locks"},
+        {"release", "unlock KEY TOKEN"}, {"status", "lock-check NAME"},
+    };
+
+    if (ctl->has_dashes || ctl->options.as_etcdctl) {
+        return prepare_lock(ctl);
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(verbs); i++) {
+        if (strcmp(ctl->arguments[0], verbs[i].verb) == 0) {
+            return ctl_usage(
+                ctl, ctl->subcommand,
+                "did you mean 'pawlctl %s'? For a lock named '%s', put -- "
+                "before COMMAND, or before NAME if there is no COMMAND",
+                verbs[i].meant, verbs[i].verb);
+        }
+    }
+    return prepare_lock(ctl);
+}
+
 static int run_lock(struct ctl *ctl)
 {
     /* Under etcdctl, the command cannot consume the input of a shell loop. */
@@ -579,7 +608,7 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "another client holds the lock.\n",
      .min = 1, .max = 1, .expected = "a lock name", .takes_command = true,
      .has_optional_dashes = true, /* as in etcdctl */
-     .prepare = prepare_lock,
+     .prepare = reject_verb_as_name,
      .flags = {CTL_FLAG(ttl_s), CTL_FLAG(wait_ms), CTL_FLAG(try_only),
                CTL_FLAG(quiet), CTL_FLAG(owner), CTL_FLAG(shared),
                CTL_FLAG(permits), CTL_FLAG(delay_s), CTL_FLAG(period_s),

@@ -34,6 +34,14 @@ kill "${pids[service]}"
 wait "${pids[service]}"
 check "SIGTERM ends the command and the key" value_is web/a ""
 
+# ---- a name that looks like a subcommand --------------------------------------
+ln -s "$build/pawlctl" "$dir/etcdctl"
+check "without --, the name 'break' is a usage error" exits_with 2 lock-break pawlctl lock break true
+check "with --, it names a lock" prints_exactly ran pawlctl lock break -- echo ran
+check "-- may also precede the name" prints_exactly ran pawlctl lock -- list echo ran
+check "other names need no --" prints_exactly ran pawlctl lock breakfast echo ran
+check "nor does any name under etcdctl" prints_exactly ran "$dir/etcdctl" lock break echo ran
+
 # ---- modes --------------------------------------------------------------------
 start ann lock job --shared --ttl 1h --owner ann
 until_true test -s "$dir/ann.out"
