@@ -7,9 +7,13 @@
 #include "proto/h2/internal.h"
 
 /*
- * grpc-go waits for the server's SETTINGS before its first request, and does
- * not disable server push. A client that does either differently, such as
- * libpawl, gets responses.
+ * A starting server withholds all its output, including its SETTINGS frame,
+ * from grpc-go. That library then keeps using other servers, whereas it would
+ * send its requests here, and have them fail, once it had received SETTINGS.
+ *
+ * grpc-go is recognised by two habits: it waits for SETTINGS before its first
+ * request, and does not disable server push. A client that does either
+ * differently, such as libpawl, gets responses.
  */
 bool h2_is_withheld(const struct h2 *c)
 {

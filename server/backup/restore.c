@@ -117,6 +117,7 @@ void restore_backup(const struct options *o)
     state = rebuild_state(o, draft);
     marker.revision = state.revision;
     marker.skip = state.skip;
+    /* The hash must not be 0, which means that a member was not restored. */
     marker.backup_hash = state.digest | 1;
     adopt(draft, o);
     error = markers_write_bootstrap(o->member_dir, marker);

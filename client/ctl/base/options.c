@@ -257,7 +257,7 @@ static const struct ctl_flag global_flags[] = {
     {"insecure-skip-tls-verify", NULL, &a_switch, CTL_FLAG(skip_verify),
      .help = "do not verify server certificates (unsafe)"},
     {"insecure-transport", NULL, &a_switch, CTL_FLAG(insecure_transport),
-     .help = "no TLS unless https:// or a TLS flag (true)"},
+     .help = "set to false to use TLS by default (true)"},
     {"user", "NAME[:PASSWORD]", &a_text, CTL_FLAG(user),
      .help = "log in as this user; may prompt for the password"},
     {"password", "PASSWORD", &a_text, CTL_FLAG(password),

@@ -569,7 +569,7 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
      "code (128 + N if it was killed by signal N). The lock's key and token\n"
      "are passed in the environment as PAWL_LOCK_KEY and\n"
      "PAWL_FENCING_TOKEN. 'put --fenced' and 'del --fenced' use them: the\n"
-     "server rejects such a write if another client holds the lock by then.\n"
+     "server rejects such a write if the lock has been released or lost.\n"
      "A pawlctl started by COMMAND inherits the endpoint and TLS\n"
      "flags, but not --user and --password.\n\n"
      "The lock is released when COMMAND and all its descendants, including\n"
