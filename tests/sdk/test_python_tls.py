@@ -63,6 +63,8 @@ PATCHES = {
     "truststore": "import truststore; truststore.inject_into_ssl()",
     "unverified_defaults": "import ssl; ssl.create_default_context = "
     "ssl._create_default_https_context = ssl._create_unverified_context",
+    "unverified_constructor": "import ssl; ssl.SSLContext.__init__ = lambda c, *_: "
+    "setattr(c, 'check_hostname', False) or setattr(c, 'verify_mode', ssl.CERT_NONE)",
 }
 CELERY = """
 import celery
@@ -193,6 +195,15 @@ CHANGES_OF_AIOHTTP = {
 @pytest.mark.parametrize("ignored", CHANGES_OF_AIOHTTP)
 def test_nothing_is_sent_if_aiohttp_ignores_a_tls_setting(run, ignored):
     for result in run(timeout_s=1, after_connect=CHANGES_OF_AIOHTTP[ignored]):
+        assert result.startswith("Unavailable")
+
+
+def test_nothing_is_sent_if_other_code_turns_off_the_verification(run):
+    patch = (
+        "import ssl; wrap = ssl.SSLContext.wrap_bio; ssl.SSLContext.wrap_bio = lambda c, *a, **o: "
+        "setattr(c, 'check_hostname', False) or setattr(c, 'verify_mode', 0) or wrap(c, *a, **o)"
+    )
+    for result in run(timeout_s=1, after_connect=patch):
         assert result.startswith("Unavailable")
 
 

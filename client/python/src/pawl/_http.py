@@ -433,7 +433,10 @@ def _is_verified(transport: asyncio.Transport | None) -> bool:
     if not transport or transport.get_extra_info("peercert") is None:
         return False
     tls = transport.get_extra_info("ssl_object")
-    return hasattr(tls, "is_from_pawl") and bool(tls.server_hostname)
+    if not hasattr(tls, "pawl_uses_ca_file") or not tls.server_hostname:
+        return False
+    # An unverified certificate is empty. Without a CA file, truststore may have verified it.
+    return bool(transport.get_extra_info("peercert")) or not tls.pawl_uses_ca_file
 
 
 def _parse(route: Route, request: Json, data: bytes, response: aiohttp.ClientResponse) -> Json:

@@ -130,7 +130,8 @@ def _reloading_context(files: list[str], skips_verify: bool) -> ssl.SSLContext:
         except (OSError, ValueError) as error:
             log.warning("TLS reload failed; still using the previous certificates: %s", error)
         connection = good.wrap_bio(*arguments, **options)
-        vars(connection)["is_from_pawl"] = True  # `Channel` sends nothing on other connections.
+        # `Channel` sends nothing on a connection without this attribute.
+        vars(connection)["pawl_uses_ca_file"] = bool(ca) and not skips_verify
         return connection
 
     context = _OuterContext(ssl.PROTOCOL_TLS_CLIENT)  # It trusts no CA.
@@ -158,7 +159,6 @@ def _tls_context(ca: str, cert: str, key: str, skips_verify: bool) -> ssl.SSLCon
     # Like pawlctl, level 1 allows RSA-1024 but not SHA-1. A host's stricter policy is kept.
     if ssl.OPENSSL_VERSION_INFO >= (3,) and context.security_level == 2:
         context.set_ciphers(":".join(c["name"] for c in context.get_ciphers()) + ":@SECLEVEL=1")
-    if skips_verify:
-        context.check_hostname = False
-        context.verify_mode = ssl.CERT_NONE
+    context.check_hostname = not skips_verify
+    context.verify_mode = ssl.CERT_NONE if skips_verify else ssl.CERT_REQUIRED
     return context
