@@ -20,6 +20,9 @@
   <properties>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
+    <!-- tests/sdk/run also tests the oldest versions, which README.md names. -->
+    <gson.version>2.13.1</gson.version>
+    <junit.version>5.12.2</junit.version>
     <!-- The scripts of the project set this, to build outside of the source tree. -->
     <pawl.target>${project.basedir}/target</pawl.target>
     <!-- The tests need pawld. The profile below turns them on. -->
@@ -30,13 +33,13 @@
     <dependency>
       <groupId>com.google.code.gson</groupId>
       <artifactId>gson</artifactId>
-      <version>2.13.1</version>
+      <version>${gson.version}</version>
     </dependency>
     <!-- Only pawl.junit needs JUnit. Users do not inherit this dependency. -->
     <dependency>
       <groupId>org.junit.jupiter</groupId>
       <artifactId>junit-jupiter-api</artifactId>
-      <version>5.12.2</version>
+      <version>${junit.version}</version>
       <scope>provided</scope>
     </dependency>
   </dependencies>
