@@ -278,7 +278,7 @@ func (c *Client) invoke(ctx context.Context, l *link, method string, in any, out
 		last = err
 	})
 	done := c.links.expect(l)
-	err := l.Invoke(ctx, method, in, out, grpc.Header(&header), grpc.Trailer(&trailer), grpc.Peer(&to), onFinish, anySize)
+	err := l.Invoke(ctx, method, in, out, grpc.Header(&header), grpc.Trailer(&trailer), grpc.Peer(&to), onFinish, anySize, ownCodec)
 	done(hasResponse(err, trailer))
 	if err == nil {
 		if isOwnMethod(method) || len(header.Get("pawl-session")) > 0 {

@@ -279,7 +279,7 @@ func (l *link) connect(ctx context.Context, e *endpoint) error {
 		return err
 	}
 	var trailer metadata.MD
-	out, err := grpc_health_v1.NewHealthClient(conn).Check(ctx, &grpc_health_v1.HealthCheckRequest{}, grpc.Trailer(&trailer))
+	out, err := grpc_health_v1.NewHealthClient(conn).Check(ctx, &grpc_health_v1.HealthCheckRequest{}, grpc.Trailer(&trailer), ownCodec)
 	if out.GetStatus() == grpc_health_v1.HealthCheckResponse_NOT_SERVING {
 		err = rpctypes.ErrGRPCNoLeader
 	}

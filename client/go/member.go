@@ -202,7 +202,7 @@ func (l *link) answersHealthCheck(ctx context.Context) bool {
 	// status.
 	in := &grpc_health_v1.HealthCheckRequest{Service: "probe"}
 	var trailer metadata.MD
-	_, err := grpc_health_v1.NewHealthClient(l).Check(ctx, in, grpc.Trailer(&trailer))
+	_, err := grpc_health_v1.NewHealthClient(l).Check(ctx, in, grpc.Trailer(&trailer), ownCodec)
 	return hasResponse(err, trailer)
 }
 

@@ -3,6 +3,9 @@ package pawl
 import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/protoadapt"
 )
 
 // This file defines the messages from pawl.proto that the package uses. The protobuf library
@@ -16,6 +19,23 @@ type message struct{}
 func (message) Reset()         {}
 func (message) String() string { return "pawl.v1 message" }
 func (message) ProtoMessage()  {}
+
+// ownCodec is an option of every call, because the program may have replaced gRPC's default codec
+// with one that rejects these messages.
+var ownCodec = grpc.ForceCodec(codec{})
+
+type codec struct{}
+
+// Name is empty, so that the content type stays application/grpc, without a subtype.
+func (codec) Name() string { return "" }
+
+func (codec) Marshal(v any) ([]byte, error) {
+	return proto.Marshal(protoadapt.MessageV2Of(v.(protoadapt.MessageV1)))
+}
+
+func (codec) Unmarshal(data []byte, v any) error {
+	return proto.Unmarshal(data, protoadapt.MessageV2Of(v.(protoadapt.MessageV1)))
+}
 
 type acquireRequest struct {
 	message

@@ -51,7 +51,7 @@ func stream[T any, R response[T]](ctx context.Context, c *Client, class trafficC
 			c.awaitIdleTimeout(ctx, class, l, arrived)
 		}()
 
-		s, err := l.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, anySize)
+		s, err := l.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true, ClientStreams: true}, method, anySize, ownCodec)
 		if err != nil {
 			return c.classify(method, err, nil)
 		}
