@@ -414,7 +414,7 @@ check-sdk-quick: $(PROGRAMS) ## lint and unit-test the Python, Go and Java libra
 	@B=$(B) tests/sdk/run quick
 
 check-sdk: $(PROGRAMS) $(PAWL_SO) ## run all four client libraries through the same fault scenarios, and check their mutants (15 minutes)
-	@B=$(B) tests/sdk/run quick scrambled mutants
+	@B=$(B) tests/sdk/run quick oldest scrambled mutants
 
 bench-sdk: $(PROGRAMS) $(PAWL_SO) ## compare each library's speed and failover time with etcd's Go client
 	@B=$(B) tests/sdk/run bench

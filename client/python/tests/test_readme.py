@@ -84,6 +84,15 @@ def test_installed_wheel_has_the_licence() -> None:
     assert importlib.metadata.distribution("pawl-client").read_text("licenses/COPYING")
 
 
+def test_readme_names_the_oldest_versions_that_the_package_allows() -> None:
+    metadata = importlib.metadata.metadata("pawl-client")
+    requirements = [line for line in metadata.get_all("Requires-Dist", []) if "extra" not in line]
+    words = " ".join((LIBRARY / "README.md").read_text().split())
+    for requirement in ["Python" + metadata["Requires-Python"], *requirements]:
+        [(name, version)] = re.findall(r"^([\w-]+).*?>=([\d.]+)", requirement)
+        assert re.findall(rf"{name} (\d+(?:\.\d+)*)", words)[0] == version
+
+
 def test_worker_opens_its_view_once(pawl_client: pawl.Client) -> None:
     pawl_client.put("config/a", "1")
     names: dict[str, Any] = {}
