@@ -129,8 +129,9 @@ $(B)/libpawl-raft.o: $(call objects,$(RAFT_SRC))
 $(B)/libpawl.o $(B)/libpawl-raft.o:
 	$(call say,LD)$(CC) -r -nostdlib -o $@ $^
 	@$(OBJCOPY) --localize-hidden $@
+# With nodelete, dlclose() keeps the code, which a DNS lookup may still run after pawl_close().
 $(PAWL_SO): $(B)/libpawl.o client/c/libpawl.map
-	$(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS_SHARED) -Wl,-soname,$(SONAME) \
+	$(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS_SHARED) -Wl,-soname,$(SONAME) -Wl,-z,nodelete \
 		-Wl,--version-script=client/c/libpawl.map -o $@ $< $(LIBPAWL_LIBS)
 $(PAWL_RAFT_SO): $(B)/libpawl-raft.o
 	$(call say,LD)$(CC) $(CFLAGS) $(LDFLAGS_SHARED) -Wl,-soname,$(RAFT_SONAME) \

@@ -121,6 +121,7 @@ static bool load_tls(struct pawl *p, const struct pawl_options *o, char *error)
             "a client certificate and its private key must be given together");
         return false;
     }
+    tls_disable_exit_handler();
     arena_init(&arena);
     p->shared->tls = tls_context_new(
         &(struct tls_config){

@@ -584,6 +584,7 @@ struct h2 *h2_new_client(struct h2_loop *l, const struct h2_config *config,
     c->state = H2_CONNECTING;
     if (config->tls != NULL) {
         c->tls = tls_connect(config->tls, config->tls_host);
+        c->close_reason = tls_error(c->tls);
     }
     h2_arm_write(c);
     return c;

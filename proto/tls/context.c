@@ -403,7 +403,11 @@ static SSL_CTX *load(const struct tls *t, int cert, int key, int64_t *expires,
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     const char *const *files = (const char *const *)t->files;
 
-    ASSERT(ctx != NULL);
+    if (ctx == NULL || t->bio == NULL) {
+        *error = tls_setup_error();
+        SSL_CTX_free(ctx);
+        return NULL;
+    }
     set_options(ctx, t);
     set_check(ctx, t);
     tls_set_chain_rules(ctx);
@@ -449,6 +453,7 @@ static bool load_all(const struct tls *t, struct contents *c, char **error)
     if (!ok) {
         release_contents(c);
     }
+    ERR_clear_error(); /* even the end of a PEM file leaves an error */
     return ok;
 }
 

@@ -89,8 +89,11 @@ char *tls_common_name(X509 *cert);
  * certificates.
  */
 void tls_set_chain_rules(SSL_CTX *ctx);
-/* For a client: the server's certificate must have this name or address. */
-void tls_expect_host(SSL *ssl, const char *host);
+/*
+ * For a client: the server's certificate must have this name or address. If
+ * this returns false, the session must fail, because it would accept any name.
+ */
+bool tls_expect_host(SSL *ssl, const char *host);
 /*
  * Returns the reason why a client's Certificate message is too expensive to
  * parse, or NULL. body follows the handshake header, and may be malformed.
@@ -116,8 +119,10 @@ int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain);
 
 /* ---- tls.c --------------------------------------------------------------- */
 
-/* OpenSSL's access to the buffers of a session. */
+/* OpenSSL's access to the buffers of a session, or NULL on failure. */
 BIO_METHOD *tls_new_bio_method(void);
+/* Why OpenSSL could not create an object. The caller frees the result. */
+char *tls_setup_error(void);
 
 /* The protocol that identifies a peer port, in ALPN's wire format. */
 #define TLS_ALPN_PEER_PORT "\x09pawl-peer"

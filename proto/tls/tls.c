@@ -29,7 +29,7 @@ enum session_state {
 };
 
 struct tls_session {
-    SSL *ssl;
+    SSL *ssl; /* may be NULL if error is set */
     const struct tls *owner;
     /*
      * Bytes from the socket that OpenSSL has yet to read; set during
@@ -150,14 +150,36 @@ static long control(BIO *bio, int command, long number, void *pointer)
 
 BIO_METHOD *tls_new_bio_method(void)
 {
-    BIO_METHOD *m =
-        BIO_meth_new(BIO_get_new_index() | BIO_TYPE_SOURCE_SINK, "session");
+    /* The type has no index, because a process has only 127 of them. */
+    BIO_METHOD *m = BIO_meth_new(BIO_TYPE_SOURCE_SINK, "session");
 
-    ASSERT(m != NULL);
-    BIO_meth_set_write(m, take_output);
-    BIO_meth_set_read(m, give_input);
-    BIO_meth_set_ctrl(m, control);
+    if (m != NULL) {
+        BIO_meth_set_write(m, take_output);
+        BIO_meth_set_read(m, give_input);
+        BIO_meth_set_ctrl(m, control);
+    }
     return m;
+}
+
+/* ---- OpenSSL's lifetime -------------------------------------------------- */
+
+void tls_disable_exit_handler(void)
+{
+    /* After a failure, tls_context_new() fails too. */
+    (void)OPENSSL_init_crypto(OPENSSL_INIT_NO_ATEXIT, NULL);
+}
+
+static bool is_shut_down(void)
+{
+    return OPENSSL_init_crypto(0, NULL) != 1;
+}
+
+char *tls_setup_error(void)
+{
+    return mem_printf("cannot set up TLS: %s",
+                      is_shut_down() ? "OpenSSL has been shut down, because "
+                                       "the program is exiting; see libpawl(3)"
+                                     : tls_last_error());
 }
 
 /* ---- sessions ------------------------------------------------------------ */
@@ -176,26 +198,34 @@ static void on_alert(const SSL *ssl, int what, int alert)
     }
 }
 
+/* If OpenSSL cannot create the session, the result has its error set. */
 static struct tls_session *new_session(struct tls *t, bool is_client)
 {
     struct tls_session *s = mem_alloc(1, sizeof(*s));
     BIO *bio;
 
+    s->owner = t;
+    if (is_shut_down()) {
+        s->error = tls_setup_error();
+        return s;
+    }
     pthread_mutex_lock(t->mutex);
     tls_reload_changed_files(t);
-    s->owner = t;
     begin_counting(s);
     s->ssl =
         SSL_new(is_client && t->used.client_ctx != NULL ? t->used.client_ctx
                                                         : t->used.ctx);
     pthread_mutex_unlock(t->mutex);
     bio = BIO_new(t->bio);
-    ASSERT(s->ssl != NULL && bio != NULL);
-    BIO_set_data(bio, s);
-    BIO_set_init(bio, 1);
-    SSL_set_bio(s->ssl, bio, bio);
-    SSL_set_app_data(s->ssl, s);
-    SSL_set_info_callback(s->ssl, on_alert);
+    if (s->ssl == NULL || bio == NULL || SSL_set_app_data(s->ssl, s) != 1) {
+        s->error = tls_setup_error();
+        BIO_free(bio);
+    } else {
+        BIO_set_data(bio, s);
+        BIO_set_init(bio, 1);
+        SSL_set_bio(s->ssl, bio, bio);
+        SSL_set_info_callback(s->ssl, on_alert);
+    }
     end_counting(s);
     return s;
 }
@@ -232,6 +262,7 @@ struct tls_session *tls_accept(struct tls *t)
 {
     struct tls_session *s = new_session(t, false);
 
+    ASSERT(s->error == NULL); /* only a server accepts, and it may abort */
     SSL_set_accept_state(s->ssl);
     SSL_set_max_cert_list(s->ssl, CHAIN_BYTES_MAX);
     SSL_set_msg_callback(s->ssl, on_message);
@@ -391,6 +422,10 @@ static bool continue_handshake(struct tls_session *s)
     X509 *cert;
     int n;
 
+    if (is_shut_down()) {
+        s->error = tls_setup_error();
+        return false;
+    }
     clear_errors();
     begin_counting(s);
     n = SSL_do_handshake(s->ssl);
@@ -418,11 +453,15 @@ struct tls_session *tls_connect(struct tls *t, const char *host)
     const char *protocols =
         t->role == TLS_ROLE_CLIENT ? "\x02h2" TLS_ALPN_PEER_PORT : "\x02h2";
 
+    if (s->error != NULL) {
+        return s;
+    }
     SSL_set_connect_state(s->ssl);
-    (void)SSL_set_alpn_protos(s->ssl, (const unsigned char *)protocols,
-                              (unsigned)strlen(protocols));
-    if (!t->any_host) {
-        tls_expect_host(s->ssl, host);
+    if (SSL_set_alpn_protos(s->ssl, (const unsigned char *)protocols,
+                            (unsigned)strlen(protocols)) != 0 ||
+        (!t->any_host && !tls_expect_host(s->ssl, host))) {
+        s->error = tls_setup_error();
+        return s;
     }
     (void)continue_handshake(s); /* the client sends the first message */
     return s;
@@ -434,6 +473,7 @@ void tls_session_free(struct tls_session *s)
         return;
     }
     SSL_free(s->ssl);
+    clear_errors(); /* they would confuse other users of OpenSSL */
     buffer_release(&s->out);
     free(s->peer_name);
     free(s->error);
@@ -477,15 +517,13 @@ ssize_t tls_decrypt(struct tls_session *s, const void *received, size_t size,
     int n;
 
     ASSERT(size < INT_MAX / 2);
-    if (s->state == SESSION_NEW && size > 0 && !check_first_byte(s, received)) {
+    if (s->error != NULL || (s->state == SESSION_NEW && size > 0 &&
+                             !check_first_byte(s, received))) {
         return -1;
     }
-    if (s->state == SESSION_OPEN && s->error == NULL &&
-        s->out.size > UNREAD_BYTES_MAX) {
+    if (s->state == SESSION_OPEN && s->out.size > UNREAD_BYTES_MAX) {
         s->error = mem_strdup("the peer is not reading the responses to its "
                               "TLS key update requests");
-    }
-    if (s->error != NULL) {
         return -1;
     }
     s->in = (struct slice){received, size};

@@ -105,6 +105,12 @@ struct tls_config {
     void *context;
 };
 
+/*
+ * Keep OpenSSL usable by threads and exit handlers while the process exits.
+ * This has no effect if OpenSSL was used already.
+ */
+void tls_disable_exit_handler(void);
+
 /* Returns NULL if a file cannot be used; the caller then frees *error. */
 struct tls *tls_context_new(const struct tls_config *config, char **error);
 /* Free its sessions first. NULL is fine. */
@@ -139,7 +145,7 @@ void tls_each_expiry(const struct tls *t,
 
 struct tls_session *tls_accept(struct tls *t);
 /* host: a name or an IP address, which the server's certificate must contain.
- * Borrowed for the call. */
+ * Borrowed for the call. The session may have failed already: tls_error(). */
 struct tls_session *tls_connect(struct tls *t, const char *host);
 void tls_session_free(struct tls_session *s); /* NULL is fine */
 

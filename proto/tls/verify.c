@@ -47,10 +47,10 @@ char *tls_common_name(X509 *cert)
 #define KEY_BITS_MAX 8192
 #define EXPONENT_BITS_MAX 31
 
-static bool is_from_client(const X509_STORE_CTX *store)
+static SSL *ssl_of(const X509_STORE_CTX *store)
 {
-    return SSL_is_server(X509_STORE_CTX_get_ex_data(
-        store, SSL_get_ex_data_X509_STORE_CTX_idx()));
+    return X509_STORE_CTX_get_ex_data(store,
+                                      SSL_get_ex_data_X509_STORE_CTX_idx());
 }
 
 /*
@@ -137,7 +137,7 @@ int tls_verify_cost(X509_STORE_CTX *store, void *context)
     const STACK_OF(X509) *sent = X509_STORE_CTX_get0_untrusted(store);
 
     (void)context;
-    if (!is_from_client(store)) {
+    if (!SSL_is_server(ssl_of(store))) {
         return 1;
     }
     /* OpenSSL itself rejects a key that it could not decode. */
@@ -217,7 +217,8 @@ static bool allows_use(X509 *cert, uint32_t use)
 static bool chain_allows_use(X509_STORE_CTX *store)
 {
     STACK_OF(X509) *chain = X509_STORE_CTX_get0_chain(store);
-    uint32_t use = is_from_client(store) ? XKU_SSL_CLIENT : XKU_SSL_SERVER;
+    uint32_t use =
+        SSL_is_server(ssl_of(store)) ? XKU_SSL_CLIENT : XKU_SSL_SERVER;
 
     for (int i = 0; i < sk_X509_num(chain); i++) {
         if (!allows_use(sk_X509_value(chain, i), use)) {
@@ -267,21 +268,20 @@ static bool is_trusted(X509_STORE_CTX *store, X509 *cert)
 int tls_check_chain(const struct tls *t, STACK_OF(X509) * chain)
 {
     X509_STORE_CTX *store = X509_STORE_CTX_new();
-    bool revoked = false, trusted = false;
+    bool revoked = false, trusted = false, ok;
 
     pthread_mutex_lock(t->mutex);
-    if (store == NULL ||
-        X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(t->used.ctx), NULL,
-                            NULL) != 1) {
-        abort(); /* no memory */
-    }
-    for (int i = 0; i < sk_X509_num(chain); i++) {
+    ok = store != NULL &&
+         X509_STORE_CTX_init(store, SSL_CTX_get_cert_store(t->used.ctx), NULL,
+                             NULL) == 1;
+    for (int i = 0; ok && i < sk_X509_num(chain); i++) {
         revoked |= is_in_list(store, sk_X509_value(chain, i));
         trusted |= is_trusted(store, sk_X509_value(chain, i));
     }
     X509_STORE_CTX_free(store);
     pthread_mutex_unlock(t->mutex);
-    return revoked   ? X509_V_ERR_CERT_REVOKED
+    return !ok       ? X509_V_ERR_OUT_OF_MEM
+           : revoked ? X509_V_ERR_CERT_REVOKED
            : trusted ? X509_V_OK
                      : X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT_LOCALLY;
 }
@@ -341,20 +341,19 @@ bool tls_is_for_url(const struct tls *t, const char *url)
     return is_for;
 }
 
-void tls_expect_host(SSL *ssl, const char *host)
+bool tls_expect_host(SSL *ssl, const char *host)
 {
     X509_VERIFY_PARAM *rules = SSL_get0_param(ssl);
     char *name = without_final_dot(host), *wildcard = wildcard_of(name);
+    bool ok = url_is_ip_address(host)
+                  ? X509_VERIFY_PARAM_set1_ip_asc(rules, host) == 1
+                  : X509_VERIFY_PARAM_set1_host(rules, name, 0) == 1 &&
+                        X509_VERIFY_PARAM_add1_host(rules, wildcard, 0) == 1 &&
+                        SSL_set_tlsext_host_name(ssl, name) == 1;
 
-    if (url_is_ip_address(host)) {
-        (void)X509_VERIFY_PARAM_set1_ip_asc(rules, host);
-    } else {
-        (void)X509_VERIFY_PARAM_set1_host(rules, name, 0);
-        (void)X509_VERIFY_PARAM_add1_host(rules, wildcard, 0);
-        (void)SSL_set_tlsext_host_name(ssl, name);
-    }
     free(name);
     free(wildcard);
+    return ok;
 }
 
 /*
@@ -380,7 +379,10 @@ int tls_verify(X509_STORE_CTX *store, void *context)
     X509 *cert = X509_STORE_CTX_get0_cert(store);
     int error = X509_V_OK;
 
-    if (tls_verify_cost(store, context) != 1 || X509_verify_cert(store) != 1) {
+    /* OpenSSL ignores a failure of this copy, and then accepts any host. */
+    if (X509_VERIFY_PARAM_set1(X509_STORE_CTX_get0_param(store),
+                               SSL_get0_param(ssl_of(store))) != 1 ||
+        tls_verify_cost(store, context) != 1 || X509_verify_cert(store) != 1) {
         return 0;
     }
     if (!chain_allows_use(store)) {
