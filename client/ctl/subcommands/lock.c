@@ -347,8 +347,10 @@ static int reject_verb_as_name(struct ctl *ctl)
         const char *verb, *meant;
     } verbs[] = {
         {"acquire", "lock NAME"},        {"break", "lock-break NAME"},
-        {"check", "lock-check NAME"},    {"list", "locks"},
-        {"release", "unlock KEY TOKEN"}, {"status", "lock-check NAME"},
+        {"check", "lock-check NAME"},    {"delete", "lock-break NAME"},
+        {"get", "lock-check NAME"},      {"list", "locks"},
+        {"release", "unlock KEY TOKEN"}, {"remove", "lock-break NAME"},
+        {"revoke", "lock-break NAME"},   {"status", "lock-check NAME"},
     };
 
     if (ctl->has_dashes || ctl->options.as_etcdctl) {

@@ -258,6 +258,7 @@ static const struct {
      "--try cannot be used with --timeout"},
     {"pawlctl lock break deploy", "did you mean 'pawlctl lock-break NAME'?"},
     {"pawlctl lock check deploy", "did you mean 'pawlctl lock-check NAME'?"},
+    {"pawlctl lock revoke deploy", "did you mean 'pawlctl lock-break NAME'?"},
     {"pawlctl lock list", "did you mean 'pawlctl locks'?"},
     {"pawlctl lock break --try --timeout=1s -- x", "--try cannot be used"},
     {"pawlctl lock job sh -c date", "put -- before COMMAND"},
