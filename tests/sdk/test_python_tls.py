@@ -198,10 +198,12 @@ def test_nothing_is_sent_if_aiohttp_ignores_a_tls_setting(run, ignored):
         assert result.startswith("Unavailable")
 
 
-def test_nothing_is_sent_if_other_code_turns_off_the_verification(run):
+@pytest.mark.parametrize("mode", ["ssl.CERT_NONE", "ssl.CERT_REQUIRED"])
+def test_nothing_is_sent_if_other_code_turns_off_the_verification(run, mode):
     patch = (
         "import ssl; wrap = ssl.SSLContext.wrap_bio; ssl.SSLContext.wrap_bio = lambda c, *a, **o: "
-        "setattr(c, 'check_hostname', False) or setattr(c, 'verify_mode', 0) or wrap(c, *a, **o)"
+        f"setattr(c, 'check_hostname', False) or setattr(c, 'verify_mode', {mode}) "
+        "or wrap(c, *a, **o)"
     )
     for result in run(timeout_s=1, after_connect=patch):
         assert result.startswith("Unavailable")

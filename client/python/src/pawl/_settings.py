@@ -130,8 +130,9 @@ def _reloading_context(files: list[str], skips_verify: bool) -> ssl.SSLContext:
         except (OSError, ValueError) as error:
             log.warning("TLS reload failed; still using the previous certificates: %s", error)
         connection = good.wrap_bio(*arguments, **options)
-        # `Channel` sends nothing on a connection without this attribute.
-        vars(connection)["pawl_uses_ca_file"] = bool(ca) and not skips_verify
+        if skips_verify or good.check_hostname:  # Other code may have changed the context.
+            # `Channel` sends nothing on a connection without this attribute.
+            vars(connection)["pawl_uses_ca_file"] = bool(ca) and not skips_verify
         return connection
 
     context = _OuterContext(ssl.PROTOCOL_TLS_CLIENT)  # It trusts no CA.
