@@ -76,7 +76,7 @@ int main(int argc, char **argv)
             puts("pawl-salvage " PAWL_VERSION);
             return SALVAGE_OK;
         default:
-            fprintf(stderr, "pawl-salvage: invalid flag %s\n",
+            fprintf(stderr, "pawl-salvage: invalid flag or missing value: %s\n",
                     argv[optind - 1]);
             return usage_error();
         }

@@ -95,4 +95,4 @@ start_with_new_log
 check "an incomplete transaction is not a warning" logged one 'info .*discarded an incomplete transaction'
 
 check "an abbreviated flag is rejected" \
-    exits_with 2 'invalid flag --accept' pawl-salvage --accept --output "$dir/abbreviated" "$dir"
+    exits_with 2 'invalid flag*: --accept' pawl-salvage --accept --output "$dir/abbreviated" "$dir"
