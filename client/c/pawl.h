@@ -212,7 +212,8 @@ struct pawl_options {
 /*
  * Open a handle; its first call connects. Returns NULL if the options are
  * invalid or the process has run out of descriptors, and writes the reason to
- * error, which is a buffer of PAWL_ERROR_BYTES or NULL.
+ * error, which is a buffer of PAWL_ERROR_BYTES or NULL. If the program uses
+ * OpenSSL itself, see "Sharing the process" in libpawl(3).
  */
 PAWL_API struct pawl *pawl_open(const struct pawl_options *options,
                                 char *error);
