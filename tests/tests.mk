@@ -518,6 +518,11 @@ check-findings: ## replay the regression seeds in tests/findings.txt
 check-mutants: ## check that the tests detect each mutant; MUTANT=A01 selects one
 	@MUTANT="$(MUTANT)" SAMPLE="$(SAMPLE)" scripts/check-mutants
 
+mutation-score: ## list the mechanical changes that no unit test detects; SINCE=main, FILES or GROUP select the code; COUNT=100 SEED=1 draws a sample
+	@tests/mutation/run --group $(GROUP) --files $(FILES) $(addprefix --since=,$(SINCE)) \
+		$(addprefix --count=,$(COUNT)) $(addprefix --seed=,$(SEED)) \
+		$(addprefix --jobs=,$(JOBS)) $(if $(UNREACHED),--unreached)
+
 hazards: ## list the known bugs of replicated stores, with the tests and mutants that cover each
 	@scripts/hazards
 
@@ -540,5 +545,5 @@ bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
 	check-etcdctl check-findings check-floods check-musl fuzz-hostile-asan fuzz-unauthenticated search \
-	check-previous test-programs unit-programs build-search-unauthenticated \
+	check-previous mutation-score test-programs unit-programs build-search-unauthenticated \
 	$(addprefix build-search-,containers differential hostile hostile-asan parsers sim stress)
