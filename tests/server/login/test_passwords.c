@@ -95,6 +95,24 @@ TEST(hash_that_is_not_bcrypt_matches_no_password)
     ck_assert_str_ne(hash, passwords_dummy_hash(passwords));
 }
 
+TEST(hash_in_a_request_is_decoded_from_base64)
+{
+    static const char *const valid[][2] = {
+        {"", ""}, {"YQ==", "a"}, {"YWI=", "ab"}, {"YWJj", "abc"}};
+    static const char *const invalid[] = {"YQ", "Y!==", "YWJj "};
+    struct arena arena;
+
+    arena_init(&arena);
+    for (size_t i = 0; i < ARRAY_LENGTH(valid); i++) {
+        ck_assert_pstr_eq(password_decode_hash(valid[i][0], &arena),
+                          valid[i][1]);
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(invalid); i++) {
+        ck_assert_ptr_null(password_decode_hash(invalid[i], &arena));
+    }
+    arena_release(&arena);
+}
+
 /* ---- many logins --------------------------------------------------------- */
 
 /*

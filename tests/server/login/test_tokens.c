@@ -10,6 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/tls/cert.h"
 #include "server/login/jwt.h"
 #include "server/login/tokens.h"
 #include "server/state/changeset.h"
@@ -127,11 +128,15 @@ TEST(a_token_names_its_user)
     free(token);
 }
 
-TEST(a_changed_token_is_invalid)
+/* Extends the signature, removes it, and changes every stride-th character. */
+static void expect_forgeries_to_be_invalid(char *token, size_t stride)
 {
-    char *token = log_in("u");
+    int n_signed = (int)(strrchr(token, '.') - token);
 
-    for (size_t i = 0; i < strlen(token); i++) {
+    INVALID(arena_printf(&m.arena, "%sA", token));
+    INVALID(arena_printf(&m.arena, "%sAAAA", token));
+    INVALID(arena_printf(&m.arena, "%.*s.", n_signed, token));
+    for (size_t i = 0; i < strlen(token); i += stride) {
         char was = token[i];
 
         /* The last digits have bits that do not count. */
@@ -139,6 +144,13 @@ TEST(a_changed_token_is_invalid)
         INVALID(token);
         token[i] = was;
     }
+}
+
+TEST(a_changed_token_is_invalid)
+{
+    char *token = log_in("u");
+
+    expect_forgeries_to_be_invalid(token, 1);
     VALID(token);
     INVALID("");
     INVALID(".");
@@ -207,7 +219,7 @@ TEST(long_partition_leaves_only_the_tokens_that_are_in_use_at_the_member)
     char *used = log_in("u"), *unused = log_in("u");
 
     VALID(unused);
-    for (int i = 0; i < 2; i++) {
+    for (int i = 0; i < 3; i++) {
         now.ms += TTL_S * 1000 / 2;
         now.unconfirmed_ms += TTL_S * 1000 / 2;
         VALID(used);
@@ -315,6 +327,53 @@ TEST(lagging_member_accepts_the_token_of_a_user_it_has_not_applied_yet)
     free(token);
 }
 
+TEST(token_is_invalid_as_soon_as_its_login_or_user_is_known_not_to_exist)
+{
+    struct auth_subject who = {"u", auth_revision(auth())};
+    char *token =
+        tokens_issue(tokens, auth(), who, applier_index(m.applier), now);
+
+    INVALID(token);
+    free(token);
+    token = log_in("unknown");
+    INVALID(token);
+    free(token);
+}
+
+TEST(each_login_that_is_in_use_is_renewed_once)
+{
+    static const uint64_t uses[] = {5, 3, 9, 5, 7, 3, 9},
+                          sorted[] = {3, 5, 7, 9};
+    uint64_t *used;
+    size_t n;
+
+    for (size_t i = 0; i < ARRAY_LENGTH(uses); i++) {
+        tokens_record_use(tokens, uses[i]);
+    }
+    used = tokens_take_used(tokens, &n);
+    ck_assert_uint_eq(n, ARRAY_LENGTH(sorted));
+    ck_assert_mem_eq(used, sorted, sizeof(sorted));
+    free(used);
+}
+
+TEST(new_signing_key_ends_all_tokens)
+{
+    Pawl__Command__V1__AuthChange c = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
+    char *token = log_in("u");
+
+    VALID(token);
+    c.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_TOKEN_KEY;
+    c.token_key = text_bytes("another key");
+    ck_assert_int_eq(state_machine_auth(&m, &c), ST_OK);
+    INVALID(token);
+
+    teardown(); /* a new cluster has no key */
+    state_machine_init(&m, NULL, NULL);
+    tokens = open_tokens("simple");
+    INVALID(token);
+    free(token);
+}
+
 /* ---- JSON Web Tokens ----------------------------------------------------- */
 
 static const struct {
@@ -327,12 +386,18 @@ static const struct {
 
 static EVP_PKEY *generate(size_t i)
 {
+    static EVP_PKEY *rsa; /* it takes long to generate */
+
     if (methods[i].key == NULL) {
         return EVP_PKEY_Q_keygen(NULL, NULL, "ED25519");
     }
-    return methods[i].method[0] == 'E'
-               ? EVP_PKEY_Q_keygen(NULL, NULL, "EC", methods[i].key)
-               : EVP_PKEY_Q_keygen(NULL, NULL, "RSA", (size_t)2048);
+    if (methods[i].method[0] == 'E') {
+        return EVP_PKEY_Q_keygen(NULL, NULL, "EC", methods[i].key);
+    }
+    if (rsa == NULL) {
+        rsa = EVP_PKEY_Q_keygen(NULL, NULL, "RSA", (size_t)2048);
+    }
+    return EVP_PKEY_dup(rsa);
 }
 
 /* The key in two files: private and public. */
@@ -375,15 +440,182 @@ TEST(jwt_needs_the_keys_of_its_method)
         ck_assert_int_eq(identify_at(verifier, token, &who), ST_OK);
         ck_assert_str_eq(who.user, "u");
         ck_assert_ptr_null(tokens_issue(verifier, auth(), who, 0, now));
-        pass(599);
+        expect_forgeries_to_be_invalid(token, 30);
+        now.unix_s += 599;
         VALID(token);
-        pass(1);
-        INVALID(token);
-        token[strlen(token) - 10] ^= 1;
+        now.unix_s++;
         INVALID(token);
         free(token);
         tokens_free(verifier);
     }
+}
+
+static struct slice pem_of(EVP_PKEY *key, bool is_private)
+{
+    BIO *out = BIO_new(BIO_s_mem());
+    struct slice pem;
+
+    ck_assert(is_private ? PEM_write_bio_PrivateKey(out, key, NULL, NULL, 0,
+                                                    NULL, NULL)
+                         : PEM_write_bio_PUBKEY(out, key));
+    pem.size = (size_t)BIO_get_mem_data(out, &pem.data);
+    pem = arena_copy_slice(&m.arena, pem);
+    BIO_free(out);
+    return pem;
+}
+
+static bool are_accepted(const char *method, struct slice private_key,
+                         struct slice public_key)
+{
+    const char *why = NULL;
+    struct jwt_key *k = jwt_key_new(method, private_key, public_key, &why);
+
+    jwt_key_free(k);
+    return why == NULL;
+}
+
+TEST(key_that_does_not_fit_the_method_or_its_pair_is_rejected)
+{
+    EVP_PKEY *key = EVP_EC_gen("P-256"), *other = EVP_EC_gen("P-256");
+    const struct slice private_key = pem_of(key, true), none = {0};
+    struct cert cert;
+    char *why;
+
+    ck_assert(cert_create(&(struct cert_request){.uses = CERT_CLIENT,
+                                                 .common_name = "x",
+                                                 .valid_s = 60},
+                          NULL, &cert, &why));
+    ck_assert(are_accepted("ES256", slice_of_text(cert.key),
+                           slice_of_text(cert.certificate)));
+    cert_release(&cert);
+    ck_assert(are_accepted("ES256", private_key, none));
+    ck_assert(!are_accepted("ES256", private_key, pem_of(other, false)));
+    ck_assert(!are_accepted("ES384", private_key, none));
+    ck_assert(!are_accepted("RS256", private_key, none));
+    ck_assert(!are_accepted("RS256", none, pem_of(key, false)));
+    ck_assert(!are_accepted("ES256", slice_of_text("not a key"), none));
+    ck_assert(!are_accepted("ES256", none, slice_of_text("not a key")));
+    EVP_PKEY_free(key);
+    EVP_PKEY_free(other);
+}
+
+static const char *base64url(struct slice bytes)
+{
+    char *text = arena_alloc(&m.arena, 2 * bytes.size + 4);
+
+    EVP_EncodeBlock((uint8_t *)text, bytes.data, (int)bytes.size);
+    for (char *c = text; *c != '\0'; c++) {
+        *c = *c == '+' ? '-' : *c == '/' ? '_' : *c == '=' ? '\0' : *c;
+    }
+    return text;
+}
+
+/* A token as another program would make it, with SHA-256. */
+static const char *sign(EVP_PKEY *key, const char *header, struct slice claims)
+{
+    const char *text = arena_printf(
+        &m.arena, "%s.%s", base64url(slice_of_text(header)), base64url(claims));
+    EVP_MD_CTX *c = EVP_MD_CTX_new();
+    uint8_t signature[256];
+    size_t n = sizeof(signature);
+
+    ck_assert(EVP_DigestSignInit(c, NULL, EVP_sha256(), NULL, key));
+    ck_assert(
+        EVP_DigestSign(c, signature, &n, (const uint8_t *)text, strlen(text)));
+    EVP_MD_CTX_free(c);
+    return arena_printf(&m.arena, "%s.%s", text,
+                        base64url((struct slice){signature, n}));
+}
+
+#define HS256 "{\"alg\":\"HS256\"}"
+#define CLAIMS(more) "{\"username\":\"u\",\"revision\":99" more "}"
+
+/* The time is 1800000000, and the user "7" exists. */
+static const struct {
+    bool is_valid;
+    const char *header, *claims;
+} signed_tokens[] = {
+    {true, HS256, CLAIMS("")},
+    {true, HS256, CLAIMS(",\"exp\":0,\"nbf\":1800000000")},
+    {true, HS256, CLAIMS(",\"exp\":1800000001.5")},
+    {true, HS256, CLAIMS(",\"note\":\"\\\\u0000\"")},
+    {false, HS256, CLAIMS(",\"nbf\":1800000001")},
+    {false, HS256, CLAIMS(",\"exp\":0.5")},
+    {false, HS256, CLAIMS(",\"exp\":1e19")},
+    {false, HS256, CLAIMS(",\"exp\":\"1900000000\"")},
+    {false, HS256, CLAIMS(",\"nbf\":null")},
+    {false, HS256, "{\"username\":\"root\\u0000x\",\"revision\":99}"},
+    {false, HS256, "{\"username\":7,\"revision\":99}"},
+    {false, HS256, "{\"revision\":99}"},
+    {false, HS256, "{\"username\":\"u\"}"},
+    {false, HS256, "{\"username\":\"u\",\"revision\":\"99\"}"},
+    {false, HS256, "{\"username\":\"u\",\"revision\":-1}"},
+    {false, "{\"alg\":\"none\"}", CLAIMS("")},
+    {false, "{\"alg\":null}", CLAIMS("")},
+    {false, "{}", CLAIMS("")},
+};
+
+/* Returns the option for HS256 with the secret "secret". */
+static const char *option_with_secret(const char *more)
+{
+    const char *path = arena_printf(&m.arena, "%s/secret", suite_directory());
+    FILE *f = fopen(path, "w");
+
+    ck_assert(f != NULL && fputs("secret", f) >= 0 && fclose(f) == 0);
+    return arena_printf(&m.arena, "jwt,sign-method=HS256,priv-key=%s%s", path,
+                        more);
+}
+
+TEST(signed_token_needs_well_formed_claims_and_the_right_time,
+     .runs = ARRAY_LENGTH(signed_tokens))
+{
+    EVP_PKEY *key = EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, NULL,
+                                                 (const uint8_t *)"secret", 6);
+
+    state_machine_add_user(&m, "7", "a");
+    tokens_free(tokens);
+    tokens = open_tokens(option_with_secret(",ttl=1s"));
+    ck_assert_int_eq(check(sign(key, signed_tokens[_i].header,
+                                slice_of_text(signed_tokens[_i].claims))),
+                     signed_tokens[_i].is_valid ? ST_OK
+                                                : ST_INVALID_AUTH_TOKEN);
+    EVP_PKEY_free(key);
+}
+
+TEST(rsa_signature_needs_the_padding_of_its_method, .runs = 2)
+{
+    const char *method = _i == 0 ? "RS256" : "PS256", *why;
+    EVP_PKEY *key = EVP_RSA_gen(1024);
+    struct jwt_key *k =
+        jwt_key_new(method, pem_of(key, true), (struct slice){0}, &why);
+    const char *token =
+        sign(key, arena_printf(&m.arena, "{\"alg\":\"%s\"}", method),
+             slice_of_text(CLAIMS("")));
+    struct jwt_claims claims;
+
+    ck_assert(jwt_decode(k, slice_of_text(token), &m.arena, &claims) ==
+              (_i == 0));
+    jwt_key_free(k);
+    EVP_PKEY_free(key);
+}
+
+TEST(no_token_is_issued_or_accepted_while_openssl_fails, .runs = 2)
+{
+    EVP_PKEY *key = EVP_EC_gen("P-256");
+    struct jwt_claims claims = {.user = "u", .revision = 1};
+    const char *why;
+    struct jwt_key *k = jwt_key_new(_i == 0 ? "HS256" : "ES256",
+                                    pem_of(key, true), (struct slice){0}, &why);
+    char *token = jwt_encode(k, &claims);
+
+    ck_assert(EVP_set_default_properties(NULL, "provider=none"));
+    ck_assert_ptr_null(jwt_encode(k, &claims));
+    ck_assert(!jwt_decode(k, slice_of_text(token), &m.arena, &claims));
+    strrchr(token, '.')[1] = '\0'; /* an empty signature */
+    ck_assert(!jwt_decode(k, slice_of_text(token), &m.arena, &claims));
+    free(token);
+    jwt_key_free(k);
+    EVP_PKEY_free(key);
 }
 
 /*
@@ -392,18 +624,13 @@ TEST(jwt_needs_the_keys_of_its_method)
 TEST(the_method_in_a_token_is_not_trusted)
 {
     EVP_PKEY *key = generate(0);
-    char private_path[300], public_path[300], pem[4000], *forged;
+    struct slice secret = pem_of(key, false);
     struct jwt_claims claims = {.user = "root", .revision = 100};
-    struct slice secret = {(const uint8_t *)pem, 0};
     struct jwt_key *rsa, *hmac;
     const char *why;
-    FILE *f;
+    char *forged;
 
-    write_keys(key, private_path, public_path);
     EVP_PKEY_free(key);
-    f = fopen(public_path, "r");
-    secret.size = fread(pem, 1, sizeof(pem), f);
-    fclose(f);
     rsa = jwt_key_new("RS256", (struct slice){0}, secret, &why);
     hmac = jwt_key_new("HS256", secret, (struct slice){0}, &why);
     forged = jwt_encode(hmac, &claims);
@@ -435,7 +662,7 @@ TEST(tokens_of_other_programs_are_read)
 
 TEST(invalid_options_are_rejected)
 {
-    static const char *const options[] = {
+    const char *const options[] = {
         "",
         "other",
         "jwt",
@@ -445,8 +672,10 @@ TEST(invalid_options_are_rejected)
         "jwt,sign-method=HS256,priv-key=/dev/null",
         "jwt,sign-method=HS256,priv-key=/no/such/file",
         "jwt,sign-method",
-        "jwt,sign-method=HS256,ttl=x",
-        "jwt,sign-method=HS256,sign-method=HS256",
+        option_with_secret(",ttl=5mx"),
+        option_with_secret(",ttl=999ms"),
+        option_with_secret(",sign-method=HS256"),
+        option_with_secret(",unknown=1"),
     };
 
     for (size_t i = 0; i < ARRAY_LENGTH(options); i++) {
