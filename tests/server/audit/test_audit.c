@@ -97,6 +97,11 @@ static const struct row {
      "\"client\":CLIENT,\"method\":\"/etcdserverpb.Watch/Watch\","
      "\"result\":\"UNAUTHENTICATED\","
      "\"error\":\"etcdserver: invalid auth token\"}"},
+    {"/etcdserverpb.Lease/LeaseKeepAlive", "anna", "{\"ID\":12}",
+     "\"user\":\"anna\",\"client\":CLIENT,"
+     "\"method\":\"/etcdserverpb.Lease/LeaseKeepAlive\",\"keys\":["
+     "{\"access\":\"write\",\"lease\":\"c\"}],\"result\":\"PERMISSION_DENIED\","
+     "\"error\":\"etcdserver: permission denied\"}"},
     {"/etcdserverpb.Cluster/MemberUpdate", "anna",
      "{\"ID\":255,\"peerURLs\":[\"http://x:1\",\"http://y:1\"]}",
      "\"user\":\"anna\",\"client\":CLIENT,"
@@ -319,6 +324,36 @@ TEST(requests_are_recorded_while_authentication_is_off)
                      "\"client\":CLIENT,\"method\":\"/etcdserverpb.KV/Range\","
                      "\"keys\":[{\"access\":\"read\",\"key\":\"b\"}],"
                      "\"result\":\"OK\"}");
+}
+
+TEST(watch_has_exactly_one_line, .runs = 2)
+{
+    struct call x;
+
+    if (_i == 1) {
+        users_apply("{\"auth\":{\"disable\":{}}}");
+    }
+    users_call(&x, "/etcdserverpb.Watch/Watch", "root",
+               "{\"create_request\":{\"key\":<watched>}}");
+    one_node_settle();
+    users_call(&x, "/etcdserverpb.KV/Range", "root", "{\"key\":<last>}");
+    one_node_until(strstr(content(path), "last") != NULL);
+    wait_for_lines(2);
+    ck_assert_uint_eq(audit_stats(audit).written, 2);
+    ck_assert_ptr_nonnull(strstr(content(path), "watched"));
+}
+
+TEST(large_request_without_credentials_has_exactly_one_line)
+{
+    static uint8_t value[10000];
+    struct call x;
+
+    call_and_wait(&x, "/etcdserverpb.KV/Put",
+                  &PUT_REQUEST(.value = {sizeof(value), value}).base);
+    users_call(&x, "/etcdserverpb.KV/Range", "root", "{\"key\":<last>}");
+    one_node_until(strstr(content(path), "last") != NULL);
+    wait_for_lines(2);
+    ck_assert_uint_eq(audit_stats(audit).written, 2);
 }
 
 #define FLOOD 700

@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "proto/rpc/server.h"
 #include "proto/tls/cert.h"
 #include "proto/tls/tls.h"
 #include "server/state/access.h"
@@ -164,6 +165,8 @@ static const struct row {
     {LOCK "Acquire", "anna", "{\"name\":<a/lock>,\"lease\":12}", DENIED},
     {LOCK "Acquire", "willy", "{\"name\":<a/lock>,\"lease\":11}", DENIED},
     {LOCK "Acquire", "rita", "{\"name\":<a/lock>,\"lease\":11}", DENIED},
+    {LOCK "Acquire", "willy", "{\"name\":<a/lock>,\"lease\":99}", DENIED},
+    {LOCK "Acquire", "rita", "{\"name\":<a/lock>,\"lease\":99}", DENIED},
     {LOCK "Release", "anna", "{\"key\":<a/lock/b>,\"token\":1}", NULL},
     {LOCK "Release", "anna", "{\"key\":<b/lock/b>,\"token\":1}", DENIED},
     {LOCK "BreakLock", "anna", "{\"key\":<a/lock/b>,\"reason\":\"x\"}", NULL},
@@ -176,6 +179,7 @@ static const struct row {
     {LOCK "Check", "rita", "{\"name\":<b>}", DENIED},
     {ETCD_LOCK "Lock", "anna", "{\"name\":<a/lock>}", NULL},
     {ETCD_LOCK "Lock", "anna", "{\"name\":<b>}", DENIED},
+    {ETCD_LOCK "Lock", "rita", "{\"name\":<a/lock>}", DENIED},
     {ETCD_LOCK "Lock", "anna", "{\"name\":<b>,\"lease\":11}", DENIED},
     {ETCD_LOCK "Unlock", "anna", "{\"key\":<a/1>}", NULL},
     {ETCD_LOCK "Unlock", "anna", "{\"key\":<b>}", DENIED},
@@ -189,6 +193,7 @@ static const struct row {
      DENIED},
     {ELECTION "Proclaim", "willy", "{\"leader\":{\"key\":<a/1>},\"value\":<v>}",
      DENIED},
+    {ELECTION "Resign", "rita", "{\"leader\":{\"key\":<a/1>}}", DENIED},
     {ELECTION "Resign", "anna", "{\"leader\":{\"key\":<b>}}", DENIED},
     {ELECTION "Leader", "rita", "{\"name\":<a>}", NULL},
     {ELECTION "Leader", "rita", "{\"name\":<b>}", DENIED},
@@ -275,15 +280,15 @@ TEST(J4_each_form_of_a_request_is_permitted_or_denied_as_expected,
      .runs = ARRAY_LENGTH(rows))
 {
     const struct row *row = &rows[_i];
-    int64_t revision = kv_revision(applier_kv(one_node.applier));
+    raft_index last = raft_last_index(node_raft(one_node.node));
     struct call x;
 
     ck_assert_msg(call_method(row->method) != NULL, "no method %s",
                   row->method);
     users_call(&x, row->method, row->user, row->request);
     expect(row, &x);
-    if (row->error != NULL) {
-        ck_assert_int_eq(kv_revision(applier_kv(one_node.applier)), revision);
+    if (row->error != NULL) { /* the request must not even reach the log */
+        ck_assert_uint_eq(raft_last_index(node_raft(one_node.node)), last);
     }
 }
 
@@ -525,6 +530,47 @@ TEST(J4_rejection_names_the_token_only_to_a_reader_of_the_lock)
     users_call(&x, put, "solo", "{\"key\":<a/1>}");
     ck_assert_str_eq(strstr(x.text, "rejected"),
                      "rejected: lock \"a\", token 1");
+    users_call(&x, put, "willy", "{\"key\":<a/1>}");
+    ck_assert_int_eq(x.code, GRPC_PERMISSION_DENIED);
+}
+
+/* Only an admitted connection is free of the limits before login. */
+static const struct {
+    const char *method, *user;
+    bool is_auth_on, is_admitted;
+} first_calls[] = {
+    {CLUSTER "MemberList", "nina", true, true},
+    {CLUSTER "MemberList", NULL, true, false},
+    {CLUSTER "MemberList", "invalid", true, false},
+    {CLUSTER "MemberList", NULL, false, true},
+    {"/grpc.health.v1.Health/Check", "nina", true, false},
+};
+
+TEST(connection_is_admitted_only_with_valid_credentials,
+     .runs = ARRAY_LENGTH(first_calls))
+{
+    struct call x;
+
+    if (!first_calls[_i].is_auth_on) {
+        users_apply("{\"auth\":{\"disable\":{}}}");
+    }
+    users_call(&x, first_calls[_i].method, first_calls[_i].user, "{}");
+    ck_assert_uint_eq(one_node.server->clients.n, first_calls[_i].is_admitted);
+}
+
+/* A large request is checked before it is decoded. */
+TEST(request_for_another_cluster_is_rejected_before_its_credentials, .runs = 2)
+{
+    static uint8_t value[10000];
+    struct call x;
+
+    call_metadata[0] = "pawl-cluster-id";
+    call_metadata[1] = "2";
+    call_and_wait(&x, KV "Put",
+                  &PUT_REQUEST(.key = text_bytes("k"),
+                               .value = {(size_t)_i * sizeof(value), value})
+                       .base);
+    ck_assert_ptr_nonnull(strstr(x.text, status_text(ST_CLUSTER_ID_MISMATCH)));
 }
 
 int main(void)

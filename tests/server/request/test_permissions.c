@@ -2,10 +2,14 @@
  * test_permissions.c - permissions that change while requests are on their way,
  * or calls are open.
  */
+#include <stdlib.h>
 #include <string.h>
 
+#include "proto/rpc/server.h"
 #include "server/node/internal.h"
 #include "server/state/lock.h"
+#include "server/statedb/statedb.h"
+#include "tests/raft/append.h"
 #include "tests/server/fixture/users.h"
 #include "tests/suite.h"
 
@@ -134,6 +138,9 @@ TEST(expired_token_creates_no_watch_and_ends_none)
     users_apply("{\"auth\":{\"role_add\":{\"name\":\"other\"}}}");
     users_apply("{\"put\":{\"key\":<a/1>}}");
     one_node_until(x.n_messages == 3);
+    ck_assert_str_eq(x.text, "");
+    users_send(&x, WATCH, "{\"cancel_request\":{}}");
+    one_node_until(x.n_messages == 4);
     ck_assert_str_eq(x.text, "");
 }
 
@@ -295,6 +302,16 @@ TEST(access_to_a_lease_depends_on_its_keys_and_the_permissions)
     users_apply("{\"put\":{\"key\":<b/new>}}");
     ck_assert(may_use_lease("anna", false));
     users_apply(REVOKE_FROM_ANNA);
+    ck_assert(!may_use_lease("anna", false));
+}
+
+TEST(session_of_another_user_can_be_read_but_not_renewed)
+{
+    struct call x;
+
+    users_apply("{\"lease_revoke\":{\"id\":11}}");
+    users_call(&x, "/pawl.v1.Session/Open", "nina", "{\"ID\":11,\"TTL\":100}");
+    ck_assert(may_use_lease("anna", true));
     ck_assert(!may_use_lease("anna", false));
 }
 
@@ -467,14 +484,130 @@ TEST(J4_lagging_member_forwards_no_member_change, .runs = ARRAY_LENGTH(changes),
     expect_rejected_after(&changes[_i], ENABLE);
 }
 
-TEST(J4_new_member_authorizes_after_a_read_index,
-     .runs = ARRAY_LENGTH(local_requests), .setup = setup_follower_without_auth)
+static void setup_new_member(void)
 {
     static char *urls[] = {"http://127.0.0.1:1"};
 
+    setup_follower_without_auth();
     one_node.self.client_urls = urls; /* the state does not have them yet */
     one_node.self.n_client_urls = 1;
+}
+
+static void lose_leader(void)
+{
+    wait_until(raft_leader(node_raft(one_node.node)) == 0,
+               one_node_pass_ms(50));
+}
+
+TEST(J4_new_member_authorizes_after_a_read_index,
+     .runs = ARRAY_LENGTH(local_requests), .setup = setup_new_member)
+{
     expect_rejected_after(&local_requests[_i], ENABLE);
+    ck_assert_uint_eq(one_node.server->clients.n, 0);
+}
+
+TEST(new_member_serves_and_admits_a_client_after_a_read_index, .runs = 2,
+     .setup = setup_new_member)
+{
+    const char *user = _i == 0 ? NULL : "root";
+    struct call x;
+
+    receive(user != NULL ? ENABLE : PUT);
+    users_start(&x, RANGE, user, SERIALIZABLE);
+    one_node_until(one_node.read_index != 0);
+    one_node_receive_read_index(last_index);
+    ck_assert_int_eq(call_wait(&x), GRPC_OK);
+    ck_assert_uint_eq(one_node.server->clients.n, 1);
+    users_call(&x, WATCH, user, WATCH_A);
+    ck_assert_str_eq(x.text, "");
+}
+
+TEST(J4_new_member_serves_nothing_if_the_read_index_fails,
+     .runs = ARRAY_LENGTH(local_requests), .setup = setup_new_member)
+{
+    struct call x;
+
+    users_call(&x, local_requests[_i].method, NULL, local_requests[_i].text);
+    ck_assert_int_eq(x.n_messages, 0);
+    ck_assert_int_eq(x.code, GRPC_UNAVAILABLE);
+}
+
+TEST(new_member_without_a_leader_reports_its_status_and_holds_other_requests,
+     .setup = setup_new_member)
+{
+    static struct call x, list;
+    struct statedb **db = &one_node.service->config.statedb; /* for its size */
+
+    ck_assert_int_eq(statedb_open(fake_node_state_path(), NULL, 1, 1, db,
+                                  x.text, sizeof(x.text)),
+                     STATEDB_OK);
+    lose_leader();
+    users_start(&list, "/etcdserverpb.Cluster/MemberList", NULL, "{}");
+    users_start(&x, "/etcdserverpb.Maintenance/Status", NULL, "{}");
+    ck_assert_int_eq(call_wait(&x), GRPC_OK);
+    users_start(&x, "/grpc.health.v1.Health/Check", NULL, "{}");
+    ck_assert_int_eq(call_wait(&x), GRPC_OK);
+    ck_assert(!list.closed);
+
+    one_node_pass_ms(3 * one_node.config.election_ms);
+    call_metadata[0] = "hasleader";
+    call_metadata[1] = "true";
+    users_call(&x, RANGE, NULL, SERIALIZABLE);
+    ck_assert_str_eq(x.text, status_text(ST_NO_LEADER));
+    statedb_close(*db);
+}
+
+/* The member may get in sync between the headers and the body of a request. */
+static const struct {
+    bool is_auth_on, is_new, gets_in_sync;
+    const char *user, *error; /* without an error, the put remains pending */
+} large_puts[] = {
+    {true, true, true, NULL, NOBODY},
+    {true, true, true, "invalid", "etcdserver: invalid auth token"},
+    {true, true, true, "root", ""},
+    {true, true, false, NULL, ""},
+    {true, false, false, "root", ""},
+    {false, true, true, NULL, ""},
+};
+
+TEST(large_request_is_rejected_early_only_if_it_surely_lacks_credentials,
+     .runs = ARRAY_LENGTH(large_puts), .setup = setup_new_member)
+{
+    static uint8_t value[10000];
+    static struct call x;
+    const char *user = large_puts[_i].user;
+    char *token;
+
+    one_node.self.n_client_urls = large_puts[_i].is_new;
+    receive(large_puts[_i].is_auth_on ? ENABLE : PUT);
+    token = user != NULL ? users_token(user) : NULL;
+    call_open(&x, "/etcdserverpb.KV/Put",
+              token != NULL ? (const char *[]){"token", token, NULL} : NULL);
+    free(token);
+    one_node_until(one_node.server->stats.calls > 0);
+    if (large_puts[_i].gets_in_sync) {
+        one_node_confirm_in_sync();
+    }
+    rpc_call_send(x.call, &PUT_REQUEST(.key = text_bytes("k"),
+                                       .value = {sizeof(value), value})
+                               .base);
+    rpc_call_half_close(x.call);
+    one_node_settle();
+    ck_assert_str_eq(x.text, large_puts[_i].error);
+    ck_assert(x.closed == (x.text[0] != '\0'));
+}
+
+TEST(partitioned_member_ends_a_stream_whose_token_it_cannot_check,
+     .setup = setup_follower)
+{
+    static struct call x;
+
+    users_start(&x, WATCH, "root", WATCH_A);
+    one_node_until(x.n_messages == 1);
+    one_node.now_ms += 2 * TOKEN_TTL_MS; /* as after SIGSTOP */
+    users_send(&x, WATCH, WATCH_A);
+    one_node_until(x.closed || x.n_messages == 2);
+    ck_assert_str_eq(x.text, status_text(ST_NOT_CAUGHT_UP));
 }
 
 TEST(J4_restarted_member_waits_for_the_change_in_its_log,
@@ -493,19 +626,61 @@ TEST(member_that_lost_entries_authorizes_after_a_read_index,
 }
 
 TEST(restart_without_quorum_serves_reads_unless_permissions_change, .runs = 2,
-     .setup = setup_follower_without_auth)
+     .setup = setup_new_member)
 {
     const char *error = _i == 0 ? "" : status_text(ST_NOT_CAUGHT_UP);
     struct call x;
 
+    receive(
+        "{\"by_member\":true,\"member_publish\":{\"id\":1,\"client_urls\":" URLS
+        "}}");
     receive_entry(_i == 0 ? PUT : ENABLE, false);
-    wait_until(raft_leader(node_raft(one_node.node)) == 0,
-               one_node_pass_ms(50));
+    lose_leader();
     one_node_restart_service();
     users_call(&x, RANGE, NULL, SERIALIZABLE);
     ck_assert_str_eq(x.text, error);
     users_call(&x, WATCH, NULL, WATCH_A);
     ck_assert_str_eq(x.text, error);
+}
+
+TEST(restarted_member_serves_once_the_change_is_applied_or_truncated, .runs = 2,
+     .setup = one_node_setup_without_leader)
+{
+    const struct slice change = arena_pack(
+        &one_node.arena,
+        &users_command("{\"auth\":{\"role_add\":{\"name\":\"r\"}}}")->base);
+    struct raft_entry entries[] = {
+        {.index = 2, .term = 1, .type = RAFT_ENTRY_NOOP},
+        {.index = 3,
+         .term = 1,
+         .type = RAFT_ENTRY_COMMAND,
+         .data = change.data,
+         .size = change.size},
+    };
+    struct raft_message append = {.type = RAFT_APPEND_ENTRIES,
+                                  .from = 2,
+                                  .to = 1,
+                                  .term = 2,
+                                  .log_index = 1,
+                                  .log_term = 1,
+                                  .entries = entries,
+                                  .n_entries = 2};
+    struct call x;
+
+    one_node_receive(append);
+    one_node_settle();
+    one_node_restart_service();
+    if (_i == 1) { /* a new leader replaces both entries */
+        append.term = entries[0].term = 3;
+        append.n_entries = 1;
+    }
+    append.commit = 1 + append.n_entries;
+    ck_assert_int_eq(node_step(one_node.node,
+                               append_seal(node_raft(one_node.node), &append)),
+                     RAFT_OK);
+    one_node_until(applier_index(one_node.applier) == append.commit);
+    users_call(&x, WATCH, NULL, WATCH_A);
+    ck_assert_str_eq(x.text, "");
 }
 
 /* The leader applies one of the large entries in each iteration. */
