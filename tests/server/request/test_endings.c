@@ -14,6 +14,7 @@
 
 #include "proto/rpc/server.h"
 #include "server/gateway/gateway.h"
+#include "server/kv/cache.h"
 #include "server/locks/waiters.h"
 #include "server/node/read.h"
 #include "server/node/state.h"
@@ -515,6 +516,158 @@ TEST(event_after_the_end_of_a_call_reaches_no_client,
         disconnect();
     }
     until(rpc_server_memory(one_node.server)->used == 0);
+}
+
+/* ---- every method, canceled after every step of the member --------------- */
+
+#define STEPS 40
+#define EVENT_STEP 10 /* by then, a call for a lock is in its queue */
+
+/* Requests by the end of the method's path. The default is an empty one. */
+static const char *const requests[][2] = {
+    {"/Put", "{\"key\":<a>}"},
+    {"/Range", "{\"key\":<a>,\"revision\":2}"},
+    {"/RangeStream", "{\"key\":<a>,\"revision\":2}"},
+    {"/Txn", "{\"compare\":[{\"key\":<cold/1>,\"target\":\"VALUE\"}]}"},
+    {"/Compact", "{\"revision\":2,\"physical\":true}"},
+    {".Watch/Watch", "{\"create_request\":{\"key\":<lock/1>}}"},
+    {"/LeaseTimeToLive", "{\"ID\":1,\"keys\":true}"},
+    {"/Renew", "{\"leases\":[1,2]}"},
+    {"/UserAdd", "{\"name\":\"new\",\"password\":\"x\"}"},
+    {"/Authenticate", "{\"name\":\"admin\",\"password\":\"x\"}"},
+    {"/Lock", "{\"name\":<lock>,\"lease\":2}"},
+    {"/Acquire", "{\"name\":<lock>,\"lease\":2}"},
+    {"/Campaign", "{\"name\":<lock>,\"lease\":2}"},
+    {"/Inspect", "{\"name\":<lock>}"},
+    {"/Subscribe", "{\"block\":1}"},
+    {"/Leader", "{\"name\":<cold>}"},
+    {"/Observe", "{\"name\":<cold>}"},
+};
+
+static const char *request_for(const char *method)
+{
+    for (size_t i = 0; i < ARRAY_LENGTH(requests); i++) {
+        const char *found = strstr(method, requests[i][0]);
+
+        if (found != NULL && strcmp(found, requests[i][0]) == 0) {
+            return requests[i][1];
+        }
+    }
+    return "{}";
+}
+
+/* A step is a tick, or one part of an event loop iteration. */
+static void run_step(unsigned step, bool waits_for_threads)
+{
+    if (step == EVENT_STEP) {
+        one_node.slept_ms += 3000; /* a grant needs a new lease query */
+        release_lock();
+    }
+    if (step % 5 == 0) {
+        (void)node_iteration(one_node.node);
+    } else if (step % 5 == 1) {
+        (void)api_iteration(one_node.api);
+    } else if (step % 5 == 2) {
+        (void)fake_node_sync(&one_node);
+    } else if (step % 5 == 3) {
+        one_node.now_ms += 50;
+        test_clock_advance(50);
+        node_tick(one_node.node);
+        api_tick(one_node.api);
+    } else {
+        (void)poll(NULL, 0, waits_for_threads ? 1 : 0);
+        iterate();
+    }
+}
+
+/* A cancellation by the client would take effect only in the event loop. */
+static void abort_call(void *was_waiting, struct rpc_call *c)
+{
+    rpc_call_abort(c, GRPC_CANCELLED, "canceled");
+    *(bool *)was_waiting = true;
+}
+
+/* Returns false if the call has ended by itself within that many steps. */
+static bool cancel_after(unsigned n_steps, const char *method)
+{
+    static struct call x;
+    bool was_waiting = false;
+
+    users_apply("{\"put\":{\"key\":<lock/1>,\"lease\":1}}");
+    one_node.slept_ms += 3000; /* the member is no longer in sync */
+    end_hash();
+    pause_node();
+    users_start(&x, method, "admin", request_for(method));
+    until(count_calls() > 0 || x.closed);
+    for (unsigned i = 0; i < STEPS; i++) {
+        if (i == n_steps) {
+            rpc_server_each_call(one_node.server, abort_call, &was_waiting);
+            ck_assert(i > 0 || !has_read());
+            ck_assert(!was_waiting ||
+                      node_newest_lease_query(one_node.node) == NULL);
+        }
+        run_step(i, i < n_steps);
+    }
+    resume_node();
+    (void)poll(NULL, 0, 1); /* all threads do their jobs */
+    until(x.closed && node_pending_proposals(one_node.node) == 0 &&
+          !has_backup());
+    ck_assert(!was_waiting || one_node_get("lock/2").version == 0);
+    users_apply("{\"delete_range\":{\"key\":<lock/2>}}");
+    return was_waiting;
+}
+
+/* AuthDisable would invalidate the token of all further calls. */
+static void cancel_after_each_step(void *context, const struct rpc_method *m,
+                                   const struct rpc_method_stats *stats)
+{
+    unsigned n = 0;
+
+    (void)context;
+    (void)stats;
+    printf("%s\n", m->path);
+    fflush(stdout);
+    while (n < STEPS && strstr(m->path, "AuthDisable") == NULL &&
+           cancel_after(n, m->path)) {
+        n++;
+    }
+    ck_assert(n > 0 || m->on_close == service_closed);
+}
+
+/* This is a single run, so that a sample of the rows leaves out no method. */
+TEST(each_call_can_be_canceled_after_each_step_of_the_member)
+{
+    one_node.service->config.entry_history = one_node.history;
+    kv_set_cache_max(applier_kv(one_node.applier), 1);
+    users_apply(arena_printf(
+        &one_node.arena, "{\"put\":{\"key\":<cold/1>,\"value\":<%0999d>}}", 0));
+    one_node.in_steps = true;
+    rpc_server_each_method(one_node.server, cancel_after_each_step, NULL);
+    rpc_channel_free(one_node.channel);
+    one_node.channel = NULL;
+    until(rpc_server_memory(one_node.server)->used == 0);
+}
+
+/* These requests wait before any method has them. The first one is rejected
+ * only after a read index. */
+TEST(request_can_be_canceled_while_it_waits_outside_a_method, .runs = 4)
+{
+    static const char *const paths[] = {NULL, "/health", "/readyz", "/metrics"};
+
+    pause_node();
+    client.protocol = paths[_i] == NULL ? GRPC : JSON_OVER_HTTP1;
+    if (client.protocol == GRPC) {
+        users_start(&client.grpc, "/etcdserverpb.KV/Range", "invalid", "{}");
+    } else {
+        client.fd =
+            wire_connect((struct wire_socket){.address = one_node.address});
+        dprintf(client.fd, "GET %s HTTP/1.1\r\n\r\n", paths[_i]);
+    }
+    until(has_read() || tasks_are_ready(node_tasks(one_node.node)));
+    reset();
+    until(!has_read() && !tasks_are_ready(node_tasks(one_node.node)));
+    test_clock_advance(TIMEOUT_MS);
+    one_node_settle();
 }
 
 static void on_rejected(struct rpc_call *c, enum grpc_code code,
