@@ -188,6 +188,17 @@ TEST(J1_every_method_with_a_sequence_is_replayed,
     ck_assert(have_same_response(&first, &again));
 }
 
+TEST(replay_of_a_release_reports_whether_it_has_released_the_lock)
+{
+    users_apply("{\"lock_acquire\":" ACQUIRE "}");
+    for (int i = 0; i < 4; i++) {
+        struct call x = send_with(i < 2 ? "1" : "2", LOCK "Release", RELEASE);
+
+        ck_assert(((Pawl__V1__ReleaseResponse *)x.message)->released ==
+                  (i < 2));
+    }
+}
+
 static void check_listed(void *context, const struct rpc_method *m,
                          const struct rpc_method_stats *stats)
 {

@@ -551,6 +551,31 @@ TEST(lookahead_stops_before_a_command_that_orphans_the_leases)
     state_machine_release(&own);
 }
 
+TEST(I3_lookahead_finds_the_revoke_of_a_lease_that_was_not_granted_yet)
+{
+    uint8_t data[100];
+    struct raft_entry grant = {.index = applier_index(m.applier) + 1};
+    struct raft_entry revoke = {
+        .index = grant.index + 1, .type = RAFT_ENTRY_COMMAND, .data = data};
+
+    grant.type = RAFT_ENTRY_NOOP; /* a grant revokes nothing either */
+    revoke.size =
+        pawl__command__v1__command__pack(REVOKE_COMMAND(.id = 7), data);
+    applier_look_ahead(m.applier, &grant);
+    applier_look_ahead(m.applier, &revoke);
+    state_machine_grant(&m, 7, 60);
+    ck_assert(!applier_keeps_lease(m.applier, 7, revoke.index));
+}
+
+TEST(checkpoint_with_a_missing_remaining_time_is_rejected)
+{
+    state_machine_grant(&m, 7, 60);
+    ck_assert_int_ne(
+        state_machine_command(
+            &m, CHECKPOINT_COMMAND(.n_ids = 1, .ids = &(int64_t){7})),
+        ST_OK);
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);

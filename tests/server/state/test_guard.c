@@ -72,6 +72,7 @@ TEST(I8_delete_that_only_overlaps_a_prefix_is_rejected)
         {"c", "d/", ST_OK, ST_OK}, /* the end is not a part of the range */
         {"d0", "f/", ST_OK, ST_OK},
         {"d/z", "d/a", ST_OK, ST_OK}, /* empty */
+        {"d/z", "d/z", ST_OK, ST_OK},
         {"c", "d/a", ST_GUARDED, ST_OK},
         {"d/z", "e", ST_GUARDED, ST_OK},
         {"a", "e", ST_GUARDED, ST_OK}, /* two guards of one lock */
@@ -94,6 +95,20 @@ TEST(I8_delete_that_only_overlaps_a_prefix_is_rejected)
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     cmd.delete_range = &rest;
     ck_assert_int_eq(state_machine_command(&m, &cmd), ST_GUARDED);
+    rest.range_end = (ProtobufCBinaryData){2, (uint8_t[]){0, 1}}; /* empty */
+    ck_assert_int_eq(state_machine_command(&m, &cmd), ST_OK);
+}
+
+TEST(removal_of_a_guard_keeps_the_others)
+{
+    state_machine_guard(&m, "d/", NULL);
+    ck_assert_uint_eq(applier_guards(m.applier)->n, 2);
+    use_token_of_l();
+    ck_assert_int_eq(state_machine_delete(&m, "a", "g"), ST_GUARDED);
+    for (int i = 0; i < 2; i++) {
+        state_machine_guard(&m, "f/", NULL);
+        ck_assert(m.out.guard_changed == (i == 0));
+    }
 }
 
 TEST(both_lists_of_a_transaction_count)
@@ -140,6 +155,20 @@ TEST(guard_must_overlap_neither_another_one_nor_its_queue)
     ck_assert_uint_eq(applier_digest(m.applier), digest);
     ck_assert_int_eq(state_machine_guard(&m, "job-data/", "job"), ST_OK);
     ck_assert_uint_ne(applier_digest(m.applier), digest);
+}
+
+TEST(sizes_of_the_prefix_and_the_lock_name_are_limited)
+{
+    const char *name =
+        arena_printf(&m.arena, "%0*d", GUARD_NAME_BYTES_MAX + 1, 0);
+
+    ck_assert_int_eq(state_machine_guard(&m, name, "l"),
+                     ST_INVALID_GUARD_PREFIX);
+    ck_assert_int_eq(state_machine_guard(&m, "p", name), ST_INVALID_GUARD_LOCK);
+    ck_assert_int_eq(guard_check(&(struct guard){.prefix = slice_of_text("p")}),
+                     ST_INVALID_GUARD_LOCK);
+    ck_assert_int_eq(state_machine_guard(&m, name + 1, "l"), ST_OK);
+    ck_assert_int_eq(state_machine_guard(&m, "p", name + 1), ST_OK);
 }
 
 TEST(number_of_guards_is_limited)

@@ -100,6 +100,8 @@ TEST(I6_extreme_ids_and_ttls_are_accepted_clamped_or_rejected)
     grant(-1, 0);
     ck_assert_int_eq(lease_ttl_s(ls, INT64_MAX), 1);
     ck_assert_int_eq(lease_ttl_s(ls, -1), 1);
+    lease_attach(ls, INT64_MAX, slice_of_text("a"));
+    ck_assert_uint_eq(lease_key_count(ls, INT64_MAX), 1);
     leases_start_clock(ls, UINT64_MAX / 2, 0, 0);
     ck_assert_int_eq(lease_remaining_s(ls, INT64_MIN, UINT64_MAX / 2),
                      LEASE_TTL_MAX_S);
@@ -151,6 +153,14 @@ TEST(LEA13_each_lease_lists_its_own_keys_in_byte_order)
     lease_detach(ls, 2, slice_of_text("b"));
     ck_assert_int_eq(lease_revoke(ls, 2), ST_OK);
     check_keys(1, 3, one);
+}
+
+TEST(J4_session_without_an_owner_is_open_to_each_user)
+{
+    ck_assert(!lease_is_session_of_another(ls, 1, 7));
+    grant(1, 10);
+    lease_set_owner(ls, 1, (struct lease_owner){.wanted_session = true});
+    ck_assert(!lease_is_session_of_another(ls, 1, 7));
 }
 
 /* ---- timed --------------------------------------------------------------- */
@@ -217,7 +227,9 @@ TEST(LEA5_I3_renewal_never_revives_an_expired_lease)
 
     grant(1, 10);
     leases_start_clock(ls, 0, 0, 0);
+    ck_assert(!lease_has_expired(ls, 1, 9999));
     /* The lease has expired, although that was not reported yet. */
+    ck_assert(lease_has_expired(ls, 1, 10000));
     ck_assert_int_eq(lease_renew(ls, 1, 10000), 0);
     ck_assert_uint_eq(expired(10000, &id), 1);
     ck_assert_int_eq(lease_renew(ls, 1, 10001), 0);
@@ -271,7 +283,7 @@ TEST(I2_expired_lease_is_reported_once_unless_it_is_rescheduled)
 
     grant(1, 10);
     leases_start_clock(ls, 0, 0, 0);
-    lease_expire_again(ls, 1, 5000); /* it was not told of */
+    lease_expire_again(ls, 1, 15000); /* it was not told of */
     ck_assert_uint_eq(expired(9999, &id), 0);
     ck_assert_uint_eq(expired(10000, &id), 1);
     ck_assert_uint_eq(expired(10000, &id), 0);
@@ -356,7 +368,8 @@ TEST(I3_keepalive_of_a_recorded_lease_waits_for_the_log)
     ck_assert(!leases_have_renewals(ls));
     ck_assert_int_eq(lease_renew(ls, 1, 100999), LEASE_RENEWS_LATER);
     ck_assert_int_eq(lease_renew(ls, 1, 101001), LEASE_RENEWS_LATER);
-    ck_assert(leases_have_renewals(ls));
+    ck_assert(leases_have_renewals(ls) && !lease_renewal_is_logged(ls, 1));
+    ck_assert(!lease_has_expired(ls, 1, 200000));
     ck_assert_uint_eq(expired(200000, &id), 0); /* not in the meantime */
     ck_assert(lease_is_renewing(ls, 1));
     ck_assert_uint_eq(apply_checkpoint(200000), 1);
@@ -365,6 +378,79 @@ TEST(I3_keepalive_of_a_recorded_lease_waits_for_the_log)
     leases_stop_clock(ls);
     leases_start_clock(ls, 0, 0, HOUR_MS);
     ck_assert_int_eq(lease_remaining_s(ls, 1, 0), 100);
+}
+
+TEST(lease_that_waits_for_a_checkpoint_is_in_it_once_after_a_renewal)
+{
+    int64_t id;
+
+    grant(1, 100);
+    leases_start_clock(ls, 0, 0, 0);
+    ck_assert_uint_eq(expired(6000, &id), 0); /* its keepalive is overdue */
+    /* No remaining time would mean a renewal. */
+    ck_assert_uint_eq(leases_to_log(ls, 100000, &id, &(uint64_t){0}, 1), 0);
+    ck_assert(lease_checkpoint_expiry(ls, 1, 100000));
+    ck_assert_int_eq(lease_renew(ls, 1, 6000), LEASE_RENEWS_LATER);
+    ck_assert_uint_eq(apply_checkpoint(6000), 1);
+}
+
+/* The checkpoint is proposed, or an earlier leader has committed it. */
+TEST(I3_keepalive_waits_for_each_checkpoint_that_a_later_leader_obeys,
+     .runs = 2)
+{
+    int64_t id;
+
+    grant(1, 100);
+    leases_start_clock(ls, 0, 0, 0);
+    ck_assert_uint_eq(expired(6000, &id), 0);
+    if (_i == 0) {
+        lease_mark_logged(ls, 1);
+    } else {
+        leases_stop_clock(ls);
+        lease_checkpoint_expiry(ls, 1, 100000);
+        leases_start_clock(ls, 0, 0, 0);
+    }
+    ck_assert_int_eq(lease_renew(ls, 1, 6000), LEASE_RENEWS_LATER);
+}
+
+TEST(deposed_leader_keeps_nothing_of_its_timers)
+{
+    int64_t id;
+
+    grant(1, 100);
+    grant(2, 1);
+    lease_checkpoint_expiry(ls, 1, 100000);
+    leases_start_clock(ls, 0, 0, 0);
+    ck_assert_int_eq(lease_renew(ls, 1, 0), LEASE_RENEWS_LATER);
+    ck_assert_uint_eq(expired(1000, &id), 1);
+    leases_stop_clock(ls);
+    ck_assert(!lease_is_renewing(ls, 1) && !lease_renewal_is_logged(ls, 2));
+    ck_assert(!lease_has_expired(ls, 2, 1000) && lease_renew(ls, 1, 0) == 0);
+    ck_assert_uint_eq(lease_expiry(ls, 2, 1000).ms, 2000);
+    leases_start_clock(ls, 0, 0, 0);
+    ck_assert_uint_eq(expired(100000, &id), 2);
+    leases_stop_clock(ls);
+    ck_assert_int_eq(lease_revoke(ls, 1), ST_OK);
+    lease_expire_again(ls, 2, 0); /* it must not use the old heap */
+}
+
+TEST(I2_lease_time_is_recorded_while_any_expiry_time_is)
+{
+    int64_t id;
+
+    for (id = 1; id <= 3; id++) {
+        grant(id, 100);
+    }
+    lease_checkpoint_expiry(ls, 1, 100000);
+    leases_start_clock(ls, 0, 0, 0);
+    ck_assert_uint_eq(expired(20000, &id), 0);
+    lease_checkpoint_expiry(ls, 2, 0);
+    ck_assert(leases_time_is_old(ls, 20000));
+    ck_assert_uint_eq(lease_expiry(ls, 2, 20000).ms, 120000);
+    ck_assert_int_eq(lease_revoke(ls, 3), ST_OK); /* it is overdue */
+    ck_assert(leases_time_is_old(ls, 20000));
+    ck_assert_int_eq(lease_revoke(ls, 1), ST_OK);
+    ck_assert(!leases_time_is_old(ls, 20000));
 }
 
 /*

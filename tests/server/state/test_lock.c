@@ -87,6 +87,7 @@ TEST(LCK1_the_key_is_name_and_lease_in_hex)
         ck_assert(slice_is(key, rows[i].key));
         ck_assert(lock_name_of_key(key, &name));
         ck_assert(slice_is(name, rows[i].name));
+        ck_assert_int_eq(lock_lease_of_key(key), rows[i].lease);
     }
 }
 
@@ -96,6 +97,7 @@ TEST(key_without_a_slash_is_not_a_lock)
 
     ck_assert(!lock_name_of_key(slice_of_text("job"), &name));
     ck_assert(!lock_name_of_key(slice_of_text(""), &name));
+    ck_assert(!lock_is_key(slice_of_text(&"job/1"[4]), 1, &name));
     state_machine_put(&m, "job", "", 0);
     ck_assert(!is_holder("job", 2));
 }
@@ -427,12 +429,16 @@ TEST(keys_put_by_etcd_clients_are_in_the_same_queue)
 static const struct slice ann = {(const uint8_t *)"ann", 3};
 
 /* 'x', 's', or a digit for the permits. */
+static uint32_t mode_of(char mode)
+{
+    return mode == 'x'   ? LOCK_EXCLUSIVE
+           : mode == 's' ? LOCK_SHARED
+                         : (uint32_t)(mode - '0');
+}
+
 static struct slice value_of(char mode)
 {
-    return lock_make_value(mode == 'x'   ? LOCK_EXCLUSIVE
-                           : mode == 's' ? LOCK_SHARED
-                                         : (uint32_t)(mode - '0'),
-                           ann, &m.arena);
+    return lock_make_value(mode_of(mode), ann, &m.arena);
 }
 
 static enum status ask(int64_t lease, struct slice value, bool try_only,
@@ -472,37 +478,139 @@ static bool load_pair(void *locks, const struct kv_change *pair)
     return true;
 }
 
-static const struct {
-    const char *modes, *before;
-    int leaves;
-    const char *after;
-} queues[] = {
-    {"sssx", "HHHw", 1, "HHw"},
-    {"sxs", "Hww", 0, "Hw"},       /* a reader overtakes no writer */
-    {"sxssx", "Hwwww", 1, "HHHw"}, /* that writer gives up */
-    {"xsssx", "Hwwww", 0, "HHHw"}, /* readers get it together */
-    {"2222", "HHww", 1, "HHw"},    /* any holder frees a permit */
-    {"2222", "HHww", 2, "HHw"},    /* a waiter frees none */
-    {"23333", "Hwwww", 0, "HHHw"}, /* another number is another mode */
-    {"s2s", "Hww", 0, "Hw"},
-    {"xx", "Hw", 1, "H"},
+#define QUEUE_MAX 4
+
+static const char all_modes[] = "xs23";
+
+/* A queue by the rules of lock.h, without an index. */
+struct model {
+    struct lock_key keys[QUEUE_MAX];
+    size_t n;
 };
 
-TEST(holders_are_the_front_of_the_queue_also_after_a_restart)
+static bool would_hold(const struct model *q, size_t n_older, uint32_t mode)
 {
-    for (size_t i = 0; i < ARRAY_LENGTH(queues); i++) {
-        struct locks *loaded = locks_new();
-
-        enqueue(queues[i].modes);
-        assert_queue(applier_locks(m.applier), queues[i].before);
-        state_machine_revoke(&m, 9 - queues[i].leaves, 0);
-        assert_queue(applier_locks(m.applier), queues[i].after);
-        kv_each(state_machine_kv(&m), load_pair, loaded);
-        locks_loaded(loaded);
-        assert_queue(loaded, queues[i].after);
-        locks_free(loaded);
-        state_machine_delete(&m, "job/", "job0");
+    for (size_t i = 0; i < n_older; i++) {
+        if (q->keys[i].mode != mode) {
+            return false;
+        }
     }
+    return n_older < mode;
+}
+
+static bool is_same_key(const struct lock_key *k, const struct lock_key *wanted)
+{
+    return slice_equal(k->key, wanted->key) && k->token == wanted->token &&
+           k->lease == wanted->lease && k->mode == wanted->mode &&
+           k->holds == wanted->holds;
+}
+
+static bool agrees_with_model(const struct locks *l, const struct model *q)
+{
+    struct slice name = slice_of_text("job");
+    struct lock_key k = {0};
+    struct lock_state ls;
+    size_t holders = 0;
+    bool ok = true;
+
+    for (size_t i = 0; i < q->n; i++) {
+        struct lock_key wanted = q->keys[i];
+
+        wanted.holds = would_hold(q, i, wanted.mode);
+        holders += wanted.holds;
+        ok &= lock_seek_key(l, name, k.token + 1, &k);
+        ok &= is_same_key(&k, &wanted);
+        ok &= locks_find_key(l, k.lock_number, k.token, k.lease, &k);
+        ok &= is_same_key(&k, &wanted);
+        for (size_t j = 0; j < q->n; j++) {
+            ok &= lock_is_holder(l, wanted.key, q->keys[j].token) ==
+                  (wanted.holds && j == i);
+        }
+    }
+    for (const char *c = all_modes; *c != '\0'; c++) {
+        ok &= lock_has_capacity(l, name, mode_of(*c)) ==
+              would_hold(q, q->n, mode_of(*c));
+    }
+    lock_inspect(l, name, &ls);
+    ok &= !lock_seek_key(l, name, k.token + 1, &k) && ls.held == (q->n > 0);
+    ok &= ls.queued == q->n && ls.holders == holders;
+    ok &= locks_waiting(l) == q->n - holders;
+    return ok && (q->n == 0 ||
+                  (ls.token == q->keys[0].token && ls.mode == q->keys[0].mode));
+}
+
+/* Checks the index of the applier, and the one that a restart would build. */
+static void check_model(const struct model *q, const char *modes)
+{
+    struct locks *loaded = locks_new();
+
+    kv_each(state_machine_kv(&m), load_pair, loaded);
+    locks_loaded(loaded);
+    ck_assert_msg(agrees_with_model(applier_locks(m.applier), q) &&
+                      agrees_with_model(loaded, q),
+                  "%s, with %zu keys left", modes, q->n);
+    locks_free(loaded);
+}
+
+/* Each of the 256 queues of four keys, and each key as the first to leave. */
+TEST(holders_are_the_front_of_each_queue_also_after_a_restart)
+{
+    for (size_t n = 0; n < 256 * QUEUE_MAX; n++) {
+        char modes[QUEUE_MAX + 1] = "";
+        struct model q = {0};
+
+        for (size_t i = 0; i < QUEUE_MAX; i++) {
+            struct lock_key *k = &q.keys[q.n++];
+
+            modes[i] = all_modes[(n >> 2 * i) % 4];
+            k->mode = mode_of(modes[i]);
+            k->lease = 9 - (int64_t)i;
+            k->key = lock_make_key(slice_of_text("job"), k->lease, &m.arena);
+            k->token = state_machine_revision(&m) + 1;
+            (void)ask(k->lease, value_of(modes[i]), false, false);
+            ck_assert(m.out.lock_acquire.acquired ==
+                      would_hold(&q, i, k->mode));
+        }
+        check_model(&q, modes);
+        while (q.n > 0) {
+            size_t i = n / 256 % q.n;
+
+            state_machine_revoke(&m, q.keys[i].lease, 0);
+            memmove(&q.keys[i], &q.keys[i + 1], (--q.n - i) * sizeof(*q.keys));
+            check_model(&q, modes);
+        }
+    }
+}
+
+/* A backup of etcd may have such keys. */
+TEST(keys_with_the_same_token_leave_their_queue_in_any_order)
+{
+    static const char *const keys[] = {"job/1", "job/2", "job/3"};
+    struct locks *l = locks_new();
+
+    for (int i = 0; i < 3; i++) {
+        load_pair(l, &(struct kv_change){.key = slice_of_text(keys[i]),
+                                         .create_revision = 2,
+                                         .lease = i + 1});
+    }
+    locks_loaded(l);
+    for (int i = 2; i >= 0; i -= 2) {
+        locks_update(l,
+                     &(struct kv_change){.key = slice_of_text(keys[i]),
+                                         .previous_lease = i + 1,
+                                         .replaced.create_revision = 2},
+                     0);
+        ck_assert_uint_eq(locks_waiting(l), (size_t)i / 2);
+    }
+    locks_free(l);
+}
+
+TEST(ELE3_campaign_with_an_unchanged_value_needs_no_further_revision)
+{
+    for (int i = 0; i < 3; i++) { /* the second one marks the key */
+        ck_assert_int_eq(ask(1, ann, false, true), ST_OK);
+    }
+    ck_assert_int_eq(state_machine_revision(&m), 3);
 }
 
 TEST(try_joins_holders_of_its_mode_but_overtakes_no_waiter)
@@ -562,6 +670,17 @@ TEST(put_cannot_change_the_mode_of_a_lock_key)
     ck_assert_int_eq(put_two("data", 0, "job/8", 8), ST_LOCK_MODE_MISMATCH);
     ck_assert_int_eq(
         state_machine_put(&m, "job/9", "pawl-lock: shared\nbob", 9), ST_OK);
+    ck_assert_int_eq(state_machine_command(
+                         &m, PUT_COMMAND(.key = text_bytes("job/9"), .lease = 9,
+                                         .ignore_value = true)),
+                     ST_OK);
+}
+
+TEST(ordinary_key_may_get_a_value_that_looks_like_a_mode)
+{
+    state_machine_put(&m, "data", "1", 0);
+    ck_assert_int_eq(state_machine_put(&m, "data", "pawl-lock: shared", 0),
+                     ST_OK);
 }
 
 TEST(only_an_exact_first_line_is_a_mode)
@@ -579,8 +698,11 @@ TEST(only_an_exact_first_line_is_a_mode)
         {"pawl-lock: shared!", LOCK_EXCLUSIVE, NULL},
         {"pawl-lock: permits=", LOCK_EXCLUSIVE, NULL},
         {"pawl-lock: permits=02", LOCK_EXCLUSIVE, NULL},
+        {"pawl-lock: permits=2x", LOCK_EXCLUSIVE, NULL},
+        {"pawl-lock: permits=90", 90, ""},
         {"pawl-lock: permits=4294967295", LOCK_EXCLUSIVE, NULL},
     };
+    const struct slice cut = {(const uint8_t *)"pawl-lock: permits=23", 20};
 
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
         struct lock_value v = lock_parse_value(slice_of_text(rows[i].value));
@@ -590,6 +712,7 @@ TEST(only_an_exact_first_line_is_a_mode)
         ck_assert(
             slice_is(v.owner, v.is_campaign ? rows[i].value : rows[i].owner));
     }
+    ck_assert_uint_eq(lock_parse_value(cut).mode, 2);
 }
 
 TEST(each_permit_may_write_and_a_shared_token_may_only_read)
@@ -652,7 +775,11 @@ TEST(a_waiter_that_gives_up_keeps_a_lock_it_got_meanwhile)
     state_machine_grant(&m, 2, 10);
     acquire("job", 1);
     acquire("job", 2);
+    state_machine_command(
+        &m, RELEASE_COMMAND(.key = text_bytes("job/1"), .token = 2,
+                            .only_if_waiting = true, .after_all_keys = true));
     state_machine_release_lock(&m, "job/1", 2, true, true);
+    ck_assert(is_holder("job/1", 2));
     ck_assert(!m.out.lock_release.released);
     ck_assert(lease_exists(state_machine_leases(&m), 1));
     state_machine_release_lock(&m, "job/2", 3, true, false);
@@ -686,6 +813,24 @@ TEST(abandoned_lock_is_released_unless_its_lease_asked_again)
     ck_assert(is_holder("job/2", 4));
 }
 
+TEST(retried_try_keeps_the_owner_and_protects_the_lock_from_the_first_call)
+{
+    enqueue("x");
+    ck_assert_int_eq(ask(9, slice_of_text(""), true, false), ST_OK);
+    ck_assert(slice_equal(state_machine_get(&m, "job/9").value, value_of('x')));
+    ck_assert(!abandon("job/9", 2));
+}
+
+TEST(expiry_revokes_a_lease_that_the_last_applied_entry_has_granted)
+{
+    state_machine_grant(&m, 1, 10);
+    ck_assert_int_eq(
+        state_machine_command(
+            &m, REVOKE_COMMAND(.id = 1, .expiry_term = m.term,
+                               .applied_index = applier_index(m.applier))),
+        ST_OK);
+}
+
 TEST(release_can_end_the_lease_too)
 {
     state_machine_acquire(&m, "job", 1, 10, false);
@@ -696,6 +841,18 @@ TEST(release_can_end_the_lease_too)
     ck_assert(!lease_exists(state_machine_leases(&m), 1));
     ck_assert_uint_eq(kv_count(state_machine_kv(&m)), 0);
     ck_assert_int_eq(state_machine_revision(&m), 4); /* one revision for both */
+}
+
+TEST(revoke_deletes_any_number_of_keys)
+{
+    for (int n = 0; n <= 33; n++) {
+        state_machine_grant(&m, 1, 10);
+        for (int i = 0; i < n; i++) {
+            state_machine_put(&m, arena_printf(&m.arena, "key%d", i), "", 1);
+        }
+        state_machine_revoke(&m, 1, 0);
+        ck_assert_uint_eq(kv_count(state_machine_kv(&m)), 0);
+    }
 }
 
 /* ---- tokens -------------------------------------------------------------- */
@@ -841,6 +998,8 @@ TEST(I8_token_of_a_waiter_does_not_permit_a_fenced_write)
     m.fence_key = "no\xff\"lock";
     ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_FENCED);
     ck_assert_ptr_nonnull(strstr(m.out.text, "\"no\\xff\\x22lock\""));
+    m.fence_key = arena_printf(&m.arena, "job/%01000d", 1);
+    ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_FENCED);
     m.fence_key = "";
     ck_assert_int_eq(state_machine_put(&m, "data", "", 0), ST_FENCED);
 }

@@ -98,9 +98,13 @@ TEST(lease_keeps_its_client_when_another_one_uses_it)
 
     (void)grant_all(NULL, GREEDY);
     claim = leases_claim(leases, 2, NULL, other);
-    ck_assert(lease_set_slot(
-        leases, &(struct lease_slot){.lease = 1, .slot = 5, .sequence = 5},
-        true));
+    /* A slot counts once, and only if it exists. */
+    for (int i = 0; i < 2; i++) {
+        lease_claim_assign(claim, 1, 5);
+        ck_assert(lease_set_slot(
+            leases, &(struct lease_slot){.lease = 1, .slot = 5, .sequence = 5},
+            true));
+    }
     lease_claim_assign(claim, 1, 0);
     lease_claim_assign(claim, 1, 5);
     lease_claim_free(claim);
