@@ -9,7 +9,7 @@
 #include "server/locks/waiters.h"
 #include "tests/server/fixture/lockers.h"
 #include "tests/server/fixture/state_machine.h"
-#include "tests/suite.h"
+#include "tests/server/fixture/users.h"
 
 static struct call a, b, c, x, seen;
 
@@ -206,9 +206,12 @@ TEST(ELE4_proclaim_is_rejected_unless_the_key_is_the_leaders)
     old.token--;
     ck_assert_int_eq(proclaim(&x, &old, "host3"), GRPC_UNKNOWN);
     ck_assert_str_eq(x.text, "election: not leader");
+    ck_assert_int_eq(x.outcome, RPC_OUTCOME_NOT_APPLIED);
     ck_assert(has_value(a.key, "host2"));
     resign(&x, &a);
     ck_assert_int_eq(proclaim(&x, &a, "host3"), GRPC_UNKNOWN);
+    ck_assert_int_eq(proclaim(&x, &(struct call){0}, "host3"), GRPC_UNKNOWN);
+    ck_assert_str_eq(x.text, "etcdserver: key is not provided");
 }
 
 TEST(ELE4_proclaim_keeps_the_lease)
@@ -266,6 +269,9 @@ TEST(ELE6_leader_is_the_oldest_candidate_or_an_error)
     ck_assert_str_eq(x.key, a.key);
     ck_assert_str_eq(x.value, "host1");
     ck_assert_int_eq(x.token, a.token);
+    ck_assert(x.lease == a.lease && x.revision == a.token + 1);
+    ck_assert_int_eq(((V3electionpb__LeaderResponse *)x.message)->kv->version,
+                     1);
 }
 
 TEST(ELE7_observe_sends_each_leader_and_each_value)
@@ -286,7 +292,20 @@ TEST(ELE7_observe_sends_each_leader_and_each_value)
     ck_assert_str_eq(seen.value, "host2");
     ck_assert_int_eq(seen.token, b.token);
     ck_assert(!seen.closed);
+    start_observe(&c, "job"); /* a later observer begins with that leader */
+    one_node_until(c.token == b.token);
     rpc_call_cancel(seen.call);
+}
+
+TEST(pawls_observer_also_learns_that_there_is_no_leader)
+{
+    users_start(&seen, "/pawl.v1.Election/Observe", NULL, "{\"name\":<job>}");
+    one_node_until(seen.n_messages == 1);
+    elect(&a, "host1");
+    one_node_until(seen.n_messages == 2);
+    resign(&x, &a);
+    one_node_until(seen.n_messages == 3);
+    ck_assert_ptr_null(((Pawl__V1__LeaderResponse *)seen.message)->kv);
 }
 
 TEST(ELE7_observe_begins_with_the_present_leader)
@@ -301,6 +320,91 @@ TEST(ELE7_observe_begins_with_the_present_leader)
     one_node_put("jobs", "", 0);
     one_node_settle();
     ck_assert_int_eq(seen.n_messages, 1);
+}
+
+static const char *large_value(char letter)
+{
+    return arena_printf(&one_node.arena, "%c%100000s", letter, "");
+}
+
+/* Both leaders get their values in one revision. */
+TEST(each_observer_gets_the_large_value_of_its_own_leader)
+{
+    Etcdserverpb__PutRequest put_a =
+        PUT_REQUEST(.key = text_bytes("a/1"),
+                    .value = text_bytes(large_value('a')));
+    Etcdserverpb__PutRequest put_b =
+        PUT_REQUEST(.key = text_bytes("b/1"),
+                    .value = text_bytes(large_value('b')));
+
+    start_observe(&a, "a");
+    start_observe(&b, "b");
+    one_node_apply(TXN_COMMAND(ON_SUCCESS(PUT_OP(&put_a), PUT_OP(&put_b))));
+    one_node_until(a.n_messages == 1 && b.n_messages == 1);
+    ck_assert(a.value[0] == 'a' && b.value[0] == 'b');
+    for (int i = 2; i <= 3; i++) {
+        one_node_put("b/1", large_value((char)('a' + i)), 0);
+        one_node_until(b.n_messages == i);
+        ck_assert_int_eq(b.value[0], 'a' + i);
+    }
+}
+
+/* Nothing is written to the connection while the values change. */
+TEST(slow_observer_skips_values_and_gets_the_last_one)
+{
+    one_node_put("job/1", "first", 0);
+    start_observe(&seen, "job");
+    one_node_until(seen.n_messages == 1);
+    for (char letter = 'a'; letter <= 'd'; letter++) {
+        struct fake_write put;
+
+        one_node_propose(&put,
+                         PUT_COMMAND(.key = text_bytes("job/1"),
+                                     .value = text_bytes(large_value(letter))));
+        wait_until(!api_iteration(one_node.api) && put.done, {
+            node_iteration(one_node.node);
+            fake_node_sync(&one_node);
+        });
+    }
+    wait_until(seen.value[0] == 'd', one_node_pass_ms(50));
+    ck_assert_int_eq(seen.n_messages, 3);
+}
+
+TEST(value_of_a_leader_is_read_from_disk_if_it_is_not_cached,
+     .setup = one_node_setup_with_state)
+{
+    struct kv *kv = applier_kv(one_node.applier);
+
+    one_node.service->config.entry_history = one_node.history;
+    kv_set_cache_max(kv, 1);
+    one_node_put("job/1", large_value('a'), 0);
+    wait_until(kv_is_cold(kv, slice_of_text("job/1")), one_node_pass_ms(50));
+    ck_assert_int_eq(ask_leader(&x, "job"), GRPC_OK);
+    start_observe(&seen, "job");
+    wait_until(seen.n_messages == 1, one_node_pass_ms(50));
+    ck_assert(x.value[0] == 'a' && seen.value[0] == 'a');
+}
+
+TEST(observer_fails_if_it_gets_no_read_index,
+     .setup = one_node_setup_without_leader)
+{
+    one_node_receive_heartbeat();
+    start_observe(&seen, "job");
+    wait_until(seen.closed, one_node_pass_ms(50));
+    ck_assert_int_eq(seen.code, GRPC_UNAVAILABLE);
+}
+
+TEST(all_observers_that_require_a_leader_fail_without_one,
+     .setup = one_node_setup_without_leader)
+{
+    call_metadata[0] = "hasleader";
+    call_metadata[1] = "true";
+    one_node_confirm_in_sync();
+    start_observe(&a, "job");
+    start_observe(&b, "job");
+    one_node_until(one_node.read_index != 0);
+    one_node_receive_read_index(1);
+    wait_until(a.closed && b.closed, one_node_pass_ms(50));
 }
 
 TEST(observers_of_the_empty_name_see_its_leader)

@@ -8,8 +8,9 @@
 
 #include "server/locks/waiters.h"
 #include "server/node/read.h"
+#include "server/statedb/statedb.h"
 #include "tests/server/fixture/lockers.h"
-#include "tests/suite.h"
+#include "tests/server/fixture/users.h"
 
 /* Acquire a free lock as a client. */
 static void hold(struct call *r, const char *name)
@@ -28,18 +29,36 @@ static void propose_release(struct fake_write *x, const struct call *held)
 
 /* ---- waiting for a lock -------------------------------------------------- */
 
-TEST(waiter_gets_the_lock_when_it_is_released)
+/* The second run has the longest name that is allowed. */
+TEST(waiter_gets_the_lock_when_it_is_released, .runs = 2)
+{
+    const char *name = arena_printf(&one_node.arena, "%*s",
+                                    _i == 0 ? 3 : LOCK_NAME_BYTES_MAX, "job");
+    struct call holder, waiter;
+
+    hold(&holder, name);
+    start_acquire(&waiter, name, 0);
+    one_node_until(queued(name) == 2);
+    one_node_apply(RELEASE_COMMAND(.key = bytes_of(inspect(name).holder),
+                                   .token = holder.token));
+    one_node_until(waiter.closed);
+    ck_assert(waiter.acquired);
+    ck_assert_int_eq(inspect(name).token, waiter.token);
+}
+
+/* The search for the queues of the deleted keys exceeds its work budget. */
+TEST(waiter_gets_the_lock_after_a_large_delete)
 {
     struct call holder, waiter;
-    struct fake_write release;
 
+    one_node_put(arena_printf(&one_node.arena, "a%4000s", ""), "", 0);
     hold(&holder, "job");
     start_acquire(&waiter, "job", 0);
     one_node_until(queued("job") == 2);
-    propose_release(&release, &holder);
+    node_tasks(one_node.node)->work_budget = 10;
+    one_node_delete("a", arena_printf(&one_node.arena, "%s!", holder.key));
     one_node_until(waiter.closed);
     ck_assert(waiter.acquired);
-    ck_assert_int_eq(inspect("job").token, waiter.token);
 }
 
 /* The lease may have expired while this machine slept. The remaining TTL of a
@@ -73,6 +92,44 @@ TEST(acquire_without_a_name_or_a_lease_has_its_own_error)
     start_acquire_with(&r, "job", ACQUIRE_REQUEST(.queue_only = true));
     ck_assert_int_eq(call_wait(&r), GRPC_INVALID_ARGUMENT);
     ck_assert_str_eq(r.text, status_text(ST_MISSING_LOCK_LEASE));
+}
+
+TEST(acquire_accepts_one_valid_mode)
+{
+    const Pawl__V1__AcquireRequest invalid[] = {
+        ACQUIRE_REQUEST(.lease = 5, .permits = -1),
+        ACQUIRE_REQUEST(.lease = 5, .permits = LOCK_PERMITS_MAX + 1),
+        ACQUIRE_REQUEST(.lease = 5, .permits = 1, .shared = true),
+        ACQUIRE_REQUEST(.lease = 5, .campaign = true, .shared = true),
+    };
+    struct call r;
+
+    one_node_grant(5, 60);
+    for (size_t i = 0; i < ARRAY_LENGTH(invalid); i++) {
+        start_acquire_with(&r, "job", invalid[i]);
+        ck_assert_int_eq(call_wait(&r), GRPC_INVALID_ARGUMENT);
+    }
+    start_acquire_with(
+        &r, "job", ACQUIRE_REQUEST(.lease = 5, .permits = LOCK_PERMITS_MAX));
+    ck_assert_int_eq(call_wait(&r), GRPC_OK);
+    ck_assert_uint_eq(inspect("job").mode, LOCK_PERMITS_MAX);
+}
+
+TEST(break_needs_a_reason_of_1_to_1024_bytes)
+{
+    static const int sizes[] = {0, 1025, 1024};
+    struct call holder, x;
+
+    hold(&holder, "job");
+    for (size_t i = 0; i < ARRAY_LENGTH(sizes); i++) {
+        users_call(&x, "/pawl.v1.Lock/BreakLock", NULL,
+                   arena_printf(&one_node.arena,
+                                "{\"key\":<%s>,\"token\":2,\"reason\":\"%*s\"}",
+                                holder.key, sizes[i], ""));
+        ck_assert(inspect("job").held == (sizes[i] != 1024));
+    }
+    ck_assert(((Pawl__V1__ReleaseResponse *)x.message)->released);
+    ck_assert_int_eq(x.revision, 3);
 }
 
 /* The first call gets its response (0), or its client disconnects before (1).
@@ -109,6 +166,28 @@ TEST(key_of_queue_only_stays_before_later_waiters, .runs = 2)
     rpc_call_cancel(later.call);
 }
 
+/* The new key of lease 5 is behind that of the next waiter. */
+TEST(waiter_whose_key_is_deleted_and_put_again_gets_no_grant)
+{
+    struct call holder, replaced, next;
+    struct fake_write writes[3];
+
+    one_node_grant(5, 60);
+    hold(&holder, "job");
+    start_acquire(&replaced, "job", 5);
+    one_node_until(queued("job") == 2);
+    start_acquire(&next, "job", 0);
+    one_node_until(queued("job") == 3);
+    one_node_propose(&writes[0], DELETE_COMMAND(.key = text_bytes("job/5")));
+    one_node_propose(&writes[1],
+                     PUT_COMMAND(.key = text_bytes("job/5"), .lease = 5));
+    propose_release(&writes[2], &holder);
+    one_node_until(replaced.closed && next.closed);
+    ck_assert(next.acquired);
+    ck_assert_str_eq(replaced.text, status_text(ST_LOCK_LOST));
+    ck_assert_int_eq(replaced.outcome, RPC_OUTCOME_NOT_APPLIED);
+}
+
 TEST(lock_below_another_lock_does_not_hold_it)
 {
     struct call below, above;
@@ -131,6 +210,12 @@ TEST(try_returns_at_once_while_another_call_waits_with_its_lease)
     start_acquire_with(&try, "job", rq);
     ck_assert_int_eq(call_wait(&try), GRPC_OK);
     ck_assert(!try.acquired);
+    ck_assert_int_eq(((Pawl__V1__AcquireResponse *)try.message)->holder_token,
+                     holder.token);
+    rq.lease = 6; /* a lease without a key gets none */
+    one_node_grant(6, 60);
+    start_acquire_with(&try, "job", rq);
+    ck_assert(call_wait(&try) == GRPC_OK && queued("job") == 2);
     propose_release(&release, &holder);
     one_node_until(waiter.closed); /* its key was still in the queue */
     ck_assert(waiter.acquired);
@@ -151,6 +236,207 @@ TEST(lease_that_the_lock_did_not_grant_outlives_the_wait)
     one_node_until(queued("job") == 1);
     ck_assert(one_node_get("mine").version > 0);
     ck_assert(lease_exists(applier_leases(one_node.applier), 5));
+}
+
+/* ---- what the service reports about a queue ------------------------------ */
+
+#define QUEUE_MAX 3
+#define PAWL(type, name, ...)                                                  \
+    MESSAGE(Pawl__V1__##type, pawl__v1__##name, __VA_ARGS__)
+
+/* The model of the queue of "job". */
+static Pawl__V1__LockKey *model[QUEUE_MAX];
+static int64_t n_model, n_holders;
+
+/* A key holds the lock if all older keys have its mode, and leave a permit. */
+static void find_holders(void)
+{
+    n_holders = 0;
+    for (int64_t i = 0; i < n_model; i++) {
+        Pawl__V1__LockKey *k = model[i];
+
+        k->holds = i == n_holders && k->shared == model[0]->shared &&
+                   k->permits == model[0]->permits &&
+                   (k->shared || i < MAX(k->permits, 1));
+        n_holders += k->holds;
+    }
+}
+
+/* The wanted message has no header, which is the first field of a response. */
+static void expect_response(struct call *c, const ProtobufCMessage *wanted)
+{
+    uint8_t packed[500];
+    size_t size = protobuf_c_message_pack(wanted, packed), header_size;
+
+    ck_assert_int_eq(call_wait(c), GRPC_OK);
+    header_size = 2 + (size_t)c->response[1];
+    ck_assert_msg(c->revision > 0 && c->response_size == header_size + size &&
+                      memcmp(c->response + header_size, packed, size) == 0,
+                  "wrong %s", wanted->descriptor->name);
+}
+
+static void expect_check(int64_t token)
+{
+    Pawl__V1__CheckRequest rq = PAWL(CheckRequest, check_request,
+                                     .name = text_bytes("job"), .token = token);
+    Pawl__V1__CheckResponse rs = PAWL__V1__CHECK_RESPONSE__INIT;
+    struct call x;
+
+    for (int64_t i = 0; i < n_holders; i++) {
+        rs.held |= model[i]->token == token && !model[i]->orphaned;
+        rs.holder = model[0]->key;
+        rs.holder_token = model[0]->token;
+        rs.owner = model[0]->owner;
+        rs.waiters = n_model - n_holders;
+    }
+    call_start(&x, "/pawl.v1.Lock/Check", &rq.base);
+    expect_response(&x, &rs.base);
+}
+
+static void expect_inspect(int64_t limit)
+{
+    Pawl__V1__InspectRequest rq =
+        PAWL(InspectRequest, inspect_request, .name = text_bytes("job"),
+             .limit = limit);
+    Pawl__V1__InspectResponse rs = PAWL__V1__INSPECT_RESPONSE__INIT;
+    struct call x;
+
+    rs.more = limit > 0 && limit < n_model;
+    rs.keys = model;
+    rs.n_keys = (size_t)(rs.more ? limit : n_model);
+    call_start(&x, "/pawl.v1.Lock/Inspect", &rq.base);
+    expect_response(&x, &rs.base);
+}
+
+static void expect_list(void)
+{
+    Pawl__V1__ListRequest rq =
+        PAWL(ListRequest, list_request, .prefix = text_bytes("j"));
+    Pawl__V1__LockSummary job =
+        PAWL(LockSummary, lock_summary, .name = text_bytes("job"),
+             .holder = model[0], .holders = n_holders,
+             .waiters = n_model - n_holders);
+    Pawl__V1__LockSummary *list = &job;
+    struct call x;
+
+    call_start(&x, "/pawl.v1.Lock/List", &rq.base);
+    expect_response(&x, &PAWL(ListResponse, list_response, .locks = &list,
+                              .n_locks = n_model > 0)
+                             .base);
+}
+
+/* Kind 0 is exclusive, 1 is shared, 2 has two permits, and 3 is a campaign. */
+static void join(int64_t lease, int kind)
+{
+    Pawl__V1__LockKey *k = arena_alloc(&one_node.arena, sizeof(*k));
+    struct call x;
+
+    one_node_grant(lease, 60);
+    *k = PAWL(
+        LockKey, lock_key, .lease = lease, .since = one_node.wall_s,
+        .key = text_bytes(arena_printf(&one_node.arena, "job/%d", (int)lease)),
+        .owner = text_bytes(&"abc"[n_model]),
+        .token = kv_revision(applier_kv(one_node.applier)) + 1,
+        .shared = kind == 1, .permits = kind == 2 ? 2 : 0,
+        .campaign = kind == 3);
+    model[n_model++] = k;
+    find_holders();
+    start_acquire_with(&x, "job",
+                       ACQUIRE_REQUEST(.lease = lease, .queue_only = true,
+                                       .value = k->owner, .shared = k->shared,
+                                       .permits = k->permits,
+                                       .campaign = k->campaign));
+    expect_response(
+        &x, &PAWL(AcquireResponse, acquire_response, .acquired = k->holds,
+                  .key = k->key, .token = k->token, .lease = lease, .ttl = 60,
+                  .holder = k->holds ? model[0]->key : text_bytes(""),
+                  .holder_token = k->holds ? model[0]->token : 0)
+                 .base);
+}
+
+static void expect_queue(void)
+{
+    int64_t revision = kv_revision(applier_kv(one_node.applier));
+
+    find_holders();
+    for (int64_t i = 0; i <= n_model; i++) {
+        expect_check(i < n_model ? model[i]->token : revision + 1);
+        expect_inspect(i);
+    }
+    expect_check(1);
+    expect_list();
+}
+
+/* Each of the 64 queues of three keys, while its keys leave one by one. */
+TEST(check_inspect_and_list_agree_with_the_model_of_each_queue)
+{
+    struct call before, after;
+
+    hold(&before, "i");
+    hold(&after, "k");
+    one_node.wall_s = 1000;
+    for (int n = 0; n < 64; n++) {
+        for (int i = 0; i < QUEUE_MAX; i++) {
+            join(9 - i, (n >> 2 * i) % 4);
+        }
+        expect_queue();
+        while (n_model > 0) {
+            one_node_revoke(model[0]->lease);
+            memmove(model, model + 1, (size_t)--n_model * sizeof(model[0]));
+            expect_queue();
+        }
+    }
+}
+
+TEST(I9_token_from_before_a_recovery_is_orphaned_also_after_a_restart,
+     .setup = one_node_setup_with_state)
+{
+    struct applier *loaded = applier_new();
+
+    join(5, 0);
+    one_node_apply(SKIP_COMMAND(.revision = 1000));
+    model[0]->orphaned = true;
+    expect_queue();
+    one_node_pass_ms(2000);
+    ck_assert_int_eq(statedb_load(one_node.statedb, loaded), STATEDB_OK);
+    ck_assert(lease_is_orphaned(applier_leases(loaded), 5));
+    applier_free(loaded);
+}
+
+TEST(list_has_the_readable_locks_with_the_prefix_up_to_the_limit,
+     .setup = users_setup)
+{
+    static const struct {
+        const char *user, *request, *names;
+    } rows[] = {
+        {"root", "{}", "Z a/x a/xy a/y b "},
+        {"rita", "{}", "a/x a/xy a/y "},
+        {"root", "{\"prefix\":<a/x>}", "a/x a/xy "},
+        {"rita", "{\"limit\":2}", "a/x a/xy ..."},
+    };
+    static const char *const names[] = {"b", "a/xy", "a/y", "a/x", "Z"};
+
+    for (size_t i = 0; i < ARRAY_LENGTH(names); i++) {
+        users_apply(arena_printf(
+            &one_node.arena, "{\"lock_acquire\":{\"name\":<%s>,\"lease\":11}}",
+            names[i]));
+    }
+    for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
+        const Pawl__V1__ListResponse *rs;
+        const char *found = "";
+        struct call x;
+
+        users_call(&x, "/pawl.v1.Lock/List", rows[i].user, rows[i].request);
+        rs = (const void *)x.message;
+        for (size_t k = 0; k < rs->n_locks; k++) {
+            found = arena_printf(&one_node.arena, "%s%.*s ", found,
+                                 (int)rs->locks[k]->name.len,
+                                 rs->locks[k]->name.data);
+        }
+        found =
+            arena_printf(&one_node.arena, "%s%s", found, rs->more ? "..." : "");
+        ck_assert_str_eq(found, rows[i].names);
+    }
 }
 
 /* ---- clients that disconnect --------------------------------------------- */
@@ -229,7 +515,10 @@ TEST(waiter_of_a_frozen_store_leaves_after_the_alarm, .runs = 2)
     ck_assert_uint_eq(queued("job"), 2);
     if (_i == 0) {
         set_frozen(false);
-        one_node_pass_ms(50);
+        one_node.disk_hangs = true;
+        one_node_pass_ms(200);
+        ck_assert_uint_eq(node_pending_proposals(one_node.node), 1);
+        one_node.disk_hangs = false;
         one_node_until(queued("job") == 1);
     }
 }
@@ -398,6 +687,20 @@ TEST(wait_fails_if_nothing_is_applied_for_a_long_time,
     ck_assert_str_eq(waiter.text, status_text(ST_TIMEOUT));
 }
 
+TEST(removal_of_a_key_is_forwarded_again_if_it_is_lost,
+     .setup = setup_with_holder)
+{
+    struct call waiter;
+
+    wait_after_holder(&waiter);
+    rpc_call_cancel(waiter.call);
+    for (int i = 0; i < 2; i++) {
+        one_node.forwarded = 0;
+        wait_until(one_node.forwarded != 0,
+                   (one_node_confirm_in_sync(), one_node_pass_ms(50)));
+    }
+}
+
 /* The waiter's turn comes after the last confirmation of its lease has become
  * too old, so its member asks the leader again. */
 static void wait_for_lease_query(struct call *waiter)
@@ -410,8 +713,9 @@ static void wait_for_lease_query(struct call *waiter)
     one_node_until(one_node.forwarded != 0);
 }
 
-/* The leader responds that the waiter's lease has ttl_s whole seconds left. */
-static void receive_lease_ttl(int64_t ttl_s)
+/* The leader responds that the waiter's lease has ttl_s whole seconds left. It
+ * may describe a later lease with the same id. */
+static void receive_lease_ttl(int64_t ttl_s, bool is_later_lease)
 {
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
 
@@ -419,7 +723,8 @@ static void receive_lease_ttl(int64_t ttl_s)
     result.ttl = ttl_s;
     result.granted_ttl = 60;
     result.granted_index =
-        lease_granted_index(applier_leases(one_node.applier), 5);
+        lease_granted_index(applier_leases(one_node.applier), 5) +
+        is_later_lease;
     one_node.forwarded = 0;
     node_on_lease_result(one_node.node, &result);
     one_node_settle();
@@ -431,12 +736,27 @@ TEST(I7_lock_is_granted_only_if_its_lease_has_a_second_left,
     struct call waiter;
 
     wait_for_lease_query(&waiter);
-    receive_lease_ttl(0);
+    receive_lease_ttl(60, true);
     ck_assert(!waiter.closed);
     wait_until(one_node.forwarded != 0, one_node_pass_ms(50));
-    receive_lease_ttl(1); /* its client has renewed it meanwhile */
+    receive_lease_ttl(0, false);
+    ck_assert(!waiter.closed);
+    wait_until(one_node.forwarded != 0, one_node_pass_ms(50));
+    receive_lease_ttl(1, false); /* its client has renewed it meanwhile */
     one_node_until(waiter.closed);
     ck_assert(waiter.acquired);
+}
+
+TEST(wait_for_the_confirmation_of_a_lease_fails_without_a_leader,
+     .setup = setup_with_holder)
+{
+    struct call waiter;
+
+    wait_for_lease_query(&waiter);
+    one_node_pass_ms(10000);
+    ck_assert(waiter.closed);
+    ck_assert_int_eq(waiter.code, GRPC_UNAVAILABLE);
+    ck_assert_int_eq(waiter.outcome, RPC_OUTCOME_UNKNOWN);
 }
 
 /* The lease is alive, but the waiter's key was deleted by an entry that this
@@ -452,7 +772,7 @@ TEST(E5_member_that_lags_grants_no_lock, .setup = setup_with_holder)
     one_node_until(queued("job") == 1);
     one_node_settle();
     if (one_node.forwarded != 0) { /* the leader would confirm the lease */
-        receive_lease_ttl(60);
+        receive_lease_ttl(60, false);
     }
     ck_assert(!waiter.closed);
     one_node_receive_entry(DELETE_COMMAND(.key = text_bytes("job/5")), true);

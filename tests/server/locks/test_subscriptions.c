@@ -6,6 +6,7 @@
 #include <time.h>
 
 #include "server/locks/waiters.h"
+#include "server/node/internal.h"
 #include "server/node/state.h"
 #include "tests/server/fixture/lockers.h"
 #include "tests/server/fixture/users.h"
@@ -119,6 +120,15 @@ TEST(list_has_the_lock_keys_of_its_block_and_no_other_keys)
     ck_assert_int_eq(seen.states[2], MISSING);
 }
 
+TEST(I9_holder_from_before_a_recovery_is_reported_as_ended)
+{
+    join("job", 0, "");
+    one_node_apply(SKIP_COMMAND(.revision = 1000));
+    subscribe_as(NULL);
+    ck_assert_int_eq(seen.states[0], ENDED);
+    ck_assert_int_eq(seen.holder_token, 0);
+}
+
 TEST(break_reports_its_reason_and_the_grants_of_all_readers)
 {
     struct call x;
@@ -137,6 +147,21 @@ TEST(break_reports_its_reason_and_the_grants_of_all_readers)
     wait_until(seen.states[1] == ENDED, one_node_pass_ms(50));
     ck_assert_ptr_eq(strstr(seen.reason, "broken by "), seen.reason);
     ck_assert_ptr_nonnull(strstr(seen.reason, ": stuck"));
+}
+
+TEST(each_of_two_ends_within_one_tick_is_reported)
+{
+    int64_t token = join("a", 0, "");
+
+    join("b", 1, "");
+    subscribe_as(NULL);
+    ck_assert_int_eq(seen.tokens[0], token);
+    for (int i = 0; i < 2; i++) {
+        one_node_revoke(FIRST + i);
+        one_node_settle();
+    }
+    wait_until(seen.states[1] == ENDED, one_node_pass_ms(50));
+    ck_assert_int_eq(seen.tokens[1], token + 1);
 }
 
 TEST(delete_of_a_queue_grants_nothing, .runs = 2)
@@ -240,6 +265,19 @@ TEST(user_gets_only_its_own_leases_and_readable_queues, .no_fixture = true)
     one_node_teardown();
 }
 
+TEST(stream_from_before_authentication_owns_no_leases, .setup = users_setup)
+{
+    call_metadata[0] = "token";
+    call_metadata[1] = users_token("rita");
+    users_apply("{\"auth\":{\"disable\":{}}}");
+    join("b/l", 0, "");
+    subscribe_as(NULL);
+    users_apply("{\"auth\":{\"enable\":{\"token_key\":<key>}}}");
+    users_apply("{\"lease_revoke\":{\"id\":16777216}}");
+    one_node_pass_ms(100);
+    ck_assert(!stream.closed && seen.states[0] == HOLDS);
+}
+
 /* ---- limits and ends ----------------------------------------------------- */
 
 TEST(fifth_stream_ends_the_oldest_of_the_same_user, .no_fixture = true)
@@ -290,6 +328,8 @@ TEST(slow_reader_gets_a_window_of_reports_and_later_the_rest)
     rpc_server_get_stats(one_node.server, &stats);
     ck_assert_uint_lt(stats.queued_bytes, 35000);
     wait_until(seen.states[KEYS - 1] == ENDED, one_node_pass_ms(50));
+    /* The reports that were sent no longer count for the client. */
+    ck_assert_uint_lt(rpc_server_memory(one_node.server)->used, 100000);
 }
 
 TEST(stream_ends_if_its_notices_exceed_the_share)
@@ -303,6 +343,21 @@ TEST(stream_ends_if_its_notices_exceed_the_share)
     delete_all();
     expect_end(&stream, ST_CLIENT_LIMIT_EXCEEDED);
     ck_assert_uint_lt(memory->peak, memory->max / 2);
+}
+
+TEST(only_blocks_of_positive_lease_ids_can_be_subscribed_to)
+{
+    struct call x;
+
+    one_node_grant(INT64_MAX, 60);
+    users_call(&x, SUBSCRIBE, NULL, "{\"block\":549755813887}");
+    ck_assert_int_eq(x.revision, 1);
+    ck_assert_int_eq(
+        ((Pawl__V1__SubscribeResponse *)x.message)->listed_revision, 1);
+    users_call(&x, SUBSCRIBE, NULL, "{\"block\":549755813888}");
+    ck_assert_int_eq(x.code, GRPC_INVALID_ARGUMENT);
+    users_call(&x, SUBSCRIBE, NULL, "{\"block\":0}");
+    ck_assert_int_eq(x.code, GRPC_INVALID_ARGUMENT);
 }
 
 TEST(snapshot_ends_the_stream_and_the_next_one_works, .no_fixture = true)
@@ -342,6 +397,21 @@ TEST(stream_needs_a_read_index_and_ends_in_a_partition, .no_fixture = true)
     ck_assert(stream.closed);
     expect_end(&stream, ST_NO_LEADER);
     one_node_teardown();
+}
+
+/* The member becomes stale (0), or the read times out before that (1). The
+ * client then tries again. */
+TEST(stream_fails_if_it_gets_no_read_index, .runs = 2,
+     .setup = one_node_setup_without_leader)
+{
+    one_node.node->config.request_timeout_ms = _i == 0 ? 60000 : 100;
+    for (int i = 0; i < 2; i++) {
+        one_node_receive_heartbeat();
+        open_as(NULL);
+        wait_until(stream.closed,
+                   (one_node_receive_heartbeat(), one_node_pass_ms(50)));
+        expect_end(&stream, _i == 0 ? ST_NOT_CAUGHT_UP : ST_TIMEOUT);
+    }
 }
 
 /* ---- queue_only ---------------------------------------------------------- */

@@ -69,6 +69,33 @@ TEST(LCK4_waiter_waits_for_older_keys_that_are_not_lock_keys)
     ck_assert_int_eq(call_wait(&a), GRPC_OK);
 }
 
+TEST(LCK4_older_key_that_is_deleted_and_put_again_no_longer_blocks)
+{
+    struct fake_write delete, put;
+
+    one_node_put("job/config", "", 0);
+    start_lock(&a, "job", 0);
+    one_node_until(queued("job") == 1);
+    one_node_propose(&delete, DELETE_COMMAND(.key = text_bytes("job/config")));
+    one_node_propose(&put, PUT_COMMAND(.key = text_bytes("job/config")));
+    ck_assert_int_eq(call_wait(&a), GRPC_OK);
+}
+
+/* The observer keeps the member's state for this lock alive. */
+TEST(LCK4_waiter_may_reuse_the_name_of_a_key_that_has_blocked_the_lock)
+{
+    one_node_grant(5, 60);
+    one_node_put("job/5", "", 0);
+    start_observe(&x, "job");
+    start_lock(&a, "job", 0);
+    one_node_until(queued("job") == 1 && x.n_messages == 1);
+    rpc_call_cancel(a.call);
+    one_node_until(queued("job") == 0);
+    one_node_delete("job/5", NULL);
+    start_lock(&b, "job", 5);
+    ck_assert_int_eq(call_wait(&b), GRPC_OK);
+}
+
 TEST(LCK4_waiter_whose_lease_is_revoked_gets_an_error)
 {
     one_node_grant(5, 60);
@@ -95,15 +122,18 @@ TEST(LCK5_lock_with_the_same_lease_returns_the_same_key)
 
 TEST(LCK6_lease_0_gets_a_60_s_lease_that_only_the_client_renews)
 {
+    struct leases *leases = applier_leases(one_node.applier);
+
     start_lock(&a, "job", 0);
     call_wait(&a);
-    ck_assert_int_eq(lease_ttl_s(applier_leases(one_node.applier), a.lease),
-                     60);
+    ck_assert_int_eq(lease_ttl_s(leases, a.lease), 60);
+    ck_assert_uint_eq(leases_used_by(leases, NULL, "127.0.0.1:1"), 1);
     start_lock(&b, "job", 0);
     one_node_until(queued("job") == 2);
     one_node_pass_ms(62000);
     ck_assert_int_eq(call_wait(&b), GRPC_UNKNOWN);
     ck_assert_uint_eq(queued("job"), 0);
+    ck_assert_uint_eq(leases_used_by(leases, NULL, "127.0.0.1:1"), 0);
 }
 
 TEST(LCK6_unknown_lease_is_rejected_with_code_unknown)
@@ -111,6 +141,7 @@ TEST(LCK6_unknown_lease_is_rejected_with_code_unknown)
     start_lock(&a, "job", 7);
     ck_assert_int_eq(call_wait(&a), GRPC_UNKNOWN);
     ck_assert_str_eq(a.text, "etcdserver: requested lease not found");
+    ck_assert_int_eq(a.outcome, RPC_OUTCOME_NOT_APPLIED);
 }
 
 TEST(LCK7_canceled_waiter_leaves_no_key)
@@ -125,11 +156,16 @@ TEST(LCK7_canceled_waiter_leaves_no_key)
     ck_assert(lease_exists(applier_leases(one_node.applier), 5));
 }
 
-TEST(LCK7_canceled_waiter_behind_another_key_leaves_no_key)
+/* In the second run, the key is left from an earlier call. */
+TEST(LCK7_canceled_waiter_behind_another_key_leaves_no_key, .runs = 2)
 {
+    one_node_grant(5, 60);
     one_node_put("job/config", "", 0);
-    start_lock(&a, "job", 0);
-    one_node_until(queued("job") == 1);
+    if (_i == 1) {
+        one_node_put("job/5", "", 5);
+    }
+    start_lock(&a, "job", 5);
+    one_node_until(one_node_get("job/5").version == 1 + _i);
     rpc_call_cancel(a.call);
     one_node_until(queued("job") == 0);
 }
