@@ -867,6 +867,48 @@ TEST(F2_salvage_of_a_file_with_a_corrupt_schema_finds_nothing)
     ck_assert_uint_eq(salvage.log.n_entries, 0);
 }
 
+/* Without its start, nothing shows which entries belong to the log. */
+TEST(F2_salvage_does_not_trust_a_corrupt_start_of_the_log)
+{
+    open_ok();
+    restore(50, 2, 0);
+    salvage_ok(true);
+    ck_assert(salvage.has_end && salvage.log.first_prev_term == 2);
+    raft_store_content_release(&salvage.log);
+    tamper("UPDATE cut SET term = 3");
+    salvage_ok(true);
+    ck_assert(!salvage.has_end);
+    ck_assert_uint_eq(salvage.log.first_prev_index, 0);
+    raft_store_content_release(&salvage.log);
+}
+
+TEST(F3_salvage_of_an_outdated_file_keeps_only_the_intact_prefix)
+{
+    open_ok();
+    append_by(1, 1, 9, 1);
+    tamper("UPDATE entry SET term = 2 WHERE \"index\" = 7");
+    salvage_ok(false);
+    ck_assert(!salvage.has_end && salvage.log.n_entries == 6);
+    raft_store_content_release(&salvage.log);
+}
+
+/* The last row is valid, but is from before a truncation. */
+TEST(F4_outdated_last_entry_is_detected, .runs = 2)
+{
+    open_ok();
+    append_by(1, 1, 3, 1);
+    tamper("CREATE TABLE kept AS SELECT * FROM entry");
+    open_ok();
+    ck_assert(!raft_store_write(
+        store, &(struct raft_store_batch){.truncate_from = 3}, 1));
+    append(3, 1, 2);
+    tamper("REPLACE INTO entry SELECT * FROM kept");
+    open_ok();
+    ck_assert_int_eq(_i == 0 ? raft_store_load(store, &content)
+                             : raft_store_scrub(store, 7),
+                     RAFT_STORE_CORRUPT);
+}
+
 TEST(filled_log_equals_the_original)
 {
     struct raft_server servers[] = {{1, RAFT_VOTER}, {2, RAFT_VOTER}};

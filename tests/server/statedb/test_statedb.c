@@ -1527,6 +1527,23 @@ TEST(compaction_removes_the_parts_of_old_values_only)
     statedb_close(db);
 }
 
+TEST(F2_compaction_of_a_corrupt_row_keeps_the_parts_of_other_values)
+{
+    struct statedb *db = open_db();
+
+    put_large("a", 1500);
+    put_large("a", 1501);
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    sql("UPDATE revisions SET last_part = 6 WHERE mod_revision = 2");
+    ck_assert_int_eq(state_machine_compact(&m, 3), ST_OK);
+    while (applier_work(m.applier, 100)) {
+    }
+    ck_assert_int_eq(write_all(db), STATEDB_OK);
+    ck_assert_int_eq(ask("SELECT count(*) FROM revisions"), 1);
+    ck_assert_int_eq(statedb_scrub(db, 7), STATEDB_OK);
+    statedb_close(db);
+}
+
 /* Parts 1 to 3 have the old value of a key, 4 to 6 its newest one. */
 static const struct {
     const char *sql;
