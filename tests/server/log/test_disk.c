@@ -2,6 +2,8 @@
  * test_disk.c - a write that the log thread reports is on disk. A failed write
  * is not reported, and ends the process.
  */
+#include <errno.h>
+#include <fcntl.h>
 #include <sched.h>
 #include <sqlite3.h>
 #include <stdio.h>
@@ -20,6 +22,7 @@ static struct raft_store *store;
 static struct logthread *thread;
 
 static uint64_t synced_batch;
+static struct raft_hard_state hard_state = {3, 7, 0};
 
 static void on_stable(void *context, uint64_t batch)
 {
@@ -44,7 +47,8 @@ static void setup(void)
 
     base = event_base_new();
     thread = logthread_new(base, store, on_stable, NULL);
-    logthread_set_metadata(thread, suite_directory(), &(struct metadata){0});
+    logthread_set_metadata(thread, suite_directory(),
+                           &(struct metadata){1, 2, 0, 0});
     synced_batch = 0;
 }
 
@@ -63,7 +67,7 @@ static void submit(uint64_t batch)
                                   .entries = &entries[batch],
                                   .n_entries = 1,
                                   .hard_state_changed = true,
-                                  .hard_state = {3, 7, 0}};
+                                  .hard_state = hard_state};
 
     ck_assert_uint_lt(batch, ARRAY_LENGTH(entries));
     entries[batch] =
@@ -92,13 +96,19 @@ static void expect_log(size_t n)
 
 TEST(A1_vote_is_in_both_files_when_it_is_reported)
 {
+    static const struct raft_hard_state states[] = {
+        {2, 0, 0}, {2, 7, 0}, {3, 7, 0}};
     struct metadata stored;
 
-    append(1);
-    expect_log(1);
-    ck_assert_int_eq(metadata_read(suite_directory(), &stored), SMALLFILE_OK);
-    ck_assert_uint_eq(stored.term, 3);
-    ck_assert_uint_eq(stored.voted_for, 7);
+    for (size_t i = 0; i < ARRAY_LENGTH(states); i++) {
+        hard_state = states[i];
+        append(i + 1);
+        ck_assert_int_eq(metadata_read(suite_directory(), &stored),
+                         SMALLFILE_OK);
+        ck_assert(stored.member_id == 2 && stored.term == hard_state.term &&
+                  stored.voted_for == hard_state.voted_for);
+    }
+    expect_log(3);
 }
 
 /* Syncs are numbered from 1, and each one waits until it is allowed. */
@@ -165,6 +175,42 @@ TEST(B9_failed_append_is_not_reported_and_ends_the_process, .exit_status = 1,
     suite_cleanup(); /* names only: the files are open */
     append(2); /* returns only if the batch is reported; then the exit status is
                   0 */
+}
+
+static atomic_int rename_error; /* of the next rename() */
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+int rename(const char *from, const char *to)
+{
+    errno = atomic_exchange(&rename_error, 0);
+    return errno != 0 ? -1 : renameat(AT_FDCWD, from, AT_FDCWD, to);
+}
+
+/* The first run finds no space for the log, the second for the metadata. */
+TEST(F7_append_that_finds_no_space_succeeds_with_the_reserve, .runs = 2)
+{
+    struct space *space = space_new(suite_directory(), 1 << 20);
+
+    logthread_set_space(thread, space);
+    fault =
+        (struct fault){.kinds = _i == 0 ? FAULT_WRITE : 0, .code = SQLITE_FULL};
+    rename_error = _i == 1 ? ENOSPC : 0;
+    append(1);
+    ck_assert(space_is_low(space));
+    logthread_free(thread);
+    thread = NULL;
+    space_free(space);
+}
+
+/* An exit would destroy the open files, which may be the last copy. */
+TEST(A1_vote_is_not_reported_if_the_data_directory_is_gone, .runs = 2)
+{
+    rename_error = _i == 0 ? ENOENT : ENOTDIR;
+    submit(1);
+    wait_until(rename_error == 0, run_loop());
+    logthread_free(thread);
+    thread = NULL;
+    ck_assert_uint_eq(synced_batch, 0);
 }
 
 /* Frames of the present generation that the WAL begins with. */
@@ -237,6 +283,16 @@ TEST(F2_append_that_finds_corruption_reports_it, .exit_status = 7)
         .kinds = FAULT_WRITE, .code = SQLITE_CORRUPT, .always = true};
     suite_cleanup();
     append(2);
+}
+
+TEST(F2_scrub_that_finds_corruption_reports_it, .exit_status = 7)
+{
+    logthread_set_on_corruption(thread, on_corruption, &store);
+    fault = (struct fault){
+        .kinds = FAULT_READ, .code = SQLITE_CORRUPT, .always = true};
+    suite_cleanup();
+    logthread_scrub(thread);
+    wait_until(false, run_loop());
 }
 
 /* F1: a disk error is not corruption. */

@@ -151,6 +151,8 @@ static void teardown(void)
  */
 TEST(F7_long_log_returns_its_space_on_a_disk_that_is_completely_full)
 {
+    struct raft_store_content log;
+
     append(WAL_BYTES / 3); /* too little for a usual checkpoint */
     append(1);
     atomic_store(&is_full, true);
@@ -158,6 +160,11 @@ TEST(F7_long_log_returns_its_space_on_a_disk_that_is_completely_full)
 
     logthread_compact(thread, OLD_ENTRIES, &members);
     wait_until(file_bytes() < 2 * WAL_BYTES, (void)poll(NULL, 0, 1));
+    logthread_free(thread);
+    thread = NULL;
+    ck_assert_int_eq(raft_store_load(store, &log), RAFT_STORE_OK);
+    ck_assert_uint_eq(log.configuration.n_servers, 1);
+    raft_store_content_release(&log);
 }
 
 /* No new compaction comes while state.db waits for space. */
