@@ -74,6 +74,24 @@ TEST(member_that_is_suspended_during_a_refresh_is_not_stale)
     ck_assert(node_is_in_sync(node_of(follower)));
 }
 
+/* The response to the first request is too old to confirm anything. */
+TEST(wait_of_a_suspended_member_ends_only_when_it_is_in_sync)
+{
+    struct fake_read wait;
+
+    three_nodes_pass_ms(w, 500);
+    three_nodes_start_read(w, follower, &wait); /* sets the callback */
+    node_read_cancel(&wait.read);
+    node_await_in_sync(node_of(follower), &wait.read);
+    (void)node_iteration(node_of(follower));
+    w->members[follower - 1].slept_ms += 10000;
+    (void)three_nodes_deliver_all(w);
+    while (!wait.done) {
+        ck_assert(three_nodes_step(w));
+    }
+    ck_assert(wait.st == ST_OK && node_is_in_sync(node_of(follower)));
+}
+
 TEST(failover_makes_only_the_old_leader_stale)
 {
     three_nodes_isolate(w, leader, true);

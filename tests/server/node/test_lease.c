@@ -5,6 +5,7 @@
 #include <string.h>
 
 #include "server/node/member.h"
+#include "server/node/transfer.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
 
@@ -96,6 +97,25 @@ TEST(lease_ends_after_its_ttl_and_not_before)
     three_nodes_settle(w);
     ck_assert_int_eq(renew.done, 1);
     ck_assert_int_eq(renew.ttl_s, 0);
+    three_nodes_free(w);
+}
+
+/* The leader appends no entries during a transfer, which fails here. */
+TEST(lease_that_ends_during_a_leadership_transfer_is_revoked_later)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w), to = three_nodes_follower_of(leader);
+    struct fake_write grant;
+
+    three_nodes_start_grant(w, leader, &grant, 77, 5);
+    three_nodes_pass_ms(w, 4800);
+    three_nodes_isolate(w, to, true);
+    ck_assert_int_eq(node_move_leader(w->members[leader - 1].node, to),
+                     RAFT_OK);
+    three_nodes_pass_ms(w, 700);
+    ck_assert(three_nodes_has_lease(w, leader, 77));
+    three_nodes_pass_ms(w, 3000);
+    ck_assert(!three_nodes_has_lease(w, leader, 77));
     three_nodes_free(w);
 }
 

@@ -264,6 +264,37 @@ TEST(read_without_a_leader_ends_before_the_client_timeout)
 
 /* The client's timeout may just be short, while the leader can still
  * respond. */
+TEST(every_waiting_read_ends_when_the_node_stops)
+{
+    struct three_nodes *w = three_nodes_new();
+    struct fake_read reads[3];
+
+    for (size_t i = 0; i < ARRAY_LENGTH(reads); i++) {
+        three_nodes_start_read(w, 1, &reads[i]);
+    }
+    node_read_cancel(&reads[1].read);
+    node_read_revision(w->members[0].node, &reads[1].read, 9);
+    node_read_cancel(&reads[2].read);
+    node_await_in_sync(w->members[0].node, &reads[2].read);
+    three_nodes_free(w);
+    for (size_t i = 0; i < ARRAY_LENGTH(reads); i++) {
+        ck_assert(reads[i].done == 1 && reads[i].st == ST_STOPPED);
+    }
+}
+
+TEST(read_times_out_if_the_leader_never_gets_its_request)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w), at = three_nodes_follower_of(leader);
+    struct fake_read read;
+
+    w->disconnected[at][leader] = true;
+    three_nodes_start_read(w, at, &read);
+    three_nodes_pass_ms(w, w->members[at - 1].config.request_timeout_ms);
+    ck_assert(read.done == 1 && read.st != ST_OK);
+    three_nodes_free(w);
+}
+
 TEST(read_with_a_leader_does_not_end_early)
 {
     struct three_nodes *w = three_nodes_new();

@@ -50,6 +50,11 @@ static void note_everything(void *context, const struct kv_change *changes,
     everything_changed += n == 0;
 }
 
+static void count_call(void *context)
+{
+    ++*(int *)context;
+}
+
 /* The other members apply a member's write, and it gets the result only in a
  * snapshot. An entry of a newer term then does not prove that the write was
  * lost. If it were proposed again, it would be applied twice. */
@@ -59,11 +64,13 @@ TEST(D10_write_that_a_snapshot_contains_is_not_retried)
     raft_id leader, requester, other;
     struct fake_write put;
     struct fake_read read;
+    int n_checks = 0;
 
     leader = three_nodes_elect(w);
     requester = three_nodes_follower_of(leader);
     other = three_nodes_other_follower_of(leader);
     everything_changed = 0;
+    node_on_permissions(w->members[requester - 1].node, count_call, &n_checks);
     node_listen(w->members[requester - 1].node, note_everything, NULL);
     w->disconnected[leader][requester] = w->disconnected[other][requester] =
         true;
@@ -71,9 +78,12 @@ TEST(D10_write_that_a_snapshot_contains_is_not_retried)
     three_nodes_settle(w);
     ck_assert_int_eq(three_nodes_version_of(w, leader, "k"), 1);
     ck_assert_int_eq(put.done, 0);
+    w->members[requester - 1].lists = 0;
     install(w, leader, requester);
     ck_assert_int_eq(three_nodes_version_of(w, requester, "k"), 1);
     ck_assert_int_eq(everything_changed, 1);
+    ck_assert_uint_eq(w->members[requester - 1].lists, 1);
+    ck_assert_int_eq(n_checks, 1); /* the snapshot may revoke permissions */
     three_nodes_isolate(w, leader,
                         true); /* a newer term, at the requester as well */
     w->disconnected[other][requester] = false;
