@@ -36,12 +36,13 @@ static struct state_machine m; /* the sender's */
 
 /* ---- the system's calls -------------------------------------------------- */
 
-enum fault_kind { FINE, INTERRUPTED, SHORT, FULL };
+enum fault_kind { FINE, INTERRUPTED, SHORT, FULL, FAILED_SYNC };
 
 static struct {
     enum fault_kind kind;
     unsigned calls;   /* seen */
-    unsigned full_at; /* FULL: the first write that finds no space */
+    unsigned full_at; /* the first write without space, or the failed sync */
+    unsigned syncs;   /* of regular files */
     unsigned rejected;
     int full_error; /* 0: ENOSPC */
 } fault;
@@ -152,14 +153,20 @@ static void note_sync(int fd)
 
 int fsync(int fd)
 {
+    struct stat st;
+
     note_sync(fd);
+    if (fault.kind == FAILED_SYNC && fstat(fd, &st) == 0 &&
+        S_ISREG(st.st_mode) && ++fault.syncs == fault.full_at) {
+        errno = EIO;
+        return -1;
+    }
     return (int)syscall(SYS_fsync, fd);
 }
 
 int fdatasync(int fd)
 {
-    note_sync(fd);
-    return (int)syscall(SYS_fdatasync, fd);
+    return fsync(fd);
 }
 
 int rename(const char *old_path, const char *new_path)
@@ -509,6 +516,28 @@ TEST(G4_snapshot_and_its_name_are_synced_before_the_log_is_compacted)
     ck_assert(last_of("rename incoming.db\n") < last_of("sync DIRECTORY\n"));
     statedb_installed(db);
     statedb_close(db);
+    snapshot_header_release(&h);
+}
+
+/* A checkpoint whose sync has failed may be repeated from the WAL. */
+TEST(F1_snapshot_is_not_accepted_after_a_failed_sync)
+{
+    struct snapshot_header h = {0};
+
+    make_copy(&h);
+    for (unsigned at = 1; at == 1 || fault.syncs >= at - 1; at++) {
+        struct applier *into = applier_new();
+        bool ok;
+
+        set_fault(FAILED_SYNC, at);
+        ok = receive(&h, UINT64_MAX);
+        ck_assert_int_eq(ok, fault.syncs < at);
+        ok = ok && adopt(&h, into);
+        ck_assert(ok ? fault.syncs != at && !is_there("incoming.db-wal")
+                     : fault.syncs >= at);
+        snapshot_receive_drop(incoming_path);
+        applier_free(into);
+    }
     snapshot_header_release(&h);
 }
 

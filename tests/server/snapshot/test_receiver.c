@@ -18,6 +18,8 @@
 #include <unistd.h>
 #include <zstd.h>
 
+#include "raft/store/sql/sql.h"
+#include "server/base/files.h"
 #include "server/node/internal.h"
 #include "server/node/recovery.h"
 #include "server/node/state.h"
@@ -115,6 +117,13 @@ static void turn(void)
     node_iteration(me.node);
     rpc_loop_flush(me.loop);
     event_base_loop(me.base, EVLOOP_ONCE);
+}
+
+static void pass_ticks(void)
+{
+    for (uint64_t end_ms = clock_ms() + 50; clock_ms() < end_ms;) {
+        turn();
+    }
 }
 
 /* The sender's state: the bootstrap entry, and some keys. */
@@ -269,7 +278,7 @@ static void send_header(void)
     hello.version = 1;
     snapshot_header_encode(&header, &h);
     first.hello = &hello;
-    first.header = &h;
+    first.header = header.size > 0 ? &h : NULL;
     call = rpc_call_start(channel, "/pawl.peer.v1.Peer/Snapshot",
                           &pawl__peer__v1__snapshot_ack__descriptor, NULL, 0,
                           10000, &events, NULL);
@@ -373,6 +382,8 @@ TEST(D5_complete_snapshot_is_installed_and_a_second_one_is_stale)
     ck_assert_uint_eq(raft_last_applied(r), header.index);
     ck_assert_uint_eq(raft_first_index(r), header.index + 1);
     ck_assert(kv_get(applier_kv(me.applier), slice_of_text("k0"), &pair));
+    ck_assert(statedb_fetch(me.statedb, STATEDB_FOR_READS, 2, 0, &me.arena,
+                            &(Mvccpb__KeyValue){0}));
     send_header(); /* a duplicate: acknowledged at once, without changes */
     ck_assert(installed);
     while (!closed) {
@@ -449,14 +460,36 @@ TEST(D5_snapshot_that_differs_from_its_header_is_removed)
 
 TEST(D8_broken_stream_is_replaced_by_the_next)
 {
+    snapshots->config.window_bytes = CHUNK / 4; /* so that it resumes */
     send_header();
     send_good(0);
+    wait_until(offset == CHUNK, turn());
+    send_good(CHUNK);
     rpc_loop_flush(me.loop);
     rpc_call_cancel(call);
     send_header_until_accepted();
+    ck_assert_uint_ge(offset, CHUNK / 2);
     send_rest();
     ck_assert(installed);
     ck_assert_uint_eq(applier_digest(me.applier), applier_digest(m.applier));
+}
+
+/* The first sender may have lost its connection without a notice. */
+TEST(D6_second_stream_ends_the_first_and_is_rejected)
+{
+    send_header();
+    send_header();
+    ck_assert_int_eq(code, GRPC_UNAVAILABLE);
+    ck_assert(!node_cannot_apply(me.node));
+}
+
+TEST(stream_is_rejected_with_an_invalid_header_or_after_lost_files, .runs = 3)
+{
+    header.term = _i == 0 ? 0 : header.term;
+    header.size = _i == 1 ? 0 : header.size;
+    node_set_files_lost(me.node);
+    send_header();
+    ck_assert_int_eq(code, _i < 2 ? GRPC_INVALID_ARGUMENT : GRPC_UNAVAILABLE);
 }
 
 /* ---- installation at a bad moment ---------------------------------------- */
@@ -515,6 +548,61 @@ static void ignore(void *context)
     (void)context;
 }
 
+TEST(D6_install_continues_after_a_second_stream_or_a_lost_one, .runs = 2)
+{
+    pthread_mutex_lock(&gate);
+    statethread_call(me.statethread, pass_gate, ignore, NULL);
+    wait_for_install();
+    answered = false;
+    wait_until(answered, turn()); /* the sender must not time out */
+    if (_i == 1) {
+        rpc_call_cancel(call);
+    }
+    send_header();
+    ck_assert_int_eq(code, GRPC_UNAVAILABLE);
+    ck_assert(node_cannot_apply(me.node));
+    pthread_mutex_unlock(&gate);
+    wait_until(applier_index(me.applier) == header.index, turn());
+}
+
+/* The copy uses the connection that the installation closes. */
+TEST(D6_install_cancels_a_copy_of_the_old_state)
+{
+    pthread_mutex_lock(&gate);
+    statethread_call(me.statethread, pass_gate, ignore, NULL);
+    send_header();
+    for (uint64_t at = 0; at < header.size; at += CHUNK) {
+        send_good(at);
+    }
+    do {
+        ck_assert(!snapshot_copy_acquire(snapshots, 1, COPY_FOR_MEMBERS,
+                                         &(bool){false}));
+        turn();
+    } while (!snapshots->copy->unwanted);
+    pass_ticks();
+    ck_assert(!me.node->restoring);
+    pthread_mutex_unlock(&gate);
+    wait_until(installed && snapshots->copy == NULL, turn());
+    ck_assert_uint_eq(n_corruption_reports, 0);
+}
+
+TEST(D4_install_that_a_reader_has_blocked_succeeds_later)
+{
+    sqlite3 *shell;
+
+    ck_assert_int_eq(sqlite3_open(fake_node_state_path(), &shell), SQLITE_OK);
+    ck_assert(sql_execute(shell, "BEGIN; SELECT * FROM state"));
+    node_flush_state(me.node);
+    send_header();
+    send_rest();
+    ck_assert_int_eq(code, GRPC_UNAVAILABLE);
+    expect_old_state();
+    sqlite3_close(shell);
+    send_header_until_accepted();
+    send_rest();
+    ck_assert(installed);
+}
+
 /*
  * The process must exit with a readable reason, and not crash on a closed
  * database.
@@ -561,13 +649,18 @@ TEST(D8_partly_received_snapshot_uses_no_space_of_the_next, .runs = 2)
     ck_assert_uint_eq(offset, 0);
 }
 
-TEST(F7_snapshot_without_space_is_rejected)
+/* A quarantined file is removed only if the next attempt then has space. */
+TEST(F7_snapshot_without_space_is_rejected, .runs = 2)
 {
-    disk_bytes = header.size - 1;
+    char *kept = arena_printf(&me.arena, "%s/state.db.corrupt-1", member_dir);
+
+    ck_assert_int_eq(files_replace(kept, "ab", 1 + (size_t)_i), 0);
+    disk_bytes = header.size - 2;
     ck_assert(!snapshots_lack_space(snapshots));
     send_header();
     ck_assert(closed);
     ck_assert(snapshots_lack_space(snapshots));
+    ck_assert_int_eq(access(kept, F_OK), -_i);
     ck_assert_int_eq(code, GRPC_UNAVAILABLE);
 }
 
@@ -593,6 +686,15 @@ static void come_by_the_log(void)
     ck_assert_int_eq(
         node_step(me.node, append_seal(node_raft(me.node), &message)), RAFT_OK);
     free(entries);
+}
+
+TEST(D2_snapshot_that_the_log_has_overtaken_is_confirmed_but_not_used)
+{
+    send_header();
+    come_by_the_log();
+    send_rest();
+    ck_assert(installed && code == GRPC_OK);
+    ck_assert_uint_eq(kv_count(applier_kv(me.applier)), 0);
 }
 
 TEST(F7_partly_received_snapshot_is_removed_when_obsolete)
@@ -770,6 +872,7 @@ TEST(copy_that_is_still_sent_does_not_delay_a_newer_one)
     send_rest();
     newer = acquire_copy(header.index, COPY_FOR_BACKUPS);
     ck_assert_uint_eq(newer->header.index, header.index);
+    pass_ticks();
     ck_assert_int_eq(snapshot_read(old->fd, 0, after, size), (ssize_t)size);
     ck_assert(memcmp(before, after, size) == 0);
     snapshot_copy_release(old);

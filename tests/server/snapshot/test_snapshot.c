@@ -156,6 +156,10 @@ static void make_copy(struct snapshot_header *h)
     state_machine_grant(&m, 7, 60);
     state_machine_put(&m, "leased", "x", 7);
     put_some(&m, 300);
+    applier_apply(m.applier,
+                  &(struct raft_entry){applier_index(m.applier) + 1, m.term,
+                                       RAFT_ENTRY_NOOP, .checksum = 7},
+                  &m.arena, &m.out);
     write_changes(db, &m);
     copy_all(db, 64, 0);
     statedb_close(db);
@@ -290,6 +294,7 @@ TEST(copy_has_all_that_a_new_log_needs)
 
     make_copy(&h);
     ck_assert_uint_eq(h.term, m.term);
+    ck_assert_uint_eq(h.checksum, 7);
     ck_assert(raft_configuration_decode(&c, h.configuration.data,
                                         h.configuration.size));
     ck_assert_uint_eq(c.n_servers, 3);
@@ -379,6 +384,11 @@ static void claim_another_term(struct snapshot_header *h)
     h->term++;
 }
 
+static void claim_another_checksum(struct snapshot_header *h)
+{
+    h->checksum++;
+}
+
 static void claim_other_members(struct snapshot_header *h)
 {
     h->configuration.data[h->configuration.size - 1] ^= 1;
@@ -438,7 +448,7 @@ static void (*const corruptions[])(struct snapshot_header *h) = {
     flip_a_byte,         cut_it_short,          make_it_longer,
     claim_another_index, claim_another_term,    claim_other_members,
     lose_a_lease,        be_of_another_cluster, be_of_a_newer_version,
-    corrupt_a_page,      claim_another_hash,
+    corrupt_a_page,      claim_another_hash,    claim_another_checksum,
 };
 
 TEST(D5_file_that_differs_from_its_header_is_rejected,
