@@ -60,6 +60,18 @@ TEST(F11_member_whose_digest_differs_from_a_majority_has_diverged)
     ck_assert_uint_ne(diverged_at, 0);
 }
 
+TEST(F11_member_compares_the_digest_of_an_entry_that_it_has_applied)
+{
+    (void)three_nodes_elect(w);
+    ck_assert_int_eq(
+        three_nodes_apply(w, 1, PUT_COMMAND(.key = text_bytes("k"))), ST_OK);
+    for (raft_id from = 2; from <= 3; from++) {
+        receive(from, applier_index(node->applier),
+                applier_digest(node->applier) + 1);
+    }
+    ck_assert_uint_eq(diverged_at, applier_index(node->applier));
+}
+
 TEST(F11_digest_of_a_learner_does_not_count)
 {
     three_nodes_isolate(w, 3, true);

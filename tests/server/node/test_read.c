@@ -262,8 +262,6 @@ TEST(read_without_a_leader_ends_before_the_client_timeout)
     three_nodes_free(w);
 }
 
-/* The client's timeout may just be short, while the leader can still
- * respond. */
 TEST(every_waiting_read_ends_when_the_node_stops)
 {
     struct three_nodes *w = three_nodes_new();
@@ -295,6 +293,8 @@ TEST(read_times_out_if_the_leader_never_gets_its_request)
     three_nodes_free(w);
 }
 
+/* The client's timeout may just be short, while the leader can still
+ * respond. */
 TEST(read_with_a_leader_does_not_end_early)
 {
     struct three_nodes *w = three_nodes_new();

@@ -416,6 +416,15 @@ static void send_bad(int kind)
     }
 }
 
+TEST(D5_chunk_beyond_the_announced_size_ends_the_stream)
+{
+    header.size = CHUNK - 1;
+    send_header();
+    send_chunk(0, CHUNK, snapshot_checksum(0, bytes, CHUNK));
+    wait_until(closed, turn());
+    ck_assert_int_eq(code, GRPC_DATA_LOSS);
+}
+
 TEST(D5_a_bad_chunk_ends_the_stream_and_leaves_the_state, .runs = 5)
 {
     send_header();
@@ -431,7 +440,6 @@ TEST(D5_a_bad_chunk_ends_the_stream_and_leaves_the_state, .runs = 5)
     ck_assert_uint_eq(applier_digest(me.applier), applier_digest(m.applier));
 }
 
-/* Every chunk's checksum is right, but the whole is not what was announced. */
 TEST(requests_are_rejected_only_while_a_snapshot_is_received)
 {
     ck_assert(!node_cannot_apply(me.node));
@@ -444,6 +452,7 @@ TEST(requests_are_rejected_only_while_a_snapshot_is_received)
     ck_assert(!node_cannot_apply(me.node));
 }
 
+/* Every chunk's checksum is right, but the whole is not what was announced. */
 TEST(D5_snapshot_that_differs_from_its_header_is_removed)
 {
     bytes[header.size / 2] ^= 1;

@@ -340,6 +340,20 @@ TEST(D8_failed_transfer_is_retried_and_resumed, .runs = N_FAILURES)
     }
 }
 
+TEST(deposed_leader_ends_its_transfer_at_once)
+{
+    lead_with_a_lagging_member();
+    wait_until(stream != NULL, turn());
+    (void)node_step(me.node,
+                    &(struct raft_message){
+                        .type = RAFT_HEARTBEAT,
+                        .from = 2,
+                        .to = 1,
+                        .term = raft_current_term(node_raft(me.node)) + 1});
+    pass_ms(500);
+    ck_assert_ptr_null(stream);
+}
+
 TEST(D8_unreachable_member_gets_its_snapshot_when_it_returns)
 {
     others[LAGGING].is_unreachable = true;
