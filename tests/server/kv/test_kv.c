@@ -731,6 +731,138 @@ TEST(RNG14_keys_only_drops_the_value_and_keeps_the_lease)
     ck_assert_int_eq(rs.kvs[1]->lease, 5);
 }
 
+/* The history of the range model, from revision 2 on. An empty value deletes.
+ */
+static const char writes[][2][2] = {
+    {"c", "1"}, {"a", "3"}, {"e", "2"}, {"b", "3"},
+    {"d", "1"}, {"c", ""},  {"a", "4"}, {"c", "2"},
+};
+
+/* The fields of a pair in the model, indexed by the sort target. */
+typedef int64_t model_pair[SORT(VALUE) + 1];
+
+static bool is_within(int64_t revision, int64_t min, int64_t max)
+{
+    return revision >= min && (max == 0 || revision <= max);
+}
+
+/* Returns the count of rq, and the *n pairs that pass its filters. */
+static int64_t model_select(const range_request *rq, model_pair *out, size_t *n)
+{
+    int64_t last = rq->revision > 0 ? rq->revision : kv_revision(kv), count = 0;
+    int end_key =
+        rq->range_end.len > 0 ? *rq->range_end.data : *rq->key.data + 1;
+
+    for (int key = *rq->key.data; key < end_key; key++) {
+        int64_t *p = memset(out[*n], 0, sizeof(*out));
+
+        for (int64_t revision = 2; revision <= last; revision++) {
+            if (*writes[revision - 2][0] == key) {
+                p[SORT(KEY)] = key;
+                p[SORT(VALUE)] = *writes[revision - 2][1];
+                p[SORT(VERSION)] = p[SORT(VALUE)] ? p[SORT(VERSION)] + 1 : 0;
+                p[SORT(CREATE)] =
+                    p[SORT(VERSION)] == 1 ? revision : p[SORT(CREATE)];
+                p[SORT(MOD)] = revision;
+            }
+        }
+        count += p[SORT(VERSION)] > 0;
+        *n += p[SORT(VERSION)] > 0 &&
+              is_within(p[SORT(MOD)], rq->min_mod_revision,
+                        rq->max_mod_revision) &&
+              is_within(p[SORT(CREATE)], rq->min_create_revision,
+                        rq->max_create_revision);
+    }
+    return count;
+}
+
+static int model_compare(const void *a, const void *b, void *context)
+{
+    const range_request *rq = context;
+    const int64_t *x = a, *y = b;
+    int64_t order = x[rq->sort_target] - y[rq->sort_target];
+
+    order *= rq->sort_order == ORDER(DESCEND) ? -1 : 1;
+    return (int)(order != 0 ? order : x[SORT(KEY)] - y[SORT(KEY)]);
+}
+
+static bool agrees_with_model(range_request *rq, const range_response *rs)
+{
+    model_pair pairs[ARRAY_LENGTH(writes)];
+    size_t n = 0, limit = rq->limit > 0 ? (size_t)rq->limit : SIZE_MAX;
+    int64_t count = model_select(rq, pairs, &n);
+    bool has_filter = rq->min_mod_revision || rq->max_mod_revision ||
+                      rq->min_create_revision || rq->max_create_revision;
+    bool agrees;
+
+    n = rq->count_only ? 0 : n;
+    if (n > limit && rq->sort_order == ORDER(NONE) && !has_filter) {
+        n = limit + 1; /* RNG11 */
+    }
+    qsort_r(pairs, n, sizeof(*pairs), model_compare, rq);
+    agrees = rs->count == count && rs->more == (n > limit) &&
+             rs->n_kvs == MIN(n, limit);
+    for (size_t i = 0; agrees && i < rs->n_kvs; i++) {
+        const Mvccpb__KeyValue *p = rs->kvs[i];
+        const model_pair got = {*p->key.data, p->version, p->create_revision,
+                                p->mod_revision,
+                                p->value.len > 0 ? *p->value.data : 0};
+
+        pairs[i][SORT(VALUE)] *= !rq->keys_only;
+        agrees = memcmp(got, pairs[i], sizeof(got)) == 0;
+    }
+    return agrees;
+}
+
+/* Removes the lowest digit, in the given base, from *number, and returns it. */
+static unsigned take_digit(unsigned *number, unsigned base)
+{
+    unsigned digit = *number % base;
+
+    *number /= base;
+    return digit;
+}
+
+/* Each request is read in steps, and also at once if that is possible. */
+TEST(each_combination_of_range_options_agrees_with_the_model)
+{
+    static const int64_t revisions[] = {0, 5, 7};
+
+    for (size_t i = 0; i < ARRAY_LENGTH(writes); i++) {
+        (void)(*writes[i][1] ? put(writes[i][0], writes[i][1])
+                             : erase(writes[i][0], ""));
+    }
+    sync_to(7); /* the old value of a is in memory, but not that of c */
+    for (unsigned i = 0;; i++) {
+        unsigned rest = i, range_number = take_digit(&rest, 3);
+        range_request rq =
+            request(range_number == 0 ? "a" : "c", range_number < 2 ? "f" : "");
+        range_response rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
+
+        rq.revision = revisions[take_digit(&rest, ARRAY_LENGTH(revisions))];
+        rq.min_mod_revision = take_digit(&rest, 2) ? 5 : 0;
+        rq.max_mod_revision = take_digit(&rest, 2) ? 6 : 0;
+        rq.min_create_revision = take_digit(&rest, 2) ? 4 : 0;
+        rq.max_create_revision = take_digit(&rest, 2) ? 4 : 0;
+        rq.limit = take_digit(&rest, 5);
+        rq.sort_order = take_digit(&rest, ORDER(DESCEND) + 1);
+        rq.sort_target = take_digit(&rest, SORT(VALUE) + 1);
+        rq.keys_only = take_digit(&rest, 2) == 1;
+        rq.count_only = take_digit(&rest, 2) == 1;
+        if (rest > 0) {
+            break;
+        }
+        if ((kv_range(kv, &rq, &arena, &rs, &(size_t){0}, SIZE_MAX) &&
+             !agrees_with_model(&rq, &rs)) ||
+            scan_all(kv, &rq, fetch, NULL, &arena, &rs) != ST_OK ||
+            !agrees_with_model(&rq, &rs)) {
+            ck_abort_msg("request %u returns \"%s\"", i, keys_of(&rs));
+        }
+        arena_release(&arena);
+        arena_init(&arena);
+    }
+}
+
 /* ---- PUT ----------------------------------------------------------------- */
 
 TEST(PUT1_put_errors_are_checked_in_a_fixed_order)
