@@ -343,10 +343,11 @@ TEST(TXN2_both_lists_are_checked)
     op *flags = put("a", "1");
 
     flags->request_put->ignore_value = true;
-    ck_assert_int_eq(check(new_txn(WHEN(), DO(), DO(get("")))), ST_EMPTY_KEY);
+    ck_assert_int_eq(check(new_txn(WHEN(), DO(), DO(get(""), get("a")))),
+                     ST_EMPTY_KEY);
     ck_assert_int_eq(check(new_txn(WHEN(), DO(put("", "1")), DO())),
                      ST_EMPTY_KEY);
-    ck_assert_int_eq(check(new_txn(WHEN(), DO(flags), DO())),
+    ck_assert_int_eq(check(new_txn(WHEN(), DO(flags, flags), DO())),
                      ST_VALUE_PROVIDED);
     ck_assert_int_eq(
         check(new_txn(WHEN(number(MOD, "", EQUAL, 0)), DO(), DO())),
@@ -355,6 +356,7 @@ TEST(TXN2_both_lists_are_checked)
                      ST_KEY_NOT_FOUND);
     check_rejected(new_txn(WHEN(), DO(put("a", "1"), new_op(0)), DO()),
                    ST_KEY_NOT_FOUND);
+    check_rejected(new_txn(WHEN(), DO(del("", NULL)), DO()), ST_EMPTY_KEY);
 }
 
 TEST(TXN3_a_key_is_written_once_in_a_list)
@@ -378,9 +380,11 @@ TEST(TXN3_a_key_is_written_once_in_a_list)
         ck_assert_int_eq(check(new_txn(WHEN(), DO(two, one), DO())),
                          rows[i].status);
         ck_assert_int_eq(check(new_txn(WHEN(), DO(one), DO(two))), ST_OK);
+        ck_assert_int_eq(check(new_txn(WHEN(), DO(two), DO(one))), ST_OK);
     }
     ck_assert_int_eq(
-        check(new_txn(WHEN(), DO(), DO(put("a", "1"), put("a", "1")))),
+        check(new_txn(WHEN(), DO(),
+                      DO(put("a", "1"), put("a", "1"), put("b", "1")))),
         ST_DUPLICATE_KEY);
     ck_assert_int_eq(
         check(new_txn(WHEN(), DO(del("a", "c"), del("b", "d")), DO())), ST_OK);
@@ -392,9 +396,11 @@ static op *in(op *first, op *second)
                           second != NULL ? DO(second) : DO()));
 }
 
-TEST(TXN4_nested_writes_collide_with_writes_of_the_parent_and_earlier_writes)
+TEST(TXN4_nested_writes_collide_with_writes_of_the_parent_and_earlier_writes,
+     .runs = 2)
 {
-    op *a = put("a", "1"), *d = del("a", NULL);
+    op *a = put("a", "1"), *d = del("a", _i == 0 ? NULL : "c");
+    op *bad = nested(new_txn(WHEN(), DO(d, a), DO()));
     const struct {
         op *first, *second;
         enum status status;
@@ -406,6 +412,11 @@ TEST(TXN4_nested_writes_collide_with_writes_of_the_parent_and_earlier_writes)
         {a, in(NULL, d), ST_DUPLICATE_KEY},
         {in(a, a), get("a"), ST_OK},
         {in(a, d), get("a"), ST_OK},
+        {in(d, a), get("a"), ST_OK},
+        {in(d, in(d, a)), get("a"), ST_OK},
+        {d, in(d, a), ST_DUPLICATE_KEY},
+        {in(d, in(d, NULL)), a, ST_DUPLICATE_KEY},
+        {in(del("x", "y"), bad), in(NULL, NULL), ST_DUPLICATE_KEY},
         {in(a, NULL), in(NULL, a), ST_DUPLICATE_KEY},
         {in(d, NULL), in(a, NULL), ST_DUPLICATE_KEY},
         {in(a, NULL), in(d, NULL), ST_OK}, /* depends on the order */
@@ -459,6 +470,20 @@ TEST(TXN7_operation_sees_the_effects_of_earlier_operations)
     ck_assert_ptr_null(m.out.txn.deferred->next);
 }
 
+TEST(response_is_valid_after_the_store_has_freed_the_replaced_values)
+{
+    char text[TEXT_BYTES] = "";
+
+    state_machine_put(&m, "a", "1", 0);
+    state_machine_put(&m, "b", "2", 0);
+    kv_persisted(state_machine_kv(&m), 3);
+    (void)apply(
+        new_txn(WHEN(), DO(get("a"), put("a", ""), del("b", NULL)), DO()));
+    (void)kv_release(state_machine_kv(&m), SIZE_MAX);
+    print_response(text, &m.out.txn.response);
+    ck_assert_str_eq(text, "yes; get@3 a=1; put@4 a=1; del@4 b=2");
+}
+
 TEST(TXN9_an_absent_key_has_zeros_and_no_value)
 {
     ck_assert(
@@ -510,6 +535,12 @@ TEST(TXN10_comparison_with_the_last_change_of_many_keys)
     ck_assert(!hold(WHEN(in_range(number(MOD, "k", LESS, deleted), "l"))));
     ck_assert(hold(WHEN(in_range(number(MOD, "k", LESS, deleted), "k7"))));
     ck_assert(hold(WHEN(in_range(number(MOD, "k4", EQUAL, 0), "k6"))));
+    state_machine_put(&m, "a", "", 0);
+    last = state_machine_revision(&m);
+    for (int i = 0; i < 100; i++) { /* the other keys are older */
+        state_machine_put(&m, arena_printf(&m.arena, "k%03d", i), "", 0);
+        ck_assert(!hold(WHEN(in_range(number(MOD, "k", GREATER, last), "l"))));
+    }
 }
 
 TEST(comparison_that_visits_too_many_keys_is_rejected)
@@ -574,6 +605,33 @@ TEST(TXN11_comparison_has_the_stored_value_as_its_left_operand)
     ck_assert(hold(WHEN(c)));
 }
 
+/* The operand may be that of another target, and then counts as 0. */
+TEST(TXN10_comparison_of_a_range_is_the_conjunction_over_its_keys)
+{
+    static const char *const keys[] = {"a", "b", "c"};
+
+    state_machine_grant(&m, 3, 100);
+    state_machine_put(&m, "a", "", 0);
+    state_machine_put(&m, "b", "", 0);
+    state_machine_put(&m, "c", "1", 3);
+    state_machine_put(&m, "a", "", 0);
+    for (int i = 0; i < 2 * 5 * 5 * 4 * 7; i++) {
+        int first = i % 2, operand = i / 2 % 5, target = i / 10 % 5,
+            result = i / 50 % 4;
+        compare *c = number(operand, NULL, result, i / 200);
+        bool holds_for_all = true;
+
+        c->target = (Etcdserverpb__Compare__CompareTarget)target;
+        for (size_t k = (size_t)first; k < ARRAY_LENGTH(keys); k++) {
+            c->key = bytes(keys[k]);
+            holds_for_all = holds_for_all && hold(WHEN(c));
+        }
+        c->key = bytes(keys[first]);
+        ck_assert_msg(hold(WHEN(in_range(c, "d"))) == holds_for_all, "case %d",
+                      i);
+    }
+}
+
 /* ---- reasons to reject --------------------------------------------------- */
 
 TEST(TXN12_future_revision_fails_the_whole_transaction)
@@ -605,6 +663,9 @@ TEST(TXN12_compacted_revision_fails_the_whole_transaction)
     check_rejected(
         new_txn(WHEN(), DO(put("a", "2"), get_range("a", NULL, -1)), DO()),
         ST_COMPACTED);
+    ck_assert_int_eq(
+        apply(new_txn(WHEN(), DO(get_range("a", NULL, 3), get("a")), DO())),
+        ST_OK);
 }
 
 TEST(TXN13_the_chosen_puts_are_checked_before_anything_changes)
@@ -627,6 +688,17 @@ TEST(TXN13_a_put_that_keeps_a_deleted_value_is_empty)
     check_response(
         new_txn(WHEN(), DO(del("a", "~"), put_again("a"), get("a")), DO()),
         "yes; del@3 a=1; put@3; get@3 a= @3");
+}
+
+TEST(TXN13_a_put_that_keeps_the_lease_needs_a_key)
+{
+    op *keep = put("a", "2");
+
+    keep->request_put->ignore_lease = true;
+    check_rejected(new_txn(WHEN(), DO(keep), DO()), ST_KEY_NOT_FOUND);
+    state_machine_put(&m, "a", "1", 0);
+    check_response(new_txn(WHEN(), DO(del("a", "~"), keep), DO()),
+                   "yes; del@3 a=1; put@3 @3");
 }
 
 TEST(TXN14_transaction_is_read_only_if_it_has_only_ranges)
@@ -788,6 +860,135 @@ TEST(many_small_deletes_of_one_transaction_are_written_in_steps)
     changes = kv_changes(kv, &n); /* of the last step */
     ck_assert_uint_eq(n, KEYS % 70);
     ck_assert_int_eq(changes[n - 1].sub, KEYS - 1);
+}
+
+/* ---- responses with deferred reads --------------------------------------- */
+
+/* Complete the response with its deferred reads, and print it. */
+static enum status print_result(char *text, const struct txn_result *result)
+{
+    for (const struct txn_deferred *d = result->deferred; d != NULL;
+         d = d->next) {
+        struct kv_read read = d->read;
+        Etcdserverpb__RangeResponse rs;
+        void *part = (void *)(uintptr_t)d->response;
+
+        read.encoding = KV_AS_RANGE;
+        if (scan_within(state_machine_kv(&m), &read, NULL, NULL, &m.arena,
+                        &rs) != ST_OK) {
+            return ST_COMPACTED;
+        }
+        if (d->read.encoding == KV_AS_RANGE) {
+            ((Etcdserverpb__RangeResponse *)part)->kvs = rs.kvs;
+            ((Etcdserverpb__RangeResponse *)part)->n_kvs = rs.n_kvs;
+        } else if (d->read.encoding == KV_AS_PREV_KVS) {
+            ((Etcdserverpb__DeleteRangeResponse *)part)->prev_kvs = rs.kvs;
+            ((Etcdserverpb__DeleteRangeResponse *)part)->n_prev_kvs = rs.n_kvs;
+        } else if (rs.n_kvs > 0) {
+            ((Etcdserverpb__PutResponse *)part)->prev_kv = rs.kvs[0];
+        }
+    }
+    print_response(text, &result->response);
+    return ST_OK;
+}
+
+static op *without_prev_kv(op *o)
+{
+    if (o->request_case == ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_PUT) {
+        o->request_put->prev_kv = false;
+    } else {
+        o->request_delete_range->prev_kv = false;
+    }
+    return o;
+}
+
+TEST(replay_has_the_first_response_until_one_of_its_reads_is_compacted)
+{
+    struct kv *kv = applier_kv(m.applier);
+    op *all = get_range("a", "z", 0), *put_c = without_prev_kv(put("c", "3"));
+    compare *fails = number(VERSION, "x", EQUAL, 1);
+    struct {
+        txn *t;
+        int64_t oldest; /* the oldest revision that its reads need */
+        int64_t numbers[4];
+        struct txn_summary summary;
+        char text[TEXT_BYTES];
+    } rows[] = {
+        {new_txn(WHEN(), DO(put("a", "1"), put("b", "1")), DO()), .oldest = 1},
+        {new_txn(WHEN(), DO(del("x", NULL), put_c), DO()), .oldest = INT64_MAX},
+        {new_txn(WHEN(), DO(put("a", "2"), get_range("a", "z", 2), all), DO()),
+         .oldest = 2},
+        {new_txn(WHEN(fails), DO(),
+                 DO(all, in(del("a", "c"), NULL), all, put_c, all)),
+         .oldest = 4},
+        {new_txn(WHEN(),
+                 DO(put("a", "4"), without_prev_kv(del("c", NULL)), all), DO()),
+         .oldest = 5},
+        {new_txn(WHEN(), DO(put_c, get_range("a", "z", 6)), DO()), .oldest = 6},
+        {new_txn(WHEN(), DO(without_prev_kv(del("a", "z"))), DO()),
+         .oldest = INT64_MAX},
+    };
+    struct txn_result result;
+
+    for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
+        int64_t before = kv_revision(kv);
+
+        ck_assert_int_eq(apply(rows[i].t), ST_OK);
+        ck_assert_int_eq(print_result(rows[i].text, &m.out.txn), ST_OK);
+        ck_assert_uint_le(txn_summarize(&m.out.txn.response, NULL, 0), 4);
+        rows[i].summary = (struct txn_summary){
+            before, kv_revision(kv), rows[i].numbers,
+            txn_summarize(&m.out.txn.response, rows[i].numbers, 4)};
+    }
+    for (int64_t compacted = 1; compacted <= kv_revision(kv); compacted++) {
+        ck_assert_int_eq(kv_compact(kv, compacted), ST_OK);
+        for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
+            enum status st = compacted > rows[i].oldest ? ST_COMPACTED : ST_OK;
+            char text[TEXT_BYTES] = "";
+
+            ck_assert_int_eq(
+                txn_replay(kv, rows[i].t, &rows[i].summary, &m.arena, &result),
+                st);
+            ck_assert_int_eq(print_result(text, &result), st);
+            ck_assert_str_eq(text, st == ST_OK ? rows[i].text : "");
+        }
+    }
+}
+
+TEST(replay_with_the_summary_of_another_request_is_rejected)
+{
+    const struct txn_summary of_a_put = {1, 2, (int64_t[]){true}, 1};
+    txn *others[] = {
+        new_txn(WHEN(), DO(get("a")), DO()),
+        new_txn(WHEN(), DO(put("a", ""), del("b", NULL)), DO()),
+    };
+    struct txn_result result;
+
+    for (size_t i = 0; i < ARRAY_LENGTH(others); i++) {
+        ck_assert_int_eq(txn_replay(state_machine_kv(&m), others[i], &of_a_put,
+                                    &m.arena, &result),
+                         ST_SEQUENCE_REUSED);
+    }
+}
+
+TEST(read_only_transaction_does_not_see_a_write_in_progress)
+{
+    struct txn t = {.kv = state_machine_kv(&m),
+                    .arena = &m.arena,
+                    .compared_max = 1,
+                    .needs_response = true};
+    struct txn_result result;
+    char text[TEXT_BYTES] = "";
+
+    state_machine_put(&m, "a", "1", 0);
+    kv_begin(t.kv);
+    kv_step(t.kv, 1);
+    kv_delete(t.kv, slice_of_text("a"));
+    ck_assert_int_eq(
+        txn_execute(&t, new_txn(WHEN(), DO(get("a")), DO()), &result), ST_OK);
+    kv_end(t.kv);
+    ck_assert_int_eq(print_result(text, &result), ST_OK);
+    ck_assert_str_eq(text, "yes; get@2 a=1");
 }
 
 /* ---- many large values --------------------------------------------------- */
