@@ -224,7 +224,7 @@ TEST(put_pairs_are_found_by_their_revision)
 {
     Mvccpb__KeyValue pair;
     int64_t previous;
-    uint32_t sub;
+    uint32_t sub = 9;
 
     put(7);
     put(7);
@@ -240,12 +240,36 @@ TEST(put_pairs_are_found_by_their_revision)
     ck_assert(!kv_find_previous(kv, slice_of_text("007"), 2, &previous, &sub));
     ck_assert(kv_find_previous(kv, slice_of_text("007"), 4, &previous, &sub));
     ck_assert_int_eq(previous, 3);
+    ck_assert_uint_eq(sub, 0);
     ck_assert(!kv_find_previous(kv, slice_of_text("007"), 5, &previous, &sub));
     kv_persisted(kv, 5);
     while (kv_release(kv, 10)) {
     }
     ck_assert(!kv_find_put(kv, slice_of_text("007"), 2, 0, &pair));
     ck_assert(kv_find_put(kv, slice_of_text("007"), 5, 0, &pair));
+}
+
+TEST(change_is_found_only_at_its_own_position)
+{
+    put(7);
+    put(8);
+    delete_range(7, 9); /* revision 4 */
+    for (int key = 7; key <= 9; key++) {
+        struct slice name = slice_of_text(arena_printf(&arena, "%03d", key));
+
+        for (int64_t revision = 1; revision <= 5; revision++) {
+            for (int sub = 0; sub < 3; sub++) {
+                bool is_put = revision == key - 5 && sub == 0;
+                bool is_delete = revision == 4 && sub == key - 7;
+
+                ck_assert_int_eq(
+                    kv_has_change(kv, name, revision, (uint32_t)sub),
+                    key < 9 && (is_put || is_delete));
+            }
+        }
+    }
+    ck_assert(
+        !kv_find_put(kv, slice_of_text("009"), 2, 0, &(Mvccpb__KeyValue){0}));
 }
 
 int main(void)

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
 #include "raft/base.h"
 #include "server/kv/index.h"
 #include "tests/suite.h"
@@ -195,6 +196,7 @@ TEST(index_grows_and_shrinks_in_ascending_and_descending_key_order)
         insert(i, true);
     }
     compare(&g);
+    (void)compare_touched(0, 1);
     for (unsigned i = KEYS; i-- > 0;) {
         index_remove(ix, &elements[i].item);
         elements[i].is_in = false;
@@ -216,6 +218,32 @@ TEST(dead_items_are_found_but_not_counted)
     ck_assert_uint_eq(index_rank(ix, key_of(2)), 0);
     ck_assert_ptr_eq(index_seek(ix, key_of(0), true, &c), &elements[2].item);
     ck_assert_ptr_eq(index_seek(ix, key_of(0), false, &c), &elements[1].item);
+    compare_oldest(0, 2);
+    index_free(ix, NULL);
+}
+
+TEST(key_may_be_shorter_than_the_prefix_that_all_items_share)
+{
+    setup();
+    insert(1, true);
+    insert(2, true);
+    ck_assert_uint_eq(index_rank(ix, slice_of_text("k")), 0);
+    ck_assert_uint_eq(index_rank(ix, slice_of_text("l")), 2);
+    index_free(ix, NULL);
+}
+
+TEST(oldest_item_is_found_after_it_has_moved_to_another_leaf)
+{
+    setup();
+    for (unsigned i = 0; i < 200; i++) {
+        insert(i, true);
+    }
+    for (unsigned i = 200; i-- > 0;) {
+        index_remove(ix, &elements[i].item);
+        elements[i].is_in = false;
+        index_check(ix);
+        compare_oldest(i - i / 8, 200);
+    }
     index_free(ix, NULL);
 }
 
@@ -286,6 +314,10 @@ TEST(search_among_items_of_one_revision_visits_few_leaves)
     n_asked = 0;
     ck_assert_ptr_eq(index_oldest(ix, key_of(100), NULL), &elements[100].item);
     ck_assert_uint_le(n_asked, 64 * 4);
+    elements[2000].created = -1; /* the search visits its leaf first */
+    index_touch(ix, &elements[2000].item, now);
+    elements[2000].created = 0;
+    compare_oldest(100, KEYS - 1);
     index_free(ix, NULL);
 }
 

@@ -879,6 +879,8 @@ TEST(PUT1_put_errors_are_checked_in_a_fixed_order)
     rq.lease = 0;
     ck_assert_int_eq(kv_check_put(&rq), ST_OK);
     ck_assert_int_eq(put_rq(&rq), ST_KEY_NOT_FOUND);
+    rq.ignore_value = false;
+    ck_assert_int_eq(put_rq(&rq), ST_KEY_NOT_FOUND);
 }
 
 TEST(PUT3_every_put_sets_the_lease)
@@ -1015,6 +1017,8 @@ TEST(invalid_rows_are_rejected_at_load)
     ck_assert(!kv_load(kv, &c)); /* a duplicate */
     c.sub = 0;
     ck_assert(!kv_load(kv, &c)); /* back in time */
+    c.mod_revision = c.create_revision = 4;
+    ck_assert(!kv_load(kv, &c));
     c.mod_revision = 6;
     c.key.size = 0;
     ck_assert(!kv_load(kv, &c));
@@ -1024,9 +1028,40 @@ TEST(invalid_rows_are_rejected_at_load)
     c.key = (struct slice){(uint8_t *)"a", 1};
     c.create_revision = c.version = 0;
     ck_assert(kv_load(kv, &c));
+    c = (struct kv_change){6, 1, .key = c.key, .create_revision = 6,
+                           .version = 1};
+    ck_assert(kv_load(kv, &c)); /* a second change in the same revision */
     kv_loaded(kv, 9);
     ck_assert_int_eq(kv_revision(kv), 9);
     ck_assert_int_eq(put("a", ""), 10);
+}
+
+TEST(rows_with_impossible_numbers_are_rejected_at_load)
+{
+    struct kv_change rows[] = {
+        {.mod_revision = 1, .deleted = true},
+        {.mod_revision = 5, .sub = -1, .deleted = true},
+        {.mod_revision = 5, .sub = KV_WHOLE_REVISION, .deleted = true},
+        {.mod_revision = 5, .deleted = true, .lease = 7},
+        {.mod_revision = 5,
+         .deleted = true,
+         .is_cold = true,
+         .cold_size = 9999},
+        {.mod_revision = 5, .create_revision = 5, .version = 0},
+        {.mod_revision = 5, .create_revision = 0, .version = 1},
+        {.mod_revision = 5, .create_revision = 6, .version = 1},
+        {.mod_revision = 5,
+         .create_revision = 5,
+         .version = 1,
+         .is_cold = true,
+         .cold_size = KV_SMALL_BYTES_MAX},
+    };
+
+    kv_load_compacted(kv, 5); /* so a key may begin with a delete */
+    for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
+        rows[i].key = slice_of_text("a");
+        ck_assert_msg(!kv_load(kv, &rows[i]), "row %zu", i);
+    }
 }
 
 /* A model: for each revision, each key's value or none. */
@@ -1085,6 +1120,45 @@ TEST(random_history_agrees_with_the_model)
     }
 }
 
+/* Compact at the revision. Returns how many changes that has removed. */
+static size_t compact(int64_t revision, size_t step)
+{
+    size_t total = 0, n;
+
+    ck_assert_int_eq(kv_compact(kv, revision), ST_OK);
+    for (bool more = true; more; total += n) {
+        ck_assert(!kv_is_trimmed(kv));
+        more = kv_trim(kv, step);
+        (void)kv_removed(kv, &n);
+    }
+    ck_assert(kv_is_trimmed(kv));
+    return total;
+}
+
+TEST(history_of_a_key_shrinks_and_grows_again, .runs = 3)
+{
+    const size_t step = (size_t[]){1, 7, 1000}[_i];
+
+    put("b", "");
+    ck_assert_uint_eq(compact(2, step), 0);
+    for (int64_t kept = 1; kept < 50; kept += 4) {
+        int64_t last;
+
+        for (int i = 0; i < 20; i++) {
+            last =
+                put("a", arena_printf(&arena, "%d", (int)kv_revision(kv) + 1));
+        }
+        ck_assert_int_eq((int64_t)compact(last - kept, step),
+                         kept == 1 ? 18 : 16);
+        for (int64_t revision = last - kept; revision <= last; revision++) {
+            ck_assert_int_eq(strtol(value_of(get_at("a", revision)), NULL, 10),
+                             revision);
+        }
+    }
+    erase("a", "");
+    ck_assert_uint_eq(compact(put("c", ""), step), 51);
+}
+
 TEST(oldest_is_the_live_pair_with_the_lowest_create_revision)
 {
     const struct slice from = slice_of_text("b/"), to = slice_of_text("b0");
@@ -1119,6 +1193,21 @@ TEST(oldest_pin_decides_what_is_removable)
     ck_assert_int_eq(kv_removable(kv), kv_compacted(kv) - 1);
     kv_unpin(&pins[2]);
     ck_assert_int_eq(kv_removable(kv), kv_compacted(kv));
+}
+
+TEST(store_from_a_snapshot_takes_over_the_settings_but_not_the_pins)
+{
+    struct kv *old = kv_new();
+    struct kv_pin pin;
+
+    kv_pin(old, &pin);
+    kv_set_cache_max(old, 1234);
+    kv_count_previous_watcher(old, 1);
+    kv_take_over(kv, old);
+    ck_assert_uint_eq(kv_cache_stats(kv).bytes_max, 1234);
+    ck_assert(kv_has_previous_watchers(kv));
+    ck_assert_ptr_null(pin.kv);
+    kv_free(old);
 }
 
 /* Clients can make pins overlap without end. */

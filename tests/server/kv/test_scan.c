@@ -8,6 +8,7 @@
 
 #include "raft/base.h"
 #include "server/kv/scan.h"
+#include "tests/requests.h"
 #include "tests/suite.h"
 
 /* These keys take several steps. */
@@ -362,6 +363,9 @@ TEST(count_at_an_old_revision_is_that_of_the_model)
         past[i].rq = everything();
         past[i].rq.key = key_of(from);
         past[i].rq.range_end = key_of(to);
+        if (to >= MODEL_KEYS) {
+            past[i].rq.range_end = ZERO_BYTE;
+        }
         past[i].rq.count_only = below(2) == 0;
         past[i].rq.limit = 1 + (int64_t)below(9);
         for (uint64_t k = first; k < first + 20; k++) {
