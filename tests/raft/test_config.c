@@ -327,6 +327,8 @@ TEST(C4_restore_keeps_configurations_of_remaining_entries)
     config_history_restore(&h, 8, &two, false);
     ck_assert_uint_eq(h.n, 1);
     ck_assert_uint_eq(config_history_newest_index(&h), 8);
+    config_history_restore(&h, 8, &two, true); /* at a configuration */
+    ck_assert_uint_eq(h.n, 1);
     config_history_release(&h);
 }
 

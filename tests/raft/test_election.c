@@ -221,6 +221,33 @@ TEST(A7_rejection_with_a_newer_term_updates_the_term)
     ck_assert_uint_eq(raft_current_term(s.raft), 7);
 }
 
+TEST(pre_vote_that_was_granted_for_an_earlier_term_does_not_count)
+{
+    ck_assert_int_eq(heartbeat(2, 5), RAFT_OK);
+    single_sync(&s);
+    (void)ticks_until_campaign();
+    (void)single_step(&s, ask(RAFT_PRE_VOTE_RESPONSE, 3, 5, 0, 0));
+    ck_assert_int_eq(raft_role(s.raft), RAFT_PRE_CANDIDATE);
+    (void)single_step(&s, ask(RAFT_PRE_VOTE_RESPONSE, 3, 6, 0, 0));
+    ck_assert_int_eq(raft_role(s.raft), RAFT_CANDIDATE);
+}
+
+TEST(A24_late_response_counts_only_if_it_grants_a_real_vote)
+{
+    struct raft_message vote = ask(RAFT_REQUEST_VOTE_RESPONSE, 2, 2, 0, 0);
+
+    (void)ticks_until_campaign();
+    (void)single_step(&s, ask(RAFT_PRE_VOTE_RESPONSE, 2, 2, 0, 0));
+    single_sync(&s);
+    single_tick(&s, 20);
+    (void)single_step(&s, ask(RAFT_PRE_VOTE_RESPONSE, 3, 2, 0, 0));
+    vote.reject = true;
+    (void)single_step(&s, vote);
+    ck_assert_int_eq(raft_role(s.raft), RAFT_PRE_CANDIDATE);
+    (void)single_step(&s, ask(RAFT_REQUEST_VOTE_RESPONSE, 3, 2, 0, 0));
+    ck_assert_int_eq(raft_role(s.raft), RAFT_LEADER);
+}
+
 TEST(A12_pre_votes_are_rejected_while_a_leader_is_active)
 {
     ck_assert_int_eq(heartbeat(2, 2), RAFT_OK);
@@ -483,6 +510,7 @@ TEST(A10_transfer_ends_after_an_election_timeout)
     single_work(&s);
     ck_assert_ptr_nonnull(single_sent(&s, RAFT_TIMEOUT_NOW, 2));
     ck_assert_int_eq(raft_transfer(s.raft, 3), RAFT_BUSY);
+    ck_assert_int_eq(raft_transfer(s.raft, 2), RAFT_OK); /* a retry */
     ck_assert_int_eq(raft_propose(s.raft, "x", 1, &index), RAFT_BUSY);
     single_tick(&s, 9);
     ck_assert_int_eq(raft_propose(s.raft, "x", 1, &index), RAFT_BUSY);
@@ -809,19 +837,20 @@ TEST(A19_member_without_a_leader_approaches_a_distant_term)
     ck_assert_uint_eq(raft_leader(s.raft), 2);
 }
 
-TEST(A19_new_member_accepts_any_term)
+TEST(A19_new_member_accepts_any_term_that_it_can_store)
 {
     struct raft_options config;
     struct raft_start nothing = {0};
-    struct raft_message m = {.type = RAFT_HEARTBEAT,
-                             .from = 2,
-                             .to = 1,
-                             .term = 9 * RAFT_TERMS_AHEAD_MAX};
+    struct raft_message m = {
+        .type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = INT64_MAX};
     struct raft *r;
 
     raft_options_defaults(&config);
     config.id = 1;
     r = raft_new(&config, &nothing);
+    ck_assert_int_eq(raft_step(r, &m), RAFT_TOO_FAR_AHEAD);
+    ck_assert_uint_eq(raft_current_term(r), 0);
+    m.term = 9 * RAFT_TERMS_AHEAD_MAX;
     ck_assert_int_eq(raft_step(r, &m), RAFT_OK);
     ck_assert_uint_eq(raft_current_term(r), m.term);
     raft_free(r);

@@ -229,6 +229,9 @@ TEST(lowest_of_several_truncations_is_submitted)
     ck_assert_uint_eq(rd.entries[0].term, 2);
     ck_assert_uint_eq(rd.entries[1].term, 3);
     ck_assert_uint_eq(hand_out().truncate_from, 0);
+    log_truncate(&l, 4);
+    log_truncate(&l, 2);
+    ck_assert_uint_eq(hand_out().truncate_from, 2);
 }
 
 TEST(data_of_a_batch_is_valid_after_truncation)

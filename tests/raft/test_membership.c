@@ -58,6 +58,7 @@ static const struct {
     {"1 2 3", "1 2 3", "a learner goes"},
     {"1 2 3 4l 5l 6l", "1 2 3 4l 5l 6l", "learners come, any number"},
     {"1 2 3 4", "1 2 3 4", "one is promoted"},
+    {"1 2 3 5l", "1 2 3 5l", "a learner is replaced"},
     {"1 2l 3 4l", "1 2l 3 4l", "one is demoted"},
     {"1 2 4l", "1 2 4l", "one goes"},
     {"1 2 3 4l 5", "1 2 3 4l 5", "one comes"},
@@ -79,6 +80,15 @@ TEST(C6_change_of_several_voters_is_joint,
     ck_assert_uint_eq(index, raft_last_index(s.raft));
     ck_assert_msg(strcmp(members(), changes[_i].entry) == 0, "%s: %s",
                   changes[_i].why, members());
+}
+
+TEST(C6_new_voter_may_have_a_lower_id_than_the_one_that_it_replaces)
+{
+    single_lead(&s);
+    ck_assert_int_eq(propose("1 3", NULL), RAFT_OK);
+    commit("3");
+    ck_assert_int_eq(propose("1 2", NULL), RAFT_OK);
+    ck_assert_str_eq(members(), "1 2+ 3-");
 }
 
 static const struct {
@@ -377,6 +387,17 @@ TEST(C11_only_members_and_just_removed_members_are_contacted)
                                           .from = 3,
                                           .term = raft_current_term(s.raft)}),
         RAFT_BAD_MESSAGE);
+}
+
+TEST(C11_deposed_leader_forgets_the_members_that_it_has_removed)
+{
+    struct raft_message m = {
+        .type = RAFT_APPEND_ENTRIES_RESPONSE, .from = 3, .term = 3};
+
+    single_lead(&s);
+    ck_assert_int_eq(propose("1 2 4l", NULL), RAFT_OK);
+    (void)single_append(&s, 2, 3, 1, 1, "", 1);
+    ck_assert_int_eq(single_step(&s, m), RAFT_BAD_MESSAGE);
 }
 
 TEST(C11_message_with_the_receivers_own_id_is_rejected)

@@ -88,6 +88,19 @@ TEST(decoding_returns_every_field_and_copies_no_data)
     raft_message_release(&m);
 }
 
+TEST(each_type_of_message_is_decoded)
+{
+    for (unsigned type = 1; type <= RAFT_HISTORY_CONFLICT; type++) {
+        struct raft_message m = {.type = type};
+        uint8_t out[sizeof(bytes)];
+
+        raft_message_encode(&m, out);
+        ck_assert(raft_message_decode(&m, out, raft_message_size(&m)));
+        ck_assert_uint_eq(m.type, type);
+        raft_message_release(&m);
+    }
+}
+
 static const struct {
     const char *why;
     size_t offset;

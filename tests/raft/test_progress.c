@@ -124,7 +124,9 @@ TEST(member_that_needs_a_snapshot_gets_no_appends)
 {
     replicate_from(10);
     progress_sent(&p, 5, 10);
+    p.empty_append_due = true; /* the append seems to be lost */
     progress_become_snapshot(&p);
+    ck_assert(!p.empty_append_due);
     ck_assert(!progress_may_send(&p, BYTES));
     ck_assert_uint_eq(p.window_n, 0);
     ck_assert_uint_eq(p.next_index, 11);

@@ -285,6 +285,18 @@ TEST(acknowledgements_of_one_batch_are_merged)
         single_expect_sent(&s, RAFT_APPEND_ENTRIES_RESPONSE, 2)->log_index, i);
 }
 
+TEST(rejections_and_read_requests_are_not_merged)
+{
+    (void)single_append(&s, 2, 2, 1, 1, "", 1); /* all wait for the new term */
+    (void)single_append(&s, 2, 2, 9, 2, "", 1); /* rejected */
+    (void)single_append(&s, 2, 2, 1, 1, "", 1);
+    ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
+    ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
+    single_sync(&s);
+    ck_assert_uint_eq(single_count(&s, RAFT_APPEND_ENTRIES_RESPONSE), 3);
+    ck_assert_uint_eq(single_count(&s, RAFT_READ_INDEX), 2);
+}
+
 TEST(compacted_entries_are_not_returned)
 {
     (void)single_append(&s, 2, 2, 1, 1, "222", 4);

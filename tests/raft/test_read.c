@@ -286,6 +286,18 @@ TEST(responses_may_arrive_in_any_order, .setup = setup)
     ck_assert_uint_eq(s.server->reads_ok, 50);
 }
 
+TEST(overlapping_reads_each_get_their_response, .setup = setup)
+{
+    (void)single_append(&s, 2, 2, 1, 1, "", 1);
+    single_sync(&s);
+    ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
+    for (uint64_t context = 1; context <= 50; context++) {
+        ck_assert_int_eq(cluster_read(s.cluster, 1), RAFT_OK);
+        (void)answer(2, 2, context);
+        ck_assert_uint_eq(s.server->reads_ok, context);
+    }
+}
+
 TEST(sole_voter_confirms_reads_in_the_next_ready, .setup = setup)
 {
     struct single l;

@@ -224,6 +224,8 @@ TEST(D9_reported_commit_index_is_applied_without_a_leader)
     ck_assert_uint_eq(raft_last_applied(s.raft), 3);
     raft_learn_committed(s.raft, 2, 2); /* no news */
     ck_assert_uint_eq(raft_commit_index(s.raft), 3);
+    raft_learn_committed(s.raft, 4, 2); /* our last entry */
+    ck_assert_uint_eq(raft_commit_index(s.raft), 4);
 }
 
 TEST(B10_truncated_entry_is_accepted_again)
@@ -378,6 +380,10 @@ static const struct raft_entry unknown[] = {
     {.index = 2, .term = 2, .type = (enum raft_entry_type)9},
     {.index = 3, .term = 2, .type = RAFT_ENTRY_COMMAND},
 };
+static const struct raft_entry no_type[] = {
+    {.index = 2, .term = 2},
+    {.index = 3, .term = 2, .type = RAFT_ENTRY_COMMAND},
+};
 static const struct raft_entry no_data[] = {
     {.index = 2, .term = 2, .type = RAFT_ENTRY_COMMAND, .size = 5},
     {.index = 3, .term = 2, .type = RAFT_ENTRY_COMMAND},
@@ -389,6 +395,16 @@ static const struct raft_entry bad_config[] = {
      .type = RAFT_ENTRY_CONFIG,
      .size = 1,
      .data = (const uint8_t *)"x"},
+};
+/* The only member of this configuration is the learner 2. */
+static const uint8_t only_a_learner[18] = {1, 1, [5] = 2, [13] = RAFT_LEARNER};
+static const struct raft_entry no_voters[] = {
+    {.index = 2, .term = 2, .type = RAFT_ENTRY_COMMAND},
+    {.index = 3,
+     .term = 2,
+     .type = RAFT_ENTRY_CONFIG,
+     .size = sizeof(only_a_learner),
+     .data = only_a_learner},
 };
 
 #define APPEND(...)                                                            \
@@ -410,8 +426,17 @@ static const struct {
     {"falling terms", APPEND(.entries = falling)},
     {"an entry of a later term", APPEND(.entries = future)},
     {"an unknown kind of entry", APPEND(.entries = unknown)},
+    {"an entry without a type", APPEND(.entries = no_type)},
     {"size without data", APPEND(.entries = no_data)},
     {"a configuration that is none", APPEND(.entries = bad_config)},
+    {"a configuration without voters", APPEND(.entries = no_voters)},
+    {"a hole, in our own term",
+     {.type = RAFT_APPEND_ENTRIES,
+      .from = 2,
+      .to = 1,
+      .term = 1,
+      .n_entries = 2,
+      .entries = hole}},
     {"entries that are not there", APPEND(.entries = NULL)},
     {"prev term without index",
      {.type = RAFT_APPEND_ENTRIES,

@@ -353,13 +353,14 @@ TEST(C4_members_are_those_of_the_snapshot)
 }
 
 /* D7, D9: the state was replaced, the log was not. */
-TEST(D7_interrupted_restore_is_finished_at_restart)
+TEST(D7_interrupted_restore_is_finished_at_restart, .runs = 3)
 {
+    raft_term stored = 2 + (raft_term)_i, term = stored < 3 ? 3 : stored;
     struct raft_snapshot snapshot = at(9, 3);
     struct raft_entry first = {
         .index = 1, .term = 1, .type = RAFT_ENTRY_CONFIG};
     uint8_t *data = raft_configuration_encode(&three, &first.size);
-    struct raft_start start = {.hard_state = {2, 2, 1},
+    struct raft_start start = {.hard_state = {stored, 2, 1},
                                .entries = &first,
                                .n_entries = 1,
                                .last_applied = 9,
@@ -371,11 +372,11 @@ TEST(D7_interrupted_restore_is_finished_at_restart)
     r = raft_new(&s.server->config, &start);
     ck_assert_uint_eq(raft_first_index(r), 10);
     ck_assert_uint_eq(raft_commit_index(r), 9);
-    ck_assert_uint_eq(raft_current_term(r), 3);
-    ck_assert_uint_eq(raft_voted_for(r), 0);
+    ck_assert_uint_eq(raft_current_term(r), term);
+    ck_assert_uint_eq(raft_voted_for(r), term == stored ? 2 : 0);
     ck_assert(raft_get_ready(r, &rd));
     ck_assert_uint_eq(rd.restore->index, 9);
-    ck_assert_uint_eq(rd.hard_state.term, 3);
+    ck_assert_uint_eq(rd.hard_state.term, term);
     raft_advance(r);
     raft_stable(r, rd.batch);
     ck_assert(!raft_get_ready(r, &rd));
