@@ -42,7 +42,8 @@ def changed_lines(commit):
     """Return the numbers of the lines of each C file that are new since the commit."""
     patterns = [f"{folder}/*.c" for folder in PRODUCT]
     lines = {}
-    diff = git("diff", "--unified=0", "--no-prefix", "--diff-filter=d", commit, "--", *patterns)
+    flags = ["--unified=0", "--no-prefix", "--diff-filter=d", "--merge-base"]
+    diff = git("diff", *flags, commit, "--", *patterns)
     for line in diff.splitlines():
         if line.startswith("+++ "):
             numbers = lines.setdefault(line.removeprefix("+++ "), set())
@@ -112,12 +113,14 @@ def parse_arguments(groups):
     parser.add_argument("--files", nargs="*", default=[], type=os.path.relpath)
     parser.add_argument("--since", metavar="COMMIT", help="only lines that have changed since")
     parser.add_argument("--count", type=int, help="the size of a random sample of each group")
-    parser.add_argument("--seed", type=int, default=random.randrange(10**6))
+    parser.add_argument("--seed", type=int, help="selects the sample")
     parser.add_argument("--unreached", action="store_true", help="only list unreached mutants")
     parser.add_argument("--jobs", type=int, default=2 * os.cpu_count())
     options = parser.parse_args()
     if not (options.group or options.files or options.since):
         parser.error(f"set SINCE=COMMIT, FILES, or GROUP to all or some of: {' '.join(groups)}")
+    if options.count is not None and options.seed is None:
+        parser.error("COUNT needs a SEED, so that the same command draws the same sample")
     for file in options.files:
         if not (file.startswith(PRODUCT) and file.endswith(".c") and Path(file).is_file()):
             parser.error(f"{file} is not a C file of the product")
@@ -157,8 +160,6 @@ def main():
     if not files:
         print(f"no C file of the product has changed since {options.since}")
         return
-    if options.count is not None:
-        print(f"SEED={options.seed}")
 
     # All groups are always instrumented, so that runs on different ones share their results.
     mutants, product = copy_tree(files.union(*groups.values()))
