@@ -3,6 +3,7 @@
  * SQLite calls in turn (G7).
  */
 #include <stdio.h>
+#include <sys/stat.h>
 
 #include "raft/store/salvage.h"
 #include "tests/raft/store/faulty_sql.h"
@@ -210,6 +211,24 @@ static int try_operation(int i, struct sql_fault fault)
     restart();
     expect_contents(after);
     return code;
+}
+
+/* Otherwise later writes would need free space for the WAL. */
+TEST(F7_oversized_wal_is_shortened_to_its_preallocated_size)
+{
+    char wal[310];
+    struct stat st;
+
+    create_log();
+    raft_store_postpone_checkpoints(store, true);
+    ck_assert(!append_truncate_and_vote());
+    ck_assert(!restore_and_append());
+    ck_assert(!shrink());
+    (void)snprintf(wal, sizeof wal, "%s-wal", path);
+    ck_assert_int_eq(stat(wal, &st), 0);
+    ck_assert_int_ge(st.st_size / RAFT_STORE_PAGE_SIZE, options.wal_pages);
+    ck_assert_int_lt(st.st_size / RAFT_STORE_PAGE_SIZE,
+                     2 * (long)options.wal_pages);
 }
 
 TEST(G7_failed_operation_changes_nothing_and_can_be_retried,

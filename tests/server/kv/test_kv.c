@@ -1135,6 +1135,14 @@ static size_t compact(int64_t revision, size_t step)
     return total;
 }
 
+TEST(key_that_was_compacted_to_one_version_is_compacted_again)
+{
+    put("a", "");
+    for (int i = 0; i < 3; i++) {
+        ck_assert_uint_eq(compact(put("a", ""), 1000), 1);
+    }
+}
+
 TEST(history_of_a_key_shrinks_and_grows_again, .runs = 3)
 {
     const size_t step = (size_t[]){1, 7, 1000}[_i];

@@ -26,6 +26,7 @@ static struct {
     uint64_t all, free;
     uint64_t quota; /* of that, for the reserve; 0: there is none */
     uint64_t freed_by_sync;
+    bool fails_once; /* the next allocation finds no space */
 } disk;
 
 static void setup(void)
@@ -48,6 +49,10 @@ int statvfs(const char *path, struct statvfs *out)
 
 int posix_fallocate(int fd, off_t at, off_t size)
 {
+    if (disk.fails_once) {
+        disk.fails_once = false;
+        return ENOSPC;
+    }
     if (disk.quota > 0 && (uint64_t)(at + size) > disk.quota) {
         return EDQUOT;
     }
@@ -93,6 +98,16 @@ TEST(F7_each_write_that_found_no_space_is_retried)
     ck_assert_int_eq(reserve(), MIB);
     ck_assert(!space_is_low(s));
     ck_assert(space_release_reserve(s, "trying"));
+    space_free(s);
+}
+
+TEST(F7_reserve_is_not_held_if_only_its_last_piece_fits)
+{
+    struct space *s;
+
+    disk.fails_once = true;
+    s = space_new(suite_directory(), 5 * MIB);
+    ck_assert(space_is_low(s) || reserve() == 5 * MIB);
     space_free(s);
 }
 

@@ -673,6 +673,21 @@ TEST(F7_snapshot_without_space_is_rejected, .runs = 2)
     ck_assert_int_eq(code, GRPC_UNAVAILABLE);
 }
 
+TEST(other_failure_to_open_the_file_removes_no_quarantined_file)
+{
+    char *kept = arena_printf(&me.arena, "%s/state.db.corrupt-1", member_dir);
+
+    ck_assert_int_eq(files_replace(kept, "ab", 2), 0);
+    (void)mkdir(snapshots->directory, 0700);
+    ck_assert_int_eq(
+        mkdir(arena_printf(&me.arena, "%s/incoming.db", snapshots->directory),
+              0700),
+        0);
+    send_header();
+    ck_assert(closed && !snapshots_lack_space(snapshots));
+    ck_assert_int_eq(access(kept, F_OK), 0);
+}
+
 /* Catch up from the leader's log instead, up to the snapshot's index. */
 static void come_by_the_log(void)
 {

@@ -24,6 +24,7 @@ static struct fake_node me; /* member 1 */
 static struct snapshots *snapshots;
 static struct rpc_channel *channel;
 static atomic_bool is_disk_full;
+static bool is_network_stalled; /* nothing is written to any connection */
 
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
 int statvfs(const char *path, struct statvfs *out)
@@ -153,7 +154,9 @@ static void turn(void)
         node_iteration(me.node);
     } while (fake_node_sync(&me) || n_responses > 0);
     peers_flush(me.peers);
-    rpc_loop_flush(me.loop);
+    if (!is_network_stalled) {
+        rpc_loop_flush(me.loop);
+    }
     (void)poll(NULL, 0, 1); /* the other threads finish their work */
     event_base_loop(me.base, EVLOOP_ONCE);
 }
@@ -530,6 +533,21 @@ TEST(backup_in_progress_fails_if_the_disk_stalls)
     stall_the_disk();
     ck_assert(!finish_backup());
     wait_until(LIST_EMPTY(&snapshots->backups), turn());
+}
+
+TEST(backup_for_a_slow_client_queues_only_a_window)
+{
+    struct rpc_stats stats;
+
+    lead();
+    start_backup("false");
+    wait_until(!LIST_EMPTY(&snapshots->backups), turn());
+    is_network_stalled = true;
+    pass_ms(5000);
+    rpc_server_get_stats(me.server, &stats);
+    ck_assert_uint_lt(stats.queued_bytes, WINDOW + 1000);
+    is_network_stalled = false;
+    ck_assert(finish_backup());
 }
 
 TEST(backup_beyond_the_limit_is_rejected)
