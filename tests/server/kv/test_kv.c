@@ -759,7 +759,7 @@ static int64_t model_select(const range_request *rq, model_pair *out, size_t *n)
         for (int64_t revision = 2; revision <= last; revision++) {
             if (*writes[revision - 2][0] == key) {
                 p[SORT(KEY)] = key;
-                p[SORT(VALUE)] = *writes[revision - 2][1];
+                p[SORT(VALUE)] = (uint8_t)*writes[revision - 2][1];
                 p[SORT(VERSION)] = p[SORT(VALUE)] ? p[SORT(VERSION)] + 1 : 0;
                 p[SORT(CREATE)] =
                     p[SORT(VERSION)] == 1 ? revision : p[SORT(CREATE)];

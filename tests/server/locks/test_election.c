@@ -355,12 +355,12 @@ TEST(slow_observer_skips_values_and_gets_the_last_one)
     one_node_put("job/1", "first", 0);
     start_observe(&seen, "job");
     one_node_until(seen.n_messages == 1);
-    for (char letter = 'a'; letter <= 'd'; letter++) {
+    for (const char *letter = "abcd"; *letter != '\0'; letter++) {
         struct fake_write put;
 
-        one_node_propose(&put,
-                         PUT_COMMAND(.key = text_bytes("job/1"),
-                                     .value = text_bytes(large_value(letter))));
+        one_node_propose(
+            &put, PUT_COMMAND(.key = text_bytes("job/1"),
+                              .value = text_bytes(large_value(*letter))));
         wait_until(!api_iteration(one_node.api) && put.done, {
             node_iteration(one_node.node);
             fake_node_sync(&one_node);
