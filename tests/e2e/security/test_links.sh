@@ -117,7 +117,7 @@ check "a link in a shared directory cannot have root's file copied" \
 
 # A moment after the check, another user could turn such an input into a link to root's file.
 keeps_capability() { # INPUT
-    quietly strace -o trace -e trace=capset pawld --data-dir data --restore-from "$1"
+    (disable_leak_check && quietly strace -o trace -e trace=capset pawld --data-dir data --restore-from "$1")
     grep -q CAP_DAC_READ_SEARCH trace
 }
 ln -s loop loop
