@@ -283,7 +283,8 @@ TEST(I2_expired_lease_is_reported_once_unless_it_is_rescheduled)
 
     grant(1, 10);
     leases_start_clock(ls, 0, 0, 0);
-    lease_expire_again(ls, 1, 15000); /* it was not told of */
+    lease_expire_again(ls, 1, 5000); /* it was not told of */
+    lease_expire_again(ls, 1, 15000);
     ck_assert_uint_eq(expired(9999, &id), 0);
     ck_assert_uint_eq(expired(10000, &id), 1);
     ck_assert_uint_eq(expired(10000, &id), 0);
