@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/base/pathwalk.h"
 
@@ -127,7 +128,8 @@ void owner_become(const char *directory, char *const *inputs, size_t n_inputs)
         become(&e, directory, inputs, n_inputs);
     }
     found = pathwalk_find(directory, true, pathwalk_is_planted, &e);
-    if (!found && access(directory, W_OK | X_OK) != 0) {
+    if (!found && access(files_exist(directory) ? directory : e.parent,
+                         W_OK | X_OK) != 0) {
         e.error = errno;
     }
     if (was_root && e.error == EACCES) {

@@ -16,11 +16,14 @@
 #include <stddef.h>
 
 /*
- * Create directory if it is missing. If this process runs as root, and another
- * user controls that path, first become that user permanently. The process may
- * still read all files, unless that user may control one of the paths in
- * inputs, and so could have a secret file copied into the directory. The input
- * "-" is standard input.
+ * If this process runs as root, and another user controls the path of
+ * directory, become that user permanently. The process may still read all
+ * files, unless that user may control one of the paths in inputs, and so could
+ * have a secret file copied into the directory. The input "-" is standard
+ * input.
+ *
+ * Missing parents are created. The directory itself is created only in a sticky
+ * parent, so that the caller can still tell whether it has been used before.
  *
  * For any user, it is a failure if an entry of directory is planted
  * (pathwalk.h), or cannot be examined or created.

@@ -48,6 +48,15 @@ static int examine(struct path_entry *e, bool creates, bool *is_link)
     return 0;
 }
 
+/* Returns true if the entry is missing from a directory that is not sticky. */
+static bool can_be_created_later(const struct path_entry *e)
+{
+    struct stat st;
+
+    return lstat(e->path, &st) != 0 && errno == ENOENT &&
+           stat(e->parent, &st) == 0 && (st.st_mode & S_ISVTX) == 0;
+}
+
 static bool find_in_link(struct walk *w);
 
 /* Searches the components of path that come after its first `end` bytes. */
@@ -57,13 +66,20 @@ static bool find(struct walk *w, const char *path, size_t end, bool creates)
 
     while (path[end] != '\0') {
         size_t begin = end + strspn(path + end, "/");
-        bool is_link = false;
+        bool is_link = false, is_last;
 
         end = begin + strcspn(path + begin, "/");
+        is_last = path[end + strspn(path + end, "/")] == '\0';
         snprintf(e->path, PATH_MAX, "%.*s", (int)end, path);
         snprintf(e->parent, PATH_MAX, "%.*s.", (int)begin, path);
-        e->error =
-            end + 1 < PATH_MAX ? examine(e, creates, &is_link) : ENAMETOOLONG;
+        if (end + 1 >= PATH_MAX) {
+            e->error = ENAMETOOLONG;
+            return true;
+        }
+        if (creates && is_last && can_be_created_later(e)) {
+            return false;
+        }
+        e->error = examine(e, creates, &is_link);
         if (e->error != 0 || w->matches(e) || (is_link && find_in_link(w))) {
             return true;
         }

@@ -30,11 +30,13 @@ typedef bool pathwalk_predicate(const struct path_entry *e);
 
 /*
  * Returns true, and sets *e, at the first entry that matches or has an error.
- * Returns false if all entries exist and none matches.
+ * Otherwise returns false, and *e describes the last entry.
  *
  * With `creates`, a missing component is created as a directory of mode 0700,
  * and is then examined like any other, because another user may have been
- * faster. The missing target of a link is always an error.
+ * faster. The last component is left to the caller, unless its parent is
+ * sticky: in any other directory, a user who could create it could also replace
+ * it later. The missing target of a link is always an error.
  */
 bool pathwalk_find(const char *path, bool creates, pathwalk_predicate *matches,
                    struct path_entry *e);

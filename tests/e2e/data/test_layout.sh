@@ -84,6 +84,8 @@ for path in member/snap/db member/wal/0-0.wal wal/0-0.wal n1.etcd/member/snap/db
 done
 with_files n1.pawl/member/raft.db
 check "the parent of a data directory is rejected" is_rejected "set --data-dir to $data/n1.pawl"
+chmod 777 "$data"
+check "also on a world-writable volume" is_rejected "set --data-dir to $data/n1.pawl"
 
 # k3s writes the first two files before the first start.
 with_files config name
@@ -98,6 +100,9 @@ install -d -o nobody "$data"
 quietly "${command[@]}" --init
 check "root's --init leaves 'member' to the owner of the data directory" \
     prints_exactly nobody stat -c %U "$data/member"
+rm -r "$data/member"
+quietly env SUDO_UID="$(id -u nobody)" "${command[@]}" --init
+check "also if that owner has run sudo" prints_exactly nobody stat -c %U "$data/member"
 
 # Installers create such directories, and `rm member/*` leaves some.
 with_empty_directories() {

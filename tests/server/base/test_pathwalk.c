@@ -66,12 +66,15 @@ static const struct search {
     {"hidden", .stops = true, .visited = "hidden stop "},
     {"a/new/../../stop", .stops = true, .error = ENOENT, .visited = "a "},
     {"a/new/../../stop", true, true, .visited = "a new .. .. stop "},
-    {"tmp/new/data", true, .visited = "tmp new(shared) data "},
+    {"tmp/new/data", true, .visited = "tmp new(shared) "},
+    {"tmp/new//", true, .visited = "tmp "},
+    {"a/b", true, .visited = "a b "},
+    {"a/new", .stops = true, .error = ENOENT, .visited = "a "},
     {"group/new", true, .visited = "group new(shared) "},
     {"dangling/data", true, true, ENOENT, "dangling "},
     {"loop", true, true, ELOOP, NULL},
     {"/dev/null/data", true, true, ENOTDIR, "dev null "},
-    {"/proc/new", true, true, ENOENT, "proc "},
+    {"/proc/new/data", true, true, ENOENT, "proc "},
 };
 
 TEST(search_stops_at_the_first_match_or_error, .runs = ARRAY_LENGTH(searches))
@@ -85,6 +88,18 @@ TEST(search_stops_at_the_first_match_or_error, .runs = ARRAY_LENGTH(searches))
         ck_assert_str_eq(visited, s->visited);
     }
     ck_assert_int_ne(access("missing", F_OK), 0);
+}
+
+/* pawld skips some checks of --data-dir once its member directory exists. */
+TEST(last_component_is_created_only_in_a_sticky_directory)
+{
+    ck_assert(!pathwalk_find("a/new/member", true, record, &found));
+    ck_assert_str_eq(found.parent, "a/new/.");
+    ck_assert_int_eq(access("a/new", F_OK), 0);
+    ck_assert_int_ne(access("a/new/member", F_OK), 0);
+
+    ck_assert(!pathwalk_find("group/member", true, record, &found));
+    ck_assert_int_eq(access("group/member", F_OK), 0);
 }
 
 TEST(absolute_target_of_a_link_is_searched)
