@@ -71,6 +71,7 @@ static const struct search {
     {"a/b", true, .visited = "a b "},
     {"a/new", .stops = true, .error = ENOENT, .visited = "a "},
     {"group/new", true, .visited = "group new(shared) "},
+    {"dangling", true, true, ENOENT, "dangling "},
     {"dangling/data", true, true, ENOENT, "dangling "},
     {"loop", true, true, ELOOP, NULL},
     {"/dev/null/data", true, true, ENOTDIR, "dev null "},
