@@ -57,6 +57,16 @@ int open(const char *path, int flags, ...)
     return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
 }
 
+/* With _FORTIFY_SOURCE, clang calls this in place of open() without a mode. */
+#if __USE_FORTIFY_LEVEL > 0
+int __open_2(const char *path, int flags); /* not every glibc declares it */
+
+int __open_2(const char *path, int flags)
+{
+    return open(path, flags, 0);
+}
+#endif
+
 static void setup(void)
 {
     snprintf(directory, sizeof(directory), "/dev/shm/pawl-out-XXXXXX");
