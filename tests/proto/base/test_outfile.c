@@ -57,15 +57,15 @@ int open(const char *path, int flags, ...)
     return (int)syscall(SYS_openat, AT_FDCWD, path, flags, mode);
 }
 
-/* With _FORTIFY_SOURCE, clang calls this in place of open() without a mode. */
-#if __USE_FORTIFY_LEVEL > 0
-int __open_2(const char *path, int flags); /* not every glibc declares it */
+/* If outfile.c is compiled with _FORTIFY_SOURCE, clang calls this in place of
+ * an open() without a mode. This file may be compiled without that option. */
+/* NOLINTNEXTLINE(*-reserved-identifier,cert-dcl*,readability-*) */
+int __open_2(const char *path, int flags);
 
 int __open_2(const char *path, int flags)
 {
     return open(path, flags, 0);
 }
-#endif
 
 static void setup(void)
 {
