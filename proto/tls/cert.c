@@ -170,7 +170,8 @@ static bool issuer_is_valid_ca(const struct issuer *i, char **error)
         *error = mem_strdup("the issuer's certificate is not a CA certificate");
         return false;
     }
-    if (X509_cmp_current_time(X509_get0_notAfter(i->certificate)) < 0) {
+    if (ASN1_TIME_cmp_time_t(X509_get0_notAfter(i->certificate), time(NULL)) <=
+        0) {
         *error = mem_strdup("the CA certificate has expired");
         return false;
     }
@@ -256,18 +257,24 @@ static bool add_extensions(X509 *x, X509 *issuer, const struct cert_request *r)
     return ok;
 }
 
+/* Does nothing if text is NULL. */
+static bool add_to_name(X509_NAME *name, int nid, const char *text)
+{
+    return text == NULL ||
+           X509_NAME_add_entry_by_NID(name, nid, MBSTRING_UTF8,
+                                      (const uint8_t *)text, -1, -1, 0) == 1;
+}
+
 static bool set_name(X509 *x, const struct cert_request *r)
 {
-    X509_NAME *name = X509_get_subject_name(x);
+    X509_NAME *name = X509_NAME_new();
+    bool ok = name != NULL &&
+              add_to_name(name, NID_organizationName, r->organization) &&
+              add_to_name(name, NID_commonName, r->common_name) &&
+              X509_set_subject_name(x, name) == 1;
 
-    return (r->organization == NULL ||
-            X509_NAME_add_entry_by_NID(
-                name, NID_organizationName, MBSTRING_UTF8,
-                (const uint8_t *)r->organization, -1, -1, 0) == 1) &&
-           (r->common_name == NULL ||
-            X509_NAME_add_entry_by_NID(name, NID_commonName, MBSTRING_UTF8,
-                                       (const uint8_t *)r->common_name, -1, -1,
-                                       0) == 1);
+    X509_NAME_free(name);
+    return ok;
 }
 
 static bool set_serial(X509 *x)

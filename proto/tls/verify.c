@@ -8,6 +8,7 @@
 #include <openssl/err.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "proto/base/url.h"
 #include "proto/tls/internal.h"
@@ -158,16 +159,25 @@ int tls_verify_cost(X509_STORE_CTX *store, void *context)
 
 static bool is_valid_now(const X509 *cert)
 {
-    return X509_cmp_timeframe(NULL, X509_get0_notBefore(cert),
-                              X509_get0_notAfter(cert)) == 0;
+    time_t now = time(NULL);
+
+    return ASN1_TIME_cmp_time_t(X509_get0_notBefore(cert), now) <= 0 &&
+           ASN1_TIME_cmp_time_t(X509_get0_notAfter(cert), now) > 0;
 }
+
+/* The certificate that OpenSSL passes to find_issuer(). */
+#if OPENSSL_VERSION_MAJOR >= 4
+typedef const X509 issued_cert;
+#else
+typedef X509 issued_cert;
+#endif
 
 /*
  * Finds the trusted CA that has signed cert. OpenSSL takes the first one with
  * the name, which fails while an old and a new CA are trusted; and it rejects a
  * CA that was renewed with another serial number.
  */
-static int find_issuer(X509 **issuer, X509_STORE_CTX *store, X509 *cert)
+static int find_issuer(X509 **issuer, X509_STORE_CTX *store, issued_cert *cert)
 {
     STACK_OF(X509) *named =
         X509_STORE_CTX_get1_certs(store, X509_get_issuer_name(cert));

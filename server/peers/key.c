@@ -114,11 +114,18 @@ int peer_key_save(struct peer_key *k, const char *member_dir)
 
 /* ---- certificates -------------------------------------------------------- */
 
-static void set_name(X509_NAME *name, const char *text)
+/* set is X509_set_subject_name() or X509_set_issuer_name(). */
+static void set_name(X509 *cert, int (*set)(X509 *cert, const X509_NAME *name),
+                     const char *text)
 {
+    X509_NAME *name = X509_NAME_new();
+
+    ASSERT(name != NULL);
     ASSERT(X509_NAME_add_entry_by_txt(name, "CN", MBSTRING_ASC,
                                       (const unsigned char *)text, -1, -1,
                                       0) == 1);
+    ASSERT(set(cert, name) == 1);
+    X509_NAME_free(name);
 }
 
 /* Returns a certificate in PEM format. It is valid at all times, because the
@@ -133,8 +140,8 @@ static char *sign(const char *subject, EVP_PKEY *key, const char *issuer,
     char *text;
 
     ASSERT(cert != NULL && kind != NULL);
-    set_name(X509_get_subject_name(cert), subject);
-    set_name(X509_get_issuer_name(cert), issuer);
+    set_name(cert, X509_set_subject_name, subject);
+    set_name(cert, X509_set_issuer_name, issuer);
     ASSERT(X509_set_version(cert, X509_VERSION_3) == 1 &&
            ASN1_INTEGER_set(X509_get_serialNumber(cert), 1) == 1 &&
            ASN1_TIME_set_string_X509(X509_getm_notBefore(cert),

@@ -150,12 +150,15 @@ static void create(const struct spec *s)
 {
     X509 *x = certs[(int)s->id] = X509_new(), *issuer = certs[(int)s->issuer];
     char *name = mem_printf("%c.example", s->name);
+    X509_NAME *subject = X509_NAME_new();
 
     keys[(int)s->id] = new_key(s->key);
     X509_set_pubkey(x, keys[(int)s->id]);
     ASN1_INTEGER_set(X509_get_serialNumber(x), s->id);
-    X509_NAME_add_entry_by_txt(X509_get_subject_name(x), "CN", MBSTRING_ASC,
+    X509_NAME_add_entry_by_txt(subject, "CN", MBSTRING_ASC,
                                (unsigned char *)name, -1, -1, 0);
+    X509_set_subject_name(x, subject);
+    X509_NAME_free(subject);
     X509_set_issuer_name(x, X509_get_subject_name(issuer));
     X509_gmtime_adj(X509_getm_notBefore(x), -2L * 86400);
     X509_gmtime_adj(X509_getm_notAfter(x), s->has_expired ? -86400 : 86400);
