@@ -135,7 +135,7 @@ spec:
               app.kubernetes.io/component: voter
       containers:
         - name: pawld
-          image: pawl:1.1.0
+          image: pawl:1.1.1
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
