@@ -68,6 +68,14 @@ struct tls {
     char *error;
 };
 
+/* ---- tls.c --------------------------------------------------------------- */
+
+/*
+ * The host that was given to tls_connect(), or NULL for a server's session. The
+ * session owns it.
+ */
+const char *tls_expected_host(const SSL *ssl);
+
 /* ---- context.c ----------------------------------------------------------- */
 
 /* Call this before each new session. */
@@ -90,10 +98,10 @@ char *tls_common_name(X509 *cert);
  */
 void tls_set_chain_rules(SSL_CTX *ctx);
 /*
- * For a client: the server's certificate must have this name or address. If
- * this returns false, the session must fail, because it would accept any name.
+ * For a client: send host in the SNI extension, unless it is an IP address (RFC
+ * 6066 §3). Returns false if OpenSSL fails.
  */
-bool tls_expect_host(SSL *ssl, const char *host);
+bool tls_send_server_name(SSL *ssl, const char *host);
 /*
  * Returns the reason why a client's Certificate message is too expensive to
  * parse, or NULL. body follows the handshake header, and may be malformed.

@@ -31,6 +31,7 @@ enum session_state {
 struct tls_session {
     SSL *ssl; /* may be NULL if error is set */
     const struct tls *owner;
+    char *host; /* see tls_expected_host() */
     /*
      * Bytes from the socket that OpenSSL has yet to read; set during
      * tls_decrypt().
@@ -316,7 +317,6 @@ static const char *explain_certificate(long verified)
     }
     switch (verified) {
     case X509_V_ERR_HOSTNAME_MISMATCH:
-    case X509_V_ERR_IP_ADDRESS_MISMATCH:
         return "is not valid for this host name or address";
     case X509_V_ERR_CERT_HAS_EXPIRED:
         return "has expired";
@@ -456,15 +456,23 @@ struct tls_session *tls_connect(struct tls *t, const char *host)
     if (s->error != NULL) {
         return s;
     }
+    s->host = mem_strdup(host);
     SSL_set_connect_state(s->ssl);
     if (SSL_set_alpn_protos(s->ssl, (const unsigned char *)protocols,
                             (unsigned)strlen(protocols)) != 0 ||
-        (!t->any_host && !tls_expect_host(s->ssl, host))) {
+        (!t->any_host && !tls_send_server_name(s->ssl, host))) {
         s->error = tls_setup_error();
         return s;
     }
     (void)continue_handshake(s); /* the client sends the first message */
     return s;
+}
+
+const char *tls_expected_host(const SSL *ssl)
+{
+    const struct tls_session *s = SSL_get_app_data(ssl);
+
+    return s->host;
 }
 
 void tls_session_free(struct tls_session *s)
@@ -475,6 +483,7 @@ void tls_session_free(struct tls_session *s)
     SSL_free(s->ssl);
     clear_errors(); /* they would confuse other users of OpenSSL */
     buffer_release(&s->out);
+    free(s->host);
     free(s->peer_name);
     free(s->error);
     free(s);

@@ -1,8 +1,8 @@
 /*
  * verify.c - decides whether the certificate of the other side is acceptable.
- * OpenSSL checks signatures and dates. This file adds revocation, the allowed
- * names, and the rules in which Go differs from OpenSSL: certificates that work
- * with etcd work here.
+ * OpenSSL checks signatures and dates. This file adds revocation, the server's
+ * host name, the allowed names, and the rules in which Go differs from OpenSSL:
+ * certificates that work with etcd work here.
  */
 #include <openssl/core_names.h>
 #include <openssl/err.h>
@@ -212,6 +212,7 @@ void tls_set_chain_rules(SSL_CTX *ctx)
     X509_VERIFY_PARAM_set_flags(rules, X509_V_FLAG_PARTIAL_CHAIN);
     /* allows_use() checks the purpose instead. */
     X509_VERIFY_PARAM_set_purpose(rules, X509_PURPOSE_ANY);
+    /* Name constraints do not apply to a common name then. */
     X509_VERIFY_PARAM_set_hostflags(rules, HOST_FLAGS);
 }
 
@@ -351,19 +352,28 @@ bool tls_is_for_url(const struct tls *t, const char *url)
     return is_for;
 }
 
-bool tls_expect_host(SSL *ssl, const char *host)
+bool tls_send_server_name(SSL *ssl, const char *host)
 {
-    X509_VERIFY_PARAM *rules = SSL_get0_param(ssl);
-    char *name = without_final_dot(host), *wildcard = wildcard_of(name);
-    bool ok = url_is_ip_address(host)
-                  ? X509_VERIFY_PARAM_set1_ip_asc(rules, host) == 1
-                  : X509_VERIFY_PARAM_set1_host(rules, name, 0) == 1 &&
-                        X509_VERIFY_PARAM_add1_host(rules, wildcard, 0) == 1 &&
-                        SSL_set_tlsext_host_name(ssl, name) == 1;
+    char *name = without_final_dot(host);
+    bool ok =
+        url_is_ip_address(host) || SSL_set_tlsext_host_name(ssl, name) == 1;
 
     free(name);
-    free(wildcard);
     return ok;
+}
+
+/*
+ * A client requires the server's certificate to be valid for the host that it
+ * has connected to. OpenSSL cannot check that for us: since version 4.0, it
+ * refuses to expect a wildcard name, or a name of one letter.
+ */
+static bool is_for_expected_host(const struct tls *t, const SSL *ssl,
+                                 X509 *cert)
+{
+    const char *host = tls_expected_host(ssl);
+
+    return SSL_is_server(ssl) || t->any_host ||
+           (host != NULL && is_for_host(cert, host));
 }
 
 /*
@@ -389,13 +399,16 @@ int tls_verify(X509_STORE_CTX *store, void *context)
     X509 *cert = X509_STORE_CTX_get0_cert(store);
     int error = X509_V_OK;
 
-    /* OpenSSL ignores a failure of this copy, and then accepts any host. */
+    /* OpenSSL ignores a failure of this copy, and then uses other rules. */
     if (X509_VERIFY_PARAM_set1(X509_STORE_CTX_get0_param(store),
                                SSL_get0_param(ssl_of(store))) != 1 ||
         tls_verify_cost(store, context) != 1 || X509_verify_cert(store) != 1) {
         return 0;
     }
-    if (!chain_allows_use(store)) {
+    /* NOLINTNEXTLINE(bugprone-branch-clone): a wrong host is reported first */
+    if (!is_for_expected_host(t, ssl_of(store), cert)) {
+        error = X509_V_ERR_HOSTNAME_MISMATCH;
+    } else if (!chain_allows_use(store)) {
         error = X509_V_ERR_INVALID_PURPOSE;
     } else if (t->only_servers && !allows_use(cert, XKU_SSL_SERVER)) {
         error = TLS_ERROR_NO_SERVER;

@@ -101,6 +101,17 @@ static const struct setup {
     {"a wildcard is a whole label", false, true, "L", "R",
      {LEAF('R', "subjectAltName=DNS:b*.a.test")}, "bc.a.test"},
     {"a host with capitals and a final dot", true, true, "L", "R", {LEAF('R', HOST)}, "A.test."},
+    {"a host name of one letter", true, true, "L", "R", {LEAF('R', "subjectAltName=DNS:a")}, "a"},
+    {"another host name of one letter", false, true, "L", "R",
+     {LEAF('R', "subjectAltName=DNS:a")}, "b"},
+    {"a wildcard for another domain", false, true, "L", "R",
+     {LEAF('R', "subjectAltName=DNS:*.other")}, NULL},
+    {"an address", true, true, "L", "R", {LEAF('R', "subjectAltName=IP:10.0.0.1")}, "10.0.0.1"},
+    {"another address", false, true, "L", "R",
+     {LEAF('R', "subjectAltName=IP:10.0.0.1")}, "10.0.0.2"},
+    {"an IPv6 address", true, true, "L", "R", {LEAF('R', "subjectAltName=IP:::1")}, "0::1"},
+    {"a DNS name is not an address", false, true, "L", "R",
+     {LEAF('R', "subjectAltName=DNS:10.0.0.1,DNS:*.0.0.1")}, "10.0.0.1"},
     /* clang-format on */
 };
 
