@@ -57,6 +57,9 @@ if __name__ == "__main__":
     main()
 """
 PATCHES = {
+    # From version 3.15 on, aiohttp makes this call itself if aiofastnet is installed.
+    "aiofastnet": "import aiofastnet, asyncio; "
+    "asyncio.BaseEventLoop.create_connection = aiofastnet.create_connection",
     "gevent": "import gevent.monkey; gevent.monkey.patch_all()",
     "eventlet": "import eventlet; eventlet.monkey_patch()",
     "grequests": "import grequests",

@@ -112,6 +112,8 @@ class _OuterContext(ssl.SSLContext):
     """A context that aiohttp still recognises after `ssl.SSLContext` has been replaced."""
 
     __class__ = property(lambda _: ssl.SSLContext)
+    # aiofastnet, which aiohttp uses if it is installed, would otherwise not call `wrap_bio()`.
+    _aiofastnet_force_fallback_ssl = True
 
 
 def _reloading_context(files: list[str], skips_verify: bool) -> ssl.SSLContext:
