@@ -234,6 +234,7 @@ static void report_loss(struct child *c, const char *what)
               why[0] != '\0' ? why : "the lease could not be renewed");
     fflush(c->ctl->err);
     c->terminating = true;
+    c->ctl->has_reported_loss = true;
 }
 
 /* Sends SIGTERM if the lease is about to expire. Returns the time until the

@@ -42,6 +42,9 @@ struct ctl {
     char **command;       /* the words after the arguments; ends with NULL */
     bool has_dashes;      /* the command line contains "--" */
     bool has_run_command; /* the exit code comes from that command */
+    /* pawlctl has stopped that command because its lock was lost, or was about
+     * to be. The exit code cannot tell: a command may itself exit with 8. */
+    bool has_reported_loss;
     /* The subcommand's prepare() sets these for its run(). */
     int64_t number; /* an argument: an id, a TTL, a revision or a token */
     char *input;    /* a value or a password */

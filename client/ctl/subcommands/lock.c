@@ -222,6 +222,12 @@ static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
 {
     enum pawl_status st;
 
+    /* The command is terminated while the lease is still valid, so libpawl may
+     * know of no loss. Its release would then skip the lock-delay. The renewals
+     * end when pawlctl exits. */
+    if (ctl->has_reported_loss && hold->lock->delay_s > 0) {
+        return;
+    }
     if (lost) {
         pawl_set_call_timeout(ctl->pawl, ctl_scaled_ms(ctl, LOST_TIMEOUT_MS));
     }

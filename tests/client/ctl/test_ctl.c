@@ -736,30 +736,53 @@ TEST(remaining_children_are_killed_when_the_lease_ends)
     close(fd);
 }
 
-TEST(command_gets_sigterm_while_the_lock_is_held)
+static const struct {
+    const char *subcommand, *flag;
+    unsigned n_releases;
+} stalls[] = {
+    {"lock", "--ttl=3s", 1},
+    {"lock", "--delay=10s", 0},
+    {"elect", "--ttl=3s", 1},
+    {"elect", "--delay=10s", 0},
+};
+
+/* The lock is then released early, unless it has a lock-delay. */
+TEST(command_gets_sigterm_while_the_lock_is_held, .runs = ARRAY_LENGTH(stalls))
 {
-    char said[300] = "";
+    char said[300] = "", subcommand[8], flag[16];
     int fd;
     pid_t ctl;
     FILE *f;
 
-    fake_set_ttl(&fake, 3);
+    snprintf(subcommand, sizeof(subcommand), "%s", stalls[_i].subcommand);
+    snprintf(flag, sizeof(flag), "%s", stalls[_i].flag);
+    fake_set_ttl(&fake, stalls[_i].n_releases > 0 ? 3 : 13);
     for (int i = 0; i < FAKE_STEPS; i++) {
         fake_respond_with(&fake, FAKE_RENEW,
                           i == 0 ? FAKE_RESPOND : FAKE_NO_RESPONSE, GRPC_OK,
                           NULL);
     }
-    ctl =
-        START(&fd, W("lock"), W("n"), W("--ttl=3s"), W("--"), W("sh"), W("-c"),
-              W("trap 'echo told; exit' TERM; tail -f /dev/null >&2 & wait"));
+    ctl = START(&fd, subcommand, W("n"), W("--ttl=3s"), flag, W("--"), W("sh"),
+                W("-c"),
+                W("trap 'echo told; exit' TERM; tail -f /dev/null >&2 & wait"));
     f = fdopen(fd, "r");
     ck_assert_ptr_nonnull(fgets(said, sizeof(said), f));
     ck_assert_msg(strstr(said, "about to be lost") != NULL, "%s", said);
     ck_assert_ptr_nonnull(fgets(said, sizeof(said), f));
     ck_assert_str_eq(said, "told\n");
     ck_assert_int_eq(exit_code(ctl), CTL_LOST);
-    ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
+    ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), stalls[_i].n_releases);
+    ck_assert_uint_eq(fake_calls(&fake, FAKE_REVOKE), stalls[_i].n_releases);
     fclose(f);
+}
+
+/* wget exits with 8, and so does a nested pawlctl that has lost its lock. */
+TEST(exit_code_8_of_the_command_does_not_start_the_lock_delay)
+{
+    ck_assert_int_eq(RUN(W("lock"), W("n"), W("--delay=10s"), W("--"), W("sh"),
+                         W("-c"), W("exit 8")),
+                     CTL_LOST);
+    ck_assert_uint_eq(fake_calls(&fake, FAKE_RELEASE), 1);
 }
 
 /* ---- nothing of a command outlives its lock ------------------------------ */
