@@ -128,7 +128,7 @@ func (c *Client) grant(ctx context.Context, ttl, delay time.Duration) (*lease, e
 }
 
 // keep starts renewing a lease whose grant was sent at sentAt. If letExpire is set, the lease
-// is not revoked after it has expired on the local clock.
+// is not revoked if it is lost after its clock has started.
 func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *lease {
 	l := &lease{client: c, id: id, ttl: ttl, renewedAt: sentAt, changed: newSignal(), done: make(chan struct{})}
 	l.ctx, l.end = context.WithCancelCause(context.Background())
@@ -148,8 +148,10 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 	ls.unrevoked.Add(1)
 	context.AfterFunc(l.ctx, func() {
 		cause := context.Cause(l.ctx)
-		isByClock := cause == errExpired || cause == errUnconfirmed
-		mustExpire := cause == errDisowned || (letExpire && isByClock)
+		ls.mu.Lock()
+		wasLostInUse := l.isTimed && errors.Is(cause, ErrLockLost)
+		ls.mu.Unlock()
+		mustExpire := cause == errDisowned || (letExpire && wasLostInUse)
 		if !mustExpire {
 			l.revokeErr = c.revoke(id)
 		}

@@ -136,6 +136,63 @@ def test_delay_follows_a_loss_but_not_a_release(start, cluster, network):
     assert cluster.queue("job") == [token]
 
 
+@pytest.mark.cluster(size=1)
+@pytest.mark.parametrize("ending", ["unlock", "close"])
+@pytest.mark.parametrize("cause", ["outage", "other_cluster", "break"])
+def test_lost_lock_with_a_delay_is_left_to_expire(
+    start, cluster, network, new_cluster, cause, ending
+):
+    network.set(reads_requests=True)
+    client = start()
+    token = int(client(f"lock job ttl={3 if cause == 'outage' else 600} delay=600"))
+    if cause == "outage":
+        network.cut()
+    elif cause == "other_cluster":
+        network.set(target=new_cluster(size=1).members[0].address)
+    else:
+        cluster.ctl("lock-break", "job", "--reason", "it hangs")
+    client.event("lost")
+    network.set(reset=False, rejects=False, target=cluster.members[0].address)
+    if ending == "unlock":
+        assert client("unlock") == "ok"
+    assert client.exit() == 0
+    assert network.count("release", "revoke", "leaserevoke") == 0
+    assert cluster.queue("job") == ([] if cause == "break" else [token])
+
+
+@pytest.mark.cluster(size=1)
+def test_lost_lock_without_a_delay_is_revoked(start, cluster, network):
+    network.set(reads_requests=True)
+    client = start()
+    assert client("lock job ttl=600").isdigit()
+    cluster.ctl("lock-break", "job", "--reason", "it hangs")
+    client.event("lost")
+    assert client("unlock") == "ok"
+    until(lambda: network.count("revoke", "leaserevoke") > 0)
+
+
+@pytest.mark.cluster(size=1)
+def test_close_releases_a_held_lock_without_its_delay(start, cluster):
+    client = start()
+    assert client("lock job ttl=600 delay=600").isdigit()
+    assert client.exit() == 0
+    assert cluster.queue("job") == []
+
+
+@pytest.mark.cluster(size=1)
+def test_deposed_leader_with_a_delay_keeps_its_key(start, cluster, network):
+    client = start()
+    assert client("lead job me ttl=3 delay=600") == "ok"
+    token = int(client.event("leading"))
+    network.cut()
+    client.event("stopped")
+    network.heal()
+    until(lambda: len(cluster.queue("job")) == 2)  # It campaigns again, behind its old key.
+    assert client("resign") == "ok"
+    assert client.exit() == 0
+    assert cluster.queue("job") == [token]
+
+
 def test_waiter_whose_grant_was_lost_gets_the_lock(start, cluster, network):
     holder, waiter = start(endpoints=cluster.endpoints), start(timeout_s=60)
     assert holder("lock job ttl=600").isdigit()

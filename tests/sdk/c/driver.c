@@ -615,6 +615,7 @@ static void *lead(void *context)
     const struct background *b = context;
     const struct command *c = &b->command;
     const struct pawl_lock_options how = {.ttl_s = option(c, "ttl"),
+                                          .delay_s = option(c, "delay"),
                                           .cancel_fd = &b->stop_fd};
     struct pawl *p = open_handle();
     bool is_lost = true;

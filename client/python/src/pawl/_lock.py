@@ -13,7 +13,7 @@ from typing import Any
 
 from ._base import log, next_change, now, time_limit
 from ._connection import Connection, is_transient
-from ._errors import Fenced, LockLost, NotAcquired, PawlError
+from ._errors import ClusterIdMismatch, Fenced, LockLost, NotAcquired, PawlError
 from ._http import name_of
 from ._keys import Writer
 from ._leases import UNLISTED, Lease
@@ -86,6 +86,8 @@ class Lock(Writer):
             "timed out confirming that the lock key still exists "
             f"(after {ttl + connection.idle_timeout:g} s)"
         )
+        # `Client.close()` ends the block of a held lock with this error, but it is a release.
+        self._closed = self._lost("the client is closed")
         self._inside: asyncio.Task[Any] | None = None  # The task in `async with`.
         self._was_entered = False
         self._earlier_cancels = 0  # That task's cancellation count before the block.
@@ -258,8 +260,7 @@ class Lock(Writer):
         lease, self._lease = self._lease, None
         if not lease:
             return
-        has_lost_contact = self.loss in (self._expiry, self._unconfirmed)
-        if self._delay and has_lost_contact:
+        if self._delay and self.loss not in (None, self._closed):
             # The lock-delay exists for this case, so the lease must be left to expire.
             self._connection.leases.forget(lease)
         else:
@@ -303,10 +304,12 @@ class Lock(Writer):
             return
         if lease.time_left() <= 0:
             self._end(self._expiry)
-        elif reason := lease.end or self._connection.end:
-            self._end(self._lost(str(reason)))
+        elif lease.end or isinstance(self._connection.end, ClusterIdMismatch):
+            self._end(self._lost(str(lease.end or self._connection.end)))
         elif self._connection.leases.confirmation_left(lease) <= 0:
             self._end(self._unconfirmed)
+        elif self._connection.end:
+            self._end(self._closed)
 
     def _end(self, loss: LockLost | None) -> None:
         if not self._ends:

@@ -14,7 +14,7 @@ import java.util.concurrent.CompletableFuture;
  */
 public final class Lock extends KeyWriter implements AutoCloseable {
   private static final String BREAK_PREFIX = "pawl-lock: ";
-  private static final String UNCONFIRMED = "timed out confirming that the lock key still exists";
+  private static final String RELEASED = "it was released";
   private static final String DELETED = "the lock key was deleted";
 
   /** Completes with the reason when the lock ends. It never runs a callback of the program. */
@@ -89,7 +89,7 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     } else if (!lease.isValid()) {
       lose("the lease could not be renewed within its TTL");
     } else if (client.subscription.confirmedUntil(lease).hasPassed()) {
-      lose(UNCONFIRMED);
+      lose("timed out confirming that the lock key still exists");
     }
     return !ended.isDone();
   }
@@ -149,11 +149,11 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   /** Marks the lock as released locally. Other clients cannot acquire it yet. */
   void giveUp() {
     isHeld(); // An expired lock must be reported as lost, even if no timer has fired yet.
-    if (ended.complete("it was released")) {
+    if (ended.complete(RELEASED)) {
       notification.complete(null);
     }
-    boolean hasLostContact = !lease.isValid() || ended.join().equals(UNCONFIRMED);
-    if (!options.delay().isZero() && hasLostContact) {
+    boolean isLost = !lease.isValid() || !ended.join().equals(RELEASED);
+    if (!options.delay().isZero() && isLost) {
       lease.needsRevoke = false; // The delay protects the next holder from late requests.
     }
   }
