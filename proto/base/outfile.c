@@ -25,12 +25,17 @@ static bool is_stdout(const char *path)
             file.st_dev == out.st_dev && file.st_ino == out.st_ino);
 }
 
+static bool is_numbered_descriptor(const char *path)
+{
+    return fnmatch("/dev/fd/*", path, FNM_PATHNAME) == 0 ||
+           fnmatch("/proc/self/fd/*", path, FNM_PATHNAME) == 0;
+}
+
 /* Only root and the kernel can create these names, so they may be followed. */
 static bool is_system_stream(const char *path)
 {
     bool is_system = fnmatch("/dev/*", path, FNM_PATHNAME) == 0 ||
-                     fnmatch("/dev/fd/*", path, FNM_PATHNAME) == 0 ||
-                     fnmatch("/proc/self/fd/*", path, FNM_PATHNAME) == 0;
+                     is_numbered_descriptor(path);
     struct stat st;
 
     return strcmp(path, "-") == 0 ||
@@ -48,6 +53,16 @@ bool outfile_is_stream(const char *path)
 
     return is_system_stream(path) ||
            (lstat(path, &st) == 0 && is_own_pipe(&st));
+}
+
+bool outfile_is_closed_descriptor(const char *path)
+{
+    bool is_descriptor = strcmp(path, "/dev/stdout") == 0 ||
+                         strcmp(path, "/dev/stderr") == 0 ||
+                         is_numbered_descriptor(path);
+
+    return strcmp(path, "-") == 0 ? fcntl(STDOUT_FILENO, F_GETFD) < 0
+                                  : is_descriptor && access(path, F_OK) != 0;
 }
 
 static bool open_stream(struct outfile *f, const char *path)

@@ -34,6 +34,12 @@ struct outfile {
  * can have put a reader behind these names.
  */
 bool outfile_is_stream(const char *path);
+/*
+ * Returns true if path names a descriptor that is not open, such as /dev/fd/3
+ * after sudo has closed it. Call this before the process opens descriptors of
+ * its own, because one of them may get that number.
+ */
+bool outfile_is_closed_descriptor(const char *path);
 
 /*
  * Open path for secret data. A stream is written directly. Otherwise, a new

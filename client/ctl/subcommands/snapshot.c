@@ -208,6 +208,12 @@ static int prepare_save(struct ctl *ctl)
                          "--stale requires a FILE rather than a directory, so "
                          "that a stale backup never replaces a complete one");
     }
+    if (outfile_is_closed_descriptor(path)) {
+        return ctl_error(ctl,
+                         "cannot write to %s: that file descriptor is not "
+                         "open (sudo passes only descriptors 0, 1 and 2)",
+                         path);
+    }
     return CTL_OK;
 }
 
