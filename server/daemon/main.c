@@ -1059,6 +1059,36 @@ static int request_init(struct options *o)
     return 0;
 }
 
+/* A preloaded profiler may have installed a handler, which is kept. */
+static void ignore_unless_handled(int number)
+{
+    struct sigaction now;
+
+    if (sigaction(number, NULL, &now) == 0 && now.sa_handler == SIG_DFL) {
+        signal(number, SIG_IGN);
+    }
+}
+
+/*
+ * etcd ignores these signals, whose default action would end pawld without a
+ * log line. A logrotate script may send SIGUSR1, for example. Without SIGXFSZ,
+ * a write beyond the limit on file sizes fails with an error that is logged.
+ */
+static void ignore_signals(void)
+{
+    static const int unused[] = {SIGALRM, SIGIO,     SIGPROF, SIGPWR, SIGUSR1,
+                                 SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
+
+    for (size_t i = 0; i < ARRAY_LENGTH(unused); i++) {
+        ignore_unless_handled(unused[i]);
+    }
+    for (int number = SIGRTMIN; number <= SIGRTMAX; number++) {
+        ignore_unless_handled(number);
+    }
+    /* Later, SIGHUP reopens the audit log, if there is one. */
+    signal(SIGHUP, SIG_IGN);
+}
+
 int main(int argc, char **argv)
 {
     struct pawld p = {.start_time = time(NULL)};
@@ -1071,11 +1101,7 @@ int main(int argc, char **argv)
                 "already used OpenSSL");
     }
     portable_init();
-    /*
-     * Ignore SIGHUP for now; later the signal reopens the audit log, if there
-     * is one.
-     */
-    signal(SIGHUP, SIG_IGN);
+    ignore_signals();
     parsed = options_parse(&p.options, argc, argv);
     if (parsed != OPTIONS_RUN) {
         options_release(&p.options);
