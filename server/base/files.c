@@ -244,6 +244,9 @@ bool files_have_space(const char *path, uint64_t bytes, char *error,
                        strerror(errno));
         return false;
     }
+    if (fs.f_blocks == 0 && fs.f_bavail == 0) {
+        return true; /* the file system reports no size, as ramfs does */
+    }
     free_bytes = (uint64_t)fs.f_bavail * fs.f_frsize;
     spare = (uint64_t)fs.f_blocks * fs.f_frsize / 4;
     spare = spare > 0 && spare < spare_max ? spare : spare_max;

@@ -64,8 +64,9 @@ void files_remove_unsynced(const char *path);
 /*
  * Does the disk of path have space for a snapshot of this many bytes, or for
  * that many further bytes of a snapshot? The log needs 64 MiB to stay free, or
- * a quarter of the disk if that is less. If the result is false, error gets the
- * reason.
+ * a quarter of the disk if that is less. A file system that reports neither a
+ * size nor free space is assumed to have space. If the result is false, error
+ * gets the reason.
  */
 bool files_have_space(const char *path, uint64_t bytes, char *error,
                       size_t error_size);

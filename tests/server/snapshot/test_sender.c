@@ -30,7 +30,8 @@ static bool is_network_stalled; /* nothing is written to any connection */
 int statvfs(const char *path, struct statvfs *out)
 {
     (void)path;
-    *out = (struct statvfs){.f_frsize = 1, .f_bavail = is_disk_full ? 0 : ~0u};
+    *out = (struct statvfs){
+        .f_frsize = 1, .f_blocks = ~0u, .f_bavail = is_disk_full ? 0 : ~0u};
     return 0;
 }
 
