@@ -136,12 +136,22 @@ static bool can_ask_others(const struct datadir *d)
 
 static void advise_restore(struct datadir *d, const struct diagnosis *diag)
 {
+    /* A tool that copies the files one after another gets a log that is older
+     * than state.db, or is torn. state.db itself is usually consistent. */
+    bool is_log_at_fault = diag->kind == DIAG_SALVAGE_WITH_GAPS ||
+                           diag->kind == DIAG_SALVAGE_WITHOUT_END;
+    char *for_copy = mem_printf(
+        "If these files were copied while the member was running, run "
+        "'pawld --restore-from %s --data-dir NEW' (see docs/recovery.md). ",
+        d->state_path);
+
     (void)snprintf(d->error, sizeof(d->error),
-                   "%.250s; there is no other member to repair it from. If the "
-                   "cause was a transient read error, restart the member. "
+                   "%.250s; there is no other member to repair it from. %sIf "
+                   "the cause was a transient read error, restart the member. "
                    "Otherwise restore a backup into a new data directory, or "
                    "run 'pawl-salvage --output NEW %s'",
-                   diag->text, d->path);
+                   diag->text, is_log_at_fault ? for_copy : "", d->path);
+    free(for_copy);
 }
 
 static void advise_replacement(struct datadir *d, const struct diagnosis *diag)
