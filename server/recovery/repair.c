@@ -50,6 +50,7 @@ struct source {
     char *address;
     struct rpc_channel *channel;
     struct rpc_call *call; /* NULL: no request is in flight */
+    raft_index requested;  /* the entry that the last request asked for */
     bool made_progress;    /* its last reply had a needed entry */
     bool is_corrupt;       /* it is being repaired too */
     char last_error[200];  /* why it cannot help, for log lines */
@@ -245,16 +246,23 @@ static void on_reply(struct rpc_call *c, const ProtobufCMessage *m)
                        status_text(ST_MEMBER_KEY_MISMATCH));
         return;
     }
-    (void)snprintf(s->last_error, sizeof(s->last_error),
-                   "the member does not have the entry%s",
-                   reply->is_running ? "" : ", and is being repaired itself");
     s->is_corrupt = !reply->is_running;
     if (reply->is_running) {
         r->last_reply_ms = clock_ms();
     }
     s->made_progress = verify_entries(salvage, reply);
+    /* If the entry is no longer wanted, this member has supplied it, or another
+     * member was faster. */
+    s->last_error[0] = '\0';
+    if (salvage->wanted == s->requested) {
+        (void)snprintf(s->last_error, sizeof(s->last_error),
+                       "the member does not have the entry%s",
+                       reply->is_running ? ""
+                                         : ", and is being repaired itself");
+    }
     if (s->made_progress) {
         r->progress_ms = clock_ms();
+        r->warning_due_ms = r->progress_ms + FIRST_WARNING_MS;
     } else if (salvage->wanted != 0 && reply->has_leader &&
                has_waited_since(r, r->progress_ms)) {
         log_line(LOG_WARN, "raft.db: no reachable member has entry %" PRIu64,
@@ -309,7 +317,7 @@ static void fetch(struct source *s)
     }
     hello.to = s->member->id;
     rq.hello = &hello;
-    rq.index = r->config.salvage->wanted;
+    rq.index = s->requested = r->config.salvage->wanted;
     s->made_progress = false;
     /* The call has no deadline, since a reply may be large and the network
      * slow. Pings find a dead connection. */
