@@ -55,8 +55,9 @@ def test_leader_survives_an_outage_and_resigns_at_sigterm(pawl_client: pawl.Clie
     pawl_client.put("config/interval", "0")
     handler = signal.signal(signal.SIGTERM, signal.SIG_IGN)
     try:
-        with pytest.raises(KeyboardInterrupt):
-            exec(LEADER, {"next_part": next_part})
+        exec(LEADER, {"next_part": next_part})
+    except KeyboardInterrupt:  # pytest would take it for Ctrl-C.
+        pytest.fail("the example ends with a traceback")
     finally:
         signal.signal(signal.SIGTERM, handler)
     assert pawl_client.leader("worker") is None
