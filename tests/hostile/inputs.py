@@ -64,7 +64,8 @@ def long_hello(n_groups, n_shares):
     extensions = {
         43: _vector(1, b"\3\4"),  # supported_versions
         13: _vector(2, b"\4\3\x08\4\x08\7"),  # signature_algorithms
-        10: _vector(2, b"aa" * (n_groups - 2) + b"zz" + x25519),  # supported_groups
+        # supported_groups, of which OpenSSL 4.0 reads only the first 128
+        10: _vector(2, x25519 + b"aa" * (n_groups - 2) + b"zz"),
         51: _vector(2, b"zz\0\1k" * n_shares + x25519 + _vector(2, b"\x09" + bytes(31))),
     }
     body = b"\3\3" + bytes(33) + _vector(2, b"\x13\1") + _vector(1, b"\0")

@@ -7,7 +7,7 @@ test_begin
 
 # shellcheck disable=SC2046 # several words
 require "the application compiles" cc -I. $(sanitizer_flag) -o "$dir/host" tests/e2e/api/main_host.c \
-    $(pkg-config --cflags --libs libcrypto) -ldl
+    $(pkg-config --cflags --libs libcrypto) -Wl,-rpath,"$(pkg-config --variable=libdir libcrypto)" -ldl
 host() { LD_LIBRARY_PATH=$build${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH} "$dir/host" "$@"; }
 
 cluster_use_tls "$dir" || exit
