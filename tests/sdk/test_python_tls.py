@@ -133,7 +133,14 @@ def run(cluster, stack, tmp_path):
             stack.callback(server.close)
         return servers
 
-    def run(command=COMMANDS["script"], variables=(), timeout_s=15, ciphers="", **code):
+    def run(
+        command=COMMANDS["script"],
+        variables=(),
+        timeout_s=15,
+        ciphers="",
+        refusal="Unavailable",
+        **code,
+    ):
         impostors = start_impostor("foreign_ca", ciphers, "all", IMPOSTOR_HOST)
         impostors |= start_impostor("wrong_name", ciphers, "server", "other.test")
         members = {"blocking member": cluster.members[0], "asyncio member": cluster.members[0]}
@@ -160,7 +167,7 @@ def run(cluster, stack, tmp_path):
         until((tmp_path / "results").exists)
         results = json.loads((tmp_path / "results").read_text())
         for name, impostor in impostors.items():
-            assert results[name].startswith("Unavailable"), name
+            assert results[name].startswith(refusal), name
             assert not any(until(lambda each=impostor: each.was_trusted)), name
         return [results[name] for name in members]
 
@@ -197,8 +204,11 @@ CHANGES_OF_AIOHTTP = {
 
 @pytest.mark.parametrize("ignored", CHANGES_OF_AIOHTTP)
 def test_nothing_is_sent_if_aiohttp_ignores_a_tls_setting(run, ignored):
-    for result in run(timeout_s=1, after_connect=CHANGES_OF_AIOHTTP[ignored]):
-        assert result.startswith("Unavailable")
+    refusal = ("Unavailable",)
+    if ignored == "host_name":  # Python 3.15 itself refuses to begin such a handshake.
+        refusal += ("ValueError('check_hostname requires server_hostname')",)
+    for result in run(timeout_s=1, refusal=refusal, after_connect=CHANGES_OF_AIOHTTP[ignored]):
+        assert result.startswith(refusal)
 
 
 @pytest.mark.parametrize("mode", ["ssl.CERT_NONE", "ssl.CERT_REQUIRED"])
