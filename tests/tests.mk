@@ -338,7 +338,7 @@ check-spec: ## model-check the specifications with Spin (minutes); QUICK=1 runs 
 # keep their data in /dev/shm, if it has 4 GiB free and allows programs to run.
 TEST_TMPDIR = $(shell findmnt -bno AVAIL,OPTIONS /dev/shm 2>/dev/null | \
 	awk '{ ok = $$1 >= 2^32 && !/noexec/ } END { print ok ? "/dev/shm" : "/tmp" }')
-check-differential check-disks check-e2e check-etcdctl check-floods check-large check-mutants check-sdk check-stress: export TMPDIR ?= $(TEST_TMPDIR)
+check-differential check-disks check-e2e check-etcdctl check-floods check-large check-mutants check-robustness check-sdk check-stress: export TMPDIR ?= $(TEST_TMPDIR)
 
 e2e-programs: $(PROGRAMS) $(LIBRARIES) $(B)/tinylock $(B)/tests/next/pawld $(E2E_PRELOADS) \
 	$(call selected,$(E2E_PROGRAMS)) $(if $(IS_SANITIZED),$(B)/tests/faulty)
@@ -409,6 +409,16 @@ check-etcdctl: $(PROGRAMS) build/bench/etcdctl $(ETCD_3_7) $(ETCDUTL_3_7) ## com
 
 check-clients: $(PROGRAMS) ## test etcd clients in several languages, and Kubernetes; CLIENTS="go java" selects some
 	@B=$(B) tests/clients/run $(CLIENTS)
+
+build/etcd/robustness: tests/etcd/go.mod $(wildcard tests/etcd/robustness/*.go)
+	@scripts/deps --go
+	go -C tests/etcd build -o $(CURDIR)/$@ ./robustness
+
+build-search-robustness: $(B)/pawld $(B)/pawlctl build/etcd/robustness
+	@scripts/deps --etcd
+
+check-robustness: build-search-robustness ## run etcd's robustness tests under faults (six minutes, needs root); SCENARIOS=Kubernetes selects some
+	@B=$(B) tests/etcd/robustness/run $(SCENARIOS)
 
 check-sdk-quick: $(PROGRAMS) ## lint and unit-test the Python, Go and Java libraries; LANGUAGES="go java" selects some
 	@B=$(B) tests/sdk/run quick
@@ -545,5 +555,6 @@ bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
 	check-etcdctl check-findings check-floods check-musl fuzz-hostile-asan fuzz-unauthenticated search \
+	check-robustness \
 	check-previous mutation-score test-programs unit-programs build-search-unauthenticated \
-	$(addprefix build-search-,containers differential hostile hostile-asan parsers sim stress)
+	$(addprefix build-search-,containers differential hostile hostile-asan parsers robustness sim stress)

@@ -77,7 +77,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      # Go builds etcd for the differential test.
+      # Go builds etcd for the differential test, and etcd's robustness tests.
       - uses: actions/setup-go@b7ad1dad31e06c5925ef5d2fc7ad053ef454303e # v7.0.0
         with:
           go-version-file: tests/bench/etcd/go.mod
@@ -89,5 +89,6 @@ jobs:
           name: findings
           path: |
             build/search/
+            build/etcd/failures/
             tests/findings.txt
             tests/fuzz/corpus/
