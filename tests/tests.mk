@@ -413,12 +413,22 @@ check-clients: $(PROGRAMS) ## test etcd clients in several languages, and Kubern
 build/etcd/robustness: tests/etcd/go.mod $(wildcard tests/etcd/robustness/*.go)
 	@scripts/deps --go
 	go -C tests/etcd build -o $(CURDIR)/$@ ./robustness
+build/etcd/%.test: tests/etcd/go.mod
+	@scripts/deps --go
+	go -C tests/etcd test -c -vet=off -tags e2e -o $(CURDIR)/$@ go.etcd.io/etcd/tests/v3/$*
 
 build-search-robustness: $(B)/pawld $(B)/pawlctl build/etcd/robustness
 	@scripts/deps --etcd
 
 check-robustness: build-search-robustness ## run etcd's robustness tests under faults (six minutes, needs root); SCENARIOS=Kubernetes selects some
 	@B=$(B) tests/etcd/robustness/run $(SCENARIOS)
+
+IS_CONTROL := $(filter etcd,$(SERVER))
+check-etcd-e2e: $(if $(IS_CONTROL),,$(B)/pawld) build/etcd/common.test build/etcd/e2e.test \
+	$(ETCD_3_7) $(ETCDUTL_3_7) build/bench/etcdctl
+check-etcd-e2e: ## run etcd's own end-to-end tests with pawld (ten minutes, needs root); SERVER=etcd is the control; MATCH=TestKV selects some
+	@scripts/deps --etcd
+	@tests/etcd/e2e/run $(or $(IS_CONTROL),$(B)/pawld) '$(MATCH)'
 
 check-sdk-quick: $(PROGRAMS) ## lint and unit-test the Python, Go and Java libraries; LANGUAGES="go java" selects some
 	@B=$(B) tests/sdk/run quick
@@ -555,6 +565,6 @@ bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
 	check-etcdctl check-findings check-floods check-musl fuzz-hostile-asan fuzz-unauthenticated search \
-	check-robustness \
+	check-etcd-e2e check-robustness \
 	check-previous mutation-score test-programs unit-programs build-search-unauthenticated \
 	$(addprefix build-search-,containers differential hostile hostile-asan parsers robustness sim stress)
