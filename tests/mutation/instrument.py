@@ -14,13 +14,15 @@ PARSER = tree_sitter.Parser(tree_sitter.Language(tree_sitter_c.language()))
 MOVED_BOUNDARIES = {"<": "<=", "<=": "<", ">": ">=", ">=": ">"}
 
 # No unit test is expected to notice a missing assertion, log line, error text, metric or free().
-FREE = r"\w*(?:_free|_free_all|_free_secret|_freeState|_freeCCtx|free_unpacked)|free|free_\w+"
+# Calls such as waiter_free() are not in this list, because they also unlink or cancel things.
 IGNORED_CALLS = [
     r"ASSERT\w*|_Static_assert|abort|check_all(?=\(r\))",  # the last is that of raft/check.c
-    r"log_line|log_die|log_bad_credentials|caller_log_\w+|slowlog_\w+",
+    r"log_line|log_bad_credentials|caller_log_\w+|slowlog_\w+",
     r"rpc_call_set_detail|arena_printf|histogram_add",
     r"__builtin_prefetch|va_\w+",
-    rf"{FREE}|json_object_put|(?!snapshot_copy)\w+_release|release_\w+",
+    r"free|raft_mem_free|mem_free_secret|url_list_free|\w+_free_unpacked",
+    r"[A-Z]\w+_free\w*|sqlite3_free|json_object_put|json_tokener_free",  # those of libraries
+    r"(?!snapshot_copy)\w+_release",
 ]
 IGNORED = re.compile(rf"(\(void\))?({'|'.join(IGNORED_CALLS)})\(|[\w>.-]*\bstats(\.|->)")
 
@@ -52,10 +54,10 @@ def is_ignored(node):
         body = [child for child in field("consequence").named_children if child.type != "comment"]
         has_call = re.search(r"\w\(", text_of(field("condition")))
         return all(map(is_ignored, body)) and not has_call
-    if node.type == "function_definition":
-        return bool(re.match(rf"\**({FREE})\(", text_of(field("declarator"))))
+    if node.type == "argument_list":  # The exit is mutated, but its message is not.
+        return text_of(node.prev_sibling) == "log_die"
     if node.type in ("call_expression", "expression_statement"):
-        return bool(IGNORED.match(text_of(node)))
+        return bool(IGNORED.match(text_of(node)) or re.fullmatch(r"\(void\)\w+;", text_of(node)))
     if node.type == "declaration":  # A static initialiser must be constant.
         return text_of(node).startswith("static")
     return node.type.startswith("preproc")

@@ -10,10 +10,21 @@ import tempfile
 import threading
 import time
 from dataclasses import dataclass
+from enum import Enum
 
 BUILD = "build/release"
 HITS_BYTES = 1 << 17  # as in switch.h
 MEMORY_BYTES_MAX = 4 << 30
+
+
+class Verdict(Enum):
+    KILLED = "killed"
+    SURVIVED = "survived"
+    UNDECIDED = "undecided"  # A test has failed with the mutant, but also without it.
+
+
+class Interrupted(Exception):
+    """No further test may start."""
 
 
 class Journal:
@@ -106,6 +117,26 @@ class Runner:
         self.tree = tree
         self.recordings = Journal(directory / "recordings.jsonl")
         self.verdicts = Journal(directory / "verdicts.jsonl")
+        self.lock = threading.Lock()
+        self.running = []  # the cases that are running now
+        self.is_interrupted = False
+
+    def interrupt(self):
+        """Start no further case, and return those that are still running."""
+        with self.lock:
+            self.is_interrupted = True
+            return list(self.running)
+
+    def execute(self, case, **variables):
+        with self.lock:
+            if self.is_interrupted:
+                raise Interrupted
+            self.running.append(case)
+        try:
+            return execute(self.tree, case, **variables)
+        finally:
+            with self.lock:
+                self.running.remove(case)
 
     def record(self, case):
         """Set the times and hits of a case. Return an error if it fails without a mutant."""
@@ -114,7 +145,7 @@ class Runner:
             with tempfile.NamedTemporaryFile(dir="/dev/shm") as file:
                 file.truncate(HITS_BYTES)
                 began = time.monotonic()
-                passed, cpu_s, output = execute(self.tree, case, MUTANT_HITS=file.name)
+                passed, cpu_s, output = self.execute(case, MUTANT_HITS=file.name)
                 hits = [match.start() for match in re.finditer(b"\1", file.read())]
             is_excluded = "there is no test" in output
             if not passed and not is_excluded:
@@ -124,29 +155,36 @@ class Runner:
         case.hits = frozenset(hits)
         return None
 
-    def kills(self, case, mutant):
+    def try_case(self, case, mutant):
         """A failure counts only if it repeats, and if the case then passes without the mutant."""
 
         def passes(number):
-            return execute(self.tree, case, MUTANT_ID=str(number))[0]
+            return self.execute(case, MUTANT_ID=str(number))[0]
 
-        return not passes(mutant.id) and not passes(mutant.id) and passes(0)
+        if passes(mutant.id) or passes(mutant.id):
+            return Verdict.SURVIVED
+        return Verdict.KILLED if passes(0) else Verdict.UNDECIDED
 
-    def is_killed(self, mutant, cases):
+    def judge(self, mutant, cases):
         """Run those cases against a mutant that could detect it, and have not been tried yet."""
         cases = [case for case in cases if mutant.id in case.hits]
-        verdict = self.verdicts.entries.get(str(mutant.id), {})
-        if verdict.get("killed_by") in map(str, cases):
-            return True
-        survived = set(verdict.get("survived", []))
+        saved = self.verdicts.entries.get(str(mutant.id), {})
+        if saved.get("killed_by") in map(str, cases):
+            return Verdict.KILLED
+        survived = set(saved.get("survived", []))
         untried = [case for case in cases if case.version not in survived]
         # The tests of the mutant's own folder are the most likely to detect it.
         folder = f"tests/{os.path.dirname(mutant.file)}/"
         untried.sort(key=lambda case: case.cpu_s * (1 if case.program.startswith(folder) else 5))
+        undecided = set()  # These programs are not saved, so the next run tries them again.
         for case in untried:
-            if self.kills(case, mutant):
+            verdict = self.try_case(case, mutant)
+            if verdict is Verdict.KILLED:
                 self.verdicts.set(str(mutant.id), {"killed_by": str(case)})
-                return True
+                return verdict
+            if verdict is Verdict.UNDECIDED:
+                undecided.add(case.version)
         if untried:
-            self.verdicts.set(str(mutant.id), {"survived": sorted({c.version for c in cases})})
-        return False
+            survived = {case.version for case in cases} - undecided
+            self.verdicts.set(str(mutant.id), {"survived": sorted(survived)})
+        return Verdict.UNDECIDED if undecided else Verdict.SURVIVED

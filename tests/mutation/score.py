@@ -9,17 +9,20 @@ import subprocess
 import sys
 import time
 import tomllib
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 from instrument import instrument
-from runner import BUILD, HITS_BYTES, Runner, digest, find_cases
+from runner import BUILD, HITS_BYTES, Runner, Verdict, digest, find_cases
 
 WORK = Path("build/mutation")
 TREE = WORK / "tree"
 PRODUCT = ("client", "proto", "raft", "server")
 ASSERTIONS = "raft/check.c"  # This file only checks invariants.
 PROGRESS_INTERVAL_S = 10
+# As in `make check-asan`, an uninitialised variable holds a pattern that no test expects.
+CFLAGS = "-O1 -fPIE -w -ftrivial-auto-var-init=pattern"
 
 
 def git(*arguments):
@@ -82,7 +85,7 @@ def copy_tree(files_to_mutate):
 
 def build(cases):
     programs = sorted({f"{BUILD}/{case.program}" for case in cases})
-    make = ["make", "-C", TREE, f"-j{os.cpu_count()}", "LTO=", "CFLAGS=-O1 -fPIE -w", *programs]
+    make = ["make", "-C", TREE, f"-j{os.cpu_count()}", "LTO=", f"CFLAGS={CFLAGS}", *programs]
     log = WORK / "build.log"
     print(f"building {len(programs)} test programs in {TREE}; see {log}", file=sys.stderr)
     # The variables of an outer make, such as B, must not apply to this build.
@@ -93,7 +96,7 @@ def build(cases):
         sys.exit(f"{log.read_text()[-3000:]}\nmutation-score: the build has failed")
 
 
-def run_all(title, function, items, jobs):
+def run_all(title, runner, function, items, jobs):
     """Yield each item with its result, as soon as that is known, and print the progress."""
     pool, printed_at = ThreadPoolExecutor(jobs), time.monotonic()
     try:
@@ -103,6 +106,10 @@ def run_all(title, function, items, jobs):
             if n_done == len(items) or time.monotonic() - printed_at >= PROGRESS_INTERVAL_S:
                 printed_at = time.monotonic()
                 print(f"{title}: {n_done} of {len(items)}", file=sys.stderr)
+    except KeyboardInterrupt:
+        names = "".join(f"\n  {case}" for case in runner.interrupt())
+        print(f"\nwaiting for the running tests to end:{names}", file=sys.stderr)
+        raise
     finally:
         pool.shutdown(cancel_futures=True)
 
@@ -134,19 +141,22 @@ def draw(name, mutants, options):
     return generator.sample(mutants, min(options.count, len(mutants)))
 
 
-def print_report(samples, survivors, reached):
+def print_report(samples, verdicts, reached):
     """Print the survivors, in a form that editors understand, and the score of each sample."""
+    results = {m: v.value if m.id in reached else "unreached" for m, v in verdicts.items()}
     lines = [
-        f"{mutant}{'' if mutant.id in reached else '  [unreached]'}\n"
-        for mutant in sorted(survivors, key=lambda mutant: (mutant.file, mutant.lines.start))
+        f"{mutant}{'' if results[mutant] == 'survived' else f'  [{results[mutant]}]'}\n"
+        for mutant in sorted(results, key=lambda m: (m.file, m.lines.start, m.id))
+        if results[mutant] != "killed"
     ]
     (WORK / "survivors.txt").write_text("".join(lines))
-    print(f"\n{''.join(lines)}\n{'':12} mutants   killed survived unreached")
+    columns = ("killed", "survived", "unreached", "undecided")
+    print(f"\n{''.join(lines)}\n{'':12}   mutants", *(f"{column:>9}" for column in columns))
     for name, mutants in samples.items():
-        n_unreached = sum(mutant.id not in reached for mutant in mutants)
-        n_killed = sum(mutant not in survivors for mutant in mutants)
-        n_survived = len(mutants) - n_killed - n_unreached
-        print(f"{name:12}{len(mutants):8}{n_killed:9}{n_survived:9}{n_unreached:10}")
+        counts = Counter(results[mutant] for mutant in mutants)
+        print(f"{name:12}{len(mutants):10}", *(f"{counts[column]:9}" for column in columns))
+    if Verdict.UNDECIDED in verdicts.values():
+        print("\nrun the same command again to try the undecided mutants again")
 
 
 def main():
@@ -174,7 +184,7 @@ def main():
     build(cases)
 
     runner = Runner(TREE, WORK / "results" / product)
-    recorded = run_all("recording tests", runner.record, cases, options.jobs)
+    recorded = run_all("recording tests", runner, runner.record, cases, options.jobs)
     if errors := [error for _, error in recorded if error]:
         sys.exit("\n".join(errors))
     reached = set().union(*(case.hits for case in cases))
@@ -182,8 +192,10 @@ def main():
         samples = {name: [m for m in ms if m.id not in reached] for name, ms in samples.items()}
 
     drawn = list(dict.fromkeys(mutant for sample in samples.values() for mutant in sample))
-    results = run_all("testing mutants", lambda m: runner.is_killed(m, cases), drawn, options.jobs)
-    print_report(samples, {mutant for mutant, is_killed in results if not is_killed}, reached)
+    judged = run_all(
+        "testing mutants", runner, lambda mutant: runner.judge(mutant, cases), drawn, options.jobs
+    )
+    print_report(samples, dict(judged), reached)
 
 
 if __name__ == "__main__":
