@@ -353,7 +353,20 @@ static const char *explain_http1(const struct h2 *c, const uint8_t *data,
            "try https://";
 }
 
-/* Read the socket once, and pass the input on. This may free c. */
+/*
+ * Read the socket once, and pass the input on. This may free c.
+ *
+ * One read can complete the TLS handshake and also return data, so all states
+ * share this function. Its steps are in this order:
+ *
+ * 1. Input that was held back earlier is passed on instead of reading more.
+ * 2. During the TLS handshake, the read only continues that handshake.
+ * 3. The end of the input closes the connection, unless there is output that a
+ *    lingering peer or an HTTP/1 client may still read.
+ * 4. Data goes to the HTTP/1 parser or to nghttp2. On a server, the first
+ *    bytes decide between the two, in receive_first(). A lingering connection
+ *    drops its data.
+ */
 static void read_input(struct h2 *c)
 {
     uint8_t *data = c->loop->read_buffer;

@@ -436,6 +436,13 @@ static void fail_attempt(struct rpc_channel *ch, const char *reason)
 
 static void use_addresses(struct rpc_channel *ch, const char *addresses);
 
+/*
+ * The timer ch->fail has two uses, which never overlap. During a DNS lookup it
+ * is the lookup's timeout: the attempt then continues with the last known
+ * addresses, or fails if there are none. Otherwise the attempt has already
+ * failed, and fail_soon() has only deferred the report. In both cases
+ * fail_reason was set together with the timer.
+ */
 static void on_fail(struct timer *t)
 {
     struct rpc_channel *ch = CONTAINER_OF(t, struct rpc_channel, fail);

@@ -59,7 +59,13 @@ static bool can_be_created_later(const struct path_entry *e)
 
 static bool find_in_link(struct walk *w);
 
-/* Searches the components of path that come after its first `end` bytes. */
+/*
+ * Searches the components of path that come after its first `end` bytes. With
+ * `creates`, it also creates each missing one as a directory; see
+ * pathwalk_find(). That cannot be a separate pass: a directory may be created
+ * only after its parents were examined, and must then be examined itself,
+ * because another user may have created it first.
+ */
 static bool find(struct walk *w, const char *path, size_t end, bool creates)
 {
     struct path_entry *e = w->entry;

@@ -2,6 +2,12 @@
  * txn.c - executes a transaction: evaluates the comparisons, chooses the
  * branches (success or failure), validates their operations, and executes them.
  * txncheck.c has the checks that need no store.
+ *
+ * Three more parts keep a transaction from stalling the main thread. Before it
+ * is executed, a search finds the large values that it may need, so that cold
+ * ones are fetched first (cache.h). During the execution, read_later() defers
+ * the reads that cannot be done at once; a cursor then builds those parts of
+ * the response. The last section estimates the cost of a transaction.
  */
 #include "server/kv/txn.h"
 
