@@ -185,10 +185,10 @@ $(MKDOCS)/installed: docs/site/requirements.txt
 	$(@D)/bin/pip install --quiet --disable-pip-version-check --requirement $<
 	@touch $@
 
-format: ## format the sources with clang-format
+format: ## format the changed sources with clang-format; ALL=1 takes all
 	@scripts/format
 
-lint: ## run clang-tidy, cppcheck, shellcheck and actionlint
+lint: ## run clang-tidy, cppcheck, shellcheck and actionlint on the changed files; ALL=1 takes all (half an hour)
 	@B=$(B) scripts/lint
 
 lines: ## count the lines of code in each folder

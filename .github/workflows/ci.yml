@@ -29,7 +29,7 @@ jobs:
             command: scripts/deps && make check
           - name: lint
             runner: ubuntu-24.04
-            command: scripts/deps --lint && make lint
+            command: scripts/deps --lint && make lint ALL=1
     container:
       image: debian:12
       # The end-to-end tests create network namespaces and mount small file systems.
