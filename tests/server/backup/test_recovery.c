@@ -1,0 +1,307 @@
+/*
+ * test_recovery.c - each way to recover a lost cluster, from its flags to the
+ * state of the new cluster. The member starts as it does in pawld.
+ */
+#include <fcntl.h>
+#include <stdio.h>
+#include <stdlib.h>
+#include <unistd.h>
+#include <zlib.h>
+
+#include "server/base/files.h"
+#include "server/base/logger.h"
+#include "server/daemon/peertls.h"
+#include "server/daemon/start.h"
+#include "server/recovery/claim.h"
+#include "server/salvage/salvage.h"
+#include "server/state/changeset.h"
+#include "tests/server/fixture/state_machine.h"
+
+#define YEAR_2024_S 1710000000
+#define YEAR_2030_S 1900000000
+#define LEASE 5
+
+static time_t wall_s;
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+int clock_gettime(clockid_t id, struct timespec *out)
+{
+    if (id != CLOCK_REALTIME) {
+        return test_clock_gettime(id, out);
+    }
+    *out = (struct timespec){.tv_sec = wall_s};
+    return 0;
+}
+
+/* ---- a member ------------------------------------------------------------ */
+
+static struct options options;
+static struct peertls tls;
+static struct event_base *base;
+static struct rpc_loop *loop;
+static struct rpc_server *server;
+static struct start *start;
+static struct state_machine machine; /* it borrows the applier of start */
+
+static void parse(const char *flags)
+{
+    char *text = mem_strdup(flags), *rest = text, *argv[8] = {"pawld"};
+    int argc = 1;
+
+    while (rest != NULL) {
+        argv[argc++] = strsep(&rest, " ");
+    }
+    ck_assert_int_eq(options_parse(&options, argc, argv), OPTIONS_RUN);
+    logger_set_level(LOG_ERROR);
+    free(text);
+}
+
+/* Start the member, and apply its log. */
+static void start_member(const char *flags)
+{
+    const struct raft_store_content *log;
+    struct rpc_limits limits;
+    enum start_status status;
+    char *error;
+
+    parse(flags);
+    ck_assert_msg(peertls_init(&tls, &options, &error), "%s", error);
+    rpc_limits_defaults(&limits);
+    server = rpc_server_new(loop, &limits);
+    start = start_new(&(struct start_config){.release = &this_release,
+                                             .options = &options,
+                                             .loop = loop,
+                                             .members = server,
+                                             .key = &tls.key,
+                                             .trust = tls.trust,
+                                             .log_wal_pages = 16,
+                                             .state_wal_pages = 16});
+    options.disk_reserve_bytes = 0;
+    wait_until((status = start_step(start)) > START_IDENTIFIED, (void)0);
+    ck_assert_msg(status == START_READY, "%s", start_error(start));
+    machine = (struct state_machine){.applier = start->dir.applier};
+    arena_init(&machine.arena);
+    log = &start->dir.log;
+    for (size_t i = 0; i < log->n_entries; i++) {
+        const struct raft_entry *e = &log->entries[i];
+
+        if (e->index > applier_index(machine.applier)) {
+            ck_assert(applier_step(machine.applier, e, SIZE_MAX, &machine.arena,
+                                   &machine.out));
+        }
+    }
+}
+
+static void stop_member(void)
+{
+    struct changeset *changes = applier_take_changes(machine.applier);
+
+    ck_assert_int_eq(statedb_write(start->dir.statedb, &changes, 1),
+                     STATEDB_OK);
+    changeset_free(changes);
+    arena_release(&machine.arena);
+    rpc_server_free(server);
+    start_free(start);
+    peertls_release(&tls);
+    options_release(&options);
+}
+
+static void setup(void)
+{
+    ck_assert_int_eq(chdir(suite_directory()), 0);
+    wall_s = YEAR_2030_S;
+    base = event_base_new();
+    loop = rpc_loop_new(base);
+}
+
+static void teardown(void)
+{
+    rpc_loop_free(loop);
+    event_base_free(base);
+}
+
+/* ---- the recoveries ------------------------------------------------------ */
+
+/* Each recovery reads the directory "old", and starts the new member. */
+
+static void restore_with(const char *source, const char *more_flags)
+{
+    char *flags =
+        mem_printf("--data-dir=new --restore-from=%s%s", source, more_flags);
+
+    ck_assert(!files_exist("new") || suite_remove_tree("new"));
+    parse(flags);
+    ck_assert_int_eq(files_make_directory(options.member_dir), 0);
+    restore_backup(&options);
+    options_release(&options);
+    free(flags);
+    start_member("--data-dir=new");
+}
+
+static void restore_state(void)
+{
+    restore_with("old/member/state.db", "");
+}
+
+static void restore_with_exact_bump(void)
+{
+    restore_with("old/member/state.db", " --bump-revision=1 --exact-bump");
+}
+
+static void force_new_cluster(void)
+{
+    start_member("--data-dir=old --force-new-cluster");
+}
+
+static void salvage(void)
+{
+    const struct salvage_options o = {(char *[]){"old"}, 1, "salvaged", true};
+
+    ck_assert_ptr_nonnull(freopen("report", "w", stdout));
+    ck_assert_int_eq(salvage_run(&o), SALVAGE_OK);
+}
+
+static void salvage_and_restore(void)
+{
+    salvage();
+    restore_with("salvaged/" SALVAGE_BACKUP, "");
+}
+
+static void restore_compressed_input(void)
+{
+    static char bytes[1 << 20];
+    gzFile out = gzopen("backup.gz", "wb1");
+    size_t size;
+
+    salvage();
+    ck_assert_int_eq(
+        files_read("salvaged/" SALVAGE_BACKUP, bytes, sizeof(bytes), &size), 0);
+    ck_assert_int_eq(gzwrite(out, bytes, (unsigned)size), (int)size);
+    ck_assert_int_eq(gzclose(out), Z_OK);
+    ck_assert_ptr_nonnull(freopen("backup.gz", "r", stdin));
+    restore_with("-", "");
+}
+
+static void (*const recoveries[])(void) = {
+    restore_state, restore_with_exact_bump, force_new_cluster,
+    salvage_and_restore, restore_compressed_input};
+
+/* ---- the tests ----------------------------------------------------------- */
+
+enum { HAS_AUTH = 1, HAS_ALARM = 2, HAS_GUARD = 4, N_FEATURE_SETS = 8 };
+
+static uint64_t old_cluster;
+
+static void store_entry(const struct raft_entry *e)
+{
+    const struct raft_store_batch batch = {.entries = e, .n_entries = 1};
+
+    ck_assert_int_eq(raft_store_write(start->dir.store, &batch, 1),
+                     RAFT_STORE_OK);
+}
+
+/* The commands run on a scratch machine, which adds them to the log. */
+static void write_log(unsigned features)
+{
+    Pawl__Command__V1__Command *freeze = FREEZE_COMMAND(true);
+    struct state_machine m;
+
+    state_machine_init(&m, NULL, NULL);
+    state_machine_configure(&m, 1);
+    m.before_entry = store_entry;
+    ck_assert_int_eq(state_machine_grant(&m, LEASE, 60), ST_OK);
+    ck_assert_int_eq(state_machine_put(&m, "key", "value", LEASE), ST_OK);
+    if ((features & HAS_GUARD) != 0) {
+        ck_assert_int_eq(state_machine_guard(&m, "k", "lock"), ST_OK);
+    }
+    if ((features & HAS_AUTH) != 0) {
+        state_machine_add_user(&m, AUTH_ROOT, NULL);
+        state_machine_enable_auth(&m);
+    }
+    if ((features & HAS_ALARM) != 0) {
+        freeze->by_member = true;
+        ck_assert_int_eq(state_machine_command(&m, freeze), ST_OK);
+    }
+    state_machine_release(&m);
+}
+
+/* Returns the last revision of the old cluster. */
+static int64_t run_old_cluster(unsigned features)
+{
+    int64_t revision;
+
+    start_member("--data-dir=old");
+    write_log(features);
+    stop_member();
+    start_member("--data-dir=old");
+    revision = state_machine_revision(&machine);
+    old_cluster = options.cluster_id;
+    stop_member();
+    return revision;
+}
+
+TEST(J7_recovery_keeps_the_data_and_invalidates_all_tokens,
+     .runs = N_FEATURE_SETS * ARRAY_LENGTH(recoveries))
+{
+    unsigned features = (unsigned)_i % N_FEATURE_SETS;
+    void (*recover)(void) = recoveries[_i / N_FEATURE_SETS];
+    int64_t old_revision = run_old_cluster(features);
+    const struct auth *auth;
+
+    recover();
+    if (recover == restore_with_exact_bump) {
+        ck_assert_int_eq(state_machine_revision(&machine), old_revision + 1);
+    } else { /* Clients may have seen revisions that the data does not have. */
+        ck_assert_int_gt(state_machine_revision(&machine), 1000000000);
+    }
+    ck_assert_uint_ne(options.cluster_id, old_cluster);
+    ck_assert(lease_is_orphaned(state_machine_leases(&machine), LEASE));
+    ck_assert_int_eq(state_machine_get(&machine, "key").lease, LEASE);
+    ck_assert_uint_eq(applier_guards(machine.applier)->n,
+                      (features & HAS_GUARD) != 0);
+    auth = applier_auth(machine.applier);
+    ck_assert(auth_is_enabled(auth) == ((features & HAS_AUTH) != 0));
+    ck_assert(!auth_is_enabled(auth) || auth_token_key(auth).size > 0);
+    stop_member();
+}
+
+TEST(J7_later_restore_of_the_same_data_reuses_no_revision)
+{
+    int64_t first;
+
+    (void)run_old_cluster(0);
+    restore_state();
+    first = state_machine_revision(&machine);
+    stop_member();
+    wall_s += 60;
+    restore_state();
+    /* The first cluster may have used 20,000 revisions per second. */
+    ck_assert_int_gt(state_machine_revision(&machine), first + 60L * 20000);
+    stop_member();
+}
+
+TEST(J7_recovery_with_a_clock_that_is_behind_still_skips_revisions)
+{
+    int64_t old_revision = run_old_cluster(0);
+
+    wall_s = YEAR_2024_S;
+    force_new_cluster();
+    ck_assert_int_ge(state_machine_revision(&machine),
+                     old_revision + 1000000000);
+    stop_member();
+}
+
+TEST(restore_that_keeps_revisions_also_keeps_tokens_valid)
+{
+    int64_t old_revision = run_old_cluster(HAS_AUTH);
+
+    restore_with("old/member/state.db", " --keep-revisions");
+    ck_assert_int_eq(state_machine_revision(&machine), old_revision);
+    ck_assert(!lease_is_orphaned(state_machine_leases(&machine), LEASE));
+    stop_member();
+}
+
+int main(void)
+{
+    return suite_run(setup, teardown);
+}
