@@ -268,6 +268,135 @@ static enum raft_server_role role_of(const struct raft_configuration *c,
     return RAFT_VOTER_LEAVING; /* here: it is not there */
 }
 
+#define MODEL_IDS 5
+
+/* What a member is. The index of a model is the id. */
+struct modeled {
+    enum { ABSENT, VOTER, REPLICA, FUTURE_VOTER, N_ROLES } role;
+    uint64_t replaces;
+    const char *url;
+};
+
+/* Apply a change to the model, as membership.h and command.proto describe it.
+ */
+static void change_model(struct modeled *model, const member_change *c)
+{
+    struct modeled *m = &model[c->id];
+
+    if (c->kind == KIND(ADD)) {
+        bool is_replica = c->is_learner && !c->auto_promote;
+
+        *m = (struct modeled){is_replica ? REPLICA : FUTURE_VOTER, 0, urls[0]};
+    } else if (c->kind == KIND(REMOVE)) {
+        m->role = ABSENT;
+    } else if (c->kind == KIND(UPDATE)) {
+        m->url = urls[0];
+    } else if (c->kind != KIND(REPLACE)) {
+        m->role = VOTER;
+        model[m->replaces].role = ABSENT;
+    } else if (m->role == VOTER) {
+        model[c->new_id] = (struct modeled){FUTURE_VOTER, c->id, urls[0]};
+    } else {
+        model[c->new_id] = (struct modeled){m->role, m->replaces, urls[0]};
+        m->role = ABSENT;
+    }
+}
+
+static bool matches_model(const struct member *m, const struct modeled *model)
+{
+    if (m == NULL || model->role == ABSENT) {
+        return m == NULL && model->role == ABSENT;
+    }
+    return m->is_learner == (model->role != VOTER) && m->n_peer_urls == 1 &&
+           strcmp(m->peer_urls[0], model->url) == 0 &&
+           (!m->is_learner || (m->replaces == model->replaces &&
+                               m->auto_promote == (model->role != REPLICA)));
+}
+
+static void compare_with_model(const struct modeled *before,
+                               const member_change *c)
+{
+    struct modeled model[MODEL_IDS + 1];
+    struct raft_configuration target;
+    struct members after = {0};
+    struct arena arena;
+
+    memcpy(model, before, sizeof(model));
+    change_model(model, c);
+    arena_init(&arena);
+    membership_target(&members, c, &target);
+    members_update(&after, &target, members_decode(&target, &arena));
+    for (uint64_t id = 1; id <= MODEL_IDS; id++) {
+        if (!matches_model(members_find(&after, id), &model[id])) {
+            ck_abort_msg("kind %d for member %d, new id %d: member %d is wrong",
+                         (int)c->kind, (int)c->id, (int)c->new_id, (int)id);
+        }
+    }
+    membership_target_release(&target);
+    members_release(&after);
+    arena_release(&arena);
+}
+
+/* Each digit of `roles` is the role of one id. The first future voter replaces
+ * the first voter. */
+static void make_members(struct modeled *model, unsigned roles)
+{
+    uint64_t first[N_ROLES] = {0};
+
+    members_release(&members);
+    for (uint64_t id = 1; id <= MODEL_IDS; id++, roles /= N_ROLES) {
+        model[id] = (struct modeled){roles % N_ROLES, 0, urls[id]};
+        if (first[model[id].role] == 0) {
+            first[model[id].role] = id;
+        }
+    }
+    model[first[FUTURE_VOTER]].replaces = first[VOTER];
+    for (uint64_t id = 1; id <= MODEL_IDS; id++) {
+        const struct member m = {.id = id,
+                                 .name = (char *)"started",
+                                 .peer_urls = &urls[id],
+                                 .n_peer_urls = 1,
+                                 .is_learner = model[id].role != VOTER,
+                                 .auto_promote = model[id].role == FUTURE_VOTER,
+                                 .replaces = model[id].replaces};
+
+        if (model[id].role != ABSENT) {
+            members_put(&members, &m);
+        }
+    }
+}
+
+static const int kinds[] = {KIND(ADD),     KIND(REMOVE), KIND(UPDATE),
+                            KIND(PROMOTE), KIND(SWAP),   KIND(REPLACE)};
+
+TEST(C06_each_change_of_each_member_list_affects_only_the_members_that_it_names,
+     .runs = ARRAY_LENGTH(kinds))
+{
+    size_t n_compared = 0;
+
+    memset(active, true, sizeof(active));
+    memset(caught_up, true, sizeof(caught_up));
+    for (unsigned roles = 0; roles < 1u << 2 * MODEL_IDS; roles++) {
+        struct modeled model[MODEL_IDS + 1] = {0};
+
+        make_members(model, roles);
+        for (unsigned i = 0; i < MODEL_IDS * MODEL_IDS; i++) {
+            member_change c = change_of(kinds[_i], 1 + i % MODEL_IDS);
+
+            c.new_id = 1 + i / MODEL_IDS;
+            c.is_learner = (c.new_id & 1) != 0;
+            c.auto_promote = (c.new_id & 2) != 0;
+            c.peer_urls = urls;
+            c.n_peer_urls = 1;
+            if (check(&c) == ST_OK) {
+                compare_with_model(model, &c);
+                n_compared++;
+            }
+        }
+    }
+    ck_assert_uint_gt(n_compared, 1000);
+}
+
 TEST(C09_new_voter_is_added_as_a_learner)
 {
     member_change c = change_of(KIND(ADD), 2);
