@@ -175,6 +175,7 @@ static enum join_outcome run(void)
         rpc_loop_flush(loop);
         event_base_loop(base, EVLOOP_ONCE);
         outcome = joiner_step(joiner, &result);
+        test_clock_advance(100); /* skips the pause between two rounds */
     }
     return outcome;
 }
@@ -357,7 +358,104 @@ TEST(server_with_state_existing_takes_part_in_a_requested_bootstrap)
     ck_assert_uint_eq(result.member_id, 2);
 }
 
+static bool take_flag(unsigned *flags)
+{
+    bool is_set = (*flags & 1) != 0;
+
+    *flags >>= 1;
+    return is_set;
+}
+
+/* _i: the index of the server whose response varies. */
+TEST(F6_cluster_is_created_only_if_each_server_confirms_that_it_has_no_data,
+     .runs = 2, .no_fixture = true)
+{
+    for (unsigned all = 0; all < 1 << 8; all++) {
+        struct other *o = &others[_i];
+        unsigned flags = all;
+
+        setup();
+        prepare(2);
+        others[0].waits = !take_flag(&flags); /* it has a lower id */
+        identify.bootstrap_requested = !take_flag(&flags);
+        o->is_up = !take_flag(&flags);
+        o->has_data = take_flag(&flags);
+        o->has_other_flags = take_flag(&flags);
+        o->backup_hash = take_flag(&flags);
+        o->id = take_flag(&flags) ? others[1 - _i].id : o->id;
+        o->key = take_flag(&flags) ? 0 : o->key;
+        /* Each flag is an obstacle. */
+        ck_assert_msg(run() == (all == 0 ? JOIN_DONE : JOIN_WAITING),
+                      "flags %#x", all);
+        teardown();
+    }
+}
+
 /* ---- a cluster that exists ----------------------------------------------- */
+
+static enum join_outcome expected_outcome(const struct other *o)
+{
+    bool has_run = o->member_ran || (o->key != 0 && o->key != OWN_KEY);
+    bool has_successor = o->member != 0 && o->member != config.self.id;
+
+    if (o->reports_removal && !o->has_other_flags && !has_successor &&
+        !config.joins_existing) {
+        return JOIN_REMOVED;
+    }
+    return o->member != 0 && !has_run ? JOIN_DONE : JOIN_WAITING;
+}
+
+/* One server is in a cluster. _i: the other one is down, has no data, or is a
+ * member that lags; and it comes first or last. */
+TEST(F6_server_becomes_a_listed_member_only_if_that_has_never_run, .runs = 6,
+     .no_fixture = true)
+{
+    static const raft_id ids[] = {0, 2, 12};
+    static const uint8_t keys[] = {0, OWN_KEY, 9};
+
+    for (unsigned all = 0; all < 9 << 4; all++) {
+        struct other *o = &others[_i % 2], *bystander = &others[1 - _i % 2];
+        unsigned flags = all;
+        enum join_outcome expected;
+
+        setup();
+        prepare(2);
+        bystander->is_up = _i / 2 > 0;
+        bystander->has_data = _i / 2 > 1;
+        o->member_ran = take_flag(&flags);
+        o->reports_removal = take_flag(&flags);
+        o->has_other_flags = take_flag(&flags);
+        config.joins_existing = take_flag(&flags);
+        give_data(o, ids[flags % 3], keys[flags / 3]);
+        expected = expected_outcome(o);
+        ck_assert_msg(run() == expected, "flags %#x", all);
+        ck_assert((others[0].n_rejoins > 0) ==
+                  (expected == JOIN_WAITING && o->member != 0));
+        ck_assert(expected != JOIN_DONE ||
+                  (result.member_id == o->member &&
+                   result.cluster_id == CLUSTER && result.members.n == 1));
+        teardown();
+    }
+}
+
+/* _i: the index of the server that knows the key. */
+TEST(F6_key_that_only_one_member_knows_shows_that_the_log_was_lost, .runs = 2)
+{
+    prepare(2);
+    give_data(&others[_i], 12, 9);
+    give_data(&others[1 - _i], 12, 0);
+    ck_assert_int_eq(run(), JOIN_WAITING);
+}
+
+TEST(server_that_no_member_lists_waits_for_its_addition_and_then_fails)
+{
+    prepare(2);
+    give_data(&others[0], 0, 0);
+    test_clock_advance(60000);
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    test_clock_advance(60000);
+    ck_assert_int_eq(run(), JOIN_FAILED);
+}
 
 /* The first initial member, and a later one. */
 TEST(F6_wiped_initial_member_gets_a_new_id)

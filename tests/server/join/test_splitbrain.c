@@ -13,20 +13,31 @@
 #define COOKIE 6
 
 /*
- * The member under test receives a Hello from a peer. By default, the member
- * has a leader but no data. The peer belongs to another cluster with the same
- * token, has data, and has dialled this member's address. Each flag after
- * `stops` changes one of these conditions.
+ * The member under test receives a Hello from a peer. Without any of these
+ * flags, the member has a leader but no data. The peer belongs to another
+ * cluster with the same token, has data, and has dialled this member's address.
  */
-struct situation {
-    const char *why;
-    bool stops;                  /* the expected result: the member stops */
-    bool has_data, lacks_leader; /* these describe the member */
-    bool peer_is_empty, has_other_token, has_other_address;
-    /* The peer is in the same cluster, but the member does not know it. */
-    bool was_rolled_back;
-    bool lacks_cookie; /* that peer cannot prove its membership */
+enum {
+    HAS_COMMAND = 1 << 0,  /* the member's log has a lease grant */
+    WRITES_KEY = 1 << 1,   /* that command is a put instead */
+    IS_BY_MEMBER = 1 << 2, /* no client has sent that command */
+    LACKS_LEADER = 1 << 3,
+    LAGS = 1 << 4, /* the member has applied nothing when the Hello arrives */
+    PEER_IS_EMPTY = 1 << 5,
+    OTHER_TOKEN = 1 << 6,
+    OTHER_ADDRESS = 1 << 7,
+    SAME_CLUSTER = 1 << 8,
+    LACKS_COOKIE = 1 << 9, /* the peer cannot prove its membership */
+    IS_LISTED = 1 << 10,   /* the member's log lists the peer */
+    N_SITUATIONS = 1 << 11,
 };
+
+static unsigned situation;
+
+static bool has_any(unsigned flags)
+{
+    return (situation & flags) != 0;
+}
 
 static struct fake_node me;
 static struct splitbrain splitbrain;
@@ -44,42 +55,46 @@ static void settle(void)
     } while (fake_node_sync(&me));
 }
 
-static struct slice encode_put(void)
+static struct slice encode_command(bool writes_key)
 {
-    Pawl__Command__V1__Command put = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__Command *c = writes_key
+                                        ? PUT_COMMAND(.key = text_bytes("k"))
+                                        : GRANT_COMMAND(.id = 1, .ttl = 60);
 
-    put.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_PUT;
-    put.put = &PUT_REQUEST(.key = text_bytes("k"));
-    return arena_pack(&me.arena, &put.base);
+    c->by_member = has_any(IS_BY_MEMBER);
+    return arena_pack(&me.arena, &c->base);
 }
 
-/* The data is a put in the log. Without a leader, it is never applied. */
-static void start(const struct situation *x)
+/* Without a leader, the command is never applied. */
+static void start(unsigned flags)
 {
     struct raft_start log;
     struct raft_entry entries[2];
     struct buffer configuration = {0};
     struct slice command;
 
+    situation = flags;
     fake_node_init(&me, 1);
     log = fake_node_first_log(&me.arena, NULL, 1);
-    bootstrap_encode(voters, x->lacks_leader ? 2 : 1,
+    bootstrap_encode(voters, has_any(LACKS_LEADER) ? 2 : 1,
                      (struct cluster_identity){.cookie = COOKIE},
                      &configuration);
     entries[0] = log.entries[0];
     entries[0].data = configuration.data;
     entries[0].size = configuration.size;
-    command = encode_put();
+    command = encode_command(has_any(WRITES_KEY));
     entries[1] = (struct raft_entry){.index = 2,
                                      .term = 1,
                                      .type = RAFT_ENTRY_COMMAND,
                                      .size = command.size,
                                      .data = command.data};
     log.entries = entries;
-    log.n_entries = x->has_data ? 2 : 1;
+    log.n_entries = has_any(HAS_COMMAND) ? 2 : 1;
     fake_node_start(&me, &log);
     buffer_release(&configuration);
-    settle();
+    if (!has_any(LAGS)) {
+        settle();
+    }
     options = (struct options){.cluster_id = CLUSTER,
                                .member_id = 1,
                                .initial_cluster_token = (char *)"ours",
@@ -93,31 +108,18 @@ static void teardown(void)
     fake_node_release(&me);
 }
 
-static const struct situation situations[] = {
-    {"its cluster is empty", .stops = true},
-    {"it may only lag", .lacks_leader = true},
-    {"both have data", .has_data = true},
-    {"both are empty", .peer_is_empty = true},
-    {"a new cluster was intended", .has_other_token = true},
-    {"the Hello is for another server", .has_other_address = true},
-    {"it was rolled back", .stops = true, .was_rolled_back = true,
-     .has_data = true},
-    {"it may only lag behind the member that was added",
-     .was_rolled_back = true, .lacks_leader = true},
-    {"the peer is not a member", .was_rolled_back = true, .lacks_cookie = true},
-};
-
-static void receive_hello(const struct situation *x)
+static void receive_hello(void)
 {
     Pawl__Peer__V1__Hello h = PAWL__PEER__V1__HELLO__INIT;
 
-    h.cluster = x->was_rolled_back ? CLUSTER : CLUSTER + 1;
-    h.cookie = x->was_rolled_back && !x->lacks_cookie ? COOKIE : COOKIE + 1;
-    h.from = 9;
-    h.has_data = !x->peer_is_empty;
-    h.token_hash = bootstrap_token_hash(x->has_other_token ? "other" : "ours");
+    h.cluster = has_any(SAME_CLUSTER) ? CLUSTER : CLUSTER + 1;
+    h.cookie = has_any(LACKS_COOKIE) ? COOKIE + 1 : COOKIE;
+    h.from = has_any(IS_LISTED) ? voters[0].id : 9;
+    h.has_data = !has_any(PEER_IS_EMPTY);
+    h.token_hash =
+        bootstrap_token_hash(has_any(OTHER_TOKEN) ? "other" : "ours");
     h.to_address =
-        (char *)(x->has_other_address ? "10.0.0.2:2380" : "10.0.0.1:2380");
+        (char *)(has_any(OTHER_ADDRESS) ? "10.0.0.2:2380" : "10.0.0.1:2380");
     splitbrain_on_hello(&splitbrain, &h, "10.0.0.9:1234");
 }
 
@@ -125,35 +127,67 @@ static void receive_hello(const struct situation *x)
 static bool stops(void)
 {
     for (unsigned ms = 0; ms < 4 * options.election_ms; ms += TICK_MS) {
+        settle();
         if (splitbrain_tick(&splitbrain)) {
             return true;
         }
-        settle();
     }
     return false;
 }
 
-TEST(F06_peer_stops_a_member_only_with_proof, .runs = ARRAY_LENGTH(situations))
+static bool must_stop(void)
 {
-    const struct situation *x = &situations[_i];
+    bool has_data =
+        has_any(HAS_COMMAND) && (has_any(WRITES_KEY) || !has_any(IS_BY_MEMBER));
 
-    start(x);
-    receive_hello(x);
-    ck_assert_str_eq(
-        splitbrain.foreign_peer,
-        x->was_rolled_back ? "" : "member 9 of cluster 8 at 10.0.0.9:1234");
-    ck_assert_msg(stops() == x->stops, "%s", x->why);
+    if (has_any(LACKS_LEADER)) {
+        return false; /* it may only lag */
+    }
+    if (has_any(SAME_CLUSTER)) {
+        return !has_any(LACKS_COOKIE | IS_LISTED); /* it was rolled back */
+    }
+    return !has_data && !has_any(PEER_IS_EMPTY | OTHER_TOKEN | OTHER_ADDRESS);
+}
+
+TEST(F06_peer_stops_a_member_only_with_proof, .no_fixture = true)
+{
+    for (unsigned flags = 0; flags < N_SITUATIONS; flags++) {
+        start(flags);
+        receive_hello();
+        ck_assert((splitbrain.foreign_peer[0] == '\0') ==
+                  has_any(SAME_CLUSTER));
+        ck_assert_msg(stops() == must_stop(), "flags %#x", flags);
+        teardown();
+    }
+}
+
+TEST(F06_peer_of_another_cluster_is_reported_until_it_has_gone)
+{
+    start(PEER_IS_EMPTY);
+    test_clock_advance(60000);
+    receive_hello();
+    ck_assert(!stops());
+    ck_assert_str_eq(splitbrain.foreign_peer,
+                     "member 9 of cluster 8 at 10.0.0.9:1234");
+    test_clock_advance(60000);
+    ck_assert(!stops());
+    ck_assert_str_eq(splitbrain.foreign_peer, "");
+}
+
+TEST(F06_clients_of_a_member_with_data_do_not_wait)
+{
+    start(HAS_COMMAND);
+    ck_assert(!splitbrain_is_waiting(&splitbrain));
 }
 
 TEST(F06_member_continues_if_a_write_arrives_before_its_decision)
 {
-    const struct situation empty = {0};
     struct slice put;
     raft_index index;
 
-    start(&empty);
-    receive_hello(&empty);
-    put = encode_put();
+    start(0);
+    receive_hello();
+    put = encode_command(true);
     ck_assert_int_eq(raft_propose((struct raft *)node_raft(me.node), put.data,
                                   put.size, &index),
                      RAFT_OK);
@@ -162,20 +196,16 @@ TEST(F06_member_continues_if_a_write_arrives_before_its_decision)
 
 TEST(F06_member_continues_if_the_peer_has_gone_before_its_decision)
 {
-    const struct situation empty = {0};
-
-    start(&empty);
-    receive_hello(&empty);
+    start(0);
+    receive_hello();
     splitbrain.foreign_peer_ms -= 60000;
     ck_assert(!stops());
 }
 
 TEST(F06_first_clients_wait_until_a_suspicion_is_decided)
 {
-    const struct situation x = {.lacks_leader = true};
-
-    start(&x);
-    receive_hello(&x);
+    start(LACKS_LEADER);
+    receive_hello();
     ck_assert(!stops());
     ck_assert(splitbrain_is_waiting(&splitbrain));
 }
@@ -186,7 +216,7 @@ TEST(F06_first_clients_wait_for_a_peer_but_not_until_their_timeout)
 {
     unsigned waited_ms = 0;
 
-    start(&(struct situation){0});
+    start(0);
     for (; splitbrain_is_waiting(&splitbrain); waited_ms += TICK_MS) {
         ck_assert(!splitbrain_tick(&splitbrain));
     }
