@@ -1,0 +1,67 @@
+/*
+ * test_advertise.c - when a member changes its own peer URL in the member list.
+ */
+#include "server/join/advertise.h"
+
+#include "server/base/logger.h"
+#include "server/state/members.h"
+#include "tests/server/fixture/fake_node.h"
+
+#define LISTED "http://10.0.0.1:2380"
+
+static const struct move {
+    const char *url;    /* on which the member listens now */
+    bool is_advertised; /* it is also in --initial-advertise-peer-urls */
+    bool has_moved;
+} moves[] = {
+    {LISTED, true, false},
+    {"http://10.0.0.2:2380", true, true},
+    {"http://10.0.0.2:2380", false, true},
+    {"http://0.0.0.0:2381", false, true},
+    {"http://0.0.0.0:2380", false, false},
+    {"http://[::]:2380", false, false},
+    {"https://10.0.0.1:2380", false, false},
+    {"http://name:2380", false, false},
+    {"http://name:2380", true, true},
+};
+
+/* The number of voters is 1 or 2. */
+TEST(only_a_sole_member_that_has_moved_updates_its_url,
+     .runs = 2 * ARRAY_LENGTH(moves))
+{
+    const struct move *move = &moves[_i / 2];
+    const struct initial_member listed[2] = {{.peer_url = LISTED}};
+    const size_t n_voters = 1 + (size_t)_i % 2;
+    char *url = (char *)move->url;
+    const struct member self = {.id = 1, .peer_urls = &url, .n_peer_urls = 1};
+    const struct options options = {.listen_peer_urls = url,
+                                    .initial_advertise_peer_urls = url,
+                                    .peer_urls_given = move->is_advertised,
+                                    .election_ms = 1000};
+    struct advertise advertise = {0};
+    struct raft_start log;
+    struct fake_node f;
+
+    fake_node_init(&f, 1);
+    log = fake_node_first_log(&f.arena, listed, n_voters);
+    fake_node_start(&f, &log);
+    for (; f.now_ms < 5000; f.now_ms += 50) {
+        if (!advertise.is_done) {
+            advertise_check(&advertise, f.node, &options, &self);
+            ck_assert(n_voters == 1 || node_pending_proposals(f.node) == 0);
+        }
+        node_tick(f.node);
+        (void)node_iteration(f.node);
+        (void)fake_node_sync(&f);
+    }
+    ck_assert(advertise.is_done);
+    ck_assert_str_eq(applier_member_set(f.applier)->list[0].peer_urls[0],
+                     n_voters == 1 && move->has_moved ? url : LISTED);
+    fake_node_release(&f);
+}
+
+int main(void)
+{
+    logger_set_level(LOG_ERROR);
+    return suite_run(NULL, NULL);
+}
