@@ -449,6 +449,33 @@ TEST(I7_rejected_write_without_a_deadline_is_retried)
     three_nodes_free(w);
 }
 
+/* A leader of a newer version may send a status that this one does not have. */
+TEST(rejection_with_an_unknown_status_reports_that_nothing_was_applied)
+{
+    static const uint32_t unknown[] = {STATUS_COUNT + 1, UINT32_MAX};
+    Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    raft_id requester = three_nodes_follower_of(leader);
+
+    w->disconnected[requester][leader] = true;
+    result.status = PAWL__PEER__V1__FORWARD_STATUS__FORWARD_REJECTED;
+    for (uint32_t i = 0; i <= STATUS_COUNT + ARRAY_LENGTH(unknown); i++) {
+        bool is_error = i != ST_OK && i < STATUS_COUNT;
+        struct fake_write put;
+
+        three_nodes_start_put(w, requester, &put, "k", "v");
+        three_nodes_settle(w);
+        result.request = put.proposal.request;
+        result.term = put.proposal.term;
+        result.why = i <= STATUS_COUNT ? i : unknown[i - STATUS_COUNT - 1];
+        node_on_forward_result(w->members[requester - 1].node, &result);
+        ck_assert_int_eq(put.done, 1);
+        ck_assert_int_eq(put.st, is_error ? i : ST_COMMAND_NOT_APPLIED);
+    }
+    three_nodes_free(w);
+}
+
 /* A member may have a million entries to apply, and must still respond to
  * heartbeats. */
 TEST(member_that_catches_up_applies_a_limited_number_per_turn)

@@ -648,6 +648,53 @@ TEST(each_call_can_be_canceled_after_each_step_of_the_member)
     until(rpc_server_memory(one_node.server)->used == 0);
 }
 
+/* Returns true if the call was denied. */
+static bool is_denied(const char *method, const char *user, bool rechecks)
+{
+    static struct call x;
+    bool was_waiting = false;
+
+    users_apply("{\"put\":{\"key\":<lock/1>,\"lease\":1}}");
+    one_node.slept_ms += 3000;
+    end_hash();
+    pause_node();
+    users_start(&x, method, user, request_for(method));
+    until(count_calls() > 0 || x.closed);
+    for (unsigned i = 0; i < STEPS && !x.closed; i++) {
+        if (rechecks) {
+            authorizer_check_calls(&one_node.api->authorizer);
+        }
+        run_step(i, true);
+    }
+    rpc_server_each_call(one_node.server, abort_call, &was_waiting);
+    resume_node();
+    until(x.closed && node_pending_proposals(one_node.node) == 0 &&
+          !has_backup());
+    users_apply("{\"delete_range\":{\"key\":<lock/2>}}");
+    return x.code == GRPC_PERMISSION_DENIED;
+}
+
+static void recheck_after_each_step(void *context, const struct rpc_method *m,
+                                    const struct rpc_method_stats *stats)
+{
+    (void)context;
+    (void)stats;
+    if (strstr(m->path, "AuthDisable") == NULL) {
+        ck_assert_msg(!is_denied(m->path, "admin", true), "%s", m->path);
+        ck_assert_msg(is_denied(m->path, "guest", true) ==
+                          is_denied(m->path, "guest", false),
+                      "%s", m->path);
+    }
+}
+
+/* Each change of permissions makes the member check all open calls again. */
+TEST(change_of_other_permissions_at_any_step_affects_no_call)
+{
+    users_apply("{\"auth\":{\"user_add\":{\"name\":\"guest\"}}}");
+    one_node.in_steps = true;
+    rpc_server_each_method(one_node.server, recheck_after_each_step, NULL);
+}
+
 /* These requests wait before any method has them. The first one is rejected
  * only after a read index. */
 TEST(request_can_be_canceled_while_it_waits_outside_a_method, .runs = 4)
