@@ -222,7 +222,9 @@ endif
 	@scripts/run-test $<.log $<
 
 # Sanitizers at -O2 take twice as long to compile. They also cause false warnings in gcc.
-SAN_CFLAGS ?= -O1 -g1
+# They do not detect an uninitialised variable, so the compiler fills it with a pattern that no test
+# expects.
+SAN_CFLAGS ?= -O1 -g1 -ftrivial-auto-var-init=pattern
 SANITIZED := --no-print-directory CFLAGS='$(SAN_CFLAGS)' WERROR=
 ASAN := $(SANITIZED) B=$(OUT_PREFIX)build/asan \
 	SAN="-fsanitize=address,undefined -fno-sanitize-recover=undefined"
