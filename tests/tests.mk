@@ -72,6 +72,8 @@ TEST_LDFLAGS := $(shell $(CC) -fuse-ld=mold -Wl,--version >/dev/null 2>&1 && \
 endif
 $(B)/tests/% $(B)/sim: private LINK += $(TEST_LDFLAGS)
 
+$(B)/tests/server/locks/test_lock: private LINK += -Wl,--wrap=kv_get
+
 $(B)/slow/%.o: %.c $(B)/flags
 	@mkdir -p $(@D)
 	$(COMPILE)

@@ -188,6 +188,41 @@ TEST(waiter_whose_key_is_deleted_and_put_again_gets_no_grant)
     ck_assert_int_eq(replaced.outcome, RPC_OUTCOME_NOT_APPLIED);
 }
 
+/*
+ * A failed kv_get() leaves its result undefined. If this is not 0, the result
+ * has this revision, as a variable may have from an earlier call. tests.mk
+ * redirects the function.
+ */
+static int64_t stale_revision;
+
+__typeof__(kv_get) __real_kv_get, __wrap_kv_get;
+
+bool __wrap_kv_get(const struct kv *kv, struct slice key, struct kv_change *out)
+{
+    bool exists = __real_kv_get(kv, key, out);
+
+    if (!exists && stale_revision != 0) {
+        out->create_revision = stale_revision;
+    }
+    return exists;
+}
+
+TEST(waiter_whose_key_is_deleted_gets_no_grant_when_the_lock_becomes_free)
+{
+    struct call holder, waiter;
+    struct fake_write writes[2];
+
+    one_node_grant(5, 60);
+    hold(&holder, "job");
+    start_acquire(&waiter, "job", 5);
+    one_node_until(queued("job") == 2);
+    stale_revision = one_node_get("job/5").create_revision;
+    one_node_propose(&writes[0], DELETE_COMMAND(.key = text_bytes("job/5")));
+    propose_release(&writes[1], &holder);
+    one_node_until(waiter.closed);
+    ck_assert_str_eq(waiter.text, status_text(ST_LOCK_LOST));
+}
+
 TEST(lock_below_another_lock_does_not_hold_it)
 {
     struct call below, above;
