@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "proto/base/bytes.h"
+#include "server/base/logger.h"
 #include "tests/server/fixture/peer_port.h"
 
 #define N_ENTRIES 3
@@ -263,6 +264,39 @@ TEST(F3_entries_that_need_several_replies_are_fetched_without_a_pause)
     begin_repair(1, 0, ALL_ENTRIES);
     peer_ports_settle();
     assert_repaired(1);
+}
+
+static unsigned n_warnings, n_missing_entries;
+
+static void count_warning(enum log_level level, const char *text)
+{
+    n_warnings += level >= LOG_WARN;
+    n_missing_entries += strstr(text, "does not have the entry") != NULL;
+}
+
+/* _i: each reply takes 4 s instead of 2 s, which deserves a warning. */
+TEST(repair_that_makes_progress_reports_no_missing_entry, .runs = 2)
+{
+    for (size_t i = 0; i < 8; i++) {
+        append_command(600000);
+    }
+    run_member(2, original.n_entries, false);
+    logger_set_level(LOG_WARN);
+    logger_set_sink(&(struct log_sink){.write = count_warning});
+    begin_repair(1, 0, ALL_ENTRIES);
+    while (result_of(1) == REPAIR_FETCHING) {
+        raft_index wanted = servers[0].salvage.wanted;
+
+        peer_ports_until(servers[0].salvage.wanted != wanted);
+        test_clock_advance(_i == 1 ? 4000 : 2000);
+    }
+    ck_assert_uint_eq(n_missing_entries, 0);
+    ck_assert((n_warnings > 0) == (_i == 1));
+    append_command(1); /* no member has this entry */
+    begin_repair(3, 0, ALL_ENTRIES);
+    peer_ports_settle();
+    pass_timeouts(4);
+    ck_assert_uint_eq(n_missing_entries, 2);
 }
 
 TEST(F3_member_does_not_give_up_soon_after_it_has_made_progress)
