@@ -246,7 +246,7 @@ TEST(F6_only_the_server_at_its_address_can_have_a_member_replaced, .first = 2,
 
     peer_members[1].peer_key[0] ^= 1;
     bootstrap_cluster(peer_members, 3);
-    peer_port_forward = note_change;
+    peer_ports[0].node.env.forward = note_change;
     run_member(1);
     peer_port_receive(1, 3, (struct raft_message){.type = RAFT_HEARTBEAT});
     connect_to(2);
@@ -317,6 +317,7 @@ TEST(member_with_a_list_takes_no_keys_from_a_server_of_its_flags)
     run_member(1);
     append_members(peer_members, OUTSIDER);
     run_member(OUTSIDER);
+    services[0].wants_member_list = true; /* in an earlier round */
     run_round();
     ck_assert(!knows_key_of(OUTSIDER));
     ck_assert_str_eq(services[0].foreign_server, "");
