@@ -6,9 +6,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "peer.pb-c.h"
+#include "proto/tls/cert.h"
+#include "server/base/files.h"
 #include "server/daemon/peertls.h"
 #include "server/state/members.h"
 #include "tests/suite.h"
@@ -83,22 +86,27 @@ static const struct rpc_method methods[] = {
      .on_message = on_check},
 };
 
-static void start(const char *server_secret, const char *client_secret)
+static void listen_with(struct tls *tls)
 {
     struct rpc_limits limits;
     int port;
 
+    rpc_limits_defaults(&limits);
+    server = rpc_server_new(loop, &limits);
+    rpc_server_use_tls(server, tls);
+    rpc_server_add(server, methods, 1, NULL);
+    ck_assert_int_eq(rpc_server_listen(server, "127.0.0.1:0", &port), 0);
+    snprintf(address, sizeof(address), "127.0.0.1:%d", port);
+}
+
+static void start(const char *server_secret, const char *client_secret)
+{
     base = event_base_new();
     loop = rpc_loop_new(base);
     side_init(&a, server_secret);
     side_init(&b, client_secret);
     known = (struct slice){0};
-    rpc_limits_defaults(&limits);
-    server = rpc_server_new(loop, &limits);
-    rpc_server_use_tls(server, a.tls.tls);
-    rpc_server_add(server, methods, 1, NULL);
-    ck_assert_int_eq(rpc_server_listen(server, "127.0.0.1:0", &port), 0);
-    snprintf(address, sizeof(address), "127.0.0.1:%d", port);
+    listen_with(a.tls.tls);
 }
 
 static void stop(void)
@@ -265,6 +273,85 @@ TEST(short_secret_is_rejected)
     side_release(&s);
 }
 
+/* ---- CA certificates ----------------------------------------------------- */
+
+static void write_certificate(const char *path, unsigned uses,
+                              const struct cert *ca, struct cert *out)
+{
+    const char *host = "127.0.0.1";
+    const struct cert_request request = {uses, path, NULL, &host, 1, 600};
+    char *text;
+
+    ck_assert(cert_create(&request, ca, out, &text));
+    text = mem_printf("%s%s", out->certificate, out->key);
+    ck_assert_int_eq(files_replace(path, text, strlen(text)), 0);
+    free(text);
+}
+
+enum { CERT = 1, KEY = 2, CA = 4, CLIENT_CERT = 8, CLIENT_KEY = 16 };
+enum { NAME = 32, HOST = 64, SECRET = 128, SHARED_CA = 256 };
+
+/* A certificate that is only for clients may belong to a user of the store. */
+TEST(F6_client_certificate_counts_as_a_member_only_if_the_flags_say_so)
+{
+    const struct tls_config user = {.check = TLS_CHECK_CA,
+                                    .ca_file = "ca",
+                                    .cert_file = "client",
+                                    .key_file = "client"};
+    struct cert ca, member, client;
+    struct tls *tls;
+    char *error;
+
+    start(NULL, NULL);
+    ck_assert_int_eq(chdir(suite_directory()), 0);
+    write_certificate("ca", CERT_CA, NULL, &ca);
+    write_certificate("member", CERT_SERVER | CERT_CLIENT, &ca, &member);
+    write_certificate("client", CERT_CLIENT, &ca, &client);
+    tls = tls_context_new(&user, &error);
+    for (unsigned f = 1; f < 2 * SHARED_CA; f++) {
+        struct rpc_channel *channel;
+        struct peertls p;
+#define IF(flag, value) ((f & (flag)) != 0 ? (char *)(value) : NULL)
+        const struct options o = {
+            .member_dir = a.dir,
+            .peer_cert_file = IF(CERT, "member"),
+            .peer_key_file = IF(KEY, "member"),
+            .peer_trusted_ca_file = IF(CA, "ca"),
+            .peer_client_cert_file = IF(CLIENT_CERT, "client"),
+            .peer_client_key_file = IF(CLIENT_KEY, "client"),
+            .peer_cert_allowed_cn = IF(NAME, "client"),
+            .peer_cert_allowed_hostname = IF(HOST, "127.0.0.1"),
+            .cluster_secret_file = IF(SECRET, "missing"),
+            .trusted_ca_file = IF(SHARED_CA, "ca")};
+        bool is_valid = (f & (CERT | KEY | CA | SECRET)) == (CERT | KEY | CA) &&
+                        !(f & CLIENT_CERT) == !(f & CLIENT_KEY) &&
+                        (f & (NAME | HOST)) != (NAME | HOST);
+        bool accepts = (f & (NAME | HOST)) != 0 ||
+                       (f & (CLIENT_CERT | SHARED_CA)) == CLIENT_CERT;
+
+        ck_assert_msg(peertls_init(&p, &o, &error) ==
+                          (is_valid || f == SHARED_CA),
+                      "flags %#x", f);
+        ck_assert((error == NULL) == (p.trust != NULL));
+        if (is_valid) {
+            ck_assert(p.requires_ca_or_secret && !trust_compares_keys(p.trust));
+            listen_with(p.tls);
+            ck_assert_msg((call(tls, &channel) == GRPC_OK) == accepts,
+                          "flags %#x", f);
+            rpc_channel_free(channel);
+        }
+        rpc_server_free(server);
+        server = NULL;
+        peertls_release(&p);
+        free(error);
+    }
+    tls_context_free(tls);
+    cert_release(&ca);
+    cert_release(&member);
+    cert_release(&client);
+    stop();
+}
+
 /* ---- key files ----------------------------------------------------------- */
 
 static void corrupt(const struct side *s, const char *name)
@@ -299,6 +386,10 @@ TEST(one_intact_key_file_is_enough)
     corrupt(&s, "peerkey.copy");
     ck_assert_int_eq(peer_key_load(&again, s.dir), 0);
     ck_assert_mem_ne(again.hash, first.hash, sizeof(first.hash));
+    /* A file that cannot be read may have the key. */
+    ck_assert(chdir(suite_directory()) == 0 && mkdir("peerkey", 0700) == 0);
+    ck_assert_int_ne(peer_key_load(&again, "."), 0);
+    ck_assert_int_ne(peer_key_save(&again, "."), 0);
     side_release(&s);
 }
 
