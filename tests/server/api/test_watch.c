@@ -653,6 +653,22 @@ TEST(WAT25_H7_progress_response_needs_all_watches_to_be_synced)
     close_stream(&s);
 }
 
+/* Such a stream collects its progress requests. */
+TEST(WAT25_stream_with_many_watches_gets_each_progress_response)
+{
+    struct stream s;
+
+    open_stream(&s);
+    for (int i = 0; i < 200; i++) {
+        watch_from(&s, "a", "", 0);
+    }
+    one_node_until(s.n_responses == 200);
+    s.text.size = 0;
+    request_progress(&s);
+    expect(&s, "-1 @1\n");
+    close_stream(&s);
+}
+
 /* All events up to R come before a progress response with R. */
 TEST(WAT26_H7_progress_revision_matches_the_events_sent_before_it)
 {
