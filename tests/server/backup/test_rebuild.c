@@ -373,6 +373,13 @@ TEST(permission_that_a_role_has_twice_is_revoked_at_once)
     ck_assert_uint_eq(auth_find_role(auth, "app")->n_permissions, 0);
 }
 
+TEST(user_of_an_old_etcd_has_no_options)
+{
+    (void)add(BUCKET_USERS, "anna", "\n\4anna");
+    (void)restore(true);
+    ck_assert_ptr_nonnull(auth_find_user(applier_auth(restored), "anna"));
+}
+
 TEST(newer_or_invalid_file_is_rejected)
 {
     static const struct {
@@ -395,6 +402,48 @@ TEST(newer_or_invalid_file_is_rejected)
         suite_cleanup();
         setup();
     }
+}
+
+#define BYTES(text)                                                            \
+    {                                                                          \
+        (const uint8_t *)(text), sizeof(text) - 1                              \
+    }
+#define NUMBER(last_byte) "\0\0\0\0\0\0\0" last_byte
+#define NEGATIVE "\377\0\0\0\0\0\0\0"
+
+static const struct invalid_pair {
+    enum etcdfile_bucket bucket;
+    struct slice key, value;
+} invalid_pairs[] = {
+    {BUCKET_LEASE, BYTES(NUMBER("\1")), BYTES("\377")},
+    {BUCKET_LEASE, BYTES(NUMBER("\1")), BYTES("\10\2\20\1")}, /* lease 2 */
+    {BUCKET_LEASE, BYTES(NUMBER("\1x")), BYTES("\10\1\20\1")},
+    {BUCKET_LEASE, BYTES(NUMBER("\0")), BYTES("\20\1")},
+    {BUCKET_AUTH, BYTES(ETCDFILE_AUTH_ENABLED), BYTES("\1")}, /* no root */
+    {BUCKET_AUTH, BYTES(ETCDFILE_AUTH_ENABLED), BYTES("\2")},
+    {BUCKET_AUTH, BYTES(ETCDFILE_AUTH_ENABLED), BYTES("\1\1")},
+    {BUCKET_AUTH, BYTES(ETCDFILE_AUTH_REVISION), BYTES("\1")},
+    {BUCKET_AUTH, BYTES(ETCDFILE_AUTH_REVISION), BYTES(NEGATIVE)},
+    {BUCKET_AUTH, BYTES(ETCDFILE_AUTH_REVISION), BYTES("\177\0\0\0\0\0\0\0")},
+    {BUCKET_ROLES, BYTES("app"), BYTES("\377")},
+    {BUCKET_ROLES, BYTES("app"), BYTES("\n\4root")},
+    {BUCKET_USERS, BYTES("anna"), BYTES("\377")},
+    {BUCKET_PAWL, BYTES(ETCDFILE_GUARD "prefix"), BYTES("")},
+    {BUCKET_PAWL, BYTES(ETCDFILE_LEVEL NUMBER("\177")), BYTES("")},
+    {BUCKET_PAWL, BYTES(ETCDFILE_LEVEL NUMBER("\1x")), BYTES("")},
+    {BUCKET_PAWL, BYTES(ETCDFILE_LEVEL NEGATIVE), BYTES("")},
+    {BUCKET_PAWL, BYTES(ETCDFILE_LEVEL "\0\0\0\1\0\0\0\1"), BYTES("")},
+    {BUCKET_PAWL, BYTES(ETCDFILE_REVMETA NUMBER("\1")), BYTES(NUMBER("\1"))},
+};
+
+TEST(file_with_an_invalid_pair_is_rejected, .runs = ARRAY_LENGTH(invalid_pairs))
+{
+    const struct invalid_pair *row = &invalid_pairs[_i];
+    struct pair *p = add(row->bucket, "", "");
+
+    buffer_append(&p->key, row->key.data, row->key.size);
+    buffer_append(&p->value, row->value.data, row->value.size);
+    assert_rejected("restore: ");
 }
 
 int main(void)

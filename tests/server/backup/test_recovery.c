@@ -5,6 +5,7 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <unistd.h>
 #include <zlib.h>
 
@@ -15,6 +16,7 @@
 #include "server/recovery/claim.h"
 #include "server/salvage/salvage.h"
 #include "server/state/changeset.h"
+#include "tests/server/corrupt_dir.h"
 #include "tests/server/fixture/state_machine.h"
 
 #define YEAR_2024_S 1710000000
@@ -167,7 +169,7 @@ static void salvage_and_restore(void)
     restore_with("salvaged/" SALVAGE_BACKUP, "");
 }
 
-static void restore_compressed_input(void)
+static void compress_backup(void)
 {
     static char bytes[1 << 20];
     gzFile out = gzopen("backup.gz", "wb1");
@@ -178,6 +180,11 @@ static void restore_compressed_input(void)
         files_read("salvaged/" SALVAGE_BACKUP, bytes, sizeof(bytes), &size), 0);
     ck_assert_int_eq(gzwrite(out, bytes, (unsigned)size), (int)size);
     ck_assert_int_eq(gzclose(out), Z_OK);
+}
+
+static void restore_compressed_input(void)
+{
+    compress_backup();
     ck_assert_ptr_nonnull(freopen("backup.gz", "r", stdin));
     restore_with("-", "");
 }
@@ -299,6 +306,43 @@ TEST(restore_that_keeps_revisions_also_keeps_tokens_valid)
     ck_assert_int_eq(state_machine_revision(&machine), old_revision);
     ck_assert(!lease_is_orphaned(state_machine_leases(&machine), LEASE));
     stop_member();
+}
+
+static void exit_unless_restored(const char *text)
+{
+    _exit(strstr(text, "restore: ") && !files_exist("new/member/state.db") ? 42
+                                                                           : 1);
+}
+
+TEST(J7_restore_that_fails_leaves_no_state, .runs = 5, .exit_status = 42)
+{
+    struct statedb *db;
+    struct stat st;
+    char why[200];
+
+    (void)run_old_cluster(0);
+    compress_backup();
+    parse(_i == 0 || _i == 4
+              ? "--data-dir=new --restore-from=old/member/state.db"
+              : "--data-dir=new --restore-from=backup.gz");
+    ck_assert_int_eq(files_make_directory(options.member_dir), 0);
+    if (_i == 0) {
+        corrupt_dir_sql_in("old/member/state.db", "DELETE FROM leases");
+    } else if (_i == 1) { /* The data is complete, but its checksum is not. */
+        ck_assert_int_eq(stat("backup.gz", &st), 0);
+        ck_assert_int_eq(truncate("backup.gz", st.st_size - 8), 0);
+    } else if (_i == 2) { /* The directory belongs to a member. */
+        ck_assert_int_eq(files_replace("new/member/raft.db", "", 0), 0);
+    } else if (_i == 3) { /* The marker file cannot be written. */
+        ck_assert_int_eq(mkdir("new/member/bootstrap", 0700), 0);
+    } else { /* The member has lost its state, and has a new, empty one. */
+        ck_assert_int_eq(unlink("old/member/state.db"), 0);
+        ck_assert(!statedb_open("old/member/state.db", NULL, 1, 1, &db, why,
+                                sizeof(why)));
+        statedb_close(db);
+    }
+    logger_set_sink(&(struct log_sink){.die = exit_unless_restored});
+    restore_backup(&options);
 }
 
 int main(void)

@@ -11,6 +11,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "server/backup/force.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/recovery/markers.h"
@@ -222,6 +223,36 @@ TEST(D4_start_reports_each_failed_rename_or_sync_and_the_next_one_repairs,
         ck_assert(files_exist("raft.db.corrupt-1") ||
                   files_exist("state.db.corrupt-1"));
         datadir_release(&dir);
+    }
+}
+
+/* ---- a recovery fails ---------------------------------------------------- */
+
+TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure)
+{
+    const struct member self = {
+        .id = CORRUPT_DIR_SELF, .name = (char *)"", .peer_key = {1}};
+    struct bootstrap_marker marker;
+
+    for (long n = 1; n == 1 || has_failed; n++) {
+        char *error;
+
+        suite_cleanup();
+        setup();
+        ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+        has_failed = false;
+        calls_until_failure = n;
+        error = force_prepare(&dir, self);
+        datadir_release(&dir);
+        error = error != NULL ? error : force_new_cluster_finish(".", &marker);
+        calls_until_failure = 0;
+        ck_assert_msg((error != NULL) == has_failed, "call %ld", n);
+        ck_assert_ptr_null(force_new_cluster_finish(".", &marker));
+        ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+        ck_assert(has_failed || dir.cluster_id != CORRUPT_DIR_CLUSTER);
+        ck_assert(!files_exist("state.db.corrupt-1"));
+        datadir_release(&dir);
+        free(error);
     }
 }
 

@@ -235,6 +235,29 @@ TEST(G7_failed_packing_loses_no_row)
     try_all_calls(pack);
 }
 
+/* _i: the cluster id changes, instead of the member id. */
+TEST(G7_new_id_is_stored_or_its_failure_is_reported, .runs = 2)
+{
+    statedb_close(db);
+    for (long n = 1, code = 1; code != 0; n++) {
+        uint64_t cluster_id, member_id;
+        enum statedb_status st;
+
+        ck_assert_int_eq(files_replace(path, old_file, old_size), 0);
+        sql_fault = (struct sql_fault){.n = n};
+        st = _i == 1 ? statedb_set_cluster(path, 7, error, sizeof(error))
+                     : statedb_adopt(path, 7, 2, (struct slice){bytes, 1},
+                                     error, sizeof(error));
+        code = sql_fault.code;
+        sql_fault = (struct sql_fault){0};
+        ck_assert(!statedb_read_ids(path, &cluster_id, &member_id));
+        ck_assert_msg(((_i == 1 ? cluster_id : member_id) == 7) == !st,
+                      "call %ld", n);
+        ck_assert(st == STATEDB_OK ? contents().index == 2 : code != 0);
+    }
+    db = NULL;
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);
