@@ -25,13 +25,13 @@ static const struct move {
     {"http://name:2380", true, true},
 };
 
-/* The number of voters is 1 or 2. */
+/* The member is alone, is one of two, or has no member list yet. */
 TEST(only_a_sole_member_that_has_moved_updates_its_url,
-     .runs = 2 * ARRAY_LENGTH(moves))
+     .runs = 3 * ARRAY_LENGTH(moves))
 {
-    const struct move *move = &moves[_i / 2];
+    const struct move *move = &moves[_i / 3];
     const struct initial_member listed[2] = {{.peer_url = LISTED}};
-    const size_t n_voters = 1 + (size_t)_i % 2;
+    const size_t n_voters = (size_t)_i % 3;
     char *url = (char *)move->url;
     const struct member self = {.id = 1, .peer_urls = &url, .n_peer_urls = 1};
     const struct options options = {.listen_peer_urls = url,
@@ -43,8 +43,8 @@ TEST(only_a_sole_member_that_has_moved_updates_its_url,
     struct fake_node f;
 
     fake_node_init(&f, 1);
-    log = fake_node_first_log(&f.arena, listed, n_voters);
-    fake_node_start(&f, &log);
+    log = fake_node_first_log(&f.arena, listed, MAX(n_voters, 1));
+    fake_node_start(&f, n_voters > 0 ? &log : &(struct raft_start){0});
     for (; f.now_ms < 5000; f.now_ms += 50) {
         if (!advertise.is_done) {
             advertise_check(&advertise, f.node, &options, &self);
@@ -54,9 +54,10 @@ TEST(only_a_sole_member_that_has_moved_updates_its_url,
         (void)node_iteration(f.node);
         (void)fake_node_sync(&f);
     }
-    ck_assert(advertise.is_done);
-    ck_assert_str_eq(applier_member_set(f.applier)->list[0].peer_urls[0],
-                     n_voters == 1 && move->has_moved ? url : LISTED);
+    ck_assert(advertise.is_done == (n_voters > 0));
+    ck_assert(n_voters == 0 ||
+              member_has_url(applier_member_set(f.applier)->list,
+                             n_voters == 1 && move->has_moved ? url : LISTED));
     fake_node_release(&f);
 }
 

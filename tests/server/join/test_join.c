@@ -27,6 +27,7 @@ struct other {
     uint64_t cluster; /* with data: is added to CLUSTER */
     raft_id member;   /* with data: it has the caller's URL */
     unsigned n_asked, n_rejoins;
+    bool was_announced, was_linearizable; /* by the last request */
     /* Called after each response; may be NULL. */
     void (*after)(struct other *o);
 };
@@ -56,6 +57,9 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
     struct other *o = rpc_call_service(c);
     uint8_t key[PEER_KEY_BYTES];
 
+    ck_assert(rq->member == config.self.id && rq->n_peer_urls == 1);
+    o->was_announced = rq->creates;
+    o->was_linearizable = rq->linearizable;
     o->n_asked++;
     o->n_rejoins += rq->rejoin ? 1 : 0;
     if (!o->is_up || (o->lacks_leader && rq->linearizable)) {
@@ -177,6 +181,15 @@ static enum join_outcome run(void)
         outcome = joiner_step(joiner, &result);
         test_clock_advance(100); /* skips the pause between two rounds */
     }
+    /* These fields are what this server reports to the others meanwhile. */
+    ck_assert(identify.initial_member != NULL && identify.flags_hash != 0);
+    ck_assert_uint_eq(identify.backup_hash, config.restored.backup_hash);
+    /* F6: a new cluster was announced, and a joined one has confirmed its list.
+     */
+    ck_assert(outcome != JOIN_DONE || result.cluster_id == CLUSTER ||
+              others[0].was_announced);
+    ck_assert(outcome != JOIN_DONE || result.bootstrap.n > 0 ||
+              others[0].was_linearizable);
     return outcome;
 }
 
@@ -257,6 +270,29 @@ TEST(log_without_bootstrap_entries_has_no_term, .no_fixture = true)
     ck_assert_uint_eq(log.hard_state.term, 0);
 }
 
+/* The cookie in the first entry tells two clusters with the same flags apart.
+ */
+TEST(F6_bootstrap_entries_are_unique_and_are_copied_only_if_they_are_valid)
+{
+    ProtobufCBinaryData list[BOOTSTRAP_ENTRIES_MAX + 1];
+    struct bootstrap b = {0};
+
+    prepare(1);
+    (void)bootstrap_make(&b, &config.self, 1, (struct cluster_identity){0}, 0);
+    ck_assert(!slice_equal(slice_of_buffer(b.entries),
+                           slice_of_buffer(entries.entries)));
+    for (size_t i = 0; i < 2 * ARRAY_LENGTH(list); i++) {
+        size_t n = i / 2 + 1;
+
+        bootstrap_release(&b);
+        list[n - 1] = list[0] = bytes_of(slice_of_buffer(entries.entries));
+        list[0].len -= i % 2;
+        bootstrap_copy(&b, list, n);
+        ck_assert_uint_eq(b.n,
+                          i % 2 == 0 && n <= BOOTSTRAP_ENTRIES_MAX ? n : 0);
+    }
+}
+
 static void wipe(struct other *o)
 {
     o->key++;
@@ -268,6 +304,12 @@ TEST(F6_cluster_is_not_created_while_a_key_changes)
     prepare(1);
     others[1].after = wipe;
     ck_assert_int_eq(run(), JOIN_WAITING);
+    others[1].is_up = false;
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    others[1].is_up = true;
+    others[1].after = NULL;
+    others[1].key--; /* as in its last response */
+    ck_assert_int_eq(run(), JOIN_DONE);
 }
 
 /* The creator sends its entry, loses its data, and asks again. */
@@ -284,6 +326,8 @@ TEST(F6_entry_that_was_being_created_during_the_creators_query_is_not_used)
     give_data(&others[0], 2, OWN_KEY);
     others[0].after = create_again;
     ck_assert_int_eq(run(), JOIN_WAITING);
+    give_data(&others[0], 2, OWN_KEY);
+    ck_assert_int_eq(run(), JOIN_DONE);
 }
 
 /* The creator lists this server in a new cluster, so the server must not join
@@ -342,6 +386,28 @@ TEST(F6_cluster_is_created_only_on_request_by_any_member, .runs = 2)
     ck_assert_int_eq(run(), JOIN_WAITING);
     assert_text(_i == 1 ? "existing cluster members" : "pawld --init");
     identify.bootstrap_requested = true;
+    ck_assert_int_eq(run(), JOIN_DONE);
+}
+
+TEST(F6_server_that_lists_only_itself_also_needs_a_request)
+{
+    prepare(1);
+    config.n_servers = config.n_initial_members = 1;
+    identify.bootstrap_requested = false;
+    joiner = joiner_new(&config);
+    ck_assert_int_eq(joiner_step(joiner, &result), JOIN_WAITING);
+}
+
+/* _i: the address of the third server at which nothing listens. */
+TEST(cluster_is_created_if_a_server_responds_at_one_of_its_addresses, .runs = 2)
+{
+    char *both[2];
+
+    prepare(1);
+    both[_i] = urls[0];
+    both[1 - _i] = urls[2];
+    initial_members[2].peer_urls = both;
+    initial_members[2].n_peer_urls = 2;
     ck_assert_int_eq(run(), JOIN_DONE);
 }
 
@@ -405,9 +471,9 @@ static enum join_outcome expected_outcome(const struct other *o)
     return o->member != 0 && !has_run ? JOIN_DONE : JOIN_WAITING;
 }
 
-/* One server is in a cluster. _i: the other one is down, has no data, or is a
- * member that lags; and it comes first or last. */
-TEST(F6_server_becomes_a_listed_member_only_if_that_has_never_run, .runs = 6,
+/* One server is in a cluster. _i: the other one is down, has no data, is a
+ * member that lags, or is in another cluster; and it comes first or last. */
+TEST(F6_server_becomes_a_listed_member_only_if_that_has_never_run, .runs = 8,
      .no_fixture = true)
 {
     static const raft_id ids[] = {0, 2, 12};
@@ -422,6 +488,7 @@ TEST(F6_server_becomes_a_listed_member_only_if_that_has_never_run, .runs = 6,
         prepare(2);
         bystander->is_up = _i / 2 > 0;
         bystander->has_data = _i / 2 > 1;
+        bystander->cluster = _i / 2 > 2;
         o->member_ran = take_flag(&flags);
         o->reports_removal = take_flag(&flags);
         o->has_other_flags = take_flag(&flags);

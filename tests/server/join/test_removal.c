@@ -4,6 +4,7 @@
 #include "raft/base.h"
 #include "server/base/logger.h"
 #include "server/join/removal.h"
+#include "tests/raft/append.h"
 #include "tests/suite.h"
 
 #define ELECTION_MS 1000
@@ -101,6 +102,29 @@ TEST(C11_removal_report_is_discarded_once_the_member_has_a_leader)
     removal.is_reported = true;
     assert_good_for(1, true);
     assert_good_for(20, false);
+}
+
+TEST(C11_member_that_applies_its_removal_stops_after_its_last_responses)
+{
+    struct raft_server leader = {2, RAFT_VOTER};
+    struct raft_entry e = {.index = 2, .term = 1, .type = RAFT_ENTRY_CONFIG};
+    struct raft_message m = {.type = RAFT_APPEND_ENTRIES,
+                             .from = 2,
+                             .to = 1,
+                             .term = 1,
+                             .log_index = 1,
+                             .log_term = 1,
+                             .commit = 2,
+                             .entries = &e,
+                             .n_entries = 1};
+
+    e.data = raft_configuration_encode(
+        &(struct raft_configuration){.servers = &leader, .n_servers = 1},
+        &e.size);
+    ck_assert_int_eq(raft_step(raft, append_seal(raft, &m)), RAFT_OK);
+    assert_good_for(2, true);
+    ck_assert(look());
+    raft_mem_free((void *)e.data);
 }
 
 int main(void)

@@ -157,6 +157,8 @@ TEST(F06_peer_stops_a_member_only_with_proof, .no_fixture = true)
         ck_assert((splitbrain.foreign_peer[0] == '\0') ==
                   has_any(SAME_CLUSTER));
         ck_assert_msg(stops() == must_stop(), "flags %#x", flags);
+        ck_assert(must_stop() || has_any(LACKS_LEADER) ||
+                  !splitbrain_is_waiting(&splitbrain));
         teardown();
     }
 }
@@ -180,14 +182,15 @@ TEST(F06_clients_of_a_member_with_data_do_not_wait)
     ck_assert(!splitbrain_is_waiting(&splitbrain));
 }
 
-TEST(F06_member_continues_if_a_write_arrives_before_its_decision)
+/* _i: the command writes a key. */
+TEST(F06_member_continues_if_a_write_arrives_before_its_decision, .runs = 2)
 {
     struct slice put;
     raft_index index;
 
     start(0);
     receive_hello();
-    put = encode_command(true);
+    put = encode_command(_i == 1);
     ck_assert_int_eq(raft_propose((struct raft *)node_raft(me.node), put.data,
                                   put.size, &index),
                      RAFT_OK);
