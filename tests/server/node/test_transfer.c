@@ -101,6 +101,8 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced)
     ck_assert_uint_ne(next, leader);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
+    node_check_disk(w->members[leader - 1].node, (struct stall){0});
+    ck_assert(node_disk_is_stalled(w->members[leader - 1].node));
     three_nodes_free(w);
 }
 
