@@ -97,15 +97,16 @@ TEST(F6_files_beside_the_member_directory_are_ignored_only_if_it_is_complete)
     }
 }
 
-TEST(F6_parent_of_another_data_directory_gets_no_new_member, .runs = 3)
+TEST(F6_parent_or_subdirectory_of_a_data_directory_gets_no_new_member,
+     .runs = 4)
 {
-    static const char *const names[] = {"n1.pawl", "n1.etcd", "wal"};
+    static const char *const names[] = {"raft.db", "n1.pawl", "n1.etcd", "wal"};
 
     ck_assert(succeeds(claim_check_data_dir(".", "member")));
     create(names[_i]);
     ck_assert(!succeeds(claim_check_data_dir(".", "member")));
     ck_assert_int_eq(mkdir("member", 0700), 0);
-    ck_assert(succeeds(claim_check_data_dir(".", "member")));
+    ck_assert(succeeds(claim_check_data_dir(".", "member")) == (_i > 0));
 }
 
 TEST(marker_for_etcd_replaces_an_empty_directory)

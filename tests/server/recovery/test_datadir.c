@@ -672,6 +672,14 @@ TEST(database_of_another_format_needs_another_version, .runs = 2)
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_TOO_NEW);
 }
 
+TEST(state_of_a_newer_feature_level_needs_another_version)
+{
+    struct datadir_config config = corrupt_dir_config();
+
+    config.level = LEVEL_FIRST - 1;
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_TOO_NEW);
+}
+
 /* Make a state with five puts, and a corrupt page that fails the sixth. */
 static void make_unwritable_state(void)
 {
@@ -778,13 +786,16 @@ TEST(D4_new_file_of_the_state_takes_its_place_after_a_crash)
     ck_assert(!corrupt_dir_exists("state.db.repaired"));
 }
 
-TEST(F2_state_that_cannot_be_written_and_has_a_bad_row_is_set_aside)
+/* _i: the file is also marked as unwritable. */
+TEST(F2_state_with_a_bad_row_is_set_aside, .runs = 2)
 {
     make_state();
     state_machine_release(&machine);
     corrupt_dir_sql_in("state.db", "UPDATE revisions SET value = x'00' "
                                    "WHERE mod_revision = 3");
-    markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
+    if (_i == 1) {
+        markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
+    }
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
     ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
@@ -808,6 +819,95 @@ TEST(F2_state_whose_corruption_survives_a_rewrite_is_set_aside)
     markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
+}
+
+/* Append a configuration with these voters, and compact the log up to an index,
+ * unless that is 0. */
+static void reconfigure(const struct member *voters, size_t n, raft_index index)
+{
+    struct raft_entry e = {
+        CORRUPT_DIR_ENTRIES + 1, 2, RAFT_ENTRY_CONFIG, 0, NULL, 0};
+    const struct raft_entry first = corrupt_dir_entry(1);
+    const struct raft_entry *at_index = index == e.index ? &e : &first;
+    struct raft_configuration c;
+    struct buffer data = {0};
+    size_t left;
+
+    bootstrap_encode(voters, n, (struct cluster_identity){0}, &data);
+    e.data = data.data;
+    e.size = data.size;
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert(!raft_store_write(
+        dir.store, &(struct raft_store_batch){.entries = &e, .n_entries = 1},
+        1));
+    ck_assert(raft_configuration_decode(&c, at_index->data, at_index->size));
+    ck_assert(index == 0 ||
+              !raft_store_compact(dir.store, index, &c, 99, &left));
+    raft_configuration_release(&c);
+    buffer_release(&data);
+    datadir_release(&dir);
+}
+
+/* The flags list no other member. _i: member 4 is listed by an entry of the log
+ * (0), by its compacted part (1), or by the state. */
+TEST(F2_repair_asks_each_other_member_that_a_file_lists, .runs = 3)
+{
+    struct member voters[] = {corrupt_dir_members[0], corrupt_dir_members[1]};
+    struct datadir_config config = corrupt_dir_config();
+
+    corrupt_dir_make();
+    voters[1].id = 4;
+    reconfigure(voters, _i < 2 ? 2 : 1, _i == 1 ? CORRUPT_DIR_ENTRIES + 1 : 0);
+    if (_i == 2) {
+        state_machine_init(&machine, NULL, NULL);
+        machine.term = 2;
+        state_machine_configure(&machine, 4);
+        ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+        ck_assert_int_eq(put_into(dir.statedb), STATEDB_OK);
+        state_machine_release(&machine);
+        datadir_release(&dir);
+    }
+    write_metadata(7, 2);
+    config.n_initial_members = 0;
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_CORRUPT);
+    ck_assert_int_eq(repair(), DATADIR_OK);
+    ck_assert(members_find(&dir.others, 4) && !members_find(&dir.others, 1));
+    ck_assert_uint_eq(dir.log.n_entries, _i == 1 ? 0 : CORRUPT_DIR_ENTRIES + 1);
+}
+
+/* The file stays in place then, because a read error may be transient. _i: the
+ * log is compacted (1), the member is alone (2), or it is forced (4). */
+TEST(F2_corrupt_state_is_set_aside_only_if_its_data_exists_elsewhere, .runs = 8)
+{
+    struct datadir_config config = corrupt_dir_config();
+    bool is_only_copy = (_i & 1) != 0 && _i > 1;
+
+    corrupt_dir_make();
+    reconfigure(corrupt_dir_members, (_i & 2) != 0 ? 1 : 3, (_i & 1) != 0);
+    corrupt_dir_sql_in("state.db", "DELETE FROM raft");
+    config.force = (_i & 4) != 0;
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config),
+                     is_only_copy ? DATADIR_BEYOND_REPAIR : DATADIR_OK);
+    ck_assert(corrupt_dir_exists("state.db.corrupt-1") == !is_only_copy);
+}
+
+/* _i: state.db confirms raft.db (0), is missing (1), or confirms "metadata". */
+TEST(F6_log_of_another_member_is_rejected, .runs = 3)
+{
+    struct metadata m = {
+        .cluster_id = CORRUPT_DIR_CLUSTER, .member_id = 2, .term = 9};
+    char *path = corrupt_dir_path("state.db"), error[200];
+
+    corrupt_dir_make();
+    remove_here("metadata");
+    ck_assert_int_eq(metadata_write(suite_directory(), &m), 0);
+    ck_assert(_i != 1 || files_remove(path) == 0);
+    ck_assert(_i != 2 || !statedb_adopt(path, 2, 0, slice_of_text("x"), error,
+                                        sizeof(error)));
+    ck_assert_int_eq(corrupt_dir_start(&dir),
+                     _i == 0 ? DATADIR_OK : DATADIR_FAILED);
+    ck_assert(_i == 0 || strstr(dir.error, "raft.db belongs to member 1"));
+    free(path);
 }
 
 /* ---- the replaced file --------------------------------------------------- */
@@ -879,6 +979,19 @@ TEST(D4_repair_interrupted_between_two_renames_is_finished)
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     assert_log(CORRUPT_DIR_ENTRIES, 2);
     ck_assert(corrupt_dir_exists("raft.db.corrupt-1-wal"));
+}
+
+TEST(D4_corrupt_log_stays_in_place_if_its_repair_cannot_be_written)
+{
+    char *draft = corrupt_dir_path("raft.db.repairing");
+
+    corrupt_dir_make();
+    corrupt_dir_sql(CORRUPT_7);
+    ck_assert_int_eq(files_make_directory(draft), 0);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
+    ck_assert_int_eq(repair(), DATADIR_FAILED);
+    ck_assert(!corrupt_dir_exists("raft.db.corrupt-1"));
+    free(draft);
 }
 
 TEST(D4_repair_interrupted_before_the_renames_begins_again)
@@ -960,6 +1073,7 @@ static void install_state(raft_index index)
     state_machine_init(&machine, NULL, NULL);
     machine.term = 3;
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    dir.log.entries[14].checksum++; /* the state has another entry 15 */
     for (raft_index i = 1; i <= index; i++) {
         ck_assert_int_eq(put_into(dir.statedb), STATEDB_OK);
     }
@@ -971,6 +1085,31 @@ static void install_state(raft_index index)
                       sizeof(error)),
         STATEDB_OK);
     free(path);
+}
+
+/* _i: the log is lost too, so that a repair restarts it after the state. */
+TEST(D4_log_continues_after_a_snapshot_that_it_does_not_contain, .runs = 2)
+{
+    struct datadir_config config = corrupt_dir_config();
+    struct raft_start start;
+
+    install_state(15);
+    if (_i == 0) {
+        ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+        ck_assert_uint_eq(datadir_start(&dir).snapshot->index, 15);
+        return;
+    }
+    remove_here("raft.db");
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
+    ck_assert_int_eq(repair(), DATADIR_OK);
+    start = datadir_start(&dir);
+    ck_assert(start.first_prev_index == 15 && start.first_prev_term == 3);
+    ck_assert_uint_eq(start.first_prev_checksum, applier_checksum(dir.applier));
+    ck_assert(start.hard_state.term == 4 && start.hard_state.commit == 15);
+    ck_assert(start.configuration->n_servers == 3 && start.snapshot == NULL);
+    datadir_release(&dir);
+    config.force = true; /* the state is now the only copy, but it is intact */
+    ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
 }
 
 /*
@@ -1051,20 +1190,10 @@ TEST(J08_force_does_not_change_a_log_that_it_cannot_continue)
  */
 TEST(J08_member_whose_log_removes_it_is_not_forced)
 {
-    struct raft_server others[] = {{2, RAFT_VOTER}, {3, RAFT_VOTER}};
-    const struct raft_configuration c = {.servers = others, .n_servers = 2};
     struct datadir_config config = corrupt_dir_config();
-    struct raft_entry e = {
-        CORRUPT_DIR_ENTRIES + 1, 2, RAFT_ENTRY_CONFIG, 0, NULL, 0};
-    const struct raft_store_batch batch = {.entries = &e, .n_entries = 1};
-    uint8_t *data = raft_configuration_encode(&c, &e.size);
 
-    e.data = data;
     corrupt_dir_make();
-    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-    ck_assert_int_eq(raft_store_write(dir.store, &batch, 1), RAFT_STORE_OK);
-    datadir_release(&dir);
-    raft_mem_free(data);
+    reconfigure(corrupt_dir_members + 1, 2, 0);
     config.force = true;
     ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
     assert_force_fails("--restore-from");

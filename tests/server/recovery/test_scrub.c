@@ -5,6 +5,10 @@
  */
 #include "server/recovery/scrub.h"
 
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "server/base/logger.h"
 #include "server/state/changeset.h"
 #include "tests/server/corrupt_dir.h"
 #include "tests/server/fixture/state_machine.h"
@@ -121,6 +125,42 @@ TEST(F7_log_thread_gets_its_step_while_the_state_thread_waits)
     raft_store_get_stats(dir.store, &after);
     ck_assert_uint_gt(after.checkpoints, before.checkpoints);
     space_free(space);
+}
+
+static void exit_if_marked(const char *text)
+{
+    (void)text;
+    _exit(corrupt_dir_exists("state.db.rewrite") ? 42 : 1);
+}
+
+TEST(F2_corrupt_row_ends_the_process_and_asks_for_a_repair, .exit_status = 42)
+{
+    logger_set_sink(&(struct log_sink){.die = exit_if_marked});
+    corrupt_dir_sql_in(
+        "state.db", "UPDATE revisions SET version = 9 WHERE mod_revision = 3");
+    step();
+}
+
+TEST(F7_step_returns_free_pages_if_space_is_wanted)
+{
+    struct stat before, after;
+
+    stop(true);
+    corrupt_dir_free_pages("state.db");
+    start();
+    ck_assert_int_eq(stat(dir.state_path, &before), 0);
+    scrub_step(&scrub, log_thread, state_thread, true);
+    step(); /* it only waits for the running step */
+    ck_assert_int_eq(stat(dir.state_path, &after), 0);
+    ck_assert_int_lt(after.st_size, before.st_size);
+}
+
+TEST(deleted_state_is_noticed_at_the_next_step)
+{
+    step();
+    ck_assert(!scrub.has_lost_files && unlink(dir.state_path) == 0);
+    step();
+    ck_assert(scrub.has_lost_files);
 }
 
 TEST(short_pass_writes_no_file)
