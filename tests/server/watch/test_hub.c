@@ -767,6 +767,26 @@ TEST(events_for_very_many_watchers_take_several_iterations)
     one_node_until(n == MANY * PUTS);
 }
 
+TEST(H5_revision_with_too_many_matches_to_list_loses_no_event)
+{
+    enum { MANY = 510 }; /* its square exceeds MATCHED_MAX */
+    static struct subject many[MANY];
+    size_t n = 0;
+
+    new_hub(one_node.node, count_events, &n);
+    for (int i = 0; i < MANY; i++) {
+        snprintf(many[i].from, sizeof(many[i].from), "%d", i);
+        one_node_put(arena_printf(&one_node.arena, "k%d", i), "", 0);
+    }
+    for (struct subject *s = many; s < many + MANY; s++) {
+        s->watcher.from = slice_of_text(s->from); /* each range has all keys */
+        s->watcher.next = revision_now() + 1;
+        hub_add(&clients[0].stream, &s->watcher);
+    }
+    one_node_delete("k", "l");
+    wait_until(n == (size_t)MANY * MANY, one_node_pass_ms(50));
+}
+
 /* An unsynced watcher reads incrementally. */
 static void count_missed_events(void *n, struct watcher *w,
                                 const struct event_batch *batch)
