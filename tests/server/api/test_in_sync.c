@@ -119,13 +119,15 @@ TEST(member_that_wakes_up_reports_no_progress_before_a_read_index)
 
     start_with(&c, "pawl-progress-ms", WATCH, CREATE);
     one_node_until(c.n_messages == 1);
-    one_node.now_ms += 100;
-    one_node.slept_ms += 3000;
-    users_send(&c, WATCH, "{\"progress_request\":{}}");
-    one_node_settle();
-    ck_assert_int_eq(c.n_messages, 1);
-    one_node_receive_read_index(leader_commit);
-    one_node_until(c.n_messages == 2);
+    for (int n = 1; n <= 2; n++) {
+        one_node.now_ms += 100;
+        one_node.slept_ms += 3000;
+        users_send(&c, WATCH, "{\"progress_request\":{}}");
+        one_node_settle();
+        ck_assert_int_eq(c.n_messages, n);
+        one_node_receive_read_index(leader_commit);
+        one_node_until(c.n_messages == n + 1);
+    }
     rpc_call_cancel(c.call);
 }
 
