@@ -8,6 +8,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "proto/base/bytes.h"
 #include "server/backup/export.h"
 #include "server/backup/import.h"
 #include "server/base/files.h"
@@ -98,15 +99,22 @@ static void add_to_sum(void *context, const struct changeset_row *row)
 {
     struct changeset *c = changeset_new();
     struct changeset_row copy = *row;
+    struct arena arena;
 
+    arena_init(&arena);
     if (row->kind == CHANGESET_LEASE_GRANTED) {
         copy.lease.granted_index = row->lease.granted_index != LEASE_ORPHANED;
         copy.lease.owner = (struct lease_owner){0}; /* its session ends */
     } else if (row->kind == CHANGESET_AUTH &&
                row->auth.kind == AUTH_RECORD_USER) {
-        copy.auth.data.size = 0; /* its field since changes */
+        Pawl__Command__V1__AuthUser *u = pawl__command__v1__auth_user__unpack(
+            &arena.allocator, row->auth.data.size, row->auth.data.data);
+
+        u->since = u->created = 0;
+        copy.auth.data = arena_pack(&arena, &u->base);
     }
     *(uint64_t *)context += changeset_append(c, &copy, 0);
+    arena_release(&arena);
     changeset_free(c);
 }
 

@@ -195,6 +195,9 @@ TEST(key_seen_at_a_members_address_is_accepted_if_none_is_published)
     ck_assert_int_eq(verdict, ST_UNKNOWN_MEMBER_KEY);
     trust_record_server(a.tls.trust, address, channel);
     rpc_channel_free(channel);
+    ck_assert_int_ne(call(NULL, &channel), GRPC_OK); /* this shows no key */
+    trust_record_server(a.tls.trust, address, channel);
+    rpc_channel_free(channel);
     ck_assert_int_eq(call(a.tls.tls, &channel), GRPC_OK);
     ck_assert_int_eq(verdict, ST_OK);
     ck_assert_int_eq(verdict_on_call(), ST_UNKNOWN_MEMBER_KEY);

@@ -235,6 +235,19 @@ TEST(G7_failed_packing_loses_no_row)
     try_all_calls(pack);
 }
 
+static bool is_adopted(void)
+{
+    struct statedb_log_start start = {0};
+    bool is_set;
+
+    ck_assert(!statedb_open(path, NULL, 1, 7, &db, error, sizeof(error)));
+    ck_assert(!statedb_get_log_start(db, &start));
+    is_set = start.installed_index == 2 && start.configuration.size == 1;
+    buffer_release(&start.configuration);
+    statedb_close(db);
+    return is_set;
+}
+
 /* _i: the cluster id changes, instead of the member id. */
 TEST(G7_new_id_is_stored_or_its_failure_is_reported, .runs = 2)
 {
@@ -254,6 +267,7 @@ TEST(G7_new_id_is_stored_or_its_failure_is_reported, .runs = 2)
         ck_assert_msg(((_i == 1 ? cluster_id : member_id) == 7) == !st,
                       "call %ld", n);
         ck_assert(st == STATEDB_OK ? contents().index == 2 : code != 0);
+        ck_assert(_i == 1 || st != STATEDB_OK || is_adopted());
     }
     db = NULL;
 }

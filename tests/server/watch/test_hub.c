@@ -484,8 +484,10 @@ static void watch_previous_values(void)
 }
 
 /* The delete of a range does not wait for cold values. The compaction is
- * applied in the same event loop iteration. */
-TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
+ * applied in the same event loop iteration. _i: the client stops reading, and
+ * must not delay the compaction. */
+TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
+     .runs = 2)
 {
     struct kv *kv = applier_kv(one_node.applier);
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -512,9 +514,10 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows)
     one_node_propose(&writes[1], &deletion);
     propose_put(&writes[2], "b", 1);
     one_node_propose(&writes[3], &cmd);
-    one_node_until(writes[3].done && all_are_current());
-    ck_assert(subjects[0].is_in);
-    ck_assert_uint_eq(n, 1);
+    one_node_until(subjects[0].watcher.is_pinned || n > 0);
+    clients[0].is_full = _i == 1;
+    one_node_until(writes[3].done && (_i == 1 || all_are_current()));
+    ck_assert(_i == 1 || (subjects[0].is_in && n == 1));
     one_node_until(kv_is_trimmed(kv)); /* the pin has ended */
     node_listen(one_node.node, record_changes, NULL);
 }
