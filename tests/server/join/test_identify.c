@@ -107,9 +107,13 @@ static const response *ask(raft_id caller, request rq)
 
 TEST(F6_member_that_knows_no_members_yet_is_not_taken_for_an_empty_server)
 {
-    ck_assert_ptr_null(ask(2, request_of(2)));
+    request rq = request_of(2);
+
+    ck_assert_int_eq(peer_port_call(2, 1, "Identify", &rq.base).status,
+                     ST_NOT_CAUGHT_UP);
     run_member(1);
-    ck_assert_ptr_null(ask(2, request_of(2)));
+    ck_assert_int_eq(peer_port_call(2, 1, "Identify", &rq.base).status,
+                     ST_NOT_CAUGHT_UP);
 }
 
 TEST(F6_empty_server_reports_its_flags_and_counts_the_queries_of_a_creator)
@@ -208,6 +212,7 @@ TEST(F6_linearizable_request_waits_for_a_read_index, .runs = 2)
                               .context = peer_ports[0].node.read_index,
                               .log_index = 1});
     peer_ports_settle();
+    peer_ports_until(_i == 1 || c.is_closed);
     ck_assert((c.response != NULL) == (_i == 0));
     rpc_channel_free(c.channel);
 }
@@ -254,7 +259,7 @@ TEST(F6_only_the_server_at_its_address_can_have_a_member_replaced, .first = 2,
     ck_assert_ptr_nonnull(ask((raft_id)_i, rq));
     rq.rejoin = true;
     peer_port_start(&c, (raft_id)_i, 1, "Identify", &rq.base);
-    peer_ports_settle();
+    peer_ports_until(forwarded_change != NULL || c.is_closed);
     if (_i == 2) {
         const Pawl__Command__V1__MemberChange *change = forwarded_change;
 

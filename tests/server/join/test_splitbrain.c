@@ -127,10 +127,10 @@ static void receive_hello(void)
 static bool stops(void)
 {
     for (unsigned ms = 0; ms < 4 * options.election_ms; ms += TICK_MS) {
-        settle();
         if (splitbrain_tick(&splitbrain)) {
             return true;
         }
+        settle();
     }
     return false;
 }

@@ -103,6 +103,8 @@ TEST(F6_member_accepts_messages_and_rejections_only_from_a_listed_key,
         applier_load_removed(peer_ports[0].node.applier, 2);
     }
     talk(3, 100);
+    wait_until(!is_linked || (has_request[1] && (is_removed || has_request[0])),
+               talk(1, 100));
     ck_assert((term_of(1) == TERM) == (is_linked && !is_removed));
     ck_assert((term_of(2) == TERM) == is_linked);
     ck_assert(has_request[0] == (is_linked && !is_removed));

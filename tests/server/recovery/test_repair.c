@@ -257,12 +257,16 @@ TEST(F3_log_is_repaired_if_possible_and_loses_its_tail_only_under_a_leader,
 
 TEST(F3_entries_that_need_several_replies_are_fetched_without_a_pause)
 {
+    uint64_t began_ms;
+
     for (size_t i = 0; i < 2100; i++) {
         append_command(i < 5 ? 400000 : 1);
     }
     run_member(2, original.n_entries, true);
+    began_ms = clock_ms();
     begin_repair(1, 0, ALL_ENTRIES);
-    peer_ports_settle();
+    peer_ports_until(result_of(1) != REPAIR_FETCHING);
+    ck_assert_uint_lt(clock_ms() - began_ms, RETRY_MS);
     assert_repaired(1);
 }
 
