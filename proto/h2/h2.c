@@ -360,7 +360,7 @@ static const char *explain_http1(const struct h2 *c, const uint8_t *data,
  * share this function. Its steps are in this order:
  *
  * 1. Input that was held back earlier is passed on instead of reading more.
- * 2. During the TLS handshake, the read only continues that handshake.
+ * 2. If the TLS handshake is still incomplete after the read, that is all.
  * 3. The end of the input closes the connection, unless there is output that a
  *    lingering peer or an HTTP/1 client may still read.
  * 4. Data goes to the HTTP/1 parser or to nghttp2. On a server, the first

@@ -61,7 +61,7 @@ static bool find_in_link(struct walk *w);
 
 /*
  * Searches the components of path that come after its first `end` bytes. With
- * `creates`, it also creates each missing one as a directory; see
+ * `creates`, it also creates the missing directories, as described for
  * pathwalk_find(). That cannot be a separate pass: a directory may be created
  * only after its parents were examined, and must then be examined itself,
  * because another user may have created it first.
