@@ -484,10 +484,11 @@ static void watch_previous_values(void)
 }
 
 /* The delete of a range does not wait for cold values. The compaction is
- * applied in the same event loop iteration. _i: the client stops reading, and
- * must not delay the compaction. */
+ * applied in the same event loop iteration. If _i is 1, the client stops
+ * reading, and must not delay the compaction. If it is 2, the compaction is at
+ * the revision of the delete itself. */
 TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
-     .runs = 2)
+     .runs = 3)
 {
     struct kv *kv = applier_kv(one_node.applier);
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -504,7 +505,7 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
     propose_put(&writes[0], "a", LARGE_BYTES);
     one_node_until(kv_is_cold(kv, slice_of_text("a")));
     watch_previous_values();
-    compact.revision = revision_now() + 2;
+    compact.revision = revision_now() + (_i == 2 ? 1 : 2);
     range.key = bytes_of(slice_of_text("a"));
     range.range_end = bytes_of(slice_of_text("b"));
     deletion.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
