@@ -73,6 +73,7 @@ endif
 $(B)/tests/% $(B)/sim: private LINK += $(TEST_LDFLAGS)
 
 $(B)/tests/server/locks/test_lock: private LINK += -Wl,--wrap=kv_get
+$(B)/tests/server/recovery/test_replace: private LINK += -Wl,--wrap=rename,--wrap=fsync
 
 $(B)/slow/%.o: %.c $(B)/flags
 	@mkdir -p $(@D)

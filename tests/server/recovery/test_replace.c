@@ -5,10 +5,8 @@
 #include "server/recovery/replace.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "server/backup/force.h"
@@ -101,18 +99,22 @@ static bool must_fail(void)
     return true;
 }
 
-/* These replace the functions of the C library. */
-/* NOLINTBEGIN(readability-inconsistent-declaration-parameter-name) */
-int rename(const char *from, const char *to)
+/*
+ * tests.mk redirects pawl's own calls of these functions. SQLite's calls must
+ * not fail here, because it ignores a failed sync of a directory.
+ */
+__typeof__(rename) __real_rename, __wrap_rename;
+__typeof__(fsync) __real_fsync, __wrap_fsync;
+
+int __wrap_rename(const char *from, const char *to)
 {
-    return must_fail() ? -1 : renameat(AT_FDCWD, from, AT_FDCWD, to);
+    return must_fail() ? -1 : __real_rename(from, to);
 }
 
-int fsync(int fd)
+int __wrap_fsync(int fd)
 {
-    return must_fail() ? -1 : (int)syscall(SYS_fsync, fd);
+    return must_fail() ? -1 : __real_fsync(fd);
 }
-/* NOLINTEND(readability-inconsistent-declaration-parameter-name) */
 
 static void write_text(const char *path, const char *text)
 {
