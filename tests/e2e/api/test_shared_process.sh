@@ -17,9 +17,13 @@ cluster_enable_auth || exit
 check "an exit handler connects, writes and releases a lock" \
     prints_exactly $'put: OK\nreleased' host exit
 disable_leak_check # OpenSSL frees only part of a handle after its shutdown
-check "after OpenSSL's shutdown, only new connections and handles fail" \
-    exits_with 0 'put: *OpenSSL has been shut down*open: *OpenSSL has been shut down*released' \
-    host cleanup
+if pkg-config --atleast-version=4 libcrypto; then
+    check "OpenSSL 4 does not shut down in an exit handler" prints_exactly $'put: OK\nreleased' host cleanup
+else
+    check "after OpenSSL's shutdown, only new connections and handles fail" \
+        exits_with 0 'put: *OpenSSL has been shut down*open: *OpenSSL has been shut down*released' \
+        host cleanup
+fi
 check "130 handles use no BIO type" prints_exactly "BIO types used: 0" host handles
 check "a successful call leaves no error in OpenSSL's queue" \
     prints_exactly $'error after open: 0\nput: OK\nerror after put: 0' host errors
