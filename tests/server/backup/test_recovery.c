@@ -328,9 +328,10 @@ TEST(J7_restore_that_fails_leaves_no_state, .runs = 5, .exit_status = 42)
     ck_assert_int_eq(files_make_directory(options.member_dir), 0);
     if (_i == 0) {
         corrupt_dir_sql_in("old/member/state.db", "DELETE FROM leases");
-    } else if (_i == 1) { /* The data is complete, but its checksum is not. */
+    } else if (_i == 1) { /* The data is complete, but its checksum is wrong. */
         ck_assert_int_eq(stat("backup.gz", &st), 0);
         ck_assert_int_eq(truncate("backup.gz", st.st_size - 8), 0);
+        ck_assert_int_eq(truncate("backup.gz", st.st_size), 0); /* zeros */
     } else if (_i == 2) { /* The directory belongs to a member. */
         ck_assert_int_eq(files_replace("new/member/raft.db", "", 0), 0);
     } else if (_i == 3) { /* The marker file cannot be written. */
