@@ -56,7 +56,7 @@ SETUPS = {
         "c go", {"SSL_CERT_FILE": "{foreign}/root.crt", "SSL_CERT_DIR": "{foreign}"}
     ),
     "openssl_conf": Setup("c", {"OPENSSL_CONF": "{genuine}/openssl.cnf"}),
-    "godebug": Setup("go", {"GODEBUG": "x509ignoreCN=0,x509sha1=1,tlssha1=1,tlsrsakex=1"}),
+    "godebug": Setup("go", {"GODEBUG": "x509ignoreCN=0,tlssha1=1"}),
     "default_context": Setup("java", java_options="-Ddriver.defaults=context", files=()),
     "default_algorithm": Setup("java", java_options="-Ddriver.defaults=algorithm"),
     "default_algorithm_and_system_cas": Setup(
