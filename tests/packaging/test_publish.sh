@@ -98,6 +98,10 @@ check "the rejections have changed no file" is_unchanged
 require "the names are set" capture set_names "$first_names"
 check "no placeholder is left" has_no_placeholder
 check "a second run changes nothing" prints_exactly '' packaging/set-names
+sed -i 's|go get example.com/pawl|go get pawl\.invalid/pawl|' client/go/README.md
+check "a placeholder that a merge has brought back is reported" \
+    fails_with 'out of date: client/go/README.md' packaging/set-names --check
+check "and is replaced" prints_exactly client/go/README.md packaging/set-names
 require "other names are set" capture set_names "$second_names"
 check "only lines with a name have changed" prints_exactly '' changed_lines_without_a_name
 on_github=$(first_names_with 'home = https://github.com/Example/Pawl' |
