@@ -58,6 +58,8 @@ static const struct {
     {"pawl-progress-ms", "/pawl.v1.Lock/Subscribe", "{\"block\":1}"},
     {"pawl-progress-ms", WATCH, CREATE},
     {"hasleader", WATCH, CREATE},
+    {"hasleader", WATCH,
+     "{\"create_request\":{\"key\":<a>,\"progress_notify\":true}}"},
     {"hasleader", "/pawl.v1.Election/Observe", "{\"name\":<e>}"},
 };
 
@@ -66,6 +68,7 @@ TEST(E5_stream_lasts_until_its_member_lags, .runs = ARRAY_LENGTH(streams))
     struct call c;
     int n_messages;
 
+    one_node.api->watch_config.progress_interval_ms = 100;
     start_with(&c, streams[_i].metadata, streams[_i].method,
                streams[_i].request);
     pass_ms(5000);
@@ -128,7 +131,14 @@ TEST(member_that_wakes_up_reports_no_progress_before_a_read_index)
         one_node_receive_read_index(leader_commit);
         one_node_until(c.n_messages == n + 1);
     }
-    rpc_call_cancel(c.call);
+    /* The service stops while a request waits. */
+    one_node.slept_ms += 3000;
+    users_send(&c, WATCH, "{\"progress_request\":{}}");
+    one_node_settle();
+    one_node_restart_service();
+    one_node_receive_read_index(leader_commit);
+    one_node_settle();
+    ck_assert(c.closed && c.n_messages == 3);
 }
 
 static const struct {

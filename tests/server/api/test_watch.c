@@ -5,6 +5,7 @@
  *     0 created @1            watch 0, header revision 1
  *     0 @2 a=x@2              an event: key=value@mod_revision
  *     0 @3 -a@3(x@2)          a delete, with prev_kv
+ *     0 @4 a=y@4[2,3,7]       with a lease: [create_revision,version,lease]
  *     0 canceled compacted=5 @0
  */
 #include <stdarg.h>
@@ -20,6 +21,7 @@ struct stream {
     struct rpc_call *call;
     struct buffer text;
     int n_responses, n_events;
+    uint64_t term;         /* of the last response */
     int64_t last_revision; /* of an event */
     int64_t last_of[4];    /* for the first few watches */
     bool closed;
@@ -46,6 +48,10 @@ static void append_pair(struct stream *s, const Mvccpb__KeyValue *kv)
 {
     append_text(s, "%.*s@%lld", (int)(kv->value.len < 20 ? kv->value.len : 20),
                 (const char *)kv->value.data, (long long)kv->mod_revision);
+    if (kv->lease != 0) {
+        append_text(s, "[%lld,%lld,%lld]", (long long)kv->create_revision,
+                    (long long)kv->version, (long long)kv->lease);
+    }
 }
 
 static void append_event(struct stream *s, const Mvccpb__Event *e)
@@ -69,6 +75,7 @@ static void on_response(struct rpc_call *c, const ProtobufCMessage *m)
     struct stream *s = rpc_call_context(c);
 
     s->n_responses++;
+    s->term = rs->header->raft_term;
     s->n_events += (int)rs->n_events;
     append_text(s, "%lld", (long long)rs->watch_id);
     append_text(s, "%s%s%s", rs->created ? " created" : "",
@@ -301,7 +308,9 @@ TEST(WAT4_WAT5_empty_range_is_rejected_and_empty_key_and_open_end_are_accepted)
                    .key = text_bytes("b"),
                    .range_end = {1, (uint8_t *)(uintptr_t) ""},
                });
-    expect(&s, "1 created @1\n");
+    create(&s, ETCD_MESSAGE(WatchCreateRequest, watch_create_request,
+                            .range_end = {2, (uint8_t *)(uintptr_t) "\0z"}));
+    expect(&s, "1 created @1\n2 created @1\n"); /* only 1 has no end */
     one_node_put("a", "x", 0);
     one_node_put("b", "x", 0);
     one_node_put("zz", "x", 0);
@@ -380,6 +389,8 @@ TEST(WAT13_WAT27_H5_a_compacted_start_is_created_then_canceled)
     expect(&s, "0 canceled @10\n");
     request_progress(&s);
     expect(&s, "-1 @10\n");
+    watch_from(&s, "a", "", 7);
+    expect(&s, "2 created @10\n2 canceled compacted=8 @0\n");
     close_stream(&s);
 }
 
@@ -460,6 +471,65 @@ TEST(WAT20_prev_kv_is_the_pair_of_the_revision_before)
     rq.start_revision = 3;
     create(&s, rq);
     expect(&s, "1 created @6\n1 @6 a=2@3 a=3@4(2@3) -a@5(3@4) a=4@6\n");
+    close_stream(&s);
+}
+
+/* The first watch is synced, and the second one catches up. */
+TEST(WAT20_event_has_all_fields_also_just_after_a_compaction)
+{
+    struct stream s;
+    Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
+
+    one_node_grant(7, 60);
+    one_node_grant(8, 60);
+    one_node_put("a", "1", 7);
+    kv_load_compacted(the_kv(), 2);
+    rq.prev_kv = true;
+    rq.start_revision = 3;
+    open_stream(&s);
+    create(&s, rq);
+    expect(&s, "0 created @2\n");
+    one_node_put("a", "2", 8);
+    expect(&s, "0 @3 a=2@3[2,2,8](1@2[2,1,7])\n");
+    create(&s, rq);
+    expect(&s, "1 created @3\n1 @3 a=2@3[2,2,8](1@2[2,1,7])\n");
+    close_stream(&s);
+}
+
+/* The first and the third watch share their encoded events. */
+TEST(WAT20_watches_of_one_key_get_prev_kv_only_if_they_ask_for_it)
+{
+    struct stream s;
+    Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
+
+    one_node_put("a", "1", 0);
+    open_stream(&s);
+    for (int i = 0; i < 3; i++) {
+        rq.prev_kv = i == 1;
+        create(&s, rq);
+    }
+    expect(&s, "0 created @2\n1 created @2\n2 created @2\n");
+    one_node_put("a", "2", 0);
+    expect(&s, "0 @3 a=2@3\n1 @3 a=2@3(1@2)\n2 @3 a=2@3\n");
+    close_stream(&s);
+}
+
+TEST(header_of_an_event_has_the_current_term,
+     .setup = one_node_setup_without_leader)
+{
+    const struct raft_message heartbeat = {
+        .type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = 3};
+    struct stream s;
+
+    one_node_receive_entry(PUT_COMMAND(.key = text_bytes("a")), true);
+    one_node_until(kv_revision(the_kv()) == 2);
+    open_stream(&s);
+    for (int n = 1; n <= 2; n++) {
+        watch_from(&s, "a", "", 2);
+        one_node_until(s.n_events == n);
+        ck_assert_uint_eq(s.term, (uint64_t)n + 1);
+        ck_assert_int_eq(node_step(one_node.node, &heartbeat), RAFT_OK);
+    }
     close_stream(&s);
 }
 
@@ -632,6 +702,58 @@ TEST(revision_that_a_connection_cannot_queue_cancels_only_its_watch)
     free(value);
 }
 
+/* Request more watches than fit into a client's memory, and return how many
+ * were created. Their ids begin at 1. */
+static size_t fill_memory_with_watches(struct stream *s)
+{
+    static uint8_t key[20000];
+    size_t before = watch_streams_stats(one_node.api->watches).watches;
+
+    rpc_server_memory(one_node.server)->max = 8 << 20;
+    for (int id = 1; id <= 100; id++) {
+        int n = s->n_responses;
+
+        create(s, ETCD_MESSAGE(WatchCreateRequest, watch_create_request,
+                               .key = {sizeof(key), key}, .watch_id = id));
+        one_node_until(s->n_responses > n);
+    }
+    return watch_streams_stats(one_node.api->watches).watches - before;
+}
+
+TEST(watch_takes_memory_from_its_client_until_it_is_canceled)
+{
+    struct stream s;
+    size_t n;
+
+    open_stream(&s);
+    n = fill_memory_with_watches(&s);
+    ck_assert(n > 0 && n < 100);
+    for (int id = 1; id <= (int)n; id++) {
+        cancel(&s, id);
+    }
+    one_node_until(s.n_responses == 100 + (int)n);
+    ck_assert_uint_eq(fill_memory_with_watches(&s), n);
+    close_stream(&s);
+}
+
+TEST(H5_watch_waits_while_another_call_holds_the_memory_of_its_client)
+{
+    static uint8_t value[300000];
+    struct stream s, other;
+
+    open_stream(&s);
+    watch_from(&s, "a", "", 0);
+    expect(&s, "0 created @1\n");
+    open_stream(&other);
+    (void)fill_memory_with_watches(&other);
+    put_bytes("a", (ProtobufCBinaryData){sizeof(value), value});
+    one_node_pass_ms(2000);
+    ck_assert_int_eq(s.n_responses, 1);
+    close_stream(&other);
+    wait_until(s.n_events == 1, one_node_pass_ms(50));
+    close_stream(&s);
+}
+
 /* ---- progress ------------------------------------------------------------ */
 
 TEST(WAT25_H7_progress_response_needs_all_watches_to_be_synced)
@@ -737,7 +859,34 @@ TEST(WAT24_interval_of_progress_responses_can_be_set)
     expect(&s, "0 created @1\n");
     one_node_pass_ms(650);
     expect(&s, "0 @1\n");
+    one_node_pass_ms(200);
+    one_node_put("a", "x", 0); /* An event begins a new interval. */
+    one_node_pass_ms(450);
+    one_node_settle();
+    expect(&s, "0 @2 a=x@2\n");
     close_stream(&s);
+}
+
+/* The member checks one stream in each step, while another one closes. */
+TEST(WAT24_each_of_several_streams_gets_its_progress_responses)
+{
+    struct stream s[4];
+    Etcdserverpb__WatchCreateRequest rq = create_of("a", "");
+
+    one_node.api->watch_config.progress_interval_ms = 500;
+    node_tasks(one_node.node)->work_budget = 1;
+    rq.progress_notify = true;
+    for (int i = 0; i < 4; i++) {
+        open_stream(&s[i]);
+        create(&s[i], rq);
+        expect(&s[i], "0 created @1\n");
+    }
+    for (int i = 3; i >= 0; i--) {
+        int n = s[0].n_responses;
+
+        wait_until(s[0].n_responses > n, one_node_pass_ms(50));
+        close_stream(&s[i]);
+    }
 }
 
 static void open_reporting_stream(struct stream *s)
@@ -810,8 +959,9 @@ TEST(reported_progress_stays_below_the_unsent_events_of_a_watch)
 /* The client has seen revision 2 at another member. */
 TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
 {
-    struct stream s, other;
+    struct stream s, other, without_watch;
 
+    open_reporting_stream(&without_watch);
     open_reporting_stream(&s);
     watch_from(&s, "a", "", 3);
     open_reporting_stream(&other);
@@ -820,8 +970,10 @@ TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
     expect(&s, "0 created @1\n");
     one_node_put("b", "x", 0);
     wait_until(ends_with(&s, "-1 @2\n"), one_node_pass_ms(50));
+    ck_assert_int_eq(without_watch.n_responses, 0);
     close_stream(&s);
     close_stream(&other);
+    close_stream(&without_watch);
 }
 
 /* ---- slow clients -------------------------------------------------------- */

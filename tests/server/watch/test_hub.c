@@ -12,6 +12,8 @@
 #include "server/kv/cache.h"
 #include "server/node/apply.h"
 #include "server/state/applier.h"
+#include "server/state/previous.h"
+#include "server/statedb/internal.h"
 #include "server/statedb/kvhistory.h"
 #include "server/watch/hub.h"
 #include "tests/server/fixture/one_node.h"
@@ -448,6 +450,22 @@ TEST(H5_watcher_of_compacted_revisions_is_removed)
     ck_assert_uint_eq(s->n, 0);
 }
 
+/* A snapshot replaces the file after _i steps of the reader. */
+TEST(H6_watcher_reads_its_batch_again_from_a_new_state_db, .runs = 6)
+{
+    write_history(100);
+    one_node.in_steps = true;
+    node_tasks(one_node.node)->work_budget = 1;
+    watch_all(&clients[0], &subjects[0], 20);
+    for (int i = 0; i < _i; i++) {
+        one_node_iteration();
+    }
+    one_node.in_steps = false;
+    one_node.statedb->generation++;
+    settle();
+    ck_assert(subjects[0].is_in);
+}
+
 #define LARGE_BYTES 600
 
 static void count_large_previous(void *n, struct watcher *w,
@@ -483,12 +501,19 @@ static void watch_previous_values(void)
     hub_add(&clients[0].stream, &subjects[0].watcher);
 }
 
+enum {
+    COMPACTS_LATER,
+    COMPACTS_AT_DELETE,
+    /* In the remaining cases, the watcher must not delay the compaction. */
+    STOPS_READING,
+    HAS_NO_MEMORY,
+    LOSES_ITS_PIN, /* as when a snapshot replaces the store */
+};
+
 /* The delete of a range does not wait for cold values. The compaction is
- * applied in the same event loop iteration. If _i is 1, the client stops
- * reading, and must not delay the compaction. If it is 2, the compaction is at
- * the revision of the delete itself. */
+ * applied in the same event loop iteration. */
 TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
-     .runs = 3)
+     .runs = LOSES_ITS_PIN + 1)
 {
     struct kv *kv = applier_kv(one_node.applier);
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
@@ -505,7 +530,7 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
     propose_put(&writes[0], "a", LARGE_BYTES);
     one_node_until(kv_is_cold(kv, slice_of_text("a")));
     watch_previous_values();
-    compact.revision = revision_now() + (_i == 2 ? 1 : 2);
+    compact.revision = revision_now() + (_i == COMPACTS_AT_DELETE ? 1 : 2);
     range.key = bytes_of(slice_of_text("a"));
     range.range_end = bytes_of(slice_of_text("b"));
     deletion.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
@@ -516,11 +541,27 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
     propose_put(&writes[2], "b", 1);
     one_node_propose(&writes[3], &cmd);
     one_node_until(subjects[0].watcher.is_pinned || n > 0);
-    clients[0].is_full = _i == 1;
-    one_node_until(writes[3].done && (_i == 1 || all_are_current()));
-    ck_assert(_i == 1 || (subjects[0].is_in && n == 1));
+    clients[0].is_full = _i == STOPS_READING;
+    set_space(&clients[0], _i == HAS_NO_MEMORY ? 0 : UNLIMITED_BYTES);
+    if (_i == LOSES_ITS_PIN) {
+        kv_unpin(&subjects[0].watcher.pin);
+        one_node_until(subjects[0].compacted != 0);
+    }
+    one_node_until(writes[3].done &&
+                   (_i >= STOPS_READING || all_are_current()));
+    ck_assert(_i >= STOPS_READING || (subjects[0].is_in && n == 1));
     one_node_until(kv_is_trimmed(kv)); /* the pin has ended */
     node_listen(one_node.node, record_changes, NULL);
+}
+
+TEST(search_for_previous_values_skips_an_entry_that_cannot_be_decoded)
+{
+    const struct raft_entry e = {
+        .type = RAFT_ENTRY_COMMAND, .size = 1, .data = (uint8_t[]){0xff}};
+
+    watch_previous_values();
+    ck_assert_uint_eq(previous_want_ahead(applier_kv(one_node.applier), &e, 1),
+                      1);
 }
 
 #define COLD_KEYS 32
