@@ -22,10 +22,19 @@ static struct buffer file;
 
 static void write_state(struct state_machine *m)
 {
+    const struct changeset_row more[] = {
+        {.kind = CHANGESET_LEASE_GRANTED,
+         .lease = {.id = 9, .ttl_s = 60, .granted_index = LEASE_ORPHANED}},
+        {.kind = CHANGESET_REVMETA,
+         .revmeta = {7, 100, 10, slice_of_text("anna")}},
+    };
     struct changeset *c = applier_take_changes(m->applier);
     struct statedb *db;
     char error[512];
 
+    for (size_t i = 0; i < ARRAY_LENGTH(more); i++) {
+        (void)changeset_append(c, &more[i], c->index);
+    }
     ck_assert_int_eq(statedb_open(path, NULL, 1, 1, &db, error, sizeof(error)),
                      STATEDB_OK);
     ck_assert_int_eq(statedb_write(db, &c, 1), STATEDB_OK);
@@ -37,6 +46,8 @@ static void write_state(struct state_machine *m)
 static void setup(void)
 {
     static char large_value[70000];
+    Authpb__UserAddOptions options = AUTHPB__USER_ADD_OPTIONS__INIT;
+    Pawl__Command__V1__AuthChange add = PAWL__COMMAND__V1__AUTH_CHANGE__INIT;
     struct state_machine m;
 
     path = mem_printf("%s/a copy?#%%.db", suite_directory());
@@ -53,6 +64,11 @@ static void setup(void)
     state_machine_compact(&m, 3);
     state_machine_guard(&m, "guarded/", "job");
     state_machine_add_user(&m, "anna", "a");
+    options.no_password = true;
+    add.change_case = PAWL__COMMAND__V1__AUTH_CHANGE__CHANGE_USER_ADD;
+    add.user_add = &ETCD_MESSAGE(AuthUserAddRequest, auth_user_add_request,
+                                 .name = (char *)"tls", .options = &options);
+    ck_assert_int_eq(state_machine_auth(&m, &add), ST_OK);
     applier_raise_level(m.applier, 2);
     write_state(&m);
     state_machine_release(&m);
@@ -201,6 +217,8 @@ TEST(measuring_reads_no_large_value)
     struct exporter *e = export_new(path, false);
 
     run_sql("DELETE FROM value_parts");
+    ck_assert_int_eq(export_measure(e, 1), STATEDB_OK);
+    ck_assert_uint_eq(export_size(e), 0); /* A step is bounded. */
     ck_assert_int_eq(export_measure(e, SIZE_MAX), STATEDB_OK);
     ck_assert_uint_gt(export_size(e), 70000);
     export_free(e);

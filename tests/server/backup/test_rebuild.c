@@ -12,6 +12,7 @@
 #include "proto/base/array.h"
 #include "proto/etcdfile/etcdfile.h"
 #include "server/backup/rebuild.h"
+#include "server/backup/unpack.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/statedb/statedb.h"
@@ -27,6 +28,8 @@ static struct pair *pairs; /* of the file; ascending in each bucket */
 static size_t n_pairs;
 static char *source, *target;
 static struct applier *restored;
+static int64_t revision_step; /* --bump-revision */
+static int64_t version = 1;   /* of the next put */
 
 /* The disk is nearly full. That is enough for a small file. */
 static fsblkcnt_t free_mib = 50;
@@ -86,20 +89,22 @@ static void add_change(int64_t revision, int64_t sub, const char *key,
     m.key = (ProtobufCBinaryData){strlen(key), (uint8_t *)key};
     m.create_revision = created;
     m.mod_revision = created != 0 ? revision : 0;
-    m.version = created != 0;
+    m.version = created != 0 ? version : 0;
     m.lease = lease;
     etcdfile_put_revision(&p->key, revision, sub, created == 0);
     pack(&p->value, &m.base);
 }
 
+/* A negative id stands for an orphaned lease. */
 static void add_lease(int64_t id)
 {
     struct pair *p = add(BUCKET_LEASE, "", "");
     Etcdfile__Lease m = ETCDFILE__LEASE__INIT;
 
-    m.id = id;
+    m.id = llabs(id);
     m.ttl = 60;
-    etcdfile_put_number(&p->key, id);
+    m.pawl_orphaned = id < 0;
+    etcdfile_put_number(&p->key, m.id);
     pack(&p->value, &m.base);
 }
 
@@ -133,6 +138,7 @@ static struct rebuilt rebuild(bool keeps_revisions)
     const struct options o = {.restore_from = source,
                               .cluster_id = 1,
                               .member_id = 1,
+                              .revision_step = revision_step,
                               .keeps_revisions = keeps_revisions};
     struct bolt_header header = write_pairs(NULL, NULL);
     struct buffer file = {0};
@@ -146,15 +152,17 @@ static struct rebuilt rebuild(bool keeps_revisions)
 
 static struct kv *restore(bool keeps_revisions)
 {
+    uint64_t digest = rebuild(keeps_revisions).digest;
     struct statedb *db;
     char error[512];
 
-    (void)rebuild(keeps_revisions);
     ck_assert_int_eq(
         statedb_open(target, NULL, 1, 1, &db, error, sizeof(error)),
         STATEDB_OK);
     ck_assert_int_eq(statedb_load(db, restored), STATEDB_OK);
     statedb_close(db);
+    ck_assert_uint_eq(applier_digest(restored), digest);
+    ck_assert_uint_eq(applier_term(restored), RESTORED_TERM);
     return applier_kv(restored);
 }
 
@@ -181,7 +189,7 @@ static void assert_rejected(const char *error)
     if (pid == 0) {
         expected_error = error;
         logger_set_sink(&sink);
-        (void)rebuild(true);
+        (void)rebuild(revision_step == 0);
         _exit(0);
     }
     ck_assert_int_eq(waitpid(pid, &status, 0), pid);
@@ -229,6 +237,43 @@ TEST(J7_bumped_revision_is_restored_and_creates_no_key)
     kv = restore(true);
     ck_assert(kv_revision(kv) == 1000 && kv_compacted(kv) == 1000);
     ck_assert_uint_eq(kv_count(kv), 1);
+}
+
+TEST(J7_bump_raises_the_revision_and_compacts_all_older_ones)
+{
+    struct kv *kv;
+
+    add_change(2, 0, "a", 2, 0);
+    revision_step = 1000;
+    kv = restore(false);
+    ck_assert(kv_revision(kv) == 1002 && kv_compacted(kv) == 1002);
+    revision_step = INT64_MAX / 2;
+    assert_rejected("too high for --bump-revision");
+}
+
+TEST(J7_number_that_could_overflow_is_rejected, .runs = 2)
+{
+    version = _i == 0 ? INT64_MAX / 2 : 1;
+    add_change(2, 0, "a", 2, 0);
+    add_compaction(ETCDFILE_COMPACTED, _i == 1 ? INT64_MAX / 2 : 2);
+    assert_rejected(_i == 1 ? "the revision (" : "a key's version (");
+}
+
+/* etcd has ignored them, so they may be outdated. Only etcd writes the key
+ * consistent_index. */
+TEST(guards_and_orphans_are_restored_unless_etcd_has_used_the_file, .runs = 2)
+{
+    add_lease(-1);
+    add_lease(-2);
+    add_change(2, 0, _i == 0 ? "job/1" : "a", 2, 1);
+    add_change(2, 1, "job/2", 2, 2); /* Orphans may have the same token. */
+    (void)add(BUCKET_PAWL, ETCDFILE_GUARD "prefix", "job");
+    if (_i == 1) {
+        (void)add(BUCKET_META, "consistent_index", "");
+    }
+    (void)restore(true);
+    ck_assert(lease_is_orphaned(applier_leases(restored), 1) == (_i == 0));
+    ck_assert_uint_eq(applier_guards(restored)->n, _i == 0);
 }
 
 TEST(I9_two_lock_keys_with_one_token_are_rejected_unless_they_are_orphaned)
@@ -279,6 +324,7 @@ TEST(J1_lease_counts_as_granted_by_the_first_entry)
 
 TEST(J7_restores_with_different_results_have_different_digests)
 {
+    struct pair *p;
     uint64_t kept;
 
     add_change(2, 0, "a", 2, 0);
@@ -287,6 +333,12 @@ TEST(J7_restores_with_different_results_have_different_digests)
     ck_assert_uint_eq(rebuild(true).digest, kept);
     ck_assert_uint_ne(rebuild(false).digest, kept);
     add_lease(1);
+    ck_assert_uint_ne(rebuild(true).digest, kept);
+    kept = rebuild(true).digest;
+    p = add(BUCKET_PAWL, ETCDFILE_REVMETA, "");
+    etcdfile_put_number(&p->key, 2);
+    etcdfile_put_number(&p->value, 100);
+    etcdfile_put_number(&p->value, 10);
     ck_assert_uint_ne(rebuild(true).digest, kept);
 }
 
@@ -315,11 +367,18 @@ static const char *long_key(size_t size, const char *end)
 
 TEST(large_file_is_restored_only_if_it_does_not_fill_the_disk)
 {
+    char *error;
+
     for (int64_t revision = 2; revision < 520; revision++) {
         add_change(revision, 0, long_key(KV_KEY_BYTES_MAX, ""), revision, 0);
     }
     assert_rejected("nearly full");
+    error = unpack_to(source, target);
+    ck_assert(error != NULL && strstr(error, "nearly full") != NULL);
+    ck_assert(!files_exist(target));
+    free(error);
     free_mib = 500;
+    ck_assert_pstr_eq(unpack_to(source, target), NULL);
     (void)restore(true);
     ck_assert_int_eq(kv_revision(applier_kv(restored)), 519);
 }
@@ -375,9 +434,12 @@ TEST(permission_that_a_role_has_twice_is_revoked_at_once)
 
 TEST(user_of_an_old_etcd_has_no_options)
 {
+    etcdfile_put_number(&add(BUCKET_AUTH, ETCDFILE_AUTH_REVISION, "")->value,
+                        5);
     (void)add(BUCKET_USERS, "anna", "\n\4anna");
     (void)restore(true);
-    ck_assert_ptr_nonnull(auth_find_user(applier_auth(restored), "anna"));
+    ck_assert_uint_eq(
+        auth_find_user(applier_auth(restored), "anna")->valid_from, 5);
 }
 
 TEST(newer_or_invalid_file_is_rejected)
@@ -425,6 +487,7 @@ static const struct invalid_pair {
     {BUCKET_AUTH, BYTES(ETCDFILE_AUTH_REVISION), BYTES("\1")},
     {BUCKET_AUTH, BYTES(ETCDFILE_AUTH_REVISION), BYTES(NEGATIVE)},
     {BUCKET_AUTH, BYTES(ETCDFILE_AUTH_REVISION), BYTES("\177\0\0\0\0\0\0\0")},
+    {BUCKET_AUTH, BYTES("authEnablet"), BYTES(NUMBER("\1"))},
     {BUCKET_ROLES, BYTES("app"), BYTES("\377")},
     {BUCKET_ROLES, BYTES("app"), BYTES("\n\4root")},
     {BUCKET_USERS, BYTES("anna"), BYTES("\377")},
@@ -434,6 +497,9 @@ static const struct invalid_pair {
     {BUCKET_PAWL, BYTES(ETCDFILE_LEVEL NEGATIVE), BYTES("")},
     {BUCKET_PAWL, BYTES(ETCDFILE_LEVEL "\0\0\0\1\0\0\0\1"), BYTES("")},
     {BUCKET_PAWL, BYTES(ETCDFILE_REVMETA NUMBER("\1")), BYTES(NUMBER("\1"))},
+    {BUCKET_PAWL, BYTES(ETCDFILE_REVMETA), BYTES(NUMBER("\1") NUMBER("\1"))},
+    {BUCKET_PAWL, BYTES(ETCDFILE_REVMETA NUMBER("\1x")),
+     BYTES(NUMBER("\1") NUMBER("\1"))},
 };
 
 TEST(file_with_an_invalid_pair_is_rejected, .runs = ARRAY_LENGTH(invalid_pairs))

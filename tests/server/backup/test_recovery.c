@@ -2,10 +2,15 @@
  * test_recovery.c - each way to recover a lost cluster, from its flags to the
  * state of the new cluster. The member starts as it does in pawld.
  */
+#include <errno.h>
 #include <fcntl.h>
+#include <linux/capability.h>
+#include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
+#include <sys/syscall.h>
+#include <sys/wait.h>
 #include <unistd.h>
 #include <zlib.h>
 
@@ -17,11 +22,13 @@
 #include "server/salvage/salvage.h"
 #include "server/state/changeset.h"
 #include "tests/server/corrupt_dir.h"
+#include "tests/server/faulty_vfs.h"
 #include "tests/server/fixture/state_machine.h"
 
 #define YEAR_2024_S 1710000000
 #define YEAR_2030_S 1900000000
 #define LEASE 5
+#define NOBODY 65534
 
 static time_t wall_s;
 
@@ -33,6 +40,19 @@ int clock_gettime(clockid_t id, struct timespec *out)
     }
     *out = (struct timespec){.tv_sec = wall_s};
     return 0;
+}
+
+static long renames_until_failure; /* 0: none fails */
+
+/* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */
+int rename(const char *from, const char *to)
+{
+    if (renames_until_failure > 0 && --renames_until_failure == 0) {
+        fault.failed++;
+        errno = EIO;
+        return -1;
+    }
+    return renameat(AT_FDCWD, from, AT_FDCWD, to);
 }
 
 /* ---- a member ------------------------------------------------------------ */
@@ -126,17 +146,25 @@ static void teardown(void)
 
 /* Each recovery reads the directory "old", and starts the new member. */
 
-static void restore_with(const char *source, const char *more_flags)
+static void restore(const char *source, const char *more_flags)
 {
     char *flags =
         mem_printf("--data-dir=new --restore-from=%s%s", source, more_flags);
+    struct bootstrap_marker marker;
 
-    ck_assert(!files_exist("new") || suite_remove_tree("new"));
     parse(flags);
     ck_assert_int_eq(files_make_directory(options.member_dir), 0);
     restore_backup(&options);
+    ck_assert_ptr_null(markers_read_bootstrap(options.member_dir, &marker));
+    ck_assert_uint_ne(marker.backup_hash, 0);
     options_release(&options);
     free(flags);
+}
+
+static void restore_with(const char *source, const char *more_flags)
+{
+    ck_assert(!files_exist("new") || suite_remove_tree("new"));
+    restore(source, more_flags);
     start_member("--data-dir=new");
 }
 
@@ -150,9 +178,15 @@ static void restore_with_exact_bump(void)
     restore_with("old/member/state.db", " --bump-revision=1 --exact-bump");
 }
 
+/* The member keeps the peer URL of its list, and not that of its flags. */
 static void force_new_cluster(void)
 {
-    start_member("--data-dir=old --force-new-cluster");
+    size_t n;
+
+    start_member("--data-dir=old --force-new-cluster "
+                 "--initial-advertise-peer-urls=http://127.0.0.1:9");
+    ck_assert(!member_has_address(applier_members(machine.applier, &n),
+                                  "127.0.0.1:9"));
 }
 
 static void salvage(void)
@@ -189,9 +223,31 @@ static void restore_compressed_input(void)
     restore_with("-", "");
 }
 
+static void restore_compressed_file(void)
+{
+    compress_backup();
+    restore_with("backup.gz", "");
+}
+
+/* The compressed backup fits into the buffer of the pipe. */
+static void restore_from_a_pipe(void)
+{
+    char bytes[4096], path[32];
+    size_t size;
+    int ends[2];
+
+    compress_backup();
+    ck_assert_int_eq(files_read("backup.gz", bytes, sizeof(bytes), &size), 0);
+    ck_assert(pipe(ends) == 0 && write(ends[1], bytes, size) == (ssize_t)size);
+    close(ends[1]);
+    snprintf(path, sizeof(path), "/dev/fd/%d", ends[0]);
+    restore_with(path, "");
+}
+
 static void (*const recoveries[])(void) = {
-    restore_state, restore_with_exact_bump, force_new_cluster,
-    salvage_and_restore, restore_compressed_input};
+    restore_state,       restore_with_exact_bump,  force_new_cluster,
+    salvage_and_restore, restore_compressed_input, restore_compressed_file,
+    restore_from_a_pipe};
 
 /* ---- the tests ----------------------------------------------------------- */
 
@@ -218,6 +274,7 @@ static void write_log(unsigned features)
     m.before_entry = store_entry;
     ck_assert_int_eq(state_machine_grant(&m, LEASE, 60), ST_OK);
     ck_assert_int_eq(state_machine_put(&m, "key", "value", LEASE), ST_OK);
+    ck_assert_int_eq(state_machine_compact(&m, 2), ST_OK);
     if ((features & HAS_GUARD) != 0) {
         ck_assert_int_eq(state_machine_guard(&m, "k", "lock"), ST_OK);
     }
@@ -304,14 +361,120 @@ TEST(restore_that_keeps_revisions_also_keeps_tokens_valid)
 
     restore_with("old/member/state.db", " --keep-revisions");
     ck_assert_int_eq(state_machine_revision(&machine), old_revision);
+    ck_assert_int_eq(kv_compacted(applier_kv(machine.applier)), 2);
     ck_assert(!lease_is_orphaned(state_machine_leases(&machine), LEASE));
     stop_member();
 }
 
+TEST(J7_first_start_rejects_a_state_that_is_not_the_restored_one, .runs = 2)
+{
+    struct restored_cluster r = {0};
+    char *error;
+
+    (void)run_old_cluster(0);
+    restore("old/member/state.db", "");
+    ck_assert_int_eq(_i == 0
+                         ? unlink("new/member/state.db")
+                         : rename("old/member/state.db", "new/member/state.db"),
+                     0);
+    error = restored_cluster_read(&r, "new/member");
+    ck_assert_ptr_nonnull(error);
+    restored_cluster_release(&r);
+    free(error);
+}
+
+static int wait_for_exit(pid_t pid)
+{
+    int status;
+
+    ck_assert(waitpid(pid, &status, 0) == pid && WIFEXITED(status));
+    return WEXITSTATUS(status);
+}
+
+/* As in a container, root cannot pass on its right to read all files. */
+static void drop_read_capability(void)
+{
+    struct __user_cap_header_struct header = {_LINUX_CAPABILITY_VERSION_3, 0};
+    struct __user_cap_data_struct sets[_LINUX_CAPABILITY_U32S_3];
+
+    ck_assert_int_eq(syscall(SYS_capget, &header, sets), 0);
+    sets[0].effective = sets[0].permitted &= ~(1U << CAP_DAC_READ_SEARCH);
+    ck_assert_int_eq(syscall(SYS_capset, &header, sets), 0);
+}
+
+/* Only root may read the source, so it passes the file on standard input,
+ * unless that would lose a WAL. For another user, nothing changes. */
+TEST(restore_by_root_continues_as_the_owner_of_the_directory, .runs = 2)
+{
+    uid_t owner = geteuid() == 0 ? NOBODY : geteuid();
+    bool uses_stdin = geteuid() == 0 && _i == 0;
+    pid_t pid;
+
+    ck_assert_int_eq(files_replace("source", "x", 1), 0);
+    ck_assert(_i == 0 || files_replace("source-wal", "x", 1) == 0);
+    ck_assert(chmod(".", 0755) == 0 && mkdir("new", 0700) == 0);
+    ck_assert_int_eq(chown("new", owner, (gid_t)-1), 0);
+    ck_assert_ptr_nonnull(freopen("/dev/null", "r", stdin));
+    parse("--data-dir=new --restore-from=source");
+    if ((pid = fork()) == 0) {
+        /* The owner may have no access to the parents of this directory. */
+        ck_assert(geteuid() != 0 || chroot(".") == 0);
+        drop_read_capability();
+        restore_drop_privileges(&options);
+        _exit(geteuid() != owner || (getchar() == 'x') != uses_stdin ||
+              strcmp(options.restore_from, uses_stdin ? "-" : "source") != 0);
+    }
+    ck_assert_int_eq(wait_for_exit(pid), 0);
+    options_release(&options);
+}
+
+enum { HAD_NO_FAULT = 40, HAS_SUCCEEDED, HAS_FAILED };
+
+static void exit_as_failed(const char *text)
+{
+    (void)text;
+    _exit(HAS_FAILED);
+}
+
+/* The nth rename fails; or, if _i is 1, the nth time that SQLite opens or syncs
+ * a file. */
+TEST(J7_restore_with_a_disk_error_succeeds_or_can_be_retried, .runs = 2)
+{
+    int result = HAS_FAILED;
+    pid_t pid;
+
+    (void)run_old_cluster(0);
+    for (long n = 1; result != HAD_NO_FAULT; n++) {
+        if ((pid = fork()) == 0) {
+            faulty_vfs_install();
+            sqlite3_vfs_register(sqlite3_vfs_find(FAULTY_VFS), true);
+            fault = (struct fault){FAULT_OPEN | FAULT_SYNC,
+                                   _i == 1 ? n - 1 : -1, .code = SQLITE_IOERR};
+            renames_until_failure = _i == 0 ? n : 0;
+            logger_set_sink(&(struct log_sink){.die = exit_as_failed});
+            restore("old/member/state.db", "");
+            _exit(fault.failed > 0 ? HAS_SUCCEEDED : HAD_NO_FAULT);
+        }
+        result = wait_for_exit(pid);
+        ck_assert(result >= HAD_NO_FAULT && (n > 1 || result == HAS_FAILED));
+        if (result == HAS_FAILED) {
+            restore("old/member/state.db", "");
+        }
+        start_member("--data-dir=new");
+        ck_assert_int_eq(state_machine_get(&machine, "key").lease, LEASE);
+        ck_assert_int_gt(state_machine_revision(&machine), 1000000000);
+        stop_member();
+        ck_assert(suite_remove_tree("new"));
+    }
+}
+
+static const char *expected_error = "restore: ";
+
 static void exit_unless_restored(const char *text)
 {
-    _exit(strstr(text, "restore: ") && !files_exist("new/member/state.db") ? 42
-                                                                           : 1);
+    _exit(strstr(text, expected_error) && !files_exist("new/member/state.db")
+              ? 42
+              : 1);
 }
 
 TEST(J7_restore_that_fails_leaves_no_state, .runs = 5, .exit_status = 42)
@@ -332,6 +495,7 @@ TEST(J7_restore_that_fails_leaves_no_state, .runs = 5, .exit_status = 42)
         ck_assert_int_eq(stat("backup.gz", &st), 0);
         ck_assert_int_eq(truncate("backup.gz", st.st_size - 8), 0);
         ck_assert_int_eq(truncate("backup.gz", st.st_size), 0); /* zeros */
+        expected_error = "invalid gzip data";
     } else if (_i == 2) { /* The directory belongs to a member. */
         ck_assert_int_eq(files_replace("new/member/raft.db", "", 0), 0);
     } else if (_i == 3) { /* The marker file cannot be written. */

@@ -230,7 +230,8 @@ TEST(D4_start_reports_each_failed_rename_or_sync_and_the_next_one_repairs,
 
 /* ---- a recovery fails ---------------------------------------------------- */
 
-TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure)
+/* If _i is 1, a call of SQLite fails. Not each of those is an error. */
+TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure, .runs = 2)
 {
     const struct member self = {
         .id = CORRUPT_DIR_SELF, .name = (char *)"", .peer_key = {1}};
@@ -243,15 +244,20 @@ TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure)
         setup();
         ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
         has_failed = false;
-        calls_until_failure = n;
+        calls_until_failure = _i == 0 ? n : 0;
+        sql_fault = (struct sql_fault){.n = _i == 1 ? n : 0};
         error = force_prepare(&dir, self);
         datadir_release(&dir);
         error = error != NULL ? error : force_new_cluster_finish(".", &marker);
         calls_until_failure = 0;
-        ck_assert_msg((error != NULL) == has_failed, "call %ld", n);
+        ck_assert_msg(_i == 1 || (error != NULL) == has_failed, "call %ld", n);
+        has_failed = has_failed || sql_fault.code != 0;
+        sql_fault = (struct sql_fault){0};
         ck_assert_ptr_null(force_new_cluster_finish(".", &marker));
+        ck_assert_ptr_null(markers_read_bootstrap(".", &marker));
+        ck_assert_int_ne(marker.step, BOOTSTRAP_FORCING);
         ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
-        ck_assert(has_failed || dir.cluster_id != CORRUPT_DIR_CLUSTER);
+        ck_assert(error != NULL || dir.cluster_id != CORRUPT_DIR_CLUSTER);
         ck_assert(!files_exist("state.db.corrupt-1"));
         datadir_release(&dir);
         free(error);
