@@ -21,6 +21,8 @@
 
 static struct fake_node me;      /* member 1 */
 static struct rpc_server *other; /* stands for member 2 */
+static struct fake_node them;    /* only the event loop of that server */
+static bool other_hangs;
 static char other_url[48];
 /* The calls and messages that member 2 has received. */
 static unsigned n_calls, n_messages;
@@ -103,14 +105,17 @@ static void setup(void)
     struct peers_config pc = {.cluster_id = CLUSTER,
                               .self = 1,
                               .reconnect_ms = 10,
+                              .removed_contact_ms = 1000,
                               .on_rejected = on_rejected};
 
     fake_node_init(&me, 1);
     fake_node_add_loop(&me);
     me.clock = NULL;
-    fake_node_listen(&me);
-    other = me.server;
-    snprintf(other_url, sizeof(other_url), "http://%s", me.address);
+    fake_node_init(&them, 2);
+    fake_node_add_loop(&them);
+    fake_node_listen(&them);
+    other = them.server;
+    snprintf(other_url, sizeof(other_url), "http://%s", them.address);
     rpc_server_add(other, methods, 1, NULL);
     fake_node_listen(&me); /* the member's own port */
     me.peers = peers_new(me.loop, &pc);
@@ -125,6 +130,7 @@ static void teardown(void)
     rpc_server_free(me.server);
     rpc_server_free(other);
     fake_node_release(&me);
+    fake_node_release(&them);
 }
 
 static void turn(void)
@@ -132,10 +138,21 @@ static void turn(void)
     node_iteration(me.node);
     peers_flush(me.peers);
     rpc_loop_flush(me.loop);
+    if (!other_hangs) {
+        event_base_loop(them.base, EVLOOP_NONBLOCK);
+        rpc_loop_flush(them.loop);
+    }
     event_base_loop(me.base, EVLOOP_ONCE);
 }
 
 #define until(x) wait_until(x, turn())
+
+static void pass_ms(unsigned ms)
+{
+    for (uint64_t end_ms = clock_ms() + ms; clock_ms() < end_ms;) {
+        turn();
+    }
+}
 
 /* ---- calling ------------------------------------------------------------- */
 
@@ -212,6 +229,9 @@ TEST(F6_address_is_named_only_for_a_member_with_a_key)
     peers_bootstrap(me.peers, &two, 1);
     peers_hello(me.peers, 2, &hello);
     ck_assert_str_eq(hello.to_address, other_url + strlen("http://"));
+    two.peer_key[0] = 2; /* Nobody can replace a key that is known. */
+    peers_bootstrap(me.peers, &two, 1);
+    ck_assert_uint_eq(peers_key_of(me.peers, 2).data[0], 1);
 }
 
 TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
@@ -225,14 +245,9 @@ TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
  * rejection to report. */
 TEST(connected_member_gets_no_second_connection)
 {
-    uint64_t end_ms;
-
     build_node(1);
     until(n_calls == RAFT_STREAMS);
-    end_ms = clock_ms() + 300;
-    while (clock_ms() < end_ms) {
-        turn();
-    }
+    pass_ms(300);
     ck_assert_uint_eq(n_calls, RAFT_STREAMS);
     ck_assert_int_eq(rejected, 0);
 }
@@ -257,6 +272,28 @@ TEST(member_is_connected_though_there_is_nothing_to_send)
     until(n_calls == RAFT_STREAMS + 1 && peers_is_linked(me.peers, 2));
 }
 
+/* Its connection stays open, as after SIGSTOP or a power failure. */
+TEST(A10_member_that_hangs_is_reported_and_then_disconnected)
+{
+    uint64_t began_ms;
+    struct quorum *q;
+
+    build_node(1);
+    q = quorum_new(me.node, me.peers, 1, 1000);
+    until(peers_is_linked(me.peers, 2));
+    pass_ms(5000);
+    ck_assert_ptr_null(strstr(quorum_problem(q), "no quorum"));
+    other_hangs = true;
+    began_ms = clock_ms();
+    until(strstr(quorum_problem(q), "no quorum") != NULL);
+    ck_assert(peers_is_linked(me.peers, 2));
+    hear_leader();
+    until(!peers_is_linked(me.peers, 2));
+    ck_assert_uint_lt(clock_ms() - began_ms, 10000);
+    ck_assert(!raft_has_active_leader(node_raft(me.node)));
+    quorum_free(q);
+}
+
 /* The connected member may be removed too, and not know it. */
 TEST(C11_member_without_a_list_asks_for_one_until_it_has_a_leader)
 {
@@ -264,7 +301,7 @@ TEST(C11_member_without_a_list_asks_for_one_until_it_has_a_leader)
     const struct member two = {.id = 2, .peer_urls = &url, .n_peer_urls = 1};
 
     start_node(&(struct raft_start){0});
-    peers_set_members(me.peers, &two, 1);
+    peers_bootstrap(me.peers, &two, 1);
     until(peers_is_linked(me.peers, 2));
     ck_assert(peers_needs_member_list(me.peers));
     hear_leader();
@@ -362,6 +399,10 @@ static const struct rpc_call_events events = {
     .on_close = on_close,
 };
 
+/* This identifies the calling process. Process 1 hangs with the other server.
+ */
+static uint64_t incarnation;
+
 static void call_with_hello(struct caller *x, raft_id from, uint64_t cluster,
                             char *url)
 {
@@ -372,7 +413,8 @@ static void call_with_hello(struct caller *x, raft_id from, uint64_t cluster,
 
     *x = (struct caller){0};
     rpc_limits_defaults(&config.limits);
-    x->channel = rpc_channel_new(me.loop, &config);
+    x->channel =
+        rpc_channel_new(incarnation == 1 ? them.loop : me.loop, &config);
     x->call = rpc_call_start(x->channel, "/pawl.peer.v1.Peer/Raft",
                              &pawl__peer__v1__hello__descriptor, NULL, 0, 0,
                              &events, x);
@@ -380,6 +422,7 @@ static void call_with_hello(struct caller *x, raft_id from, uint64_t cluster,
     hello.from = from;
     hello.to = 1;
     hello.version = 1;
+    hello.incarnation = incarnation;
     hello.peer_urls = &url;
     hello.n_peer_urls = 1;
     batch.hello = &hello;
@@ -419,6 +462,32 @@ TEST(last_message_of_a_dead_leader_does_not_hide_its_loss)
     until(!raft_has_active_leader(node_raft(me.node))); /* without any tick */
 }
 
+static bool is_accepted(struct caller *x)
+{
+    call(x, 2, CLUSTER);
+    until(x->answered || x->closed);
+    return x->answered;
+}
+
+/* After a power failure, the connection of the old process stays open. */
+TEST(F6_new_process_of_a_member_replaces_one_that_no_longer_responds)
+{
+    struct caller old, new;
+
+    build_node(1);
+    incarnation = 1;
+    ck_assert(is_accepted(&old));
+    incarnation = 2;
+    ck_assert(!is_accepted(&new));
+    rpc_channel_free(new.channel);
+    other_hangs = true;
+    wait_until(is_accepted(&new),
+               (rpc_channel_free(new.channel), pass_ms(500)));
+    other_hangs = false;
+    assert_rejected(&old, ST_STOPPED);
+    rpc_channel_free(new.channel);
+}
+
 static void keep_members(void)
 {
     size_t n;
@@ -452,6 +521,67 @@ TEST(C11_unlisted_member_is_informed_of_its_removal)
     applier_load_removed(me.applier, 9);
     keep_members();
     assert_rejected(&x, ST_MEMBER_REMOVED);
+}
+
+static size_t count_links(void)
+{
+    size_t n = 0;
+
+    while (peers_state_at(me.peers, n, &(struct peers_state){0})) {
+        n++;
+    }
+    return n;
+}
+
+/* If _i is 0, the new list is only incomplete. */
+TEST(C11_link_to_a_removed_member_is_kept_for_a_while, .runs = 2)
+{
+    uint64_t began_ms;
+
+    build_node(1);
+    until(peers_is_linked(me.peers, 2));
+    if (_i == 1) {
+        applier_load_removed(me.applier, 2);
+    }
+    began_ms = clock_ms();
+    peers_set_members(me.peers, NULL, 0);
+    until(count_links() == 0);
+    ck_assert((clock_ms() - began_ms >= 1000) == (_i == 1));
+}
+
+TEST(unlisted_members_are_limited_and_forgotten_unless_they_are_listed)
+{
+    char *url = other_url;
+    const struct member listed = {.id = 9, .peer_urls = &url, .n_peer_urls = 1};
+    struct caller x[17];
+
+    build_node(1);
+    for (size_t i = 0; i < ARRAY_LENGTH(x); i++) {
+        call(&x[i], 9 + i, CLUSTER);
+        until(x[i].answered || x[i].closed);
+        ck_assert(x[i].answered == (i < 16));
+    }
+    for (size_t i = 1; i < ARRAY_LENGTH(x); i++) {
+        rpc_channel_free(x[i].channel);
+    }
+    until(count_links() == 2);
+    other_hangs = true;
+    peers_set_members(me.peers, &listed, 1);
+    rpc_channel_free(x[0].channel);
+    pass_ms(3000);
+    ck_assert_uint_eq(count_links(), 1);
+}
+
+TEST(member_that_is_down_is_tried_at_its_new_listed_address)
+{
+    char there[sizeof(other_url)], *url = there;
+    const struct member moved = {.id = 2, .peer_urls = &url, .n_peer_urls = 1};
+
+    memcpy(there, other_url, sizeof(there));
+    snprintf(other_url, sizeof(other_url), "http://127.0.0.1:1");
+    build_node(1);
+    peers_set_members(me.peers, &moved, 1);
+    until(peers_is_linked(me.peers, 2));
 }
 
 /* This member's list may be older than the other member's last move. */

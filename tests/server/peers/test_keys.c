@@ -233,6 +233,7 @@ static const struct {
     bool connects;
 } secrets[] = {
     {secret_a, secret_a, true},
+    {secret_a, "0123456789abcdef0123456789abcdef\r\nanother line", true},
     {secret_a, secret_b, false},
     {secret_a, NULL, false}, /* an outsider */
     {NULL, secret_a, false}, /* a server that pretends to be a member */
@@ -244,6 +245,7 @@ TEST(both_sides_need_the_cluster_secret, .runs = ARRAY_LENGTH(secrets))
     enum grpc_code code;
 
     start(secrets[_i].server, secrets[_i].client);
+    ck_assert(a.tls.requires_ca_or_secret == (secrets[_i].server != NULL));
     code = call(b.tls.tls, &channel);
     ck_assert_int_eq(code == GRPC_OK, secrets[_i].connects);
     ck_assert_int_eq(verdict != STATUS_COUNT, secrets[_i].connects);
@@ -325,7 +327,8 @@ TEST(F6_client_certificate_counts_as_a_member_only_if_the_flags_say_so)
             .peer_cert_allowed_cn = IF(NAME, "client"),
             .peer_cert_allowed_hostname = IF(HOST, "127.0.0.1"),
             .cluster_secret_file = IF(SECRET, "missing"),
-            .trusted_ca_file = IF(SHARED_CA, "ca")};
+            .trusted_ca_file =
+                (f & SHARED_CA) != 0 ? (char *)"ca" : IF(KEY, "other")};
         bool is_valid = (f & (CERT | KEY | CA | SECRET)) == (CERT | KEY | CA) &&
                         !(f & CLIENT_CERT) == !(f & CLIENT_KEY) &&
                         (f & (NAME | HOST)) != (NAME | HOST);
@@ -393,6 +396,10 @@ TEST(one_intact_key_file_is_enough)
     ck_assert(chdir(suite_directory()) == 0 && mkdir("peerkey", 0700) == 0);
     ck_assert_int_ne(peer_key_load(&again, "."), 0);
     ck_assert_int_ne(peer_key_save(&again, "."), 0);
+    ck_assert(rmdir("peerkey") == 0 && peer_key_save(&again, ".") == 0);
+    ck_assert(unlink("peerkey") == 0 && mkdir("peerkey", 0700) == 0);
+    ck_assert_int_eq(peer_key_load(&first, "."), 0); /* The copy is intact. */
+    ck_assert_mem_eq(again.hash, first.hash, sizeof(first.hash));
     side_release(&s);
 }
 

@@ -4,6 +4,9 @@
  */
 #include "server/peers/peers.h"
 
+#include <string.h>
+
+#include "proto/base/bytes.h"
 #include "server/peers/trust.h"
 #include "tests/server/fixture/peer_port.h"
 
@@ -25,28 +28,39 @@ static void note_rejection(void *rejection, enum peers_rejection why)
     *(enum peers_rejection *)rejection = why;
 }
 
-/* Start a member that lists the members 1 and 2. If `other` is not 0, it lists
- * a wrong key for that member. */
-static void start(size_t port, raft_id other)
+static void start_with(size_t port, const struct member *list, size_t n,
+                       bool is_committed)
 {
     struct peer_port *p = &peer_ports[port];
-    struct member list[] = {peer_members[0], peer_members[1]};
     struct raft_store_content log = {0};
     struct bootstrap b = {.n = 1};
 
-    if (other != 0) {
-        list[other - 1].peer_key[0] ^= 1;
-    }
-    bootstrap_encode(list, 2, (struct cluster_identity){0}, &b.entries[0]);
+    bootstrap_encode(list, n, (struct cluster_identity){0}, &b.entries[0]);
     bootstrap_append(&b, &log);
+    log.hard_state.commit = is_committed;
+    p->config.incarnation = port + 1;
+    p->config.peer_urls = peer_members[port].peer_urls;
+    p->config.n_peer_urls = 1;
     p->config.on_rejected = note_rejection;
     p->config.context = &rejections[port];
     p->node.env.snapshot_requested = note_request;
     peer_port_start_node(port + 1, &log);
     peers_serve(p->peers, p->server);
-    peers_set_members(p->peers, list, 2);
+    peers_set_members(p->peers, list, n);
     raft_store_content_release(&log);
     bootstrap_release(&b);
+}
+
+/* Start a member that lists the members 1 and 2. If `other` is not 0, it lists
+ * a wrong key for that member. */
+static void start(size_t port, raft_id other)
+{
+    struct member list[] = {peer_members[0], peer_members[1]};
+
+    if (other != 0) {
+        list[other - 1].peer_key[0] ^= 1;
+    }
+    start_with(port, list, 2, true);
 }
 
 /* Each running server sends a heartbeat and a request to the other member. */
@@ -89,7 +103,7 @@ TEST(F6_member_accepts_messages_and_rejections_only_from_a_listed_key,
 {
     bool is_foreign = (_i & OTHER_CLUSTER) != 0, has_ca = (_i & HAS_CA) != 0;
     bool knows_1 = (_i & OTHER_KEY_1) == 0, knows_2 = (_i & OTHER_KEY_2) == 0;
-    bool is_linked = !is_foreign && knows_1 && knows_2;
+    bool connects = !is_foreign && knows_1 && knows_2;
     bool is_removed = (_i & IS_REMOVED) != 0;
 
     for (struct peer_port *p = peer_ports; has_ca && p < peer_ports + 2; p++) {
@@ -103,32 +117,146 @@ TEST(F6_member_accepts_messages_and_rejections_only_from_a_listed_key,
         applier_load_removed(peer_ports[0].node.applier, 2);
     }
     talk(3, 100);
-    wait_until(!is_linked || (has_request[1] && (is_removed || has_request[0])),
+    wait_until(!connects || (has_request[1] && (is_removed || has_request[0])),
                talk(1, 100));
-    ck_assert((term_of(1) == TERM) == (is_linked && !is_removed));
-    ck_assert((term_of(2) == TERM) == is_linked);
-    ck_assert(has_request[0] == (is_linked && !is_removed));
-    ck_assert(has_request[1] == is_linked);
+    ck_assert((term_of(1) == TERM) == (connects && !is_removed));
+    ck_assert((term_of(2) == TERM) == connects);
+    ck_assert(has_request[0] == (connects && !is_removed));
+    ck_assert(has_request[1] == connects);
     ck_assert((rejections[0] == PEERS_LOST_DATA) ==
               (!is_foreign && !knows_1 && (knows_2 || has_ca)));
     ck_assert((rejections[1] == PEERS_REMOVED) == (!is_foreign && is_removed));
 }
 
-/* The third server runs on a copy of the data directory of member 2. */
-TEST(F6_second_process_of_a_member_sends_nothing_and_ends_after_a_while,
-     .setup = peer_ports_setup_without_tls)
+/* Let the servers run without messages, in steps of 100 ms. */
+static void idle(unsigned ms)
 {
-    start(0, 0);
-    start(1, 0);
-    talk(2, 100);
+    for (unsigned i = 0; i < ms; i += 100) {
+        for (struct peer_port *p = peer_ports; p < peer_ports + PEER_PORTS;
+             p++) {
+            if (p->peers != NULL) {
+                peers_flush(p->peers);
+            }
+        }
+        peer_ports_pass_ms(100);
+    }
+}
+
+static bool is_linked(size_t port, raft_id id)
+{
+    return peers_is_linked(peer_ports[port].peers, id);
+}
+
+static bool knows_key(size_t port, raft_id id)
+{
+    return slice_equal(peers_key_of(peer_ports[port].peers, id),
+                       member_key(&peer_members[id - 1]));
+}
+
+/* The server at the listed address counts as the member. Server 3 claims to be
+ * member 2, and connects first. */
+TEST(F6_key_that_the_list_lacks_is_learned_at_the_listed_address)
+{
+    struct member list[] = {peer_members[0], peer_members[1]};
+    Pawl__Command__V1__Member **announced;
+    size_t n;
+
+    memset(list[0].peer_key, 0, sizeof(list[0].peer_key));
+    memset(list[1].peer_key, 0, sizeof(list[1].peer_key));
     fake_node_release(&peer_ports[2].node);
     fake_node_init(&peer_ports[2].node, 2);
-    peer_ports[2].config.incarnation = 9;
-    start(2, 0);
-    talk(PEERS_DUPLICATE_MS / 1000 - 1, 1000);
-    ck_assert(!peers_is_linked(peer_ports[2].peers, 1) && rejections[2] == 0);
-    talk(4, 1000);
-    ck_assert(rejections[2] == PEERS_DUPLICATE_MEMBER && rejections[1] == 0);
+    start_with(0, list, 2, true);
+    start_with(2, list, 2, true);
+    idle(500);
+    start_with(1, list, 2, true);
+    wait_until(is_linked(0, 2) && is_linked(1, 1), idle(100));
+    ck_assert(knows_key(0, 2) && knows_key(1, 1) && !is_linked(2, 1));
+    announced = peers_list_members(peer_ports[0].peers, &peer_arena, &n);
+    ck_assert_uint_eq(announced[1]->peer_key.len, PEER_KEY_BYTES);
+    ck_assert_uint_eq(peers_level_of(peer_ports[0].peers, 2), LEVEL_MAX);
+}
+
+/* Member 2 has not applied the entry that adds member 3. Member 1 has applied
+ * it while they were connected, or member 2 has it in its log. */
+TEST(C11_member_with_an_old_list_accepts_a_new_member, .runs = 2)
+{
+    struct peer_call call;
+    Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
+
+    start(0, 0);
+    start_with(1, peer_members, _i == 0 ? 2 : 3, _i == 0);
+    wait_until(is_linked(0, 2) && is_linked(1, 1), idle(100));
+    idle(500);
+    if (_i == 0) {
+        /* A server is not trusted just because its id is unknown. */
+        peer_port_start(&call, 2, 3, "Raft", &batch.base);
+        peer_ports_until(call.is_closed);
+        ck_assert(!peers_is_server(peer_ports[1].peers, 3, call.channel));
+        rpc_channel_free(call.channel);
+        applier_load_member(peer_ports[0].node.applier, &peer_members[2]);
+        wait_until(knows_key(1, 3), idle(100));
+    }
+    ck_assert(knows_key(1, 3));
+    start_with(2, peer_members, 3, true);
+    wait_until(is_linked(1, 3) && is_linked(2, 2), idle(100));
+}
+
+/* The third server runs on a copy of the data directory of member 2. Member 4
+ * has met only that copy. If _i is 1, the first process ends in time. */
+TEST(F6_second_process_of_a_member_sends_nothing_and_ends_after_a_while,
+     .setup = peer_ports_setup_without_tls, .runs = 2)
+{
+    const struct member list[] = {peer_members[0], peer_members[1],
+                                  peer_members[3]};
+    const struct raft_message m = {
+        .type = RAFT_HEARTBEAT, .from = 2, .to = 4, .term = TERM};
+
+    start(0, 0);
+    start(1, 0);
+    idle(500);
+    fake_node_release(&peer_ports[2].node);
+    fake_node_init(&peer_ports[2].node, 2);
+    start_with(2, list, 3, true);
+    start_with(3, &peer_members[3], 1, true);
+    idle(PEERS_DUPLICATE_MS - 3000);
+    ck_assert(is_linked(2, 4) && !is_linked(2, 1) && rejections[2] == 0);
+    peers_send(peer_ports[2].peers, &m, 1);
+    idle(100);
+    ck_assert_uint_ne(term_of(4), TERM);
+    if (_i == 1) {
+        peers_stop(peer_ports[1].peers);
+        peers_set_members(peer_ports[1].peers, NULL, 0);
+        rpc_server_free(peer_ports[1].server);
+        peer_ports[1].server = NULL;
+    }
+    idle(6000);
+    peers_send(peer_ports[2].peers, &m, 1);
+    idle(100);
+    ck_assert(rejections[2] == (_i == 0 ? PEERS_DUPLICATE_MEMBER : 0));
+    ck_assert(rejections[1] == 0 && (term_of(4) == TERM) == (_i == 1));
+}
+
+TEST(hello_has_the_level_of_the_cluster_and_says_whether_it_has_data)
+{
+    const struct slice put =
+        arena_pack(&peer_arena, &PUT_COMMAND(.key = text_bytes("k"))->base);
+    const struct raft_entry e = {2,        2,        RAFT_ENTRY_COMMAND,
+                                 put.size, put.data, 0};
+    Pawl__Peer__V1__Hello hello;
+
+    start(0, 0);
+    peers_hello(peer_ports[0].peers, 2, &hello);
+    ck_assert(!hello.has_data && hello.cluster_level == LEVEL_FIRST);
+    peer_port_receive(1, 2,
+                      (struct raft_message){.type = RAFT_APPEND_ENTRIES,
+                                            .log_index = 1,
+                                            .log_term = 1,
+                                            .entries = &e,
+                                            .n_entries = 1,
+                                            .commit = 2});
+    peer_ports_until(applier_index(peer_ports[0].node.applier) == 2);
+    peers_hello(peer_ports[0].peers, 2, &hello);
+    ck_assert(hello.has_data);
 }
 
 /* Each caller sends its Hello, and a heartbeat from `sender`. */

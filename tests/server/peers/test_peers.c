@@ -28,6 +28,7 @@ static char leader_address[40];
 static bool leader_answers; /* with a Hello */
 static bool leader_omits_hello;
 static bool leader_accepts_raft;
+static bool is_numbered; /* appends and requests must arrive as 1, 2, 3, ... */
 static unsigned n_appends, n_heartbeats;
 static unsigned n_before_heartbeat; /* appends before it */
 static unsigned n_hellos, n_proposals, n_others;
@@ -105,7 +106,11 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
     }
     for (size_t i = 0; i < rq->n_items; i++) {
         if (rq->items[i]->what_case == PAWL__PEER__V1__FORWARD__WHAT_PROPOSE) {
+            const Pawl__Peer__V1__Forward *item = rq->items[i];
+
             n_proposals++;
+            ck_assert(!is_numbered || (item->request == n_proposals &&
+                                       item->propose.data[0] == n_proposals));
         } else if (rq->items[i]->what_case ==
                    PAWL__PEER__V1__FORWARD__WHAT_LEASE_KEEP_ALIVE) {
             n_keepalives++;
@@ -122,6 +127,7 @@ static void count_raft_message(ProtobufCBinaryData bytes)
 
     ck_assert(raft_message_decode(&m, bytes.data, bytes.len));
     n_appends += m.type == RAFT_APPEND_ENTRIES;
+    ck_assert(!is_numbered || m.log_index == n_appends);
     if (m.type == RAFT_HEARTBEAT) {
         n_heartbeats++;
         n_before_heartbeat = n_appends;
@@ -301,10 +307,68 @@ TEST(requests_that_waited_for_a_leader_are_sent_in_parts)
     item.what_case = PAWL__PEER__V1__FORWARD__WHAT_PROPOSE;
     item.propose.data = bytes;
     item.propose.len = sizeof(bytes);
-    for (int i = 0; i < 5; i++) { /* this leader takes 2 MiB */
+    is_numbered = true;
+    for (uint8_t i = 1; i <= 5; i++) { /* this leader takes 2 MiB */
+        item.request = bytes[0] = i;
         peers_forward(me.peers, LEADER, &item);
     }
     wait_until(n_proposals == 5, iterate_without_time());
+}
+
+/* Returns false if the member has dropped any of the messages. */
+static bool is_sent(const struct raft_message *m, size_t n)
+{
+    struct peers_state before, after;
+
+    ck_assert(peers_state_at(me.peers, 0, &before));
+    peers_send(me.peers, m, n);
+    ck_assert(peers_state_at(me.peers, 0, &after));
+    return after.n_unsent == before.n_unsent;
+}
+
+/* Every second append is large. If _i is 1, the member sends them until they
+ * exceed the limit of the queue, as when the connection is stuck. */
+TEST(appends_arrive_once_and_in_order_unless_the_queue_is_full, .runs = 2)
+{
+    static uint8_t bytes[1000000];
+    struct raft_entry entries[8];
+    struct raft_message m[8];
+    unsigned n_sent = 0;
+
+    leader_accepts_raft = true;
+    for (size_t i = 0; i < ARRAY_LENGTH(m); i++) {
+        entries[i] = (struct raft_entry){
+            i + 2, TERM, RAFT_ENTRY_COMMAND, i % 2 * sizeof(bytes), bytes, 0};
+        m[i] = (struct raft_message){.type = RAFT_APPEND_ENTRIES,
+                                     .from = 1,
+                                     .to = LEADER,
+                                     .term = TERM,
+                                     .log_index = i + 1,
+                                     .log_term = TERM,
+                                     .entries = &entries[i],
+                                     .n_entries = 1};
+    }
+    wait_until(is_sent(m, 1), iterate_without_time());
+    wait_until(n_appends == 1, iterate_without_time());
+    n_appends = 0;
+    is_numbered = _i == 0;
+    while (n_sent < (_i == 0 ? 1 : 20) && is_sent(m, ARRAY_LENGTH(m))) {
+        n_sent++;
+    }
+    ck_assert(n_sent > 0 && n_sent < 20);
+    wait_until(n_appends >= n_sent * ARRAY_LENGTH(m), iterate_without_time());
+}
+
+TEST(B15_write_waits_if_the_member_has_no_link_to_its_leader)
+{
+    const struct raft_message heartbeat = {
+        .type = RAFT_HEARTBEAT, .from = 9, .to = 1, .term = TERM};
+
+    ck_assert_int_eq(node_step(me.node, &heartbeat), RAFT_OK);
+    propose();
+    node_iteration(me.node);
+    ck_assert(put.proposal.term == TERM &&
+              put.proposal.state == PROPOSAL_WAITING);
 }
 
 static bool hello_accepted, hello_rejected;
@@ -416,6 +480,7 @@ TEST(I13_keepalive_overtakes_forwarded_writes)
 
 struct requester {
     unsigned n_hellos, n_answers;
+    uint64_t last; /* the request of the last answer */
 };
 
 static void on_answer(struct rpc_call *c, const ProtobufCMessage *m)
@@ -426,6 +491,9 @@ static void on_answer(struct rpc_call *c, const ProtobufCMessage *m)
 
     a->n_hellos += reply->hello != NULL;
     a->n_answers += (unsigned)reply->n_items;
+    if (reply->n_items > 0) {
+        a->last = reply->items[reply->n_items - 1]->request;
+    }
 }
 
 static struct rpc_call *ask(struct rpc_channel *channel, struct requester *a)
@@ -455,6 +523,7 @@ TEST(B15_responses_use_the_stream_of_the_requests)
         PAWL__PEER__V1__FORWARD_REQUEST__INIT;
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
     struct requester newer = {0}, older = {0};
+    unsigned n_answers = 0;
     struct rpc_server *server;
     struct rpc_channel *channel = leader_calls(&server);
     struct rpc_call *live = ask(channel, &newer), *given_up;
@@ -468,6 +537,14 @@ TEST(B15_responses_use_the_stream_of_the_requests)
                (peers_forward_reply(me.peers, LEADER, &result),
                 iterate_without_time()));
     ck_assert_uint_eq(older.n_answers, 0);
+    /* A response is not repeated with the next one. */
+    for (unsigned i = 1; i <= 2; i++) {
+        result.request = i;
+        peers_forward_reply(me.peers, LEADER, &result);
+        wait_until(newer.last == i, iterate_without_time());
+        ck_assert(i == 1 || newer.n_answers == n_answers + 1);
+        n_answers = newer.n_answers;
+    }
     rpc_channel_free(channel);
     rpc_server_free(server);
 }
@@ -623,6 +700,9 @@ TEST(B13_leader_is_not_suspected_while_a_large_append_arrives)
     wait_until(rpc_call_queued(their_stream) == 0, iterate_without_time());
     node_tick(me.node);
     ck_assert(raft_has_active_leader(node_raft(me.node)));
+    /* A stream that is open but silent is no liveness signal. */
+    wait_until(!raft_has_active_leader(node_raft(me.node)),
+               (node_tick(me.node), iterate_without_time()));
     rpc_channel_free(channel);
     rpc_server_free(server);
 }
