@@ -882,9 +882,9 @@ TEST(WAT24_each_of_several_streams_gets_its_progress_responses)
         expect(&s[i], "0 created @1\n");
     }
     for (int i = 3; i >= 0; i--) {
-        int n = s[0].n_responses;
+        int n = s[i].n_responses;
 
-        wait_until(s[0].n_responses > n, one_node_pass_ms(50));
+        wait_until(s[i].n_responses > n, one_node_pass_ms(50));
         close_stream(&s[i]);
     }
 }

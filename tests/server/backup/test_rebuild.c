@@ -259,8 +259,8 @@ TEST(J7_number_that_could_overflow_is_rejected, .runs = 2)
     assert_rejected(_i == 1 ? "the revision (" : "a key's version (");
 }
 
-/* etcd has ignored them, so they may be outdated. Only etcd writes the key
- * consistent_index. */
+/* etcd ignores guards and orphans, so they may be outdated. Only etcd writes
+ * the key consistent_index. */
 TEST(guards_and_orphans_are_restored_unless_etcd_has_used_the_file, .runs = 2)
 {
     add_lease(-1);
@@ -432,12 +432,13 @@ TEST(permission_that_a_role_has_twice_is_revoked_at_once)
     ck_assert_uint_eq(auth_find_role(auth, "app")->n_permissions, 0);
 }
 
-TEST(user_of_an_old_etcd_has_no_options)
+TEST(user_of_an_old_etcd_needs_no_options_and_gets_the_auth_revision)
 {
     etcdfile_put_number(&add(BUCKET_AUTH, ETCDFILE_AUTH_REVISION, "")->value,
                         5);
     (void)add(BUCKET_USERS, "anna", "\n\4anna");
     (void)restore(true);
+    ck_assert_ptr_nonnull(auth_find_user(applier_auth(restored), "anna"));
     ck_assert_uint_eq(
         auth_find_user(applier_auth(restored), "anna")->valid_from, 5);
 }

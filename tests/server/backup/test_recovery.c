@@ -417,8 +417,9 @@ TEST(restore_by_root_continues_as_the_owner_of_the_directory, .runs = 2)
     ck_assert_ptr_nonnull(freopen("/dev/null", "r", stdin));
     parse("--data-dir=new --restore-from=source");
     if ((pid = fork()) == 0) {
-        /* The owner may have no access to the parents of this directory. */
-        ck_assert(geteuid() != 0 || chroot(".") == 0);
+        /* The owner must be able to reach this directory. A container may
+         * forbid chroot(), which also works below a private TMPDIR. */
+        ck_assert(chroot(".") == 0 || chmod("..", 0711) == 0);
         drop_read_capability();
         restore_drop_privileges(&options);
         _exit(geteuid() != owner || (getchar() == 'x') != uses_stdin ||

@@ -151,6 +151,7 @@ static void pass_ms(unsigned ms)
 {
     for (uint64_t end_ms = clock_ms() + ms; clock_ms() < end_ms;) {
         turn();
+        test_clock_advance(10);
     }
 }
 
@@ -399,8 +400,8 @@ static const struct rpc_call_events events = {
     .on_close = on_close,
 };
 
-/* This identifies the calling process. Process 1 hangs with the other server.
- */
+/* The calling process. Process 1 uses the other server's loop, so other_hangs
+ * stops it too. */
 static uint64_t incarnation;
 
 static void call_with_hello(struct caller *x, raft_id from, uint64_t cluster,

@@ -202,7 +202,8 @@ TEST(C11_member_with_an_old_list_accepts_a_new_member, .runs = 2)
 }
 
 /* The third server runs on a copy of the data directory of member 2. Member 4
- * has met only that copy. If _i is 1, the first process ends in time. */
+ * has met only that copy. If _i is 1, the first process exits before the copy
+ * gives up. */
 TEST(F6_second_process_of_a_member_sends_nothing_and_ends_after_a_while,
      .setup = peer_ports_setup_without_tls, .runs = 2)
 {
@@ -232,6 +233,7 @@ TEST(F6_second_process_of_a_member_sends_nothing_and_ends_after_a_while,
     idle(6000);
     peers_send(peer_ports[2].peers, &m, 1);
     idle(100);
+    wait_until(_i == 0 || term_of(4) == TERM, idle(100));
     ck_assert(rejections[2] == (_i == 0 ? PEERS_DUPLICATE_MEMBER : 0));
     ck_assert(rejections[1] == 0 && (term_of(4) == TERM) == (_i == 1));
 }

@@ -700,7 +700,7 @@ TEST(B13_leader_is_not_suspected_while_a_large_append_arrives)
     wait_until(rpc_call_queued(their_stream) == 0, iterate_without_time());
     node_tick(me.node);
     ck_assert(raft_has_active_leader(node_raft(me.node)));
-    /* A stream that is open but silent is no liveness signal. */
+    /* An open but idle stream is not a liveness signal. */
     wait_until(!raft_has_active_leader(node_raft(me.node)),
                (node_tick(me.node), iterate_without_time()));
     rpc_channel_free(channel);

@@ -230,7 +230,7 @@ TEST(D4_start_reports_each_failed_rename_or_sync_and_the_next_one_repairs,
 
 /* ---- a recovery fails ---------------------------------------------------- */
 
-/* If _i is 1, a call of SQLite fails. Not each of those is an error. */
+/* If _i is 1, an SQLite call fails, which does not always fail the recovery. */
 TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure, .runs = 2)
 {
     const struct member self = {
