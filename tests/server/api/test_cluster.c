@@ -1,4 +1,7 @@
-/* test_cluster.c - each method of the Cluster services makes its change. */
+/*
+ * test_cluster.c - each method of the Cluster services makes its change, and a
+ * member publishes its attributes.
+ */
 #include "server/state/members.h"
 #include "tests/server/fixture/users.h"
 
@@ -59,7 +62,88 @@ TEST(each_change_is_applied_before_its_response_and_needs_valid_urls)
         list = (const void *)x.message;
         ck_assert(list->members[1]->id == id && list->members[1]->islearner);
         ck_assert_str_eq(list->members[1]->peerurls[0], s->url);
+        ck_assert_uint_eq(list->header->member_id, 1);
     }
+    ck_assert_uint_eq(
+        members_identity(raft_configuration_now(node_raft(one_node.node)))
+            .cookie,
+        FAKE_NODE_COOKIE);
+}
+
+TEST(promotion_of_an_unknown_member_or_a_voter_is_rejected)
+{
+    struct call x;
+
+    users_call(&x, ETCD "Promote", NULL, "{\"ID\":9}");
+    ck_assert_str_eq(x.text, status_text(ST_MEMBER_NOT_FOUND));
+    users_call(&x, ETCD "Promote", NULL, "{\"ID\":1}");
+    ck_assert_str_eq(x.text, status_text(ST_MEMBER_NOT_LEARNER));
+}
+
+TEST(only_a_linearizable_list_needs_a_leader,
+     .setup = one_node_setup_without_leader)
+{
+    struct call x;
+
+    users_call(&x, ETCD "List", NULL, "{}");
+    ck_assert_int_eq(x.n_messages, 1);
+    users_call(&x, ETCD "List", NULL, "{\"linearizable\":true}");
+    ck_assert_int_eq(x.n_messages, 0);
+}
+
+static bool is_listed_as(const struct member *self)
+{
+    const Etcdserverpb__Member *m;
+    struct call x;
+
+    users_call(&x, ETCD "List",
+               auth_is_enabled(applier_auth(one_node.applier)) ? "root" : NULL,
+               "{}");
+    m = ((const Etcdserverpb__MemberListResponse *)x.message)->members[0];
+    return strcmp(m->name, self->name) == 0 &&
+           m->n_clienturls == self->n_client_urls &&
+           (m->n_clienturls == 0 ||
+            strcmp(m->clienturls[0], self->client_urls[0]) == 0);
+}
+
+/* Each attribute changes by itself, as after a restart with other flags. */
+TEST(member_publishes_its_attributes_although_authentication_is_on,
+     .setup = users_setup)
+{
+    static char *urls[] = {"http://a:1", "http://b:1"};
+    const struct members *ms = applier_member_set(one_node.applier);
+    struct member *self = &one_node.self;
+
+    self->name = "new";
+    wait_until(is_listed_as(self), one_node_pass_ms(50));
+    for (size_t i = 0; i < ARRAY_LENGTH(urls); i++) {
+        self->client_urls = &urls[i];
+        self->n_client_urls = 1;
+        wait_until(is_listed_as(self), one_node_pass_ms(50));
+    }
+    self->peer_key[0] = 1;
+    wait_until(member_has_key(&ms->list[0], member_key(self)),
+               one_node_pass_ms(50));
+}
+
+/* The list says that the leader will promote the member once it has a key. */
+static void publish_as_future_voter(bool is_read_replica)
+{
+    const struct member listed = {.id = 1, .name = "", .auto_promote = true};
+
+    one_node.service->config.is_read_replica = is_read_replica;
+    applier_load_member(one_node.applier, &listed);
+    wait_until(is_listed_as(&one_node.self), one_node_pass_ms(50));
+}
+
+TEST(read_replica_that_was_added_as_a_voter_exits, .exit_status = 1)
+{
+    publish_as_future_voter(true);
+}
+
+TEST(future_voter_publishes_its_attributes)
+{
+    publish_as_future_voter(false);
 }
 
 int main(void)

@@ -172,6 +172,27 @@ TEST(learner_that_is_as_slow_as_the_voters_may_be_promoted)
     three_nodes_free(w);
 }
 
+/* Without a key, it could lose its data and return unnoticed. */
+TEST(F6_learner_without_a_key_is_not_promoted)
+{
+    Pawl__Command__V1__MemberChange change =
+        PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    struct fake_write promotion;
+
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__PROMOTE;
+    change.id = three_nodes_follower_of(leader);
+    three_nodes_make_learner(w, change.id);
+    three_nodes_pass_ms_under_load(w, 3000);
+    ck_assert(
+        raft_may_promote(node_raft(w->members[leader - 1].node), change.id));
+    start_change(w, leader, &promotion, &change);
+    three_nodes_pass_ms(w, 500);
+    ck_assert(promotion.done == 1 && promotion.st == ST_LEARNER_NOT_READY);
+    three_nodes_free(w);
+}
+
 /* Two running voters are not a quorum of four, and the new member may never
  * start. */
 TEST(C9_voter_is_not_added_if_another_voter_has_just_failed)

@@ -260,18 +260,23 @@ TEST(A10_write_during_a_leadership_transfer_goes_to_the_next_leader)
     three_nodes_free(w);
 }
 
-/* The leader must not choose the member that is disconnected. */
-TEST(A10_leadership_is_transferred_to_an_active_member, .runs = 2)
+/* The leader must not choose the member that is disconnected; or, from _i = 2
+ * on, the one that is a learner. */
+TEST(A10_leadership_is_transferred_to_an_active_voter, .runs = 4)
 {
     struct three_nodes *w = three_nodes_new();
     struct fake_write put;
     raft_id leader, away, there;
 
     leader = three_nodes_elect(w);
-    away = _i == 0 ? three_nodes_follower_of(leader)
-                   : three_nodes_other_follower_of(leader);
+    away = _i % 2 == 0 ? three_nodes_follower_of(leader)
+                       : three_nodes_other_follower_of(leader);
     there = 6 - leader - away;
-    three_nodes_isolate(w, away, true);
+    if (_i < 2) {
+        three_nodes_isolate(w, away, true);
+    } else {
+        three_nodes_make_learner(w, away);
+    }
     three_nodes_start_put(w, leader, &put, "k", "v");
     three_nodes_pass_ms(w, 1500);
     ck_assert_int_eq(put.done, 1);

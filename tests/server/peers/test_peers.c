@@ -412,11 +412,14 @@ static struct rpc_channel *leader_calls(struct rpc_server **server)
         .on_message = on_hello_accepted, .on_close = on_turned_away};
     struct rpc_channel_config config = {.connect_timeout_ms = 10000};
     struct rpc_channel *channel;
+    struct rpc_limits limits;
     char address[40];
     int port;
 
     rpc_limits_defaults(&config.limits);
-    *server = rpc_server_new(me.loop, &config.limits);
+    limits = config.limits;
+    limits.limits_unauthenticated = true; /* as on the peer port */
+    *server = rpc_server_new(me.loop, &limits);
     peers_serve(me.peers, *server);
     ck_assert_int_eq(rpc_server_listen(*server, HOST ":0", &port), 0);
     snprintf(address, sizeof(address), HOST ":%d", port);

@@ -506,6 +506,31 @@ TEST(F2_F10_failed_read_does_not_count_as_corruption)
     }
 }
 
+/* The n-th write finds the disk full. The first ones belong to the opening of
+ * raft.db, which is tried again after a checkpoint of state.db. */
+TEST(F7_full_disk_does_not_count_as_corruption)
+{
+    const struct datadir_config config = corrupt_dir_config();
+    bool has_failed = true;
+
+    corrupt_dir_make();
+    faulty_vfs_install();
+    for (long n = 0; has_failed; n++) {
+        enum datadir_status st;
+
+        fault = (struct fault){
+            .kinds = FAULT_WRITE, .after = n, .code = SQLITE_FULL};
+        dir = (struct datadir){0};
+        st = datadir_scan(&dir, suite_directory(), FAULTY_VFS);
+        st = st == DATADIR_OK ? datadir_load(&dir, &config) : st;
+        has_failed = fault.failed > 0;
+        ck_assert(st == DATADIR_OK || (st == DATADIR_FAILED && n > 0));
+        ck_assert(!corrupt_dir_exists("state.db.corrupt-1") && n < 1000);
+        fault = (struct fault){.after = -1};
+        datadir_release(&dir);
+    }
+}
+
 /*
  * Otherwise the new log would belong to the member that the flags name, and
  * would never match the other files.

@@ -152,16 +152,23 @@ TEST(C12_last_voter_is_not_removed)
 
 TEST(C10_learner_is_accepted_while_a_member_is_down)
 {
+    member_change c = change_of(KIND(ADD), 99);
+
     (void)join(true, true);
     (void)join(true, true);
     (void)join(true, false);
     ck_assert_int_eq(check_add(true), ST_OK);
     ck_assert_int_eq(check_add(false), ST_UNHEALTHY);
+    (void)join_learner(true); /* A future voter does not count as a learner. */
     for (int i = 0; i < 16; i++) {
         ck_assert_int_eq(check_add(true), ST_OK);
         (void)join_learner(false);
     }
     ck_assert_int_eq(check_add(true), ST_TOO_MANY_LEARNERS);
+    active[2] = true;
+    ck_assert_int_eq(check_add(false), ST_OK);
+    c.is_learner = c.auto_promote = true;
+    ck_assert_int_eq(check(&c), ST_OK);
 }
 
 TEST(C09_future_voter_counts_in_the_quorum_check_of_the_next_add)
@@ -171,6 +178,38 @@ TEST(C09_future_voter_counts_in_the_quorum_check_of_the_next_add)
     active[1] = false;
     ck_assert_int_eq(check_add(false), ST_MEMBER_NOT_ENOUGH_STARTED);
     ck_assert_int_eq(check_add(true), ST_OK);
+    members.list[1].replaces = 1; /* It will not be an additional voter. */
+    ck_assert_int_eq(check_add(false), ST_OK);
+    members.list[1].replaces = 0;
+    members.list[1].auto_promote = false;
+    ck_assert_int_eq(check_add(false), ST_OK);
+}
+
+/* The list is in descending order. */
+TEST(member_keeps_its_attributes_in_a_message)
+{
+    const struct member learner = {.id = 9,
+                                   .name = "",
+                                   .peer_urls = urls,
+                                   .n_peer_urls = 2,
+                                   .client_urls = urls + 2,
+                                   .n_client_urls = 1,
+                                   .is_learner = true,
+                                   .peer_key = {1}};
+    Pawl__Command__V1__Member sent[2];
+    const struct member *m;
+
+    member_fill(&sent[0], &learner);
+    member_fill(&sent[1], &(struct member){.id = 3, .name = ""});
+    members_put_all(&members, (Pawl__Command__V1__Member *[]){sent, sent + 1},
+                    2);
+    ck_assert(members.n == 2 && !members.list[0].is_learner);
+    m = &members.list[1];
+    ck_assert(m->id == 9 && m->is_learner && m->n_client_urls == 1);
+    ck_assert(member_has_address(m, "127.0.0.1:1000") &&
+              member_has_address(m, "127.0.0.1:1001"));
+    ck_assert(member_has_key(m, member_key(&learner)));
+    ck_assert(!member_has_key(m, (struct slice){learner.peer_key, 1}));
 }
 
 TEST(C08_learner_that_lags_is_not_promoted)
@@ -619,6 +658,11 @@ TEST(C07_state_db_stores_the_attributes_of_members)
     ck_assert_int_eq(publish(&m, 9, 99), ST_OK);
     c = change_of(KIND(REMOVE), 1);
     apply_change(&m, &c);
+    c = change_of(KIND(UPDATE), 9);
+    c.peer_urls = &urls[10];
+    c.n_peer_urls = 2;
+    apply_change(&m, &c);
+    ck_assert(members_is_removed(applier_member_set(m.applier), 1));
     changes = applier_take_changes(m.applier);
     ck_assert_int_eq(statedb_write(db, &changes, 1), STATEDB_OK);
     changeset_free(changes);
@@ -627,6 +671,8 @@ TEST(C07_state_db_stores_the_attributes_of_members)
     ck_assert_ptr_nonnull(found);
     ck_assert(found->is_learner && found->auto_promote);
     ck_assert_uint_eq(found->replaces, 2);
+    ck_assert(member_has_url(found, urls[10]) &&
+              member_has_url(found, urls[11]));
     ck_assert_uint_eq(found->peer_key[0], 99);
     ck_assert(members_is_removed(applier_member_set(again), 1));
     ck_assert_uint_eq(applier_digest(again), applier_digest(m.applier));
