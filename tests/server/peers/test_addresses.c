@@ -21,18 +21,33 @@ static const char *after_restart(const char *name)
     return found;
 }
 
+static void do_nothing(void *context, struct statedb *db)
+{
+    (void)context;
+    (void)db;
+}
+
+static void set_flag(void *flag)
+{
+    *(bool *)flag = true;
+}
+
 /* The first name is resolved before the file is opened, as at a first start. */
 TEST(addresses_survive_a_restart)
 {
     struct dns_cache *names = dns_cache_new();
     struct addressfile *f;
+    bool is_written = false;
 
     dns_cache_set(names, "a:1", "10.0.0.1:1");
     f = addressfile_new(suite_directory(), names);
-    wait_until(
-        after_restart("a:1")[0] != '\0',
-        (addressfile_update(f, one_node.statethread), one_node_iteration()));
+    addressfile_update(f, one_node.statethread);
+    /* A change must not replace the text that the thread is writing. */
     dns_cache_set(names, "a:1", "10.0.0.2:1");
+    addressfile_update(f, one_node.statethread);
+    statethread_call(one_node.statethread, do_nothing, set_flag, &is_written);
+    wait_until(is_written, one_node_iteration());
+    ck_assert_str_eq(after_restart("a:1"), "10.0.0.1:1");
     wait_until(
         strcmp(after_restart("a:1"), "10.0.0.2:1") == 0,
         (addressfile_update(f, one_node.statethread), one_node_iteration()));

@@ -157,10 +157,15 @@ static void pass_ms(unsigned ms)
 
 /* ---- calling ------------------------------------------------------------- */
 
-/* The member has no message to send, because a learner requests no votes. */
-TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal)
+/* The member has no message to send, because a learner requests no votes. If _i
+ * is 1, member 2 leaves the list before its rejection has arrived. */
+TEST(C11_member_without_a_leader_connects_and_learns_of_its_removal, .runs = 2)
 {
     build_node(1);
+    if (_i == 1) {
+        peers_flush(me.peers);
+        peers_set_members(me.peers, NULL, 0);
+    }
     other_rejects = ST_MEMBER_REMOVED;
     until(rejected != 0);
     ck_assert_int_eq(rejected, PEERS_REMOVED);
@@ -233,11 +238,15 @@ TEST(F6_address_is_named_only_for_a_member_with_a_key)
     two.peer_key[0] = 2; /* Nobody can replace a key that is known. */
     peers_bootstrap(me.peers, &two, 1);
     ck_assert_uint_eq(peers_key_of(me.peers, 2).data[0], 1);
+    peers_set_members(me.peers, NULL, 0);
+    peers_hello(me.peers, 2, &hello);
+    ck_assert_str_eq(hello.to_address, "");
 }
 
 TEST(C11_member_that_applied_nothing_connects_to_members_in_its_log)
 {
     build_node(0);
+    ck_assert(!peers_needs_member_list(me.peers));
     other_rejects = ST_MEMBER_REMOVED;
     until(rejected == PEERS_REMOVED);
 }
@@ -300,10 +309,14 @@ TEST(C11_member_without_a_list_asks_for_one_until_it_has_a_leader)
 {
     char *url = other_url;
     const struct member two = {.id = 2, .peer_urls = &url, .n_peer_urls = 1};
+    struct quorum *q;
 
     start_node(&(struct raft_start){0});
     peers_bootstrap(me.peers, &two, 1);
     until(peers_is_linked(me.peers, 2));
+    q = quorum_new(me.node, me.peers, 1, 1000); /* It knows of no voter yet. */
+    ck_assert_ptr_nonnull(strstr(quorum_problem(q), "no quorum: 0 of"));
+    quorum_free(q);
     ck_assert(peers_needs_member_list(me.peers));
     hear_leader();
     ck_assert(!peers_needs_member_list(me.peers));
@@ -319,6 +332,43 @@ TEST(member_asks_for_an_unknown_key_until_it_has_a_leader)
     ck_assert(peers_needs_member_list(me.peers));
     hear_leader();
     ck_assert(!peers_needs_member_list(me.peers));
+    other_hangs_up();
+    until(!peers_is_linked(me.peers, 2));
+    hear_leader();
+    ck_assert(peers_needs_member_list(me.peers)); /* it has no connection */
+}
+
+/* A FetchReply may have the largest entry. */
+TEST(response_may_exceed_the_default_size_limit)
+{
+    static uint8_t bytes[3 << 20];
+    Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
+
+    build_node(1);
+    until(n_calls == RAFT_STREAMS);
+    hello.cluster = CLUSTER;
+    hello.from = 2;
+    hello.key = (ProtobufCBinaryData){sizeof(bytes), bytes};
+    rpc_call_send(their_stream, &hello.base);
+    rpc_call_fail(their_stream, ST_MEMBER_REMOVED);
+    until(rejected == PEERS_REMOVED);
+}
+
+/* The other member may be overloaded or far away. */
+TEST(slow_handshake_is_abandoned_only_for_a_new_address)
+{
+    char url[] = FAKE_NODE_URL, *urls = url;
+    const struct member moved = {.id = 2, .peer_urls = &urls, .n_peer_urls = 1};
+    struct peers_state s;
+
+    ck_assert_uint_gt(peers_attempt_ms(5000), 3 * 5000);
+    build_node(1);
+    other_hangs = true;
+    pass_ms(3000);
+    ck_assert(peers_state_at(me.peers, 0, &s) && s.failure[0] == '\0');
+    peers_set_members(me.peers, &moved, 1);
+    pass_ms(200);
+    ck_assert_ptr_nonnull(strstr(s.failure, "refused"));
 }
 
 /* ---- no leader, and why -------------------------------------------------- */
@@ -339,6 +389,8 @@ TEST(error_text_without_a_quorum_lists_the_unreachable_members)
              "refused, no response for ",
              other_url + strlen("http://"));
     ck_assert_int_eq(strncmp(quorum_problem(q), text, strlen(text)), 0);
+    ck_assert(!peers_secret_differs(me.peers, 2));
+    ck_assert(!peers_secret_differs(me.peers, 9));
     hear_leader();
     ck_assert_ptr_null(quorum_problem(q));
     quorum_free(q);
@@ -347,12 +399,20 @@ TEST(error_text_without_a_quorum_lists_the_unreachable_members)
 /* The member has joined, and has restarted before it got its first entry. */
 TEST(error_text_without_a_list_of_members_names_the_flag)
 {
+    char *urls[] = {other_url, (char *)"invalid"};
+    const struct member list[] = {
+        {.id = 10, .peer_urls = &urls[0], .n_peer_urls = 1},
+        {.id = 11, .peer_urls = &urls[1], .n_peer_urls = 1},
+        {.id = 12}};
     struct quorum *q;
 
     start_node(&(struct raft_start){0});
     q = quorum_new(me.node, me.peers, 1, 1000);
     ck_assert_ptr_nonnull(
         strstr(quorum_problem(q), "--initial-cluster must include"));
+    peers_bootstrap(me.peers, list, ARRAY_LENGTH(list));
+    ck_assert_ptr_nonnull(
+        strstr(quorum_problem(q), "0 of 1 voting members reachable; a ("));
     quorum_free(q);
 }
 
@@ -463,6 +523,21 @@ TEST(last_message_of_a_dead_leader_does_not_hide_its_loss)
     until(!raft_has_active_leader(node_raft(me.node))); /* without any tick */
 }
 
+/* The channel keeps a lookup of the host name that outlasts one attempt. */
+TEST(transient_error_does_not_replace_the_channel)
+{
+    struct rpc_stats stats;
+    struct caller x;
+
+    build_node(1);
+    other_rejects = ST_STOPPED;
+    call_with_hello(&x, 2, CLUSTER, other_url);
+    until(x.answered && n_calls >= 3);
+    rpc_server_get_stats(other, &stats);
+    ck_assert_uint_eq(stats.connections, 1);
+    rpc_channel_free(x.channel);
+}
+
 static bool is_accepted(struct caller *x)
 {
     call(x, 2, CLUSTER);
@@ -470,23 +545,80 @@ static bool is_accepted(struct caller *x)
     return x->answered;
 }
 
-/* After a power failure, the connection of the old process stays open. */
+/* The leader hangs in the middle of a large append. */
+TEST(B13_incomplete_message_is_a_liveness_signal_only_while_it_grows)
+{
+    static uint8_t bytes[2000000];
+    Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
+    struct caller x;
+
+    build_node(1);
+    until(n_calls == RAFT_STREAMS);
+    incarnation = 1;
+    ck_assert(is_accepted(&x));
+    batch.messages = &(ProtobufCBinaryData){sizeof(bytes), bytes};
+    batch.n_messages = 1;
+    rpc_call_send(x.call, &batch.base);
+    turn();
+    other_hangs = true;
+    hear_leader();
+    wait_until(!raft_has_active_leader(node_raft(me.node)),
+               (node_tick(me.node), turn()));
+    ck_assert(peers_is_linked(me.peers, 2)); /* no ping has timed out */
+    rpc_channel_free(x.channel);
+}
+
+/* After a power failure, the connection of the old process stays open. But a
+ * process that is only slow must have time to respond to a ping. */
 TEST(F6_new_process_of_a_member_replaces_one_that_no_longer_responds)
 {
     struct caller old, new;
+    uint64_t began_ms;
 
     build_node(1);
+    until(n_calls == RAFT_STREAMS);
     incarnation = 1;
     ck_assert(is_accepted(&old));
     incarnation = 2;
-    ck_assert(!is_accepted(&new));
-    rpc_channel_free(new.channel);
     other_hangs = true;
+    pass_ms(10);
+    began_ms = clock_ms();
     wait_until(is_accepted(&new),
                (rpc_channel_free(new.channel), pass_ms(500)));
+    ck_assert_uint_ge(clock_ms() - began_ms, 2000);
     other_hangs = false;
     assert_rejected(&old, ST_STOPPED);
     rpc_channel_free(new.channel);
+}
+
+/* Does the member try to send a Raft message to `to`, while that is down? */
+static bool tries_to_send(raft_id to)
+{
+    const struct raft_message m = {.type = RAFT_HEARTBEAT, .from = 1, .to = to};
+    struct peers_state before, after;
+
+    ck_assert(peers_state_at(me.peers, 0, &before));
+    peers_send(me.peers, &m, 1);
+    ck_assert(peers_state_at(me.peers, 0, &after));
+    return after.n_unsent > before.n_unsent;
+}
+
+/* The member that has rejected this process stops, and later this process is
+ * paused. */
+TEST(F6_rejections_as_a_duplicate_count_only_while_they_continue)
+{
+    build_node(1);
+    other_rejects = ST_DUPLICATE_MEMBER;
+    until(!tries_to_send(2));
+    other_rejects = ST_STOPPED;
+    until(tries_to_send(2));
+    ck_assert(!tries_to_send(3));
+    other_rejects = ST_DUPLICATE_MEMBER;
+    until(!tries_to_send(2) || rejected != 0);
+    test_clock_advance(PEERS_DUPLICATE_MS);
+    n_calls = 0;
+    until(n_calls >= 2);
+    ck_assert_int_eq(rejected, 0);
 }
 
 static void keep_members(void)
@@ -636,7 +768,7 @@ TEST(connected_member_is_not_tried_at_another_address)
     struct caller x;
 
     build_node(1);
-    other_rejects = ST_NOT_A_MEMBER;
+    other_rejects = ST_STOPPED;
     until(n_calls == 1);
     other_rejects = ST_OK;
     until(n_calls == 1 + RAFT_STREAMS && peers_is_linked(me.peers, 2));

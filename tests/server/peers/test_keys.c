@@ -196,6 +196,7 @@ TEST(key_seen_at_a_members_address_is_accepted_if_none_is_published)
     trust_record_server(a.tls.trust, address, channel);
     rpc_channel_free(channel);
     ck_assert_int_ne(call(NULL, &channel), GRPC_OK); /* this shows no key */
+    ck_assert(!trust_check_server(a.tls.trust, (struct slice){0}, channel));
     trust_record_server(a.tls.trust, address, channel);
     rpc_channel_free(channel);
     ck_assert_int_eq(call(a.tls.tls, &channel), GRPC_OK);
@@ -388,6 +389,8 @@ TEST(one_intact_key_file_is_enough)
         ck_assert(!again.is_saved);
         ck_assert_int_eq(peer_key_save(&again, s.dir), 0); /* repaired */
     }
+    /* A saved key is not written again, because the disk may be full. */
+    ck_assert_int_eq(peer_key_save(&again, "/dev/null"), 0);
     corrupt(&s, "peerkey");
     corrupt(&s, "peerkey.copy");
     ck_assert_int_eq(peer_key_load(&again, s.dir), 0);

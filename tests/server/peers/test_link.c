@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "proto/base/bytes.h"
+#include "server/node/reports/table.h"
 #include "server/peers/trust.h"
 #include "tests/server/fixture/peer_port.h"
 
@@ -176,12 +177,120 @@ TEST(F6_key_that_the_list_lacks_is_learned_at_the_listed_address)
     ck_assert_uint_eq(peers_level_of(peer_ports[0].peers, 2), LEVEL_MAX);
 }
 
+static raft_id asked_id;
+
+static void check_address(struct rpc_call *c, const ProtobufCMessage *m)
+{
+    enum status st = peers_check_address(peer_ports[0].peers, asked_id, c);
+
+    (void)m;
+    rpc_call_fail(c, st == ST_OK ? ST_STOPPED : st);
+}
+
+/* Start member 1 with a list of the members 1 and 2 that has no keys. */
+static void start_without_keys(void)
+{
+    static const struct rpc_method method = {
+        .path = "/pawl.peer.v1.Peer/Identify",
+        .request = &pawl__peer__v1__identify_request__descriptor,
+        .on_message = check_address};
+    struct member list[] = {peer_members[0], peer_members[1]};
+
+    memset(list[0].peer_key, 0, sizeof(list[0].peer_key));
+    memset(list[1].peer_key, 0, sizeof(list[1].peer_key));
+    peer_ports[0].config.removed_contact_ms = 60000;
+    start_with(0, list, 2, true);
+    rpc_server_add(peer_ports[0].server, &method, 1, NULL);
+}
+
+/* Does member 1 take this server for the one at the address of member id? */
+static bool is_at_address(raft_id server, raft_id id)
+{
+    const Pawl__Peer__V1__IdentifyRequest rq =
+        PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
+
+    asked_id = id;
+    return peer_port_call(server, 1, "Identify", &rq.base).status == ST_STOPPED;
+}
+
+/* The server sends member 1 a Hello as member id, with the URL of server 4. */
+static enum status send_hello(raft_id server, raft_id id)
+{
+    Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
+    Pawl__Peer__V1__Hello hello;
+    struct peer_call call;
+    enum status st;
+
+    peers_hello(peer_ports[0].peers, 1, &hello); /* It names the wrong key. */
+    hello.from = id;
+    hello.peer_urls = peer_members[3].peer_urls;
+    batch.hello = &hello;
+    peer_port_start(&call, server, 1, "Raft", &batch.base);
+    peer_ports_until(call.is_closed || call.response != NULL);
+    st = call.status;
+    rpc_channel_free(call.channel);
+    return st;
+}
+
+/* The other servers have no services, as during their startup. */
+TEST(F6_key_at_an_address_counts_only_while_that_address_is_listed)
+{
+    struct member list[] = {peer_members[2], peer_members[1], peer_members[3]};
+    struct peers *p;
+
+    start_without_keys();
+    p = peer_ports[0].peers;
+    wait_until(is_at_address(2, 2), idle(100));
+    peers_set_members(p, list, 2);
+    wait_until(is_at_address(3, 3), idle(100));
+    applier_load_removed(peer_ports[0].node.applier, 2);
+    peers_set_members(p, list, 1);
+    ck_assert(!peers_needs_member_list(p));
+    ck_assert_int_eq(send_hello(4, 3), ST_UNKNOWN_MEMBER_KEY);
+    ck_assert(peers_needs_member_list(p));
+    ck_assert_int_eq(send_hello(3, 3), ST_OK);
+    ck_assert(knows_key(0, 3));
+    /* Member 1 calls the removed member, and the address in that Hello. Then
+     * new members get these two addresses. */
+    idle(500);
+    list[1].id = 9;
+    peers_set_members(p, list, 3);
+    ck_assert(!is_at_address(2, 9) && !is_at_address(4, 4));
+    wait_until(is_at_address(2, 9) && is_at_address(4, 4), idle(100));
+}
+
+/* Server 2 only responds, and its list has only the members 1 and 3. If _i is
+ * 1, member 1 expects another key of member 2. */
+TEST(F6_keys_are_learned_only_from_the_response_of_a_member, .runs = 2)
+{
+    const struct member list[] = {peer_members[0], peer_members[2]};
+    const struct member wrong = {.id = _i == 0 ? 1 : 2, .peer_key = {1}};
+
+    start_without_keys();
+    peers_bootstrap(peer_ports[0].peers, &wrong, 1);
+    start_with(1, list, 2, true);
+    peers_flush(peer_ports[0].peers);
+    wait_until(is_at_address(2, 2), peer_ports_settle());
+    ck_assert(knows_key(0, 1));
+    ck_assert(knows_key(0, 2) == (_i == 0) && knows_key(0, 3) == (_i == 0));
+}
+
+static bool has_report_of_2(size_t port)
+{
+    const struct member_report *r =
+        node_report_of(peer_ports[port].node.node, 2);
+
+    return r != NULL && r->last->is_disk_full;
+}
+
 /* Member 2 has not applied the entry that adds member 3. Member 1 has applied
  * it while they were connected, or member 2 has it in its log. */
 TEST(C11_member_with_an_old_list_accepts_a_new_member, .runs = 2)
 {
     struct peer_call call;
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
+    Pawl__Peer__V1__Report report = PAWL__PEER__V1__REPORT__INIT;
+    struct member without_key = peer_members[2];
 
     start(0, 0);
     start_with(1, peer_members, _i == 0 ? 2 : 3, _i == 0);
@@ -192,13 +301,22 @@ TEST(C11_member_with_an_old_list_accepts_a_new_member, .runs = 2)
         peer_port_start(&call, 2, 3, "Raft", &batch.base);
         peer_ports_until(call.is_closed);
         ck_assert(!peers_is_server(peer_ports[1].peers, 3, call.channel));
+        peers_set_members(peer_ports[1].peers, peer_members, 3);
+        peers_set_members(peer_ports[1].peers, peer_members, 2);
+        ck_assert(!peers_is_server(peer_ports[1].peers, 3, call.channel));
         rpc_channel_free(call.channel);
+        memset(without_key.peer_key, 0, sizeof(without_key.peer_key));
+        applier_load_member(peer_ports[0].node.applier, &without_key);
+        idle(300);
         applier_load_member(peer_ports[0].node.applier, &peer_members[2]);
         wait_until(knows_key(1, 3), idle(100));
     }
     ck_assert(knows_key(1, 3));
     start_with(2, peer_members, 3, true);
     wait_until(is_linked(1, 3) && is_linked(2, 2), idle(100));
+    report.is_disk_full = true;
+    wait_until(has_report_of_2(0) && has_report_of_2(2),
+               (peers_report(peer_ports[1].peers, &report), idle(100)));
 }
 
 /* The third server runs on a copy of the data directory of member 2. Member 4
@@ -261,6 +379,16 @@ TEST(hello_has_the_level_of_the_cluster_and_says_whether_it_has_data)
     ck_assert(hello.has_data);
 }
 
+static unsigned n_hellos;
+
+static void read_hello(void *context, const Pawl__Peer__V1__Hello *h,
+                       const char *address)
+{
+    (void)context;
+    ck_assert_msg(h != NULL, "%s", address);
+    n_hellos++;
+}
+
 /* Each caller sends its Hello, and a heartbeat from `sender`. */
 static const struct caller {
     raft_id id, sender;
@@ -288,6 +416,7 @@ TEST(message_counts_only_if_its_sender_has_sent_a_valid_hello,
     Pawl__Peer__V1__Hello hello;
     struct peer_call call;
 
+    peer_ports[0].config.on_hello = read_hello;
     start(0, 0);
     peers_hello(peer_ports[0].peers, 1, &hello);
     hello.from = c->id;
@@ -301,15 +430,9 @@ TEST(message_counts_only_if_its_sender_has_sent_a_valid_hello,
     peer_port_start(&call, 2, 1, "Raft", &batch.base);
     peer_ports_until(call.is_closed || call.response != NULL);
     ck_assert_int_eq(call.status, c->status);
+    ck_assert_uint_eq(n_hellos, 1); /* Any Hello may reveal a split brain. */
     ck_assert((term_of(1) == TERM) == (c->status == ST_OK && c->id == m.from));
     rpc_channel_free(call.channel);
-}
-
-static void read_hello(void *context, const Pawl__Peer__V1__Hello *h,
-                       const char *address)
-{
-    (void)context;
-    ck_assert_msg(h != NULL, "%s", address);
 }
 
 TEST(stream_without_a_hello_is_rejected_and_gets_no_response)

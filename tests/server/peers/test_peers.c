@@ -28,6 +28,8 @@ static char leader_address[40];
 static bool leader_answers; /* with a Hello */
 static bool leader_omits_hello;
 static bool leader_accepts_raft;
+static bool leader_rejects_streams, leader_is_busy;
+static unsigned n_rejected; /* streams */
 static bool is_numbered; /* appends and requests must arrive as 1, 2, 3, ... */
 static unsigned n_appends, n_heartbeats;
 static unsigned n_before_heartbeat; /* appends before it */
@@ -80,6 +82,12 @@ static void iterate_without_time(void)
     rpc_loop_flush(me.loop);
 }
 
+static void turn(void)
+{
+    event_base_loop(me.base, EVLOOP_ONCE);
+    rpc_loop_flush(me.loop);
+}
+
 static void tick(void)
 {
     hear_of_leader();
@@ -89,6 +97,26 @@ static void tick(void)
 
 /* ---- the leader ---------------------------------------------------------- */
 
+static void reject(struct rpc_call *c)
+{
+    n_rejected++;
+    rpc_call_finish(c, GRPC_FAILED_PRECONDITION, "pawl: not on this one");
+}
+
+static void respond_busy(struct rpc_call *c, const Pawl__Peer__V1__Forward *to)
+{
+    Pawl__Peer__V1__ForwardReply reply = PAWL__PEER__V1__FORWARD_REPLY__INIT;
+    Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
+    Pawl__Peer__V1__ForwardResult *items = &result;
+
+    result.request = to->request;
+    result.term = to->term;
+    result.status = PAWL__PEER__V1__FORWARD_STATUS__FORWARD_BUSY;
+    reply.items = &items;
+    reply.n_items = 1;
+    rpc_call_send(c, &reply.base);
+}
+
 static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
 {
     const Pawl__Peer__V1__ForwardRequest *rq =
@@ -96,6 +124,10 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
     Pawl__Peer__V1__ForwardReply reply = PAWL__PEER__V1__FORWARD_REPLY__INIT;
     Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
 
+    if (leader_rejects_streams) {
+        reject(c);
+        return;
+    }
     hello.cluster = CLUSTER;
     hello.from = LEADER;
     hello.to = 1;
@@ -109,6 +141,9 @@ static void on_request(struct rpc_call *c, const ProtobufCMessage *m)
             const Pawl__Peer__V1__Forward *item = rq->items[i];
 
             n_proposals++;
+            if (leader_is_busy) {
+                respond_busy(c, item);
+            }
             ck_assert(!is_numbered || (item->request == n_proposals &&
                                        item->propose.data[0] == n_proposals));
         } else if (rq->items[i]->what_case ==
@@ -142,7 +177,7 @@ static void on_raft_batch(struct rpc_call *c, const ProtobufCMessage *m)
     Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
 
     if (!leader_accepts_raft) {
-        rpc_call_finish(c, GRPC_FAILED_PRECONDITION, "pawl: not on this one");
+        reject(c);
         return;
     }
     if (batch->hello != NULL) {
@@ -234,6 +269,11 @@ TEST(B15_write_is_sent_later_if_the_leader_refuses_the_connection)
                iterate_without_time()); /* on its way */
     wait_until(put.proposal.state == PROPOSAL_WAITING,
                iterate_without_time()); /* and back */
+    node_tick(me.node); /* It is too early for another connection attempt. */
+    node_iteration(me.node);
+    ck_assert_int_eq(put.proposal.state, PROPOSAL_SENT);
+    peers_flush(me.peers);
+    ck_assert_int_eq(put.proposal.state, PROPOSAL_WAITING);
     leader_listens(leader_address);
     wait_until(n_proposals > 0, tick());
     ck_assert_uint_eq(n_proposals, 1);
@@ -280,10 +320,30 @@ TEST(requests_are_sent_after_the_leader_has_sent_its_hello)
     wait_until(n_hellos == 1, iterate_without_time());
     iterate_without_time();
     ck_assert_uint_eq(n_proposals, 0);
+    test_clock_advance(500);
     leader_is_gone();
     leader_listens(leader_address);
+    wait_until(put.proposal.state == PROPOSAL_WAITING, iterate_without_time());
     leader_answers = true;
     wait_until(n_proposals == 1, tick());
+}
+
+/* The node is freed before the peers. */
+TEST(member_stops_while_a_request_waits_for_the_hello)
+{
+    leader_answers = false;
+    hear_of_leader();
+    propose();
+    wait_until(n_hellos == 1, iterate_without_time());
+}
+
+TEST(write_fails_with_the_error_of_the_leader)
+{
+    leader_is_busy = true;
+    hear_of_leader();
+    propose();
+    wait_until(put.done == 1, iterate_without_time());
+    ck_assert_int_eq(put.st, ST_TOO_MANY_REQUESTS);
 }
 
 TEST(server_that_responds_without_a_hello_gets_no_requests)
@@ -534,6 +594,7 @@ TEST(B15_responses_use_the_stream_of_the_requests)
     wait_until(newer.n_hellos == 1, iterate_without_time());
     given_up = ask(channel, &older);
     wait_until(older.n_hellos == 1, iterate_without_time());
+    rpc_call_cancel(their_stream);
     rpc_call_cancel(given_up);
     rpc_call_send(live, &again.base);
     wait_until(newer.n_answers > 0,
@@ -548,17 +609,20 @@ TEST(B15_responses_use_the_stream_of_the_requests)
         ck_assert(i == 1 || newer.n_answers == n_answers + 1);
         n_answers = newer.n_answers;
     }
+    /* A response is dropped if its stream has ended. */
+    peers_stop(me.peers);
+    peers_forward_reply(me.peers, LEADER, &result);
+    (void)ask(channel, &older);
+    wait_until(older.n_hellos == 2, turn());
+    result.request = 3;
+    peers_forward_reply(me.peers, LEADER, &result);
+    wait_until(older.last == 3, iterate_without_time());
+    ck_assert_uint_eq(older.n_answers, 1);
     rpc_channel_free(channel);
     rpc_server_free(server);
 }
 
 /* ---- lost logs ----------------------------------------------------------- */
-
-static void turn(void)
-{
-    event_base_loop(me.base, EVLOOP_ONCE);
-    rpc_loop_flush(me.loop);
-}
 
 TEST(F6_rejected_member_uses_a_new_connection)
 {
@@ -569,6 +633,15 @@ TEST(F6_rejected_member_uses_a_new_connection)
     wait_until(stats.connections >= 3,
                (peers_send(me.peers, &m, 1), iterate_without_time(),
                 rpc_server_get_stats(leader, &stats)));
+    /* The same applies to the three other streams. */
+    leader_accepts_raft = true;
+    wait_until(peers_is_linked(me.peers, LEADER), iterate_without_time());
+    leader_accepts_raft = false;
+    leader_rejects_streams = true;
+    wait_until(n_rejected >= 20,
+               (iterate_without_time(), test_clock_advance(10)));
+    rpc_server_get_stats(leader, &stats);
+    ck_assert_uint_gt(stats.connections, n_rejected);
 }
 
 /* ---- two processes of one member ----------------------------------------- */
