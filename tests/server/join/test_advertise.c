@@ -4,6 +4,7 @@
 #include "server/join/advertise.h"
 
 #include "server/base/logger.h"
+#include "server/node/member.h"
 #include "server/state/members.h"
 #include "tests/server/fixture/fake_node.h"
 
@@ -13,16 +14,19 @@ static const struct move {
     const char *url;    /* on which the member listens now */
     bool is_advertised; /* it is also in --initial-advertise-peer-urls */
     bool has_moved;
+    const char *listed; /* NULL: LISTED */
 } moves[] = {
-    {LISTED, true, false},
-    {"http://10.0.0.2:2380", true, true},
-    {"http://10.0.0.2:2380", false, true},
-    {"http://0.0.0.0:2381", false, true},
-    {"http://0.0.0.0:2380", false, false},
-    {"http://[::]:2380", false, false},
-    {"https://10.0.0.1:2380", false, false},
-    {"http://name:2380", false, false},
-    {"http://name:2380", true, true},
+    {LISTED, true, false, NULL},
+    {"http://10.0.0.2:2380", true, true, NULL},
+    {"http://10.0.0.2:2380", false, true, NULL},
+    {"http://0.0.0.0:2381", false, true, NULL},
+    {"http://0.0.0.0:2380", false, false, NULL},
+    {"http://[::]:2380", false, false, NULL},
+    {"https://10.0.0.1:2380", false, false, NULL},
+    {"http://name:2380", false, false, NULL},
+    {"http://name:2380", true, true, NULL},
+    {LISTED, false, false, "http://name:2380"},
+    {"http://0.0.0.0:2380,http://0.0.0.0:2381", false, false, NULL},
 };
 
 /* The member is alone, is one of two, or has no member list yet. */
@@ -30,7 +34,8 @@ TEST(only_a_sole_member_that_has_moved_updates_its_url,
      .runs = 3 * ARRAY_LENGTH(moves))
 {
     const struct move *move = &moves[_i / 3];
-    const struct initial_member listed[2] = {{.peer_url = LISTED}};
+    const char *old_url = move->listed != NULL ? move->listed : LISTED;
+    const struct initial_member listed[2] = {{.peer_url = old_url}};
     const size_t n_voters = (size_t)_i % 3;
     char *url = (char *)move->url;
     const struct member self = {.id = 1, .peer_urls = &url, .n_peer_urls = 1};
@@ -48,7 +53,10 @@ TEST(only_a_sole_member_that_has_moved_updates_its_url,
     for (; f.now_ms < 5000; f.now_ms += 50) {
         if (!advertise.is_done) {
             advertise_check(&advertise, f.node, &options, &self);
-            ck_assert(n_voters == 1 || node_pending_proposals(f.node) == 0);
+            ck_assert(node_pending_proposals(f.node) == 0 ||
+                      (node_leads_and_has_applied(f.node) && move->has_moved));
+            /* A member of a larger cluster needs time to catch up. */
+            ck_assert(n_voters == 1 || !advertise.is_done || f.now_ms > 1000);
         }
         node_tick(f.node);
         (void)node_iteration(f.node);
@@ -57,7 +65,7 @@ TEST(only_a_sole_member_that_has_moved_updates_its_url,
     ck_assert(advertise.is_done == (n_voters > 0));
     ck_assert(n_voters == 0 ||
               member_has_url(applier_member_set(f.applier)->list,
-                             n_voters == 1 && move->has_moved ? url : LISTED));
+                             n_voters == 1 && move->has_moved ? url : old_url));
     fake_node_release(&f);
 }
 

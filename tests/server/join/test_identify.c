@@ -257,6 +257,8 @@ TEST(F6_only_the_server_at_its_address_can_have_a_member_replaced, .first = 2,
     connect_to(2);
     connect_to(3);
     ck_assert_ptr_nonnull(ask((raft_id)_i, rq));
+    /* An unknown key may mean that this member's list is outdated. */
+    ck_assert(peers_needs_member_list(services[0].peers) == (_i != 2));
     rq.rejoin = true;
     peer_port_start(&c, (raft_id)_i, 1, "Identify", &rq.base);
     peer_ports_until(forwarded_change != NULL || c.is_closed);
@@ -275,6 +277,34 @@ TEST(F6_only_the_server_at_its_address_can_have_a_member_replaced, .first = 2,
     rpc_channel_free(c.channel);
     peer_ports_settle();
     ck_assert_uint_eq(node_pending_proposals(services[0].node), 0);
+}
+
+/* _i: the member has never run (0), the request repeats its URL (1), or the
+ * leader does not respond. */
+TEST(F6_request_to_rejoin_ends_although_it_replaces_no_member, .runs = 3)
+{
+    char *urls[] = {peer_members[1].peer_urls[0], peer_members[1].peer_urls[0]};
+    struct fake_node *f = &peer_ports[0].node;
+    request rq = request_of(2);
+    struct peer_call c;
+
+    memset(peer_members[1].peer_key, _i, PEER_KEY_BYTES);
+    append_members(peer_members, 3);
+    f->env.forward = note_change;
+    run_member(1);
+    peer_port_receive(1, 3, (struct raft_message){.type = RAFT_HEARTBEAT});
+    connect_to(2);
+    rq.rejoin = true;
+    rq.peer_urls = urls;
+    rq.n_peer_urls = _i == 1 ? 2 : 1;
+    peer_port_start(&c, 2, 1, "Identify", &rq.base);
+    peer_ports_until(forwarded_change != NULL || c.is_closed);
+    ck_assert((forwarded_change != NULL) == (_i == 2));
+    f->now_ms += 60000;
+    node_tick(f->node);
+    peer_ports_until(c.is_closed);
+    ck_assert((c.status == ST_OK) == (_i < 2));
+    rpc_channel_free(c.channel);
 }
 
 /* ---- the requests of a running member ------------------------------------ */
@@ -313,6 +343,22 @@ TEST(member_without_a_list_takes_the_newest_one_of_its_own_cluster, .first = 2,
     run_member(OUTSIDER);
     run_round();
     ck_assert(knows_key_of(2) && knows_key_of(9) && !knows_key_of(10));
+}
+
+TEST(member_without_a_list_asks_again_after_a_slow_round_without_responses)
+{
+    const struct identify_round *first;
+
+    run_member(1);
+    identify_tick(&services[0]);
+    first = services[0].round;
+    test_clock_advance(1000);
+    identify_tick(&services[0]);
+    ck_assert(first != NULL && services[0].round == first);
+    run_round();
+    run_round();
+    identify_tick(&services[0]);
+    ck_assert_ptr_null(services[0].round); /* it pauses between two rounds */
 }
 
 /* An old address in the flags may belong to an attacker by now. */

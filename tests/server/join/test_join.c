@@ -19,9 +19,10 @@ struct other {
     raft_id id;
     bool is_up, has_data, reports_removal;
     bool has_other_flags;
-    bool waits;        /* without data: it has no request for a new cluster */
-    bool lacks_leader; /* with data: it cannot get a read index */
-    bool member_ran;   /* with data: member has published its client URLs */
+    bool waits;         /* without data: it has no request for a new cluster */
+    bool lacks_leader;  /* with data: it cannot get a read index */
+    bool member_ran;    /* with data: member has published its client URLs */
+    bool has_compacted; /* with data: it lacks the bootstrap entries */
     uint64_t backup_hash;
     uint8_t key;      /* each byte of its own; with data: of that of member */
     uint64_t cluster; /* with data: is added to CLUSTER */
@@ -81,7 +82,8 @@ static void on_identify(struct rpc_call *c, const ProtobufCMessage *m)
     listed.peer_key = rs.key;
     rs.members = &list;
     rs.bootstrap_entries = &entry;
-    rs.n_members = rs.n_bootstrap_entries = o->has_data && o->member != 0;
+    rs.n_members = o->has_data && o->member != 0;
+    rs.n_bootstrap_entries = o->has_compacted ? 0 : rs.n_members;
     rpc_call_reply(c, &rs.base);
     if (o->after != NULL) {
         o->after(o);
@@ -189,7 +191,7 @@ static enum join_outcome run(void)
     ck_assert(outcome != JOIN_DONE || result.cluster_id == CLUSTER ||
               others[0].was_announced);
     ck_assert(outcome != JOIN_DONE || result.bootstrap.n > 0 ||
-              others[0].was_linearizable);
+              others[0].has_compacted || others[0].was_linearizable);
     return outcome;
 }
 
@@ -259,6 +261,36 @@ TEST(F6_only_the_lowest_id_creates_the_bootstrap_entry_and_others_copy_it)
     ck_assert_uint_eq(result.member_id, 2);
     ck_assert(slice_equal(slice_of_buffer(&result.bootstrap.entries[0]),
                           slice_of_buffer(&entries.entries[0])));
+}
+
+/* Each bit of _i is for a server that has compacted its log. */
+TEST(initial_member_needs_no_leader_and_takes_the_entries_that_exist, .runs = 4)
+{
+    prepare(2);
+    for (int i = 0; i < 2; i++) {
+        give_data(&others[i], 2, OWN_KEY);
+        others[i].lacks_leader = true;
+        others[i].has_compacted = (_i >> i & 1) != 0;
+    }
+    ck_assert_int_eq(run(), JOIN_DONE);
+    ck_assert_uint_eq(result.bootstrap.n, _i < 3);
+}
+
+/* A search by time needs it. _i: the restore had --exact-bump. */
+TEST(J7_first_revision_after_a_restore_has_the_current_time, .runs = 2)
+{
+    const struct buffer *entry = &result.bootstrap.entries[1];
+    const time_t began_s = time(NULL);
+    Pawl__Command__V1__Command *c;
+
+    prepare(1);
+    config.restored.revision = 5;
+    config.restored.skip =
+        _i == 1 ? BOOTSTRAP_SKIP_ONE : BOOTSTRAP_SKIP_TO_CLOCK;
+    ck_assert_int_eq(run(), JOIN_DONE);
+    c = pawl__command__v1__command__unpack(NULL, entry->size, entry->data);
+    ck_assert_int_ge(c->time, began_s);
+    pawl__command__v1__command__free_unpacked(c, NULL);
 }
 
 /* A member with term 0 accepts any term of the cluster that it joins (A19). */
@@ -514,9 +546,19 @@ TEST(F6_key_that_only_one_member_knows_shows_that_the_log_was_lost, .runs = 2)
     ck_assert_int_eq(run(), JOIN_WAITING);
 }
 
-TEST(server_that_no_member_lists_waits_for_its_addition_and_then_fails)
+/* The wait begins again after the member was down (_i is 0), or has listed this
+ * server. */
+TEST(server_that_no_member_lists_waits_for_its_addition_and_then_fails,
+     .runs = 2)
 {
     prepare(2);
+    give_data(&others[0], 0, 0);
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    others[0].is_up = _i == 1;
+    identify.bootstrap_requested = false;
+    give_data(&others[0], 12, 9);
+    ck_assert_int_eq(run(), JOIN_WAITING);
+    others[0].is_up = true;
     give_data(&others[0], 0, 0);
     test_clock_advance(60000);
     ck_assert_int_eq(run(), JOIN_WAITING);

@@ -33,6 +33,7 @@ enum {
 };
 
 static unsigned situation;
+static uint64_t cookie = COOKIE;
 
 static bool has_any(unsigned flags)
 {
@@ -77,7 +78,7 @@ static void start(unsigned flags)
     fake_node_init(&me, 1);
     log = fake_node_first_log(&me.arena, NULL, 1);
     bootstrap_encode(voters, has_any(LACKS_LEADER) ? 2 : 1,
-                     (struct cluster_identity){.cookie = COOKIE},
+                     (struct cluster_identity){.cookie = cookie},
                      &configuration);
     entries[0] = log.entries[0];
     entries[0].data = configuration.data;
@@ -113,7 +114,7 @@ static void receive_hello(void)
     Pawl__Peer__V1__Hello h = PAWL__PEER__V1__HELLO__INIT;
 
     h.cluster = has_any(SAME_CLUSTER) ? CLUSTER : CLUSTER + 1;
-    h.cookie = has_any(LACKS_COOKIE) ? COOKIE + 1 : COOKIE;
+    h.cookie = has_any(LACKS_COOKIE) ? cookie + 1 : cookie;
     h.from = has_any(IS_LISTED) ? voters[0].id : 9;
     h.has_data = !has_any(PEER_IS_EMPTY);
     h.token_hash =
@@ -202,7 +203,29 @@ TEST(F06_member_continues_if_the_peer_has_gone_before_its_decision)
     start(0);
     receive_hello();
     splitbrain.foreign_peer_ms -= 60000;
+    ck_assert(!stops() && !splitbrain_is_waiting(&splitbrain));
+}
+
+TEST(F06_removed_member_or_a_missing_cookie_proves_no_rollback, .runs = 2)
+{
+    cookie = _i == 1 ? 0 : COOKIE;
+    start(SAME_CLUSTER);
+    if (_i == 0) {
+        members_put_removed((struct members *)applier_member_set(me.applier),
+                            9);
+    }
+    receive_hello();
     ck_assert(!stops());
+}
+
+TEST(F06_further_hello_does_not_disturb_a_decision)
+{
+    start(0);
+    receive_hello();
+    ck_assert(!splitbrain_tick(&splitbrain));
+    receive_hello();
+    settle();
+    ck_assert(stops());
 }
 
 TEST(F06_first_clients_wait_until_a_suspicion_is_decided)

@@ -1,10 +1,11 @@
 /* test_recovery.c - a member without a state, and a disk that stalls. */
 #include "server/node/recovery.h"
 
+#include "server/node/internal.h"
 #include "tests/server/fixture/fake_node.h"
 
 static struct fake_node nodes[3];
-static unsigned n_requests[3];
+static char asked[16]; /* the receivers of the requests, as digits */
 static raft_id receiver, delegated_to;
 
 static void forward(void *from, raft_id to, const Pawl__Peer__V1__Forward *item)
@@ -19,13 +20,13 @@ static void reply(void *from, raft_id to,
     node_on_forward_result(nodes[to - 1].node, item);
 }
 
-/* Only member 3 can send a snapshot. */
+/* Only the fourth and the seventh request are accepted. */
 static bool on_request(void *node, raft_id to, raft_index from)
 {
     ck_assert_uint_eq(from, 1);
-    n_requests[(struct fake_node *)node - nodes]++;
+    asked[strlen(asked)] = (char)('0' + ((struct fake_node *)node)->id);
     receiver = to;
-    return node == &nodes[2];
+    return strlen(asked) == 4 || strlen(asked) == 7;
 }
 
 static void on_delegated(void *node, raft_id to, raft_index installed)
@@ -68,12 +69,17 @@ static void teardown(void)
 
 TEST(F2_member_without_a_state_asks_the_others_until_one_sends_a_snapshot)
 {
-    ck_assert(node_is_recovering(nodes[0].node));
-    for (; n_requests[2] < 3; nodes[0].now_ms += 50) {
-        ck_assert_uint_lt(nodes[0].now_ms, 10000);
-        node_recovery_tick(nodes[0].node, nodes[0].now_ms);
+    struct node *n = nodes[0].node;
+
+    ck_assert(node_is_recovering(n) && node_cannot_apply(n));
+    /* A transfer runs for 2 s and fails. The requests begin 4 s later. */
+    for (; nodes[0].now_ms < 11500; nodes[0].now_ms += 50) {
+        node_expect_snapshot(n, nodes[0].now_ms < 2000 ? 1 : 0);
+        node_recovery_tick(n, nodes[0].now_ms);
     }
-    ck_assert(n_requests[1] == 1 && receiver == 1 && delegated_to == 0);
+    node_delegate_snapshot(nodes[1].node, 3, 0); /* it needs no snapshot */
+    ck_assert_str_eq(asked, "232332");
+    ck_assert(receiver == 1 && delegated_to == 0);
     ck_assert_uint_eq(raft_commit_index(node_raft(nodes[2].node)), 1);
     node_delegate_snapshot(nodes[0].node, 3, 2);
     ck_assert(receiver == 2 && delegated_to == 2);
@@ -91,6 +97,19 @@ TEST(F8_stalled_job_or_lost_files_stop_raft_but_only_the_job_is_a_stall,
     node_check_disk(n, (struct stall){job_hangs ? 1000 : 1, "state"});
     ck_assert(raft_disk_is_stalled(node_raft(n)) == (_i > 0));
     ck_assert(node_disk_is_stalled(n) == job_hangs);
+    n->config.disk_stall_timeouts = 0; /* no limit */
+    node_check_disk(n, (struct stall){1000, "state"});
+    ck_assert(!node_disk_is_stalled(n));
+}
+
+TEST(F3_recovery_ends_with_an_entry_of_the_term_of_the_abstention)
+{
+    struct node *n = nodes[1].node;
+
+    n->abstain_term = applier_term(nodes[1].applier) + 1;
+    ck_assert(node_is_recovering(n));
+    n->abstain_term--;
+    ck_assert(!node_is_recovering(n) && !node_cannot_apply(n));
 }
 
 int main(void)

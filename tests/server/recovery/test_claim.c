@@ -4,7 +4,9 @@
  */
 #include "server/recovery/claim.h"
 
+#include <errno.h>
 #include <stdlib.h>
+#include <sys/fsuid.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -61,11 +63,26 @@ TEST(new_directory_is_writable_for_the_owner_of_its_parent)
     ck_assert(stat(".", &parent) == 0 && stat("member", &child) == 0);
     ck_assert_uint_eq(child.st_uid, parent.st_uid);
     ck_assert(!is_root || seteuid(NOBODY) == 0);
+    ck_assert(succeeds(claim_create_for_owner("/", "other"))); /* no chown */
+    errno = EACCES;
     ck_assert(succeeds(claim_check_writable("member")));
     create("member/raft.db");
     ck_assert_int_eq(chmod("member/raft.db", 0400), 0);
     ck_assert(!succeeds(claim_check_writable("member")));
     ck_assert(!is_root || seteuid(0) == 0);
+}
+
+TEST(directory_that_cannot_be_made_or_given_to_its_owner_is_an_error)
+{
+    create("file");
+    ck_assert(!succeeds(claim_create_for_owner(".", "file/member")));
+    if (geteuid() == 0) {
+        ck_assert(!succeeds(claim_create_for_owner("missing", "first")));
+        ck_assert_int_eq(chmod(".", 0777), 0);
+        (void)setfsuid(NOBODY); /* root loses its right to chown */
+        ck_assert(!succeeds(claim_create_for_owner(".", "second")));
+        (void)setfsuid(0);
+    }
 }
 
 static const char *const files[] = {

@@ -20,6 +20,7 @@
 #include "server/base/files.h"
 #include "server/join/bootstrap.h"
 #include "server/recovery/claim.h"
+#include "server/recovery/inspect.h"
 #include "tests/server/corrupt_dir.h"
 #include "tests/server/faulty_vfs.h"
 #include "tests/server/fixture/state_machine.h"
@@ -155,6 +156,18 @@ TEST(F6_unreadable_directory_is_not_treated_as_empty)
     free(path);
 }
 
+TEST(F6_name_that_cannot_be_checked_is_not_treated_as_missing, .runs = 2)
+{
+    char *path = corrupt_dir_path(_i == 0 ? "state.db" : "wal");
+
+    corrupt_dir_make();
+    remove_here("state.db");
+    ck_assert_int_eq(symlink(path, path), 0);
+    ck_assert_int_eq(datadir_scan(&dir, suite_directory(), NULL),
+                     DATADIR_FAILED);
+    free(path);
+}
+
 /*
  * F2: the flags of a member that has joined give another id than its cluster
  * assigned.
@@ -169,6 +182,7 @@ static void start_as_another_and_repair(void)
     ck_assert_uint_eq(dir.cluster_id, CORRUPT_DIR_CLUSTER);
     ck_assert_int_eq(repair(), DATADIR_OK);
     ck_assert_uint_eq(raft_store_member_id(dir.store), CORRUPT_DIR_SELF);
+    ck_assert_ptr_null(members_find(&dir.others, CORRUPT_DIR_SELF));
 }
 
 TEST(F2_ids_come_from_metadata_if_both_databases_are_corrupt)
@@ -356,6 +370,7 @@ TEST(F4_log_that_lost_a_vote_restarts_in_the_next_term)
         ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
         ck_assert_int_eq(repair(), DATADIR_OK);
         assert_log(CORRUPT_DIR_ENTRIES, terms[i] + 1);
+        ck_assert_uint_eq(dir.log.hard_state.commit, 1);
         ck_assert(abstains());
         datadir_release(&dir);
         suite_cleanup();
@@ -424,6 +439,11 @@ TEST(F4_missing_or_corrupt_metadata_is_written_again)
     ck_assert_int_eq(metadata_read(suite_directory(), &m), SMALLFILE_OK);
     ck_assert_uint_eq(m.term, 2);
     ck_assert_uint_eq(m.voted_for, 3);
+    datadir_release(&dir);
+    m.cluster_id++; /* a term of another cluster does not count */
+    m.term++;
+    ck_assert_int_eq(metadata_write(suite_directory(), &m), 0);
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
 }
 
 /* The record that survives may not be the one with the member's last vote. */
@@ -529,6 +549,25 @@ TEST(F7_full_disk_does_not_count_as_corruption)
         fault = (struct fault){.after = -1};
         datadir_release(&dir);
     }
+}
+
+/* _i: state.db is missing (1), or is empty and its ids are unknown (2). */
+TEST(F7_wal_of_the_state_makes_room_for_the_log, .runs = 3)
+{
+    corrupt_dir_make();
+    make_file(_i == 2 ? "state.db" : "state.db-wal");
+    if (_i > 0) {
+        remove_here(_i == 1 ? "state.db" : "metadata");
+    }
+    faulty_vfs_install();
+    fault = (struct fault){.kinds = FAULT_WRITE, .code = SQLITE_FULL};
+    ck_assert(!datadir_scan(&dir, suite_directory(), FAULTY_VFS));
+    dir.config = corrupt_dir_config();
+    ck_assert(!inspect_metadata(&dir).kind && !inspect_log_file(&dir).kind);
+    ck_assert_int_eq(fault.failed, 1);
+    ck_assert(corrupt_dir_exists("state.db") == (_i != 1));
+    ck_assert(corrupt_dir_exists("state.db-wal") == (_i == 1));
+    ck_assert_int_eq(inspect_state_file(&dir).kind, DIAG_OK);
 }
 
 /*
@@ -844,6 +883,7 @@ TEST(F2_state_whose_corruption_survives_a_rewrite_is_set_aside)
     markers_write(suite_directory(), MARKER_REWRITE_STATE, NULL);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_eq(applier_index(dir.applier), 0);
+    ck_assert(!corrupt_dir_exists("state.db.repairing"));
 }
 
 /* Append a configuration with these voters, and compact the log up to an index,
@@ -898,6 +938,66 @@ TEST(F2_repair_asks_each_other_member_that_a_file_lists, .runs = 3)
     ck_assert_int_eq(repair(), DATADIR_OK);
     ck_assert(members_find(&dir.others, 4) && !members_find(&dir.others, 1));
     ck_assert_uint_eq(dir.log.n_entries, _i == 1 ? 0 : CORRUPT_DIR_ENTRIES + 1);
+}
+
+/* The state lists the members 1 and 2. Each entry lists one further member. */
+TEST(F2_repair_takes_members_only_from_intact_and_newer_configurations)
+{
+    enum { APPLIED, COMMAND, CORRUPT, INVALID, NO_URL, OLD_KEY, KEY, NO_KEY };
+    uint64_t checksum = 0;
+
+    state_machine_init(&machine, NULL, NULL);
+    state_machine_configure(&machine, 2);
+    for (raft_index i = APPLIED; i <= NO_KEY; i++) {
+        struct member m = corrupt_dir_members[1];
+        struct raft_entry e = {.index = i + 1, .term = 1};
+        struct buffer data = {0};
+
+        m.id = 10 + MIN(i, OLD_KEY);
+        m.n_peer_urls = i != NO_URL;
+        m.peer_key[0] = i != NO_KEY ? (uint8_t)i : 0;
+        bootstrap_encode(&m, 1, (struct cluster_identity){0}, &data);
+        e.type = i == COMMAND ? RAFT_ENTRY_COMMAND : RAFT_ENTRY_CONFIG;
+        e.data = data.data;
+        e.size = i == INVALID ? 1 : data.size;
+        e.checksum = checksum =
+            raft_entry_checksum(checksum, &e) + (i == CORRUPT);
+        raft_store_content_append(&dir.salvage.log, &e);
+        buffer_release(&data);
+    }
+    dir.applier = machine.applier;
+    dir.member_id = CORRUPT_DIR_SELF;
+    dir.corruption.kind = DIAG_LOG_MISSING; /* so that no file is read */
+    (void)inspect_salvage(&dir);
+    dir.applier = NULL;
+    state_machine_release(&machine);
+    ck_assert(dir.others.n == 2 && dir.others.list[0].id == 2);
+    ck_assert_uint_eq(dir.others.list[1].peer_key[0], KEY);
+}
+
+/* The state is at entry 2 of term 1. The bits of `all` vary that entry. */
+TEST(F4_state_may_differ_from_its_entry_only_as_a_snapshot_of_another_term)
+{
+    struct raft_entry entries[3] = {{0}};
+    struct datadir d = {.state_path = (char *)"", .log.entries = entries};
+
+    state_machine_init(&machine, NULL, NULL);
+    state_machine_put(&machine, "key", "1", 0);
+    state_machine_put(&machine, "key", "2", 0);
+    d.applier = machine.applier;
+    for (unsigned all = 0; all < 3 << 3; all++) {
+        bool has_term = all & 1, has_checksum = all & 2, is_snapshot = all & 4;
+        bool has_entry = (d.log.n_entries = 1 + (all >> 3)) >= 2;
+
+        entries[1].term = has_term ? 1 : 2;
+        entries[1].checksum = applier_checksum(d.applier) + !has_checksum;
+        d.log_start.installed_index = is_snapshot ? 2 : 0;
+        ck_assert(inspect_log_has_applied(&d, &d.log) ==
+                  (has_entry && has_term));
+        ck_assert((inspect_histories(&d).kind == DIAG_OK) ==
+                  (!has_entry || has_checksum || (is_snapshot && !has_term)));
+    }
+    state_machine_release(&machine);
 }
 
 /* The file stays in place then, because a read error may be transient. _i: the

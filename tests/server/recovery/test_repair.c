@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "proto/base/bytes.h"
+#include "proto/rpc/server.h"
 #include "server/base/logger.h"
 #include "tests/server/fixture/peer_port.h"
 
@@ -326,6 +327,31 @@ TEST(F3_server_with_another_key_cannot_make_a_member_drop_its_tail)
     ck_assert_int_eq(result_of(1), REPAIR_FETCHING);
 }
 
+TEST(F3_late_reply_does_not_drop_the_tail_of_a_repaired_log)
+{
+    run_member(2, 1, true);
+    begin_repair(1, 0, ALL_ENTRIES);
+    peer_ports_settle();
+    test_clock_advance(4 * PEER_ELECTION_MS);
+    peer_ports_iteration(); /* it starts the next request */
+    ck_assert(raft_store_salvage_offer(&servers[0].salvage, original.entries,
+                                       N_ENTRIES));
+    peer_ports_settle();
+    assert_repaired(1);
+}
+
+TEST(repair_that_is_freed_leaves_no_timer_and_no_connection)
+{
+    struct event_base *base = rpc_loop_base(peer_loop);
+    int n_events = event_base_get_num_events(base, EVENT_BASE_COUNT_ADDED);
+
+    begin_repair(1, 0, ALL_ENTRIES);
+    repair_free(servers[0].repair);
+    servers[0].repair = NULL;
+    ck_assert_int_eq(event_base_get_num_events(base, EVENT_BASE_COUNT_ADDED),
+                     n_events);
+}
+
 static void report_removal(struct rpc_call *c, const ProtobufCMessage *m)
 {
     (void)m;
@@ -430,6 +456,18 @@ TEST(reply_has_a_limited_size)
     reply = fetch(2, &hello, original.n_entries).response;
     ck_assert_uint_lt(protobuf_c_message_get_packed_size(&reply->base),
                       2 << 20);
+}
+
+/* The peer port closes other connections soon, even during a long reply. */
+TEST(request_of_a_member_authenticates_its_connection)
+{
+    struct rpc_server *server = peer_ports[1].server;
+
+    server->limits.limits_unauthenticated = true;
+    run_member(2, N_ENTRIES, false);
+    begin_repair(1, 0, ALL_ENTRIES);
+    peer_ports_until(result_of(1) == REPAIR_DONE);
+    ck_assert_uint_eq(server->clients.n, 1);
 }
 
 /* _i: member 1 runs, instead of being repaired. */

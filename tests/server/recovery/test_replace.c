@@ -88,6 +88,7 @@ TEST(D4_old_log_stays_unless_the_new_one_is_complete, .runs = 2)
 
 static long calls_until_failure; /* 0: no call fails */
 static bool has_failed;
+static int failure = EIO;
 
 static bool must_fail(void)
 {
@@ -95,7 +96,7 @@ static bool must_fail(void)
         return false;
     }
     has_failed = true;
-    errno = EIO;
+    errno = failure;
     return true;
 }
 
@@ -143,6 +144,10 @@ TEST(D4_failed_replacement_leaves_the_old_file_or_the_new_one_without_a_wal,
         write_text("db", "old");
         write_text("db-wal", "old WAL");
         write_text("db.corrupt-1", "older");
+        write_text("db.repairing", "half");
+        write_text("db.repaired", "of an earlier attempt");
+        free(replace_begin("db"));
+        ck_assert(!files_exist("db.repairing") && !files_exist("db.repaired"));
         write_text("db.repairing", "new");
         has_failed = false;
         calls_until_failure = n;
@@ -164,7 +169,29 @@ TEST(D4_failed_replacement_leaves_the_old_file_or_the_new_one_without_a_wal,
     }
 }
 
+TEST(F7_marker_gets_the_disk_reserve_only_if_the_disk_is_full, .runs = 2)
+{
+    struct space *space = space_new(".", 1 << 20);
+
+    failure = _i == 1 ? ENOSPC : EIO;
+    calls_until_failure = 1;
+    markers_write(".", MARKER_DIVERGED, space);
+    ck_assert(markers_have(".", MARKER_DIVERGED) == (_i == 1));
+    ck_assert(space_is_low(space) == (_i == 1));
+    space_free(space);
+}
+
 /* ---- a whole start fails ------------------------------------------------- */
+
+/* The last process may have crashed before the names of its files were
+ * durable. */
+TEST(F4_start_of_an_intact_member_needs_a_sync_of_its_directory)
+{
+    corrupt_dir_make();
+    calls_until_failure = 1;
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_FAILED);
+    datadir_release(&dir);
+}
 
 static void lose_entry(void)
 {

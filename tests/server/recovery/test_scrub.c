@@ -5,12 +5,15 @@
  */
 #include "server/recovery/scrub.h"
 
+#include <sqlite3.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "server/base/logger.h"
+#include "server/recovery/inspect.h"
 #include "server/state/changeset.h"
 #include "tests/server/corrupt_dir.h"
+#include "tests/server/faulty_vfs.h"
 #include "tests/server/fixture/state_machine.h"
 #include "tests/suite.h"
 
@@ -27,6 +30,10 @@ static struct scrub scrub;
 static void start(void)
 {
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    inspect_close_state(&dir); /* only state.db gets faults */
+    faulty_vfs_install();
+    dir.vfs = mem_strdup(FAULTY_VFS);
+    ck_assert_int_eq(inspect_open_state(&dir).kind, DIAG_OK);
     scrub = (struct scrub){.member_dir = suite_directory()};
     scrub_resume(&scrub, dir.statedb);
     log_thread = logthread_new(base, dir.store, NULL, NULL);
@@ -37,6 +44,7 @@ static void stop(bool is_crash)
 {
     statethread_free(state_thread);
     logthread_free(log_thread);
+    space_free(scrub.space);
     if (!is_crash) {
         scrub_stop(&scrub, dir.statedb);
     }
@@ -141,24 +149,58 @@ TEST(F2_corrupt_row_ends_the_process_and_asks_for_a_repair, .exit_status = 42)
     step();
 }
 
-TEST(F7_step_returns_free_pages_if_space_is_wanted)
+static void restart_with_free_pages(void)
 {
-    struct stat before, after;
-
     stop(true);
     corrupt_dir_free_pages("state.db");
     start();
+    scrub.space = space_new(suite_directory(), 1 << 20);
+}
+
+/* _i: the disk has been full, and has space again. */
+TEST(F7_step_returns_free_pages_if_space_is_wanted, .runs = 2)
+{
+    struct stat before, after;
+
+    restart_with_free_pages();
     ck_assert_int_eq(stat(dir.state_path, &before), 0);
-    scrub_step(&scrub, log_thread, state_thread, true);
+    ck_assert(_i == 0 || space_release_reserve(scrub.space, "writing"));
+    scrub_step(&scrub, log_thread, state_thread, _i == 0);
     step(); /* it only waits for the running step */
     ck_assert_int_eq(stat(dir.state_path, &after), 0);
     ck_assert_int_lt(after.st_size, before.st_size);
+    ck_assert(!space_is_low(scrub.space));
 }
 
-TEST(deleted_state_is_noticed_at_the_next_step)
+static bool has_released;
+
+static void note_release(enum log_level level, const char *text)
 {
+    (void)level;
+    has_released |= strstr(text, "releasing the disk reserve") != NULL;
+}
+
+TEST(F7_step_survives_a_locked_file_and_uses_the_reserve_on_a_full_disk,
+     .runs = 2)
+{
+    restart_with_free_pages();
+    logger_set_level(LOG_WARN);
+    logger_set_sink(&(struct log_sink){.write = note_release});
+    fault = _i == 0
+                ? (struct fault){.kinds = FAULT_LOCK, .code = SQLITE_PROTOCOL}
+                : (struct fault){.kinds = FAULT_WRITE, .code = SQLITE_FULL};
+    scrub_step(&scrub, log_thread, state_thread, true);
     step();
-    ck_assert(!scrub.has_lost_files && unlink(dir.state_path) == 0);
+    ck_assert(fault.failed == 1 && has_released == (_i == 1));
+}
+
+TEST(deleted_database_is_noticed_at_the_next_step, .runs = 2)
+{
+    scrub.log_path = dir.raft_path;
+    inodes_record(&scrub.log_inodes, dir.raft_path);
+    step();
+    ck_assert(!scrub.has_lost_files);
+    ck_assert_int_eq(unlink(_i == 0 ? dir.state_path : dir.raft_path), 0);
     step();
     ck_assert(scrub.has_lost_files);
 }
