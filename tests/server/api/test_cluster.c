@@ -49,6 +49,8 @@ TEST(each_change_is_applied_before_its_response_and_needs_valid_urls)
         send_step(&x, s, id, s->url != NULL ? s->url : "");
         ck_assert_msg(x.closed && x.code == GRPC_OK, "%s", x.text);
         ck_assert_uint_eq(ms->n, 1 + (s->url != NULL));
+        /* Each response begins with the header. */
+        ck_assert(((Etcdserverpb__MemberAddResponse *)x.message)->header);
         if (s->url == NULL) {
             continue;
         }
@@ -121,9 +123,11 @@ TEST(member_publishes_its_attributes_although_authentication_is_on,
         self->n_client_urls = 1;
         wait_until(is_listed_as(self), one_node_pass_ms(50));
     }
-    self->peer_key[0] = 1;
-    wait_until(member_has_key(&ms->list[0], member_key(self)),
-               one_node_pass_ms(50));
+    while (self->peer_key[0] < 2) { /* A sole member may replace its key. */
+        self->peer_key[0]++;
+        wait_until(member_has_key(&ms->list[0], member_key(self)),
+                   one_node_pass_ms(50));
+    }
 }
 
 /* The list says that the leader will promote the member once it has a key. */

@@ -14,6 +14,7 @@
 #include <string.h>
 
 #include "server/kv/kv.h"
+#include "server/node/internal.h"
 #include "tests/server/fixture/one_node.h"
 #include "tests/suite.h"
 
@@ -315,6 +316,8 @@ TEST(WAT4_WAT5_empty_range_is_rejected_and_empty_key_and_open_end_are_accepted)
     one_node_put("b", "x", 0);
     one_node_put("zz", "x", 0);
     expect(&s, "1 @3 b=x@3\n1 @4 zz=x@4\n");
+    one_node_apply(PUT_COMMAND(.key = {1, (uint8_t[]){0}}));
+    expect(&s, "2 @5 =@5\n0 @5 =@5\n");
     close_stream(&s);
 }
 
@@ -768,10 +771,12 @@ TEST(WAT25_H7_progress_response_needs_all_watches_to_be_synced)
     one_node_put("b", "x", 0);
     request_progress(&s);
     expect(&s, "-1 @2\n");
-    watch_from(&s, "a", "", 5); /* not reached yet */
+    watch_from(&s, "a", "", 3); /* not reached yet */
     request_progress(&s);
+    expect(&s, "1 created @2\n");
     one_node_put("a", "x", 0);
-    expect(&s, "1 created @2\n0 @3 a=x@3\n");
+    request_progress(&s);
+    expect(&s, "0 @3 a=x@3\n1 @3 a=x@3\n-1 @3\n");
     close_stream(&s);
 }
 
@@ -839,7 +844,9 @@ TEST(WAT24_idle_watch_with_progress_notify_gets_a_progress_response)
     rq.progress_notify = true;
     create(&s, rq);
     watch_from(&s, "a", "", 0);
-    expect(&s, "0 created @1\n1 created @1\n");
+    rq.start_revision = 9; /* This watch is not synced up to revision 2. */
+    create(&s, rq);
+    expect(&s, "0 created @1\n1 created @1\n2 created @1\n");
     one_node_put("b", "x", 0);
     one_node_pass_ms(662000);
     expect(&s, "0 @2\n");
@@ -881,6 +888,8 @@ TEST(WAT24_each_of_several_streams_gets_its_progress_responses)
         create(&s[i], rq);
         expect(&s[i], "0 created @1\n");
     }
+    one_node.in_steps = true;
+    wait_until(s[0].n_responses > 1, one_node_pass_ms(50));
     for (int i = 3; i >= 0; i--) {
         int n = s[i].n_responses;
 
@@ -889,13 +898,30 @@ TEST(WAT24_each_of_several_streams_gets_its_progress_responses)
     }
 }
 
-static void open_reporting_stream(struct stream *s)
+/* A proxy would close the connection. */
+TEST(connection_of_an_idle_watch_gets_pings)
+{
+    struct rpc_stats before, now;
+    struct stream s;
+
+    open_stream(&s);
+    watch_from(&s, "a", "", 0);
+    expect(&s, "0 created @1\n");
+    one_node_settle();
+    rpc_server_get_stats(one_node.server, &before);
+    one_node_pass_ms(30000);
+    rpc_server_get_stats(one_node.server, &now);
+    ck_assert_uint_gt(now.traffic.sent, before.traffic.sent);
+    close_stream(&s);
+}
+
+static void open_reporting_stream(struct rpc_channel *channel, struct stream *s)
 {
     static const struct rpc_call_events events = {on_response, on_close};
     struct rpc_metadata md = {"pawl-progress-ms", {(const uint8_t *)"100", 3}};
 
     *s = (struct stream){0};
-    s->call = rpc_call_start(one_node.channel, "/etcdserverpb.Watch/Watch",
+    s->call = rpc_call_start(channel, "/etcdserverpb.Watch/Watch",
                              &etcdserverpb__watch_response__descriptor, &md, 1,
                              0, &events, s);
 }
@@ -906,7 +932,7 @@ TEST(stream_with_progress_metadata_reports_what_its_watch_has_received)
 {
     struct stream s;
 
-    open_reporting_stream(&s);
+    open_reporting_stream(one_node.channel, &s);
     watch_from(&s, "a", "", 2);
     wait_until(s.n_responses >= 3, one_node_pass_ms(50));
     ck_assert_mem_eq(s.text.data, "0 created @1\n-1 @1\n-1 @1\n", 25);
@@ -941,7 +967,7 @@ TEST(reported_progress_stays_below_the_unsent_events_of_a_watch)
     one_node_put("a", "1", 0);
     one_node_put("a", "2", 0);
     one_node_put("b", "3", 0);
-    open_reporting_stream(&s);
+    open_reporting_stream(one_node.channel, &s);
     watch_from(&s, "a", "", 3);
     watch_from(&s, "b", "", 0); /* it is synced */
     wait_until(s.n_responses == 2, iterate_without_tasks());
@@ -961,10 +987,10 @@ TEST(member_that_lacks_revisions_before_a_watch_reports_nothing)
 {
     struct stream s, other, without_watch;
 
-    open_reporting_stream(&without_watch);
-    open_reporting_stream(&s);
+    open_reporting_stream(one_node.channel, &without_watch);
+    open_reporting_stream(one_node.channel, &s);
     watch_from(&s, "a", "", 3);
-    open_reporting_stream(&other);
+    open_reporting_stream(one_node.channel, &other);
     watch_from(&other, "a", "", 0);
     wait_until(other.n_responses >= 4, one_node_pass_ms(50));
     expect(&s, "0 created @1\n");
@@ -989,43 +1015,93 @@ static void slow_iteration(void)
     one_node_iteration();
 }
 
+static struct rpc_channel *connect_slow_client(void)
+{
+    struct rpc_channel_config config = {.address = one_node.address,
+                                        .connect_timeout_ms = 5000};
+
+    slow_base = event_base_new();
+    slow_loop = rpc_loop_new(slow_base);
+    rpc_limits_defaults(&config.limits);
+    config.limits.message_bytes_max = 8 << 20;
+    return rpc_channel_new(slow_loop, &config);
+}
+
+static void free_slow_client(struct rpc_channel *channel)
+{
+    rpc_channel_free(channel);
+    rpc_loop_free(slow_loop);
+    event_base_free(slow_base);
+}
+
+static size_t queued_bytes(void)
+{
+    struct rpc_stats stats;
+
+    rpc_server_get_stats(one_node.server, &stats);
+    return stats.queued_bytes;
+}
+
 /* While the client does not read, the server queues a small part of its share.
  * Then the client receives everything. */
 TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
 {
     enum { N = 400, VALUE_BYTES = 100000 };
-    struct rpc_channel_config config = {.address = one_node.address,
-                                        .connect_timeout_ms = 5000};
     struct stream s;
     uint8_t *value = mem_alloc(1, VALUE_BYTES);
-    struct rpc_channel *channel;
-    struct rpc_stats stats;
+    struct rpc_channel *channel = connect_slow_client();
 
     rpc_server_memory(one_node.server)->max = 32 << 20;
-    slow_base = event_base_new();
-    slow_loop = rpc_loop_new(slow_base);
-    rpc_limits_defaults(&config.limits);
-    channel = rpc_channel_new(slow_loop, &config);
     memset(value, 'v', VALUE_BYTES);
     open_stream_on(channel, &s, false);
     watch_from(&s, "a", "", 0);
     wait_until(s.n_responses > 0, slow_iteration());
     for (int i = 0; i < N; i++) {
         put_bytes("a", (ProtobufCBinaryData){VALUE_BYTES, value});
-        rpc_server_get_stats(one_node.server, &stats);
-        ck_assert_uint_le(stats.queued_bytes, 1000000);
+        ck_assert_uint_le(queued_bytes(), 1000000);
     }
-    ck_assert_uint_gt(stats.queued_bytes, 0); /* it really did not read */
+    ck_assert_uint_gt(queued_bytes(), 0); /* it really did not read */
     persist();
     wait_until(s.n_events >= N, slow_iteration());
     ck_assert_int_eq(s.last_revision, 1 + N);
     one_node_put("a", "x", 0);
     wait_until(s.n_events > N, slow_iteration());
     close_stream(&s);
-    rpc_channel_free(channel);
-    rpc_loop_free(slow_loop);
-    event_base_free(slow_base);
+    free_slow_client(channel);
     free(value);
+}
+
+/* The puts exceed the flow control window of 1 MiB. The events of the delete
+ * do not fit into the client's share of 4 MiB, until that is raised. */
+TEST(stream_with_queued_events_gets_no_reports_and_keeps_its_watch)
+{
+    static uint8_t value[1100000];
+    Etcdserverpb__WatchCreateRequest rq = create_of("a", "z");
+    struct rpc_channel *channel = connect_slow_client();
+    struct stream s;
+    uint64_t end_ms;
+    size_t queued;
+
+    rpc_server_memory(one_node.server)->max = 16 << 20;
+    for (char key[2] = "a"; key[0] < 'e'; key[0]++) {
+        put_bytes(key, (ProtobufCBinaryData){sizeof(value), value});
+    }
+    rq.prev_kv = true;
+    open_reporting_stream(channel, &s);
+    create(&s, rq);
+    wait_until(s.n_responses > 0, slow_iteration());
+    put_bytes("e", (ProtobufCBinaryData){sizeof(value), value});
+    one_node_delete("a", "z");
+    end_ms = clock_ms() + 2; /* Time passes only while all threads are idle. */
+    one_node_until(clock_ms() >= end_ms);
+    queued = queued_bytes();
+    one_node_pass_ms(500);
+    ck_assert_uint_le(queued_bytes(), queued);
+    ck_assert_uint_eq(watch_streams_stats(one_node.api->watches).behind, 1);
+    rpc_server_memory(one_node.server)->max = 256 << 20;
+    wait_until(s.n_events == 6, slow_iteration());
+    close_stream(&s);
+    free_slow_client(channel);
 }
 
 /* ---- many watches -------------------------------------------------------- */
@@ -1074,7 +1150,36 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
         (rpc_server_get_stats(one_node.server, &stats), stats.calls_now == 0));
 }
 
+/* The periodic check of the streams is due at that moment. */
+TEST(stream_ends_when_the_watch_service_stops)
+{
+    struct api *api = one_node.api;
+    struct stream s;
+
+    open_stream(&s);
+    watch_from(&s, "a", "", 0);
+    expect(&s, "0 created @1\n");
+    one_node.now_ms += 1000;
+    watch_streams_tick(api->watches);
+    watch_streams_free(api->watches);
+    ck_assert(!tasks_are_ready(node_tasks(one_node.node)));
+    api->watches = watch_streams_new(one_node.service, &api->watch_config);
+    one_node_until(s.closed);
+    ck_assert_str_eq(s.reason, status_text(ST_STOPPED));
+    close_stream(&s);
+}
+
 /* ---- without a leader ---------------------------------------------------- */
+
+TEST(member_that_has_lost_entries_rejects_a_stream_with_hasleader)
+{
+    struct stream s;
+
+    one_node.node->abstain_term = 9;
+    open_stream_with(&s, true);
+    one_node_until(s.closed);
+    ck_assert_str_eq(s.reason, status_text(ST_NOT_CAUGHT_UP));
+}
 
 TEST(WAT9_hasleader_is_rejected_after_a_long_time_without_a_leader,
      .setup = one_node_setup_without_leader)
@@ -1133,7 +1238,7 @@ TEST(stream_with_progress_metadata_reports_beside_a_compacted_watch)
         one_node_put("a", "x", 0);
     }
     kv_load_compacted(the_kv(), 4);
-    open_reporting_stream(&s);
+    open_reporting_stream(one_node.channel, &s);
     watch_from(&s, "a", "", 2);
     watch_from(&s, "b", "", 5);
     wait_until(ends_with(&s, "-1 @4\n"), one_node_pass_ms(50));

@@ -383,6 +383,20 @@ TEST(large_file_is_restored_only_if_it_does_not_fill_the_disk)
     ck_assert_int_eq(kv_revision(applier_kv(restored)), 519);
 }
 
+/* The copy cannot be created, or cannot be written. */
+TEST(small_source_is_unpacked_unless_its_copy_fails, .runs = 2)
+{
+    char *error;
+
+    ck_assert_int_eq(files_replace(source, "SQLite", 6), 0);
+    ck_assert(!unpack_is_needed(source)); /* A copy would lose its WAL. */
+    ck_assert_int_eq(symlink(_i == 0 ? "." : "/dev/full", target), 0);
+    error = unpack_to(source, target);
+    ck_assert(error != NULL && strstr(error, "cannot write") != NULL);
+    ck_assert_pstr_eq(unpack_to(source, target), NULL);
+    free(error);
+}
+
 TEST(key_above_the_limit_is_rejected_also_if_it_was_deleted)
 {
     add_change(2, 0, long_key(KV_KEY_BYTES_MAX, ""), 2, 0);
@@ -432,15 +446,16 @@ TEST(permission_that_a_role_has_twice_is_revoked_at_once)
     ck_assert_uint_eq(auth_find_role(auth, "app")->n_permissions, 0);
 }
 
-TEST(user_of_an_old_etcd_needs_no_options_and_gets_the_auth_revision)
+TEST(user_of_an_old_etcd_needs_no_options_and_gets_the_auth_revision, .runs = 2)
 {
     etcdfile_put_number(&add(BUCKET_AUTH, ETCDFILE_AUTH_REVISION, "")->value,
-                        5);
+                        _i == 0 ? 5 : 0);
     (void)add(BUCKET_USERS, "anna", "\n\4anna");
     (void)restore(true);
     ck_assert_ptr_nonnull(auth_find_user(applier_auth(restored), "anna"));
     ck_assert_uint_eq(
-        auth_find_user(applier_auth(restored), "anna")->valid_from, 5);
+        auth_find_user(applier_auth(restored), "anna")->valid_from,
+        _i == 0 ? 5 : 1);
 }
 
 TEST(newer_or_invalid_file_is_rejected)

@@ -14,6 +14,7 @@
 #include <unistd.h>
 #include <zlib.h>
 
+#include "server/backup/rebuild.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/daemon/peertls.h"
@@ -157,6 +158,7 @@ static void restore(const char *source, const char *more_flags)
     restore_backup(&options);
     ck_assert_ptr_null(markers_read_bootstrap(options.member_dir, &marker));
     ck_assert_uint_ne(marker.backup_hash, 0);
+    ck_assert(!files_exist("new/member/" RESTORE_DRAFT ".source"));
     options_release(&options);
     free(flags);
 }
@@ -166,6 +168,7 @@ static void restore_with(const char *source, const char *more_flags)
     ck_assert(!files_exist("new") || suite_remove_tree("new"));
     restore(source, more_flags);
     start_member("--data-dir=new");
+    ck_assert_uint_eq(start->dir.log.first_prev_term, RESTORED_TERM);
 }
 
 static void restore_state(void)
@@ -366,17 +369,20 @@ TEST(restore_that_keeps_revisions_also_keeps_tokens_valid)
     stop_member();
 }
 
-TEST(J7_first_start_rejects_a_state_that_is_not_the_restored_one, .runs = 2)
+TEST(J7_first_start_rejects_a_state_that_is_not_the_restored_one, .runs = 3)
 {
+    const char *path = "new/member/state.db";
     struct restored_cluster r = {0};
-    char *error;
+    char *error, why[200];
 
     (void)run_old_cluster(0);
     restore("old/member/state.db", "");
-    ck_assert_int_eq(_i == 0
-                         ? unlink("new/member/state.db")
-                         : rename("old/member/state.db", "new/member/state.db"),
-                     0);
+    if (_i < 2) {
+        ck_assert(!(_i ? rename("old/member/state.db", path) : unlink(path)));
+    } else {
+        ck_assert(!statedb_adopt(path, 7, RESTORED_INDEX, slice_of_text("x"),
+                                 why, sizeof(why)));
+    }
     error = restored_cluster_read(&r, "new/member");
     ck_assert_ptr_nonnull(error);
     restored_cluster_release(&r);
@@ -403,15 +409,17 @@ static void drop_read_capability(void)
 }
 
 /* Only root may read the source, so it passes the file on standard input,
- * unless that would lose a WAL. For another user, nothing changes. */
-TEST(restore_by_root_continues_as_the_owner_of_the_directory, .runs = 2)
+ * unless that would lose a WAL (1), or the owner may read it too (2). For
+ * another user, nothing changes. */
+TEST(restore_by_root_continues_as_the_owner_of_the_directory, .runs = 3)
 {
     uid_t owner = geteuid() == 0 ? NOBODY : geteuid();
     bool uses_stdin = geteuid() == 0 && _i == 0;
     pid_t pid;
 
     ck_assert_int_eq(files_replace("source", "x", 1), 0);
-    ck_assert(_i == 0 || files_replace("source-wal", "x", 1) == 0);
+    ck_assert(_i != 1 || files_replace("source-wal", "x", 1) == 0);
+    ck_assert(_i != 2 || chmod("source", 0644) == 0);
     ck_assert(chmod(".", 0755) == 0 && mkdir("new", 0700) == 0);
     ck_assert_int_eq(chown("new", owner, (gid_t)-1), 0);
     ck_assert_ptr_nonnull(freopen("/dev/null", "r", stdin));

@@ -1,6 +1,7 @@
 /*
  * test_learner.c - two voters, and a learner with limits of its own (C8, F7).
  */
+#include "server/api/publish.h"
 #include "server/base/logger.h"
 #include "server/node/append.h"
 #include "server/node/internal.h"
@@ -133,6 +134,53 @@ TEST(C8_learner_that_is_too_small_is_not_promoted)
     set_full(learner, false);
     ck_assert_int_eq(promote(), ST_OK);
     ck_assert_uint_eq(node_memory(node_of(leader)).member, learner);
+}
+
+TEST(C8_learner_that_lags_is_not_promoted_and_does_not_delay_another)
+{
+    const struct members *ms = applier_member_set(node_of(leader)->applier);
+
+    three_nodes_make_learner(w, follower);
+    publish_key(follower);
+    three_nodes_isolate(w, MIN(learner, follower), true);
+    three_nodes_pass_ms_under_load(w, 3000);
+    ms->list[learner - 1].auto_promote = true;
+    ms->list[follower - 1].auto_promote = true;
+    three_nodes_pass_ms(w, 500);
+    ck_assert(!ms->list[MAX(learner, follower) - 1].is_learner);
+    ck_assert(ms->list[MIN(learner, follower) - 1].is_learner);
+}
+
+/* Would this member propose its attributes, if it had this name and key? */
+static bool publishes(raft_id id, char *name, uint8_t key)
+{
+    const struct member self = {.id = id, .name = name, .peer_key = {key}};
+    const struct service s = {
+        .config = {.member_id = id, .self = &self, .is_read_replica = true},
+        .node = node_of(id),
+        .applier = node_of(id)->applier};
+    struct publisher publisher = {0};
+    size_t n;
+
+    publisher_tick(&publisher, &s);
+    n = node_pending_proposals(s.node);
+    publisher_stop(&publisher, &s);
+    return n > 0;
+}
+
+/* The list has the key 1 and an empty name for the learner, and no key for the
+ * follower. */
+TEST(C8_member_publishes_changes_unless_it_is_too_small_or_has_another_key)
+{
+    ck_assert(!publishes(learner, "", 1));
+    ck_assert(publishes(learner, "new", 1));
+    ck_assert(!publishes(learner, "new", 2));
+    ck_assert(publishes(follower, FAKE_NODE_URL, 2));
+    set_quota(learner, 1);
+    ck_assert(!publishes(learner, "new", 1));
+    three_nodes_isolate(w, follower, true);
+    three_nodes_pass_ms(w, 3000);
+    ck_assert(!publishes(follower, FAKE_NODE_URL, 2));
 }
 
 static unsigned n_promotions;

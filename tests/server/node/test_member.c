@@ -1,6 +1,9 @@
 /*
  * test_member.c - a leader accepts one member change at a time.
  */
+#include "proto/base/bytes.h"
+#include "server/node/internal.h"
+#include "server/node/member.h"
 #include "server/state/members.h"
 #include "tests/server/fixture/three_nodes.h"
 #include "tests/suite.h"
@@ -59,6 +62,22 @@ TEST(lost_member_change_does_not_delay_the_next_one)
     three_nodes_pass_ms(w, 100);
     ck_assert_int_eq(next.done, 1);
     ck_assert_int_eq(next.st, ST_OK);
+    three_nodes_free(w);
+}
+
+/* The second change needs the URL that the first one releases. */
+TEST(change_is_checked_only_after_the_previous_one_is_applied)
+{
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w);
+    struct fake_write first, second;
+
+    start_move(w, leader, &first, 1, "http://127.0.0.1:2");
+    three_nodes_settle(w);
+    start_move(w, leader, &first, 1, "http://127.0.0.1:3");
+    start_move(w, leader, &second, 2, "http://127.0.0.1:2");
+    three_nodes_pass_ms(w, 500);
+    ck_assert(second.done == 1 && second.st == ST_OK);
     three_nodes_free(w);
 }
 
@@ -133,6 +152,50 @@ TEST(removal_is_rejected_if_another_voter_has_just_failed, .runs = 8)
     ck_assert_int_eq(removal.st, ST_UNHEALTHY);
     ck_assert_int_eq(three_nodes_put_at(w, other), ST_OK);
     w->members[failed - 1].disk_hangs = false;
+    three_nodes_free(w);
+}
+
+/* The request is identified by its member, incarnation and number. */
+static enum status try_removal(struct fake_node *leader, raft_id id,
+                               const uint64_t request[3])
+{
+    Pawl__Command__V1__MemberChange change =
+        PAWL__COMMAND__V1__MEMBER_CHANGE__INIT;
+    struct slice packed;
+
+    change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REMOVE;
+    change.id = id;
+    change.member = request[0];
+    change.incarnation = request[1];
+    change.request = request[2];
+    packed = arena_pack(&leader->arena, &change.base);
+    return node_append_change(leader->node, packed.data, packed.size);
+}
+
+/* A voter may have failed since it stored the barrier of an earlier request. */
+TEST(barrier_serves_only_its_own_request_in_its_own_term, .runs = 2)
+{
+    static const uint64_t own[3], others[3][3] = {{1}, {0, 1}, {0, 0, 1}};
+    struct three_nodes *w = three_nodes_new();
+    raft_id leader = three_nodes_elect(w), id = three_nodes_follower_of(leader);
+    struct fake_node *f = &w->members[leader - 1];
+
+    three_nodes_pass_ms(w, 500);
+    ck_assert_int_eq(try_removal(f, id, own), NODE_TRY_LATER);
+    three_nodes_settle(w);
+    for (size_t i = 0; i < ARRAY_LENGTH(others); i++) {
+        ck_assert_int_eq(try_removal(f, id, others[i]), NODE_TRY_LATER);
+        ck_assert_int_eq(try_removal(f, 9, others[i]), ST_MEMBER_NOT_FOUND);
+    }
+    if (_i == 1) {
+        ck_assert(!raft_transfer(node_raft(f->node), id));
+        three_nodes_pass_ms(w, 500);
+        ck_assert(!raft_transfer(node_raft(w->members[id - 1].node), leader));
+        three_nodes_pass_ms(w, 500);
+        ck_assert_int_eq(try_removal(f, id, own), NODE_TRY_LATER);
+        three_nodes_settle(w);
+    }
+    ck_assert_int_eq(try_removal(f, id, own), ST_OK);
     three_nodes_free(w);
 }
 
@@ -241,7 +304,7 @@ TEST(dead_voter_is_removed_after_a_rejected_removal)
 
 /* A server without data has the member's address, and requests to replace
  * it. */
-TEST(member_that_has_not_responded_yet_is_not_replaced)
+TEST(member_that_has_not_responded_yet_is_not_replaced, .first = 2, .runs = 2)
 {
     char url[] = "http://127.0.0.1:9", *urls[] = {url};
     Pawl__Command__V1__MemberChange change =
@@ -249,11 +312,11 @@ TEST(member_that_has_not_responded_yet_is_not_replaced)
     struct fake_write replacement;
     struct three_nodes *w = three_nodes_new();
 
-    three_nodes_isolate(w, 3, true);
+    change.id = (raft_id)_i;
+    three_nodes_isolate(w, change.id, true);
     three_nodes_elect(w);
-    three_nodes_isolate(w, 3, false);
+    three_nodes_isolate(w, change.id, false);
     change.kind = PAWL__COMMAND__V1__MEMBER_CHANGE__KIND__REPLACE;
-    change.id = 3;
     change.new_id = 4;
     change.peer_urls = urls;
     change.n_peer_urls = 1;
@@ -315,6 +378,30 @@ TEST(C11_member_that_was_down_reports_only_the_newest_member_list)
                      urls[2]);
     ck_assert_uint_eq(away->lists, lists + 1);
     three_nodes_free(w);
+}
+
+/* The state has entry 1, and the log is compacted up to entry _i. Only the
+ * state lists a fourth member. */
+TEST(member_list_comes_from_the_state_unless_it_is_behind_the_log, .first = 1,
+     .runs = 2)
+{
+    struct raft_configuration c;
+    const struct raft_start log = {
+        {1, 0, (raft_index)_i}, (raft_index)_i, 1, .configuration = &c};
+    const struct raft_entry *e;
+    struct apply_result out;
+    struct fake_node f;
+
+    fake_node_init(&f, 1);
+    e = fake_node_first_log(&f.arena, NULL, 3).entries;
+    ck_assert(raft_configuration_decode(&c, e->data, e->size));
+    applier_apply(f.applier, e, &f.arena, &out);
+    applier_load_member(f.applier, &(struct member){.id = 4, .name = ""});
+    f.n_voters = _i == 1 ? 4 : 3; /* the fixture checks the size of the list */
+    fake_node_start(&f, &log);
+    ck_assert_uint_eq(f.lists, 1);
+    raft_configuration_release(&c);
+    fake_node_release(&f);
 }
 
 int main(void)

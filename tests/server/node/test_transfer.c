@@ -246,6 +246,7 @@ TEST(A10_write_during_a_leadership_transfer_goes_to_the_next_leader)
     struct fake_write put;
     raft_id leader, next;
 
+    ck_assert(!node_has_other_leader(w->members[0].node));
     leader = three_nodes_elect(w);
     next = three_nodes_follower_of(leader);
     ck_assert_uint_eq(node_transfer_leadership(w->members[next - 1].node), 0);

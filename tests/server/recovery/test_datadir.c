@@ -1311,17 +1311,69 @@ TEST(J08_force_does_not_change_a_log_that_it_cannot_continue)
 /*
  * The process ended before it recorded its removal. As the only voter it would
  * still count as removed for any member that joins, and would exit when that
- * member reports it.
+ * member reports it. _i: the state is empty (0), lists the member (1), or has
+ * the removal, which the log no longer has (2).
  */
-TEST(J08_member_whose_log_removes_it_is_not_forced)
+TEST(J08_member_whose_log_removes_it_is_not_forced, .runs = 3)
 {
     struct datadir_config config = corrupt_dir_config();
+    struct apply_result out;
+    struct arena arena;
 
     corrupt_dir_make();
-    reconfigure(corrupt_dir_members + 1, 2, 0);
+    if (_i < 2) {
+        reconfigure(corrupt_dir_members + 1, 2, 0);
+    }
     config.force = true;
     ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
-    assert_force_fails("--restore-from");
+    if (_i == 1) {
+        arena_init(&arena);
+        applier_apply(dir.applier, &dir.log.entries[0], &arena, &out);
+        arena_release(&arena);
+    } else if (_i == 2) {
+        applier_load_removed(dir.applier, CORRUPT_DIR_SELF);
+    }
+    assert_force_fails("was removed");
+}
+
+/* The member has not published a key, and the log has no configuration entry.
+ */
+TEST(J08_forced_member_keeps_its_peer_urls_and_the_identity_of_its_cluster)
+{
+    const struct raft_entry *e;
+    struct raft_configuration c;
+    struct arena arena;
+
+    install_state(15);
+    remove_here("raft.db");
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_CORRUPT);
+    ck_assert_int_eq(repair(), DATADIR_OK);
+    members_add_identity(&dir.log.configuration,
+                         (struct cluster_identity){.token_hash = 7});
+    applier_load_member(dir.applier, &corrupt_dir_members[0]);
+    force();
+    e = &dir.log.entries[0];
+    ck_assert(raft_configuration_decode(&c, e->data, e->size));
+    ck_assert_uint_eq(members_identity(&c).token_hash, 7);
+    arena_init(&arena);
+    ck_assert_uint_eq(members_decode(&c, &arena)->members[0]->n_peer_urls, 1);
+    arena_release(&arena);
+    raft_configuration_release(&c);
+}
+
+TEST(J08_force_is_not_finished_from_a_corrupt_marker)
+{
+    char *path = corrupt_dir_path("bootstrap"), *error;
+    struct bootstrap_marker marker;
+
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert_pstr_eq(prepare_force(), NULL);
+    datadir_release(&dir);
+    ck_assert_int_eq(truncate(path, 20), 0); /* within the cluster id */
+    error = force_new_cluster_finish(suite_directory(), &marker);
+    ck_assert(error != NULL && strstr(error, "cannot read") != NULL);
+    free(error);
+    free(path);
 }
 
 TEST(force_needs_entries)

@@ -20,7 +20,7 @@ typedef Pawl__Command__V1__MemberChange member_change;
 
 static struct members members;
 static bool active[24], caught_up[24];
-static char *urls[24];
+static char *urls[MEMBERSHIP_URLS_MAX + 1];
 
 static void setup(void)
 {
@@ -111,6 +111,7 @@ static const struct {
     enum status add, remove_active, remove_unresponsive;
 } quorums[] = {
     {1, 1, 1, ST_OK, ST_MEMBER_NOT_ENOUGH_STARTED, 0},
+    {1, 0, 1, ST_MEMBER_NOT_ENOUGH_STARTED, ST_MEMBER_NOT_ENOUGH_STARTED, 0},
     /* etcd's exception is for a single started one, not for two */
     {2, 1, 1, ST_MEMBER_NOT_ENOUGH_STARTED, ST_MEMBER_NOT_ENOUGH_STARTED,
      ST_OK},
@@ -210,6 +211,7 @@ TEST(member_keeps_its_attributes_in_a_message)
               member_has_address(m, "127.0.0.1:1001"));
     ck_assert(member_has_key(m, member_key(&learner)));
     ck_assert(!member_has_key(m, (struct slice){learner.peer_key, 1}));
+    ck_assert(!member_has_key(&members.list[0], (struct slice){0}));
 }
 
 TEST(C08_learner_that_lags_is_not_promoted)
@@ -246,6 +248,8 @@ TEST(A15_removed_ids_are_never_reused)
     c.is_learner = true;
     ck_assert_int_eq(check(&c), ST_MEMBER_NOT_FOUND);
     c.id = 1;
+    ck_assert_int_eq(check(&c), ST_MEMBER_EXIST);
+    c.id = 0;
     ck_assert_int_eq(check(&c), ST_MEMBER_EXIST);
     c.id = 8;
     c.peer_urls = &urls[0];
@@ -346,10 +350,12 @@ static bool matches_model(const struct member *m, const struct modeled *model)
     if (m == NULL || model->role == ABSENT) {
         return m == NULL && model->role == ABSENT;
     }
-    return m->is_learner == (model->role != VOTER) && m->n_peer_urls == 1 &&
+    /* A change must not overwrite what the member publishes meanwhile. */
+    return m->name[0] == '\0' && m->n_client_urls == 0 &&
+           m->is_learner == (model->role != VOTER) && m->n_peer_urls == 1 &&
            strcmp(m->peer_urls[0], model->url) == 0 &&
-           (!m->is_learner || (m->replaces == model->replaces &&
-                               m->auto_promote == (model->role != REPLICA)));
+           (!m->is_learner || m->replaces == model->replaces) &&
+           m->auto_promote == (model->role == FUTURE_VOTER);
 }
 
 static void compare_with_model(const struct modeled *before,
@@ -393,6 +399,8 @@ static void make_members(struct modeled *model, unsigned roles)
     for (uint64_t id = 1; id <= MODEL_IDS; id++) {
         const struct member m = {.id = id,
                                  .name = (char *)"started",
+                                 .client_urls = urls,
+                                 .n_client_urls = 1,
                                  .peer_urls = &urls[id],
                                  .n_peer_urls = 1,
                                  .is_learner = model[id].role != VOTER,
@@ -539,6 +547,8 @@ TEST(ids_differ_by_time_and_urls_and_not_by_their_order)
                       membership_new_id(urls, 1, "t", 5));
     ck_assert_uint_ne(membership_new_id(urls, 2, "t", 5),
                       membership_new_id(urls, 2, "u", 5));
+    /* The first bytes of SHA-1("abc"). */
+    ck_assert_uint_eq(membership_new_id(urls, 0, "abc", 0), 0xa9993e364706816a);
 }
 
 TEST(empty_invalid_or_duplicate_peer_urls_are_rejected)
@@ -546,10 +556,13 @@ TEST(empty_invalid_or_duplicate_peer_urls_are_rejected)
     char *bad[] = {urls[0], (char *)(uintptr_t) "ftp://a:1"};
     char *twice[] = {urls[0], urls[0]};
 
-    ck_assert(membership_urls_are_valid(urls, 2));
+    ck_assert(membership_urls_are_valid(urls, MEMBERSHIP_URLS_MAX));
+    ck_assert(!membership_urls_are_valid(urls, MEMBERSHIP_URLS_MAX + 1));
     ck_assert(!membership_urls_are_valid(urls, 0));
     ck_assert(!membership_urls_are_valid(bad, 2));
     ck_assert(!membership_urls_are_valid(twice, 2));
+    ck_assert(!member_has_address(
+        &(struct member){.peer_urls = bad, .n_peer_urls = 2}, "a:1"));
 }
 
 /* ---- applied ------------------------------------------------------------- */
@@ -571,13 +584,13 @@ static enum status publish(struct state_machine *m, uint64_t id, uint8_t byte)
 
 TEST(url_with_a_line_feed_is_not_stored)
 {
-    char *given[] = {(char *)"http://a:1\nhttp://b:1", (char *)"http://c:1"};
+    char *given[] = {"http://a:1\nhttp://b:1", "http://c:1", ""};
     struct members ms = {0};
 
     members_put(&ms, &(struct member){.id = 1,
                                       .name = (char *)"n",
                                       .client_urls = given,
-                                      .n_client_urls = 2});
+                                      .n_client_urls = 3});
     ck_assert_uint_eq(ms.list[0].n_client_urls, 1);
     ck_assert_str_eq(ms.list[0].client_urls[0], given[1]);
     members_release(&ms);

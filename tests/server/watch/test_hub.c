@@ -10,11 +10,13 @@
 #include "proto/base/bytes.h"
 #include "raft/base.h"
 #include "server/kv/cache.h"
+#include "server/kv/internal.h"
 #include "server/node/apply.h"
 #include "server/state/applier.h"
 #include "server/state/previous.h"
 #include "server/statedb/internal.h"
 #include "server/statedb/kvhistory.h"
+#include "server/watch/catchup.h"
 #include "server/watch/hub.h"
 #include "tests/server/fixture/one_node.h"
 #include "tests/server/fixture/three_nodes.h"
@@ -38,6 +40,7 @@ struct client {
     struct budget memory;
     size_t others; /* bytes in it that are not the hub's */
     unsigned n_rejected;
+    const struct watcher *last_rejected;
 };
 
 struct subject {
@@ -112,6 +115,7 @@ static void on_rejected(void *context, struct watcher *w, size_t bytes)
     (void)bytes;
     ck_assert_uint_eq(w->stream->charged, 0);
     c->n_rejected++;
+    c->last_rejected = w;
 }
 
 /* Let other calls of the client hold all of its memory except for `bytes`. */
@@ -249,6 +253,9 @@ static void add_subject(struct subject *s)
     }
     s->watcher.next = s->start;
     hub_add(&clients[below(CLIENTS)].stream, &s->watcher);
+    /* The hub has replaced the keys with its own copies. */
+    ck_assert(s->watcher.from.data != (uint8_t *)s->from &&
+              s->watcher.to.data != (uint8_t *)s->to);
 }
 
 static void change_a_subject(void)
@@ -502,19 +509,22 @@ static void watch_previous_values(void)
 }
 
 enum {
-    COMPACTS_LATER,
-    COMPACTS_AT_DELETE,
+    READS,
+    IS_JOINED, /* by a watcher without a pin, which misses the same events */
     /* In the remaining cases, the watcher must not delay the compaction. */
     STOPS_READING,
     HAS_NO_MEMORY,
     LOSES_ITS_PIN, /* as when a snapshot replaces the store */
+    LAGS_TOO_FAR,
 };
 
 /* The delete of a range does not wait for cold values. The compaction is
- * applied in the same event loop iteration. */
+ * applied in the same event loop iteration. It is at the revision before the
+ * delete, at the delete, or after it. */
 TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
-     .runs = LOSES_ITS_PIN + 1)
+     .runs = 3 * (LAGS_TOO_FAR + 1))
 {
+    int fate = _i / 3, offset = _i % 3;
     struct kv *kv = applier_kv(one_node.applier);
     Pawl__Command__V1__Command cmd = PAWL__COMMAND__V1__COMMAND__INIT;
     Pawl__Command__V1__Compact compact = PAWL__COMMAND__V1__COMPACT__INIT;
@@ -530,7 +540,7 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
     propose_put(&writes[0], "a", LARGE_BYTES);
     one_node_until(kv_is_cold(kv, slice_of_text("a")));
     watch_previous_values();
-    compact.revision = revision_now() + (_i == COMPACTS_AT_DELETE ? 1 : 2);
+    compact.revision = revision_now() + offset;
     range.key = bytes_of(slice_of_text("a"));
     range.range_end = bytes_of(slice_of_text("b"));
     deletion.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
@@ -541,26 +551,78 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
     propose_put(&writes[2], "b", 1);
     one_node_propose(&writes[3], &cmd);
     one_node_until(subjects[0].watcher.is_pinned || n > 0);
-    clients[0].is_full = _i == STOPS_READING;
-    set_space(&clients[0], _i == HAS_NO_MEMORY ? 0 : UNLIMITED_BYTES);
-    if (_i == LOSES_ITS_PIN) {
+    ck_assert((kv_removable(kv) == compact.revision) == (offset == 0));
+    clients[0].is_full = fate == STOPS_READING;
+    set_space(&clients[0], fate == HAS_NO_MEMORY ? 0 : UNLIMITED_BYTES);
+    if (fate == IS_JOINED) {
+        subjects[1].from[0] = 'a';
+        subjects[1].watcher.options.prev_kv = true;
+        watch_all(&clients[1], &subjects[1], subjects[0].watcher.next);
+    } else if (fate == LOSES_ITS_PIN) {
         kv_unpin(&subjects[0].watcher.pin);
-        one_node_until(subjects[0].compacted != 0);
+    } else if (fate == LAGS_TOO_FAR) {
+        kv_skip_to(kv, revision_now() + 10000);
     }
-    one_node_until(writes[3].done &&
-                   (_i >= STOPS_READING || all_are_current()));
-    ck_assert(_i >= STOPS_READING || (subjects[0].is_in && n == 1));
+    if (fate != STOPS_READING && fate != HAS_NO_MEMORY) {
+        one_node_until(all_are_current());
+        ck_assert(subjects[0].is_in ==
+                  (fate <= IS_JOINED || (fate == LOSES_ITS_PIN && offset < 2)));
+    }
+    ck_assert(fate > IS_JOINED || n == 1u + (fate == IS_JOINED && offset == 0));
     one_node_until(kv_is_trimmed(kv)); /* the pin has ended */
     node_listen(one_node.node, record_changes, NULL);
 }
 
+static void set_flag(void *flag)
+{
+    *(bool *)flag = true;
+}
+
+static enum catchup_result step_until_result(struct catchup *cu)
+{
+    enum catchup_result result;
+
+    do {
+        result = catchup_step(cu, &(struct event_batch){0}, &(size_t){0});
+    } while (result == CATCHUP_MORE);
+    return result;
+}
+
+/* The missing row must not count as corruption, or be requested again. */
+TEST(previous_value_may_be_compacted_while_it_is_fetched)
+{
+    bool is_fetched = false;
+    const struct catchup_config config = {.history = one_node.history,
+                                          .applier = one_node.applier,
+                                          .from = slice_of_text("a"),
+                                          .first = 3,
+                                          .last = 3,
+                                          .options.prev_kv = true,
+                                          .on_fetched = set_flag,
+                                          .context = &is_fetched};
+    struct catchup *first = catchup_new(&config), *next = catchup_new(&config);
+
+    one_node_put("a", "2", 0);
+    one_node_put("a", "3", 0);
+    one_node_pass_ms(3000);
+    ck_assert(sql_execute(one_node.statedb->writer,
+                          "DELETE FROM revisions WHERE mod_revision = 2"));
+    ck_assert_int_eq(step_until_result(first), CATCHUP_FETCHING);
+    kv_load_compacted(applier_kv(one_node.applier), 3);
+    ck_assert_int_eq(step_until_result(next), CATCHUP_BATCH);
+    one_node_until(is_fetched);
+    ck_assert_int_eq(step_until_result(first), CATCHUP_OUTDATED);
+    catchup_free(first);
+    catchup_free(next);
+}
+
 TEST(search_for_previous_values_skips_an_entry_that_cannot_be_decoded)
 {
-    const struct raft_entry e = {
-        .type = RAFT_ENTRY_COMMAND, .size = 1, .data = (uint8_t[]){0xff}};
+    const struct raft_entry e[2] = {
+        {.type = RAFT_ENTRY_COMMAND, .size = 1, .data = (uint8_t[]){0xff}}};
 
     watch_previous_values();
-    ck_assert_uint_eq(previous_want_ahead(applier_kv(one_node.applier), &e, 1),
+    ck_assert_uint_eq(previous_want_ahead(applier_kv(one_node.applier), e, 1),
                       1);
 }
 
@@ -689,10 +751,14 @@ TEST(H5_batch_above_the_share_is_dropped_and_read_again_later)
     write_history(100);
     set_space(&clients[0], 100);
     watch_all(&clients[0], &subjects[0], 5);
+    watch_all(&clients[0], &subjects[1], 6);
     one_node_until(clients[0].n_rejected > 0);
     one_node_pass_ms(200);
     ck_assert_uint_eq(clients[0].n_rejected, 1); /* it does not spin */
     ck_assert_uint_eq(subjects[0].n, 0);
+    hub_resume(&clients[0].stream); /* It is the turn of the next watcher. */
+    one_node_until(clients[0].n_rejected == 2);
+    ck_assert_ptr_eq(clients[0].last_rejected, &subjects[1].watcher);
     settle();
 }
 
