@@ -49,7 +49,7 @@ TEST(each_change_is_applied_before_its_response_and_needs_valid_urls)
         send_step(&x, s, id, s->url != NULL ? s->url : "");
         ck_assert_msg(x.closed && x.code == GRPC_OK, "%s", x.text);
         ck_assert_uint_eq(ms->n, 1 + (s->url != NULL));
-        /* Each response begins with the header. */
+        /* In each response type, the header is the first field. */
         ck_assert(((Etcdserverpb__MemberAddResponse *)x.message)->header);
         if (s->url == NULL) {
             continue;

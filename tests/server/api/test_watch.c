@@ -898,7 +898,7 @@ TEST(WAT24_each_of_several_streams_gets_its_progress_responses)
     }
 }
 
-/* A proxy would close the connection. */
+/* Without pings, a proxy would close the idle connection. */
 TEST(connection_of_an_idle_watch_gets_pings)
 {
     struct rpc_stats before, now;
@@ -1071,8 +1071,8 @@ TEST(WAT23_H5_slow_client_uses_little_memory_and_misses_nothing)
     free(value);
 }
 
-/* The puts exceed the flow control window of 1 MiB. The events of the delete
- * do not fit into the client's share of 4 MiB, until that is raised. */
+/* The last put exceeds the flow control window of 1 MiB. The events of the
+ * delete do not fit into the client's share of 4 MiB, until that is raised. */
 TEST(stream_with_queued_events_gets_no_reports_and_keeps_its_watch)
 {
     static uint8_t value[1100000];
@@ -1150,7 +1150,7 @@ TEST(H9_streams_that_are_canceled_at_once_leave_nothing)
         (rpc_server_get_stats(one_node.server, &stats), stats.calls_now == 0));
 }
 
-/* The periodic check of the streams is due at that moment. */
+/* The service stops while its periodic check of the streams is due. */
 TEST(stream_ends_when_the_watch_service_stops)
 {
     struct api *api = one_node.api;

@@ -276,7 +276,8 @@ TEST(initial_member_needs_no_leader_and_takes_the_entries_that_exist, .runs = 4)
     ck_assert_uint_eq(result.bootstrap.n, _i < 3);
 }
 
-/* A search by time needs it. _i: the restore had --exact-bump. */
+/* A search by time needs the time of this revision. If _i is 1, the restore had
+ * --exact-bump. */
 TEST(J7_first_revision_after_a_restore_has_the_current_time, .runs = 2)
 {
     const struct buffer *entry = &result.bootstrap.entries[1];

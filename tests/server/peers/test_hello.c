@@ -338,7 +338,7 @@ TEST(member_asks_for_an_unknown_key_until_it_has_a_leader)
     ck_assert(peers_needs_member_list(me.peers)); /* it has no connection */
 }
 
-/* A FetchReply may have the largest entry. */
+/* A FetchReply may contain an entry of the maximum size. */
 TEST(response_may_exceed_the_default_size_limit)
 {
     static uint8_t bytes[3 << 20];
@@ -360,15 +360,18 @@ TEST(slow_handshake_is_abandoned_only_for_a_new_address)
     char url[] = FAKE_NODE_URL, *urls = url;
     const struct member moved = {.id = 2, .peer_urls = &urls, .n_peer_urls = 1};
     struct peers_state s;
+    uint64_t began_ms;
 
+    /* An attempt may last more than three election timeouts. */
     ck_assert_uint_gt(peers_attempt_ms(5000), 3 * 5000);
     build_node(1);
     other_hangs = true;
     pass_ms(3000);
     ck_assert(peers_state_at(me.peers, 0, &s) && s.failure[0] == '\0');
     peers_set_members(me.peers, &moved, 1);
-    pass_ms(200);
-    ck_assert_ptr_nonnull(strstr(s.failure, "refused"));
+    began_ms = clock_ms();
+    until(peers_state_at(me.peers, 0, &s) && strstr(s.failure, "refused"));
+    ck_assert_uint_lt(clock_ms() - began_ms, 1000);
 }
 
 /* ---- no leader, and why -------------------------------------------------- */
@@ -523,7 +526,7 @@ TEST(last_message_of_a_dead_leader_does_not_hide_its_loss)
     until(!raft_has_active_leader(node_raft(me.node))); /* without any tick */
 }
 
-/* The channel keeps a lookup of the host name that outlasts one attempt. */
+/* A new channel would discard a DNS lookup that outlasts one attempt. */
 TEST(transient_error_does_not_replace_the_channel)
 {
     struct rpc_stats stats;
@@ -591,7 +594,8 @@ TEST(F6_new_process_of_a_member_replaces_one_that_no_longer_responds)
     rpc_channel_free(new.channel);
 }
 
-/* Does the member try to send a Raft message to `to`, while that is down? */
+/* Does the member try to send a Raft message to `to`? Without a stream, each
+ * attempt counts as unsent. */
 static bool tries_to_send(raft_id to)
 {
     const struct raft_message m = {.type = RAFT_HEARTBEAT, .from = 1, .to = to};

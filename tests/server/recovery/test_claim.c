@@ -64,7 +64,7 @@ TEST(new_directory_is_writable_for_the_owner_of_its_parent)
     ck_assert_uint_eq(child.st_uid, parent.st_uid);
     ck_assert(!is_root || seteuid(NOBODY) == 0);
     ck_assert(succeeds(claim_create_for_owner("/", "other"))); /* no chown */
-    errno = EACCES;
+    errno = EACCES; /* A stale errno must not count as a denial. */
     ck_assert(succeeds(claim_check_writable("member")));
     create("member/raft.db");
     ck_assert_int_eq(chmod("member/raft.db", 0400), 0);

@@ -940,7 +940,8 @@ TEST(F2_repair_asks_each_other_member_that_a_file_lists, .runs = 3)
     ck_assert_uint_eq(dir.log.n_entries, _i == 1 ? 0 : CORRUPT_DIR_ENTRIES + 1);
 }
 
-/* The state lists the members 1 and 2. Each entry lists one further member. */
+/* The state lists the members 1 and 2. Each entry lists another member, except
+ * that the last three list the same one with different keys. */
 TEST(F2_repair_takes_members_only_from_intact_and_newer_configurations)
 {
     enum { APPLIED, COMMAND, CORRUPT, INVALID, NO_URL, OLD_KEY, KEY, NO_KEY };
@@ -1314,7 +1315,7 @@ TEST(J08_force_does_not_change_a_log_that_it_cannot_continue)
  * member reports it. _i: the state is empty (0), lists the member (1), or has
  * the removal, which the log no longer has (2).
  */
-TEST(J08_member_whose_log_removes_it_is_not_forced, .runs = 3)
+TEST(J08_removed_member_is_not_forced, .runs = 3)
 {
     struct datadir_config config = corrupt_dir_config();
     struct apply_result out;

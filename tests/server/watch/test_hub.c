@@ -551,6 +551,7 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
     propose_put(&writes[2], "b", 1);
     one_node_propose(&writes[3], &cmd);
     one_node_until(subjects[0].watcher.is_pinned || n > 0);
+    ck_assert(writes[3].done && writes[3].st == ST_OK);
     ck_assert((kv_removable(kv) == compact.revision) == (offset == 0));
     clients[0].is_full = fate == STOPS_READING;
     set_space(&clients[0], fate == HAS_NO_MEMORY ? 0 : UNLIMITED_BYTES);
