@@ -101,12 +101,16 @@ extern uint64_t wait_timeout_ms;
 /*
  * Run the statement `turn` repeatedly until x is true. Fails after
  * WAIT_TIMEOUT_MS. It sleeps now and then, so time passes even if the statement
- * never sleeps.
+ * never sleeps. x is not the loop's condition, because clang would warn if it
+ * is a local variable that only a callback sets.
  */
 #define wait_until(x, turn)                                                    \
     do {                                                                       \
         uint64_t end_ = clock_ms() + WAIT_TIMEOUT_MS;                          \
-        for (unsigned turns_ = 1; !(x); turns_++) {                            \
+        for (unsigned turns_ = 1;; turns_++) {                                 \
+            if (x) {                                                           \
+                break;                                                         \
+            }                                                                  \
             if (turns_ % 100 == 0) {                                           \
                 (void)poll(NULL, 0, 1);                                        \
             }                                                                  \
