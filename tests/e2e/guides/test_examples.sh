@@ -357,6 +357,26 @@ stop manual
 start manual bash -ec "$(recipe 'pawld.8: EXAMPLES 4')"
 check "pawld.8: a restored member" until_true value_is shop/workers 8
 stop manual
+
+# The files of a running member are copied. It is paused meanwhile, because a checkpoint between
+# state.db and its WAL could make the copy inconsistent.
+is_in_state_db() { # VALUE
+    sqlite3 -readonly "$dir/live/default.pawl/member/state.db" \
+        'SELECT whole_value FROM revisions_with_values' 2>/dev/null | grep -qxF "$1"
+}
+start live pawld
+until_true serves
+pawlctl put colour copied >>"$dir/start.log"
+until_true is_in_state_db copied
+kill -STOP -- "-$(cat "$dir/live/pid")"
+cp -a "$dir/live/default.pawl" "$dir/live/COPY"
+kill -CONT -- "-$(cat "$dir/live/pid")"
+stop live
+check "recovery.md: restore a copy of state.db" run live 'recovery.md: Disk and VM snapshots'
+start live pawld --data-dir NEW
+check "recovery.md: the restored copy has the data" until_true value_is colour copied
+stop live
+
 start quick pawld
 until_true serves
 check "operating.md: sqlite3" run quick 'operating.md: Read the data with SQLite'
