@@ -366,7 +366,7 @@ is_in_state_db() { # VALUE
 }
 start live pawld
 until_true serves
-pawlctl put colour copied >>"$dir/start.log"
+ctl put colour copied >>"$dir/start.log"
 until_true is_in_state_db copied
 kill -STOP -- "-$(cat "$dir/live/pid")"
 cp -a "$dir/live/default.pawl" "$dir/live/COPY"
