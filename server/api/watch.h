@@ -34,7 +34,7 @@ bool watch_streams_need_in_sync(const struct watch_streams *ws);
 /* Ends those streams with st, the result of node_check_stale(). */
 void watch_streams_fail_stale(struct watch_streams *ws, enum status st);
 /* Call this after each change of permissions. It cancels the watches that are
- * no longer permitted. */
+ * no longer permitted, and ends the streams of a user with a new password. */
 void watch_streams_check(struct watch_streams *ws);
 struct watch_stats watch_streams_stats(const struct watch_streams *ws);
 /* Assert the invariants of the hub, for the simulator: see hub_check(). */

@@ -366,35 +366,52 @@ static bool is_current(const struct auth *a, const struct jwt_claims *claims)
                      : claims->revision > auth_revision(a);
 }
 
-enum status tokens_identify(struct tokens *t, const struct auth *a,
+/* The arena `scratch` receives the decoded parts of the token. */
+static enum status identify(struct tokens *t, const struct auth *a,
                             struct slice token, struct tokens_time now,
-                            struct arena *arena, struct auth_subject *who)
+                            struct arena *scratch, struct jwt_claims *claims)
 {
-    struct jwt_claims claims;
-    struct known *k;
+    struct known *k = find(t, token);
 
-    update_key(t, a);
-    k = find(t, token);
     if (k != NULL) {
-        claims = k->claims;
-    } else if (t->key == NULL || !jwt_decode(t->key, token, arena, &claims)) {
+        *claims = k->claims;
+    } else if (t->key == NULL || !jwt_decode(t->key, token, scratch, claims)) {
         return ST_INVALID_AUTH_TOKEN;
     }
-    if (is_outside_lifetime(t, a, &claims, now) || !is_current(a, &claims)) {
+    if (is_outside_lifetime(t, a, claims, now) || !is_current(a, claims)) {
         return ST_INVALID_AUTH_TOKEN;
     }
     if (t->is_simple) {
         if (may_have_missed_expiry(t, k, now)) {
             return ST_NOT_CAUGHT_UP;
         }
-        tokens_record_use(t, claims.index);
+        tokens_record_use(t, claims->index);
     }
-    who->user = arena_copy(arena, claims.user, strlen(claims.user) + 1);
-    who->revision = claims.revision;
     if (k != NULL) {
         k->used_ms = now.ms;
     } else {
-        keep(t, token, &claims, now.ms);
+        keep(t, token, claims, now.ms);
     }
     return ST_OK;
+}
+
+/* An invalid token leaves nothing in the caller's arena, which may belong to a
+ * stream that stays open. */
+enum status tokens_identify(struct tokens *t, const struct auth *a,
+                            struct slice token, struct tokens_time now,
+                            struct arena *arena, struct auth_subject *who)
+{
+    struct jwt_claims claims;
+    struct arena scratch;
+    enum status st;
+
+    update_key(t, a);
+    arena_init(&scratch);
+    st = identify(t, a, token, now, &scratch, &claims);
+    if (st == ST_OK) {
+        who->user = arena_copy(arena, claims.user, strlen(claims.user) + 1);
+        who->revision = claims.revision;
+    }
+    arena_release(&scratch);
+    return st;
 }

@@ -101,7 +101,8 @@ enum status caller_check(struct rpc_call *c, const ProtobufCMessage *m)
 {
     const struct caller *caller = caller_identify(c);
 
-    if (caller->identity != ST_OK &&
+    /* A stream may have been opened before authentication was turned off. */
+    if (caller->identity != ST_OK && auth_is_enabled(service_auth(c)) &&
         access_rule(m->descriptor) != ACCESS_PUBLIC) {
         return caller->identity;
     }
@@ -126,6 +127,12 @@ enum status caller_may_read(struct rpc_call *c, struct slice key,
     return caller->identity != ST_OK ? caller->identity
                                      : auth_check(service_auth(c), caller->who,
                                                   key, range_end, AUTH_READ);
+}
+
+bool caller_has_old_login(struct rpc_call *c)
+{
+    return auth_check_user(service_auth(c), caller_of(c)->who) ==
+           ST_AUTH_OLD_REVISION;
 }
 
 enum status caller_check_token(struct rpc_call *c)

@@ -48,6 +48,9 @@ enum status caller_permits(struct rpc_call *c);
 /* Checks whether the user may read these keys, as auth_check() does. */
 enum status caller_may_read(struct rpc_call *c, struct slice key,
                             struct slice range_end);
+/* Returns true if the password of the call's user has been set since the user
+ * logged in. It is false for a call without a user. */
+bool caller_has_old_login(struct rpc_call *c);
 /* Checks whether the token of the call is still valid. The call keeps its user
  * in either case. */
 enum status caller_check_token(struct rpc_call *c);

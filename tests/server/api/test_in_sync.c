@@ -141,6 +141,21 @@ TEST(member_that_wakes_up_reports_no_progress_before_a_read_index)
     ck_assert(c.closed && c.n_messages == 3);
 }
 
+/* A stream without a user has no watch, and must not leave work behind. */
+TEST(progress_request_without_a_watch_does_not_wait_for_a_read_index)
+{
+    static struct call c;
+
+    start_with(&c, "hasleader", WATCH, "{}");
+    one_node.now_ms += 100;
+    one_node.slept_ms += 3000;
+    users_send(&c, WATCH, "{\"progress_request\":{}}");
+    users_send(&c, WATCH, CREATE);
+    one_node_until(c.n_messages == 1);
+    pass_ms(500);
+    ck_assert_int_eq(c.n_messages, 1);
+}
+
 static const struct {
     const char *metadata, *method, *request;
 } renewals[] = {

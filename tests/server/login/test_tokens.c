@@ -160,6 +160,19 @@ TEST(a_changed_token_is_invalid)
     free(token);
 }
 
+/* The arena belongs to a call, which may be a stream that stays open. */
+TEST(forged_token_leaves_nothing_in_the_arena_of_its_call)
+{
+    struct auth_subject who;
+    struct arena arena;
+
+    arena_init(&arena);
+    ck_assert_int_eq(tokens_identify(tokens, auth(), slice_of_text("a.b.AAAA"),
+                                     now, &arena, &who),
+                     ST_INVALID_AUTH_TOKEN);
+    ck_assert_uint_eq(arena.bytes, 0);
+}
+
 TEST(every_member_of_the_cluster_accepts_a_token)
 {
     struct auth_subject who;
