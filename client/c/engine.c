@@ -209,6 +209,20 @@ void job_unlock(const struct job *j)
     pthread_mutex_unlock(&j->engine->mutex);
 }
 
+static struct timespec timespec_of(uint64_t ms)
+{
+    return (struct timespec){(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
+}
+
+/* Sets the job's timerfd to ready_ms. old, which may be NULL, gets the previous
+ * setting. Returns false and sets errno on failure. */
+static bool set_timer(const struct job *j, struct itimerspec *old)
+{
+    const struct itimerspec due = {.it_value = timespec_of(j->ready_ms)};
+
+    return timerfd_settime(j->fd, TFD_TIMER_ABSTIME, &due, old) == 0;
+}
+
 int job_fd(struct job *j)
 {
     int fd;
@@ -216,7 +230,9 @@ int job_fd(struct job *j)
     job_lock(j);
     if (j->fd < 0) {
         j->fd = timerfd_create(CLOCK_BOOTTIME, TFD_CLOEXEC);
-        job_set_ready(j, j->ready_ms); /* starts the new timer */
+        if (j->fd >= 0 && !set_timer(j, NULL)) {
+            job_close_fd(j);
+        }
     }
     fd = j->fd;
     job_unlock(j);
@@ -300,14 +316,9 @@ void job_wake(struct job *j)
     TAILQ_INSERT_TAIL(&j->engine->woken, j, link);
 }
 
-static struct timespec timespec_of(uint64_t ms)
-{
-    return (struct timespec){(time_t)(ms / 1000), (long)(ms % 1000) * 1000000};
-}
-
 bool job_postpone_ready(struct job *j, uint64_t at_ms)
 {
-    struct itimerspec due = {.it_value = timespec_of(at_ms)}, old;
+    struct itimerspec old;
 
     j->ready_ms = at_ms;
     pthread_cond_broadcast(&j->changed);
@@ -315,7 +326,10 @@ bool job_postpone_ready(struct job *j, uint64_t at_ms)
     if (j->fd < 0) {
         return true;
     }
-    if (timerfd_settime(j->fd, TFD_TIMER_ABSTIME, &due, &old) != 0) {
+    if (!set_timer(j, &old)) {
+        if (j->error[0] == '\0') {
+            job_set_status(j, j->status, "the kernel's timer could not be set");
+        }
         return false;
     }
     /* old has the time that was left, which is 0 if the timer has fired. */

@@ -119,7 +119,8 @@ void *job_open(struct pawl *p, const struct job_kind *kind);
 void job_close(struct job *j);
 void job_lock(const struct job *j);
 void job_unlock(const struct job *j);
-/* Returns the job's descriptor, or -1 if the process has run out of them. */
+/* Returns the job's descriptor, or -1 and an errno if no timer can be created.
+ */
 int job_fd(struct job *j);
 void job_copy_error(const struct job *j, char *text, size_t text_bytes);
 

@@ -179,11 +179,22 @@ bool unpack_varint(const uint8_t *data, size_t *at, size_t end, uint64_t *value)
     return false;
 }
 
-uint64_t clock_us(void)
+/* Aborts if the clock cannot be read, because every timeout would be wrong. */
+static struct timespec read_clock(clockid_t clock)
 {
     struct timespec ts;
 
-    clock_gettime(CLOCK_MONOTONIC, &ts);
+    if (clock_gettime(clock, &ts) != 0) {
+        perror("pawl: clock_gettime");
+        abort();
+    }
+    return ts;
+}
+
+uint64_t clock_us(void)
+{
+    struct timespec ts = read_clock(CLOCK_MONOTONIC);
+
     return (uint64_t)ts.tv_sec * 1000000 + (uint64_t)ts.tv_nsec / 1000;
 }
 
@@ -194,17 +205,15 @@ uint64_t clock_ms(void)
 
 uint64_t clock_boot_ms(void)
 {
-    struct timespec ts;
+    struct timespec ts = read_clock(CLOCK_BOOTTIME);
 
-    clock_gettime(CLOCK_BOOTTIME, &ts);
     return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
 }
 
 int64_t clock_wall_ms(void)
 {
-    struct timespec ts;
+    struct timespec ts = read_clock(CLOCK_REALTIME);
 
-    clock_gettime(CLOCK_REALTIME, &ts);
     return (int64_t)ts.tv_sec * 1000 + ts.tv_nsec / 1000000;
 }
 

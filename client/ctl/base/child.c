@@ -35,13 +35,11 @@
 #define GRACE_MIN_MS 100
 /* The delay between the command's exit and print_notice(). */
 #define NOTICE_MS 1000
-/* The polling interval for the lock if no file descriptor is available to wait
- * on. */
-#define NO_DESCRIPTOR_MS 1000
 /* The terminal is polled, because a descriptor would keep it open. */
 #define TERMINAL_POLL_MS 1000
 /* SIGHUP is a hangup if it is this close in time to the terminal's closing. */
 #define HANGUP_MS 5000
+#define LOCK_LOST_TEXT "the command was killed: the lock was lost"
 
 struct child {
     struct ctl *ctl;
@@ -105,8 +103,12 @@ static int open_signals(const sigset_t *set)
 {
     int fd = signalfd(-1, set, SFD_CLOEXEC | SFD_NONBLOCK);
 
-    /* This fails only if descriptors or memory have run out. */
-    ASSERT(fd >= 0);
+    /* This does not run exit handlers, because libpawl's thread may be active.
+     * No command is running, and a lock is released when its lease expires. */
+    if (fd < 0) {
+        perror("Error: cannot receive signals: signalfd");
+        _exit(CTL_FAILED);
+    }
     return fd;
 }
 
@@ -225,10 +227,14 @@ static void take_signal(struct child *c, int signal, bool from_kernel)
     }
 }
 
+/* Only the first call prints a message. */
 static void report_loss(struct child *c, const char *what)
 {
     char why[PAWL_ERROR_BYTES];
 
+    if (c->terminating) {
+        return;
+    }
     pawl_keepalive_error(c->keepalive, why, sizeof(why));
     ctl_error(c->ctl, "%s: %s", what,
               why[0] != '\0' ? why : "the lease could not be renewed");
@@ -243,18 +249,21 @@ static int watch_lease(struct child *c)
 {
     uint64_t left;
 
-    if (c->keepalive == NULL || c->terminating) {
+    if (c->keepalive == NULL) {
         return -1;
     }
     left = pawl_keepalive_remaining_ms(c->keepalive);
-    if (left > c->grace_ms) {
-        return left - c->grace_ms < 60000 ? (int)(left - c->grace_ms) : 60000;
+    if (left == 0) {
+        /* The supervisor has noticed that too, unless its timer has failed. */
+        ctl_supervisor_kill(&c->supervisor);
+        report_loss(c, LOCK_LOST_TEXT);
+        return -1;
     }
-    report_loss(c, left > 0
-                       ? "terminating the command: the lock is about to be lost"
-                       : "terminating the command: the lock was lost");
-    terminate(c, SIGTERM, false);
-    return -1;
+    if (left <= c->grace_ms && !c->terminating) {
+        report_loss(c, "terminating the command: the lock is about to be lost");
+        terminate(c, SIGTERM, false);
+    }
+    return (int)MIN(c->terminating ? left : left - c->grace_ms, CTL_RECHECK_MS);
 }
 
 static void take_status(struct child *c, int status)
@@ -306,7 +315,7 @@ static void report_leftovers(const struct child *c)
 /*
  * Handles signals and the supervisor's messages until all processes have
  * exited. Returns false if the supervisor exited without sending
- * CTL_SUPERVISOR_DONE.
+ * CTL_SUPERVISOR_DONE, or if pawlctl cannot receive its messages.
  */
 static bool run_until_end(struct child *c)
 {
@@ -319,8 +328,8 @@ static bool run_until_end(struct child *c)
         int wait_ms = watch_terminal(c, watch_lease(c));
         int status;
 
-        if (poll(fds, 2, print_notice(c, wait_ms)) <= 0) {
-            continue;
+        if (poll(fds, 2, print_notice(c, wait_ms)) < 0 && errno != EINTR) {
+            return false;
         }
         if (read(c->signals, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
             take_signal(c, (int)info.ssi_signo, info.ssi_code == SI_KERNEL);
@@ -349,23 +358,22 @@ static uint64_t grace_of(const struct pawl_lock_result *lock)
     return lock->ttl_s > 1 ? MIN(part, GRACE_MAX_MS) : GRACE_MIN_MS;
 }
 
-/* Prints why the command did not exit on its own: the supervisor killed it, or
- * was killed itself. */
+/* Prints why the command did not exit on its own: the supervisor killed it, was
+ * killed itself, or could not go on after an error. */
 static void explain_end(struct child *c)
 {
     if (c->keepalive != NULL &&
         pawl_keepalive_status(c->keepalive) == PAWL_LOST) {
-        /* The supervisor noticed the loss before watch_lease() did. */
-        if (!c->terminating) {
-            report_loss(c, "the command was killed: the lock was lost");
-        }
+        /* The supervisor may have noticed it before watch_lease() did. */
+        report_loss(c, LOCK_LOST_TEXT);
         return;
     }
     if (!c->ended) { /* fails unless the command is a group leader */
         kill(-c->supervisor.command, SIGKILL);
     }
-    ctl_error(c->ctl, "the command's supervisor process was killed; killing "
-                      "the command as well");
+    ctl_error(c->ctl,
+              "the command's supervisor process was killed, or a system "
+              "call has failed; killing the command as well");
     c->code = 128 + SIGKILL;
 }
 
@@ -395,11 +403,20 @@ static int run(struct child *c, const struct ctl_command *command)
     receive_signals(c, &before);
     if (ctl_supervisor_start(&c->supervisor, command, c->ctl->argv)) {
         bool is_done = run_until_end(c);
+        pid_t survivor;
+        int why;
 
         if (!is_done) {
             explain_end(c);
         }
-        ctl_supervisor_stop(&c->supervisor, is_done);
+        survivor =
+            ctl_supervisor_stop(&c->supervisor, is_done, c->keepalive, &why);
+        if (survivor != 0) {
+            ctl_error(c->ctl,
+                      "cannot kill process %d of the command: %s; it keeps "
+                      "running without the lock",
+                      (int)survivor, strerror(why));
+        }
     } else {
         c->code = errno == ENOENT ? 127 : 126;
         ctl_error(c->ctl, "%s: %s", command->words[0], strerror(errno));
@@ -438,15 +455,19 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
     struct ctl_command command = {
         .words = words,
         .input = -1,
+        .has_lock = true,
         .lock_lost_fd = pawl_keepalive_fd(hold->keepalive),
+        .warns = true,
         .waits_for_all = !ctl->options.leave_daemons,
     };
     bool has_died_of_sigint;
     int code;
 
     if (command.lock_lost_fd < 0) {
-        ctl_error(ctl, "%s: %s", words[0], strerror(EMFILE));
-        return 126;
+        fprintf(ctl->err,
+                "Warning: cannot create a timer: %s; the command's processes "
+                "may outlive the lock while pawlctl is stopped\n",
+                strerror(errno));
     }
     export_lock(ctl, hold->lock);
     command.variables = environ; /* setenv() may have moved it */
@@ -462,13 +483,15 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
     return code;
 }
 
-int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input)
+int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input,
+                  bool warns)
 {
     struct child c = {.ctl = ctl};
     const struct ctl_command command = {.words = words,
                                         .variables = variables,
                                         .input = input,
-                                        .lock_lost_fd = -1};
+                                        .lock_lost_fd = -1,
+                                        .warns = warns};
     int code = run(&c, &command);
 
     if (c.termination_signal != 0) {
@@ -488,7 +511,7 @@ int ctl_child_hold(struct pawl_keepalive *keepalive)
             {.fd = pawl_keepalive_fd(keepalive), .events = POLLIN},
         };
 
-        (void)poll(fds, 2, fds[1].fd >= 0 ? -1 : NO_DESCRIPTOR_MS);
+        (void)poll(fds, 2, CTL_RECHECK_MS);
         if (read(signals, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
             break;
         }

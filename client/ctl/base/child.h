@@ -36,7 +36,8 @@ void ctl_child_unblock(void);
  * the descendants keep running if the command succeeded, and are killed
  * otherwise. If the lease is not renewed, they get SIGTERM shortly before it
  * expires, and SIGKILL when it does. They also get SIGKILL if pawlctl is
- * killed.
+ * killed. If a system call that this needs is not available, a warning is
+ * printed before the command starts.
  *
  * Returns the command's exit code, 128 + n if signal n killed it, 126 or 127 if
  * it could not be run, and CTL_LOST if it was terminated because the lease was
@@ -52,9 +53,10 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
  * Runs a command without a lock, with this environment and standard input. It
  * does not wait for the processes that the command leaves behind. But if a
  * termination signal arrives, it waits for all of them, and then the signal
- * takes effect.
+ * takes effect. For `warns`, see struct ctl_command.
  */
-int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input);
+int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input,
+                  bool warns);
 
 /* Waits for a termination signal, and returns it. Returns 0 if the lease is
  * lost first. */

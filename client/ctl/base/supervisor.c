@@ -18,10 +18,16 @@
  * has its own session, name and command line before the command starts. If the
  * supervisor is killed, pawlctl inherits the tree and kills it.
  *
- * The supervisor sends the command's pid, then the wait status of the command,
- * then possibly CTL_SUPERVISOR_LEFTOVERS, then CTL_SUPERVISOR_DONE. pawlctl
- * sends the signals that it wants delivered, with the bit FROM_TERMINAL if its
- * whole process group has received them.
+ * The supervisor sends the command's pid (or a negative errno), then the wait
+ * status of the command, then possibly CTL_SUPERVISOR_LEFTOVERS, then
+ * CTL_SUPERVISOR_DONE. pawlctl sends the signals that it wants delivered, with
+ * the bit FROM_TERMINAL if its whole process group has received them.
+ *
+ * Emulators, sandboxes and preloaded libraries make system calls fail that
+ * never fail on plain Linux. If the command can run without such a call, the
+ * supervisor prints a warning before it starts. If the supervisor cannot follow
+ * the command any longer, it kills the tree and exits, and pawlctl reports
+ * that.
  */
 #include <ctype.h>
 #include <dirent.h>
@@ -46,7 +52,8 @@
 /* These flags accompany a signal number in a message to the supervisor. */
 #define FROM_TERMINAL 0x100
 #define COMMAND_ONLY 0x200
-#define NO_GROUP (-1) /* for signal_all() */
+/* For signal_all(). It is not -1, which getpgid() returns if it fails. */
+#define NO_GROUP (-2)
 /* The name of the supervisor in ps. Neither "pawl" nor "lock" matches it, and
  * it is short enough to overwrite "pawlctl" in argv. */
 #define PROCESS_NAME "reaper"
@@ -57,6 +64,11 @@
 /* ---- the process tree ---------------------------------------------------- */
 
 #define TREE_MAX 32768
+/* A scan of /proc is in the order of pids, so it misses a child with a lower
+ * pid than its parent's. The number of scans is limited, because a command that
+ * keeps forking would add processes to each. */
+#define SCANS_MAX 4
+#define ANY_IN_TREE 0 /* as the parent for add_if_child() */
 
 /* A list of distinct processes in which parents come before their children. A
  * tree with more than TREE_MAX processes is truncated. */
@@ -75,9 +87,26 @@ static bool contains(const struct ctl_tree *t, pid_t pid)
     return false;
 }
 
-static void add_children_of_thread(struct ctl_tree *t, int threads,
-                                   const char *thread,
-                                   const struct ctl_tree *except)
+/* What a search adds to the tree: the children of parent, other than those in
+ * except, which may be NULL. */
+struct search {
+    struct ctl_tree *tree;
+    pid_t parent;
+    const struct ctl_tree *except;
+};
+
+static void add(const struct search *s, pid_t pid)
+{
+    struct ctl_tree *t = s->tree;
+
+    if (pid > 0 && t->n < TREE_MAX && !contains(t, pid) &&
+        !contains(s->except, pid)) {
+        t->pids[t->n++] = pid;
+    }
+}
+
+static void add_children_of_thread(const struct search *s, int threads,
+                                   const char *thread)
 {
     char text[4096]; /* a list of pids, such as "12 345 " */
     pid_t pid = 0;
@@ -95,27 +124,46 @@ static void add_children_of_thread(struct ctl_tree *t, int threads,
                 pid = pid * 10 + (text[i] - '0');
                 continue;
             }
-            if (pid > 0 && t->n < TREE_MAX && !contains(t, pid) &&
-                !contains(except, pid)) {
-                t->pids[t->n++] = pid;
-            }
+            add(s, pid);
             pid = 0;
         }
     }
     close(fd);
 }
 
-/* Linux lists the children of each thread separately. */
-static void add_children(struct ctl_tree *t, pid_t parent,
-                         const struct ctl_tree *except)
+static void add_if_child(const struct search *s, int proc, const char *process)
 {
-    struct dirent64 entries[8];
-    char path[32];
-    long size;
+    char text[128] = ""; /* "PID (NAME) STATE PARENT ..." */
+    const char *name_end;
+    pid_t parent;
     int fd;
 
-    snprintf(path, sizeof(path), "/proc/%d/task", (int)parent);
-    fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    snprintf(text, sizeof(text), "%.20s/stat", process);
+    fd = openat(proc, text, O_RDONLY | O_CLOEXEC);
+    if (fd < 0) {
+        return; /* the process has exited */
+    }
+    (void)!read(fd, text, sizeof(text) - 1); /* text then has no name */
+    close(fd);
+    name_end = strrchr(text, ')'); /* NAME may contain any character */
+    if (name_end == NULL || strlen(name_end) <= strlen(") S ")) {
+        return;
+    }
+    parent = (pid_t)strtol(name_end + strlen(") S "), NULL, 10);
+    if (s->parent == ANY_IN_TREE ? contains(s->tree, parent)
+                                 : parent == s->parent) {
+        add(s, (pid_t)strtol(process, NULL, 10));
+    }
+}
+
+/* Calls visit for each entry of the directory whose name is a number. */
+static void each_pid(const char *path, const struct search *s,
+                     void (*visit)(const struct search *, int, const char *))
+{
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    struct dirent64 entries[8];
+    long size;
+
     if (fd < 0) {
         return; /* the process has exited */
     }
@@ -123,13 +171,55 @@ static void add_children(struct ctl_tree *t, pid_t parent,
         for (long at = 0; at < size;) {
             const struct dirent64 *e = (const void *)((char *)entries + at);
 
-            if (e->d_name[0] != '.') {
-                add_children_of_thread(t, fd, e->d_name, except);
+            if (isdigit((unsigned char)e->d_name[0])) {
+                visit(s, fd, e->d_name);
             }
             at += e->d_reclen;
         }
     }
     close(fd);
+}
+
+/* Linux lists the children of each thread, if it was built with
+ * CONFIG_PROC_CHILDREN. Otherwise a search must scan all processes. */
+static bool has_child_lists(void)
+{
+    return access("/proc/thread-self/children", R_OK) == 0;
+}
+
+static void add_listed_children(const struct search *s)
+{
+    char path[32];
+
+    snprintf(path, sizeof(path), "/proc/%d/task", (int)s->parent);
+    each_pid(path, s, add_children_of_thread);
+}
+
+static void add_children(struct ctl_tree *t, pid_t parent,
+                         const struct ctl_tree *except)
+{
+    const struct search s = {t, parent, except};
+
+    if (has_child_lists()) {
+        add_listed_children(&s);
+    } else {
+        each_pid("/proc", &s, add_if_child);
+    }
+}
+
+/* Adds the descendants of the processes that are in the tree. */
+static void add_descendants(struct ctl_tree *t)
+{
+    if (has_child_lists()) {
+        for (size_t i = 0; i < t->n; i++) {
+            add_listed_children(&(struct search){t, t->pids[i], NULL});
+        }
+        return;
+    }
+    for (size_t scan = 0, n = 0; scan < SCANS_MAX && n < t->n; scan++) {
+        n = t->n;
+        each_pid("/proc", &(struct search){t, ANY_IN_TREE, NULL}, add_if_child);
+    }
 }
 
 /* Returns false if /proc is missing, or shows the pids of another pid
@@ -153,9 +243,7 @@ static void find_tree(struct ctl_tree *t, pid_t root,
         add_children(t, root, except);
     }
     t->n_children = t->n;
-    for (size_t i = 0; i < t->n; i++) {
-        add_children(t, t->pids[i], NULL);
-    }
+    add_descendants(t);
 }
 
 /* Adds the descendants of this process that find_tree() has missed because
@@ -166,44 +254,81 @@ static void add_moved(struct ctl_tree *t)
 {
     for (int move = 0; move < 2 && has_own_proc(); move++) {
         add_children(t, getpid(), NULL);
-        for (size_t i = 0; i < t->n; i++) {
-            add_children(t, t->pids[i], NULL);
-        }
+        add_descendants(t);
     }
 }
 
-/* Kills the descendants of this process, and waits for them. When a child
+/* As waitpid(), but retries after an interruption. */
+static pid_t wait_for(pid_t pid, int *status, int options)
+{
+    pid_t result;
+
+    do {
+        result = waitpid(pid, status, options);
+    } while (result < 0 && errno == EINTR);
+    return result;
+}
+
+/*
+ * Kills the descendants of this process, and waits for them. When a child
  * exits, this process inherits its children, so the next iteration finds any
- * process that was missed. */
-static void kill_tree(const struct ctl_tree *except)
+ * process that was missed.
+ *
+ * Returns 0, or a child that cannot be killed; *why then gets the errno.
+ */
+static pid_t kill_tree(const struct ctl_tree *except, int *why)
 {
     struct ctl_tree t;
+    size_t n_reaped;
+    pid_t survivor;
 
     do {
         find_tree(&t, getpid(), except);
         for (size_t i = 0; i < t.n; i++) {
-            kill(t.pids[i], SIGKILL);
+            kill(t.pids[i], SIGKILL); /* the next loop checks the result */
         }
+        survivor = 0;
+        n_reaped = 0;
         for (size_t i = 0; i < t.n_children; i++) {
-            waitpid(t.pids[i], NULL, 0);
+            int error = kill(t.pids[i], SIGKILL) == 0 ? 0 : errno;
+            pid_t pid = wait_for(t.pids[i], NULL, error == 0 ? 0 : WNOHANG);
+
+            if (pid == 0) {
+                survivor = t.pids[i];
+                *why = error;
+            }
+            n_reaped += pid > 0;
         }
-    } while (t.n > 0);
+    } while (n_reaped > 0);
+    return survivor;
 }
 
 /* ---- in the supervisor --------------------------------------------------- */
 
 struct supervision {
     int socket, lock_lost_fd;
+    int sigchld; /* a signalfd */
+    bool has_lock;
     pid_t command;
-    pid_t job;         /* the process group of pawlctl */
-    bool is_running;   /* the command runs; later its pid may be reused */
-    bool has_failed;   /* the command has exited with a nonzero status */
-    bool has_children; /* as of the last reap() */
+    pid_t job;       /* the process group of pawlctl */
+    bool is_running; /* the command runs; later its pid may be reused */
+    bool has_failed; /* the command has exited with a nonzero status */
     /* Whether to wait for the processes that the command leaves behind. It is
      * always true after a termination signal. */
     bool waits_for_all;
     bool was_sent_reload; /* the command alone has received SIGHUP */
 };
+
+/* Prints that pawlctl cannot do `what`, because of errno. */
+static void warn(const struct ctl_command *c, const char *what)
+{
+    if (c->warns) {
+        dprintf(STDERR_FILENO,
+                "Warning: cannot %s: %s; the command's processes may outlive "
+                "%s\n",
+                what, strerror(errno), c->has_lock ? "the lock" : "pawlctl");
+    }
+}
 
 /* The command starts when pawlctl closes the other end of the pipe `gate`. */
 static void exec_command(const struct ctl_command *c, pid_t parent, int gate)
@@ -212,7 +337,9 @@ static void exec_command(const struct ctl_command *c, pid_t parent, int gate)
     int code;
 
     (void)!read(gate, &code, 1);
-    prctl(PR_SET_PDEATHSIG, SIGKILL);
+    if (prctl(PR_SET_PDEATHSIG, SIGKILL) != 0) {
+        warn(c, "set the parent-death signal");
+    }
     if (getppid() != parent) {
         _exit(CTL_LOST);
     }
@@ -221,8 +348,9 @@ static void exec_command(const struct ctl_command *c, pid_t parent, int gate)
         close(c->input);
     }
     sigemptyset(&none);
-    sigprocmask(SIG_SETMASK, &none, NULL);
-    execvpe(c->words[0], c->words, c->variables);
+    if (sigprocmask(SIG_SETMASK, &none, NULL) == 0) {
+        execvpe(c->words[0], c->words, c->variables);
+    }
     code = errno == ENOENT ? 127 : 126;
     dprintf(STDERR_FILENO, "Error: %s: %s\n", c->words[0], strerror(errno));
     _exit(code);
@@ -313,20 +441,32 @@ static void deliver(struct supervision *s, int message)
     }
 }
 
+/* If the number cannot be sent, the other side sees the socket close. So it
+ * does not wait for the number, and the command is killed. */
 static void send_number(int socket, int number)
 {
-    /* If the other side is gone, the next read shows that. */
-    (void)send(socket, &number, sizeof(number), MSG_NOSIGNAL);
+    while (send(socket, &number, sizeof(number), MSG_NOSIGNAL) < 0) {
+        if (errno != EINTR) {
+            shutdown(socket, SHUT_WR);
+            return;
+        }
+    }
 }
 
-/* Reaps the children that have exited. Returns false if no process is left to
- * wait for. */
-static bool reap(struct supervision *s)
+enum progress {
+    RUNNING,   /* the supervisor must wait for a process */
+    LEFTOVERS, /* processes are left, but it need not wait for them */
+    FINISHED,  /* no process is left */
+    ABORTED,   /* the lock is lost, pawlctl is gone, or a system call failed */
+};
+
+/* Reaps the children that have exited. */
+static enum progress reap(struct supervision *s)
 {
     int status;
     pid_t pid;
 
-    while ((pid = waitpid(-1, &status, WNOHANG)) > 0) {
+    while ((pid = wait_for(-1, &status, WNOHANG)) > 0) {
         if (s->is_running && pid == s->command) {
             s->is_running = false;
             s->has_failed = ctl_exit_code_of(status) != 0;
@@ -339,57 +479,75 @@ static bool reap(struct supervision *s)
             send_number(s->socket, status);
         }
     }
-    s->has_children = pid == 0;
-    return s->has_children && (s->is_running || s->waits_for_all);
+    if (pid < 0) {
+        return errno == ECHILD && !s->is_running ? FINISHED : ABORTED;
+    }
+    return s->is_running || s->waits_for_all ? RUNNING : LEFTOVERS;
 }
 
+/* Delivers signals for as long as the result of reap() is RUNNING. */
+static enum progress await_processes(struct supervision *s)
+{
+    struct signalfd_siginfo info;
+    enum progress progress;
+    int signal;
+
+    while ((progress = reap(s)) == RUNNING) {
+        struct pollfd fds[] = {
+            {.fd = s->socket, .events = POLLIN},
+            {.fd = s->lock_lost_fd, .events = POLLIN},
+            {.fd = s->sigchld, .events = POLLIN},
+        };
+
+        if ((poll(fds, 3, CTL_RECHECK_MS) < 0 && errno != EINTR) ||
+            fds[1].revents != 0 ||
+            (fds[0].revents != 0 && !ctl_supervisor_read(s->socket, &signal))) {
+            return ABORTED;
+        }
+        if (fds[0].revents != 0) {
+            deliver(s, signal);
+        }
+        (void)!read(s->sigchld, &info, sizeof(info));
+    }
+    return progress;
+}
+
+/* pawlctl inherits any process that is left, and reports it. */
 static void kill_all(const struct supervision *s)
 {
+    int why;
+
     signal_all(s, SIGKILL, NO_GROUP);
-    kill_tree(NULL);
-    /* Also wait for the children that /proc does not show. */
-    while (waitpid(-1, NULL, 0) > 0) {
-    }
+    (void)kill_tree(NULL, &why);
 }
 
 static void supervise(struct supervision *s)
 {
-    struct signalfd_siginfo info;
+    enum progress progress;
     sigset_t set;
-    int ends, signal;
 
     close_all_but(s->socket,
                   s->lock_lost_fd >= 0 ? s->lock_lost_fd : s->socket);
     sigemptyset(&set);
     sigaddset(&set, SIGCHLD);
-    ends = signalfd(-1, &set, SFD_NONBLOCK);
-    while (reap(s)) {
-        struct pollfd fds[] = {
-            {.fd = s->socket, .events = POLLIN},
-            {.fd = s->lock_lost_fd, .events = POLLIN},
-            {.fd = ends, .events = POLLIN},
-        };
-
-        (void)poll(fds, 3, -1);
-        if (fds[1].revents != 0 ||
-            (fds[0].revents != 0 && !ctl_supervisor_read(s->socket, &signal))) {
-            kill_all(s);
-            return;
-        }
-        if (fds[0].revents != 0) {
-            deliver(s, signal);
-        }
-        (void)!read(ends, &info, sizeof(info));
-    }
-    if (s->has_children && s->lock_lost_fd >= 0) {
+    s->sigchld = signalfd(-1, &set, SFD_NONBLOCK); /* or CTL_RECHECK_MS */
+    progress = await_processes(s);
+    if (progress == LEFTOVERS && s->has_lock) {
         send_number(s->socket, CTL_SUPERVISOR_LEFTOVERS);
         /* A failed command may not have waited for its workers, and the next
-         * holder is about to do the same work. */
+         * holder is about to do the same work. The lock stays held for those
+         * that cannot be killed. */
         if (s->has_failed) {
             kill_all(s);
+            s->waits_for_all = true;
+            progress = await_processes(s);
         }
     }
-    send_number(s->socket, CTL_SUPERVISOR_DONE);
+    if (progress == ABORTED) {
+        kill_all(s);
+    } else {
+        send_number(s->socket, CTL_SUPERVISOR_DONE);
+    }
 }
 
 bool ctl_has_terminal(void)
@@ -403,8 +561,9 @@ bool ctl_has_terminal(void)
     return true;
 }
 
-/* Replaces the name and the command line that ps and pkill read. */
-static void rename_process(char **argv)
+/* Replaces the name and the command line that ps and pkill read. Returns false
+ * and sets errno on failure. */
+static bool rename_process(char **argv)
 {
     size_t capacity = strlen(argv[0]) + 1;
 
@@ -412,7 +571,22 @@ static void rename_process(char **argv)
         memset(*word, 0, strlen(*word));
     }
     snprintf(argv[0], capacity, "%s", PROCESS_NAME);
-    prctl(PR_SET_NAME, PROCESS_NAME);
+    return prctl(PR_SET_NAME, PROCESS_NAME) == 0;
+}
+
+/* Tries the calls that find and kill processes on the command, which has not
+ * started yet. */
+static void warn_unless_killable(const struct ctl_command *c, pid_t command)
+{
+    struct ctl_tree t;
+
+    errno = ESRCH; /* if no call fails, /proc belongs to another namespace */
+    find_tree(&t, getpid(), NULL);
+    if (!contains(&t, command)) {
+        warn(c, "find processes in /proc");
+    } else if (kill(command, 0) != 0) {
+        warn(c, "send signals");
+    }
 }
 
 static void run(const struct ctl_command *c, char **argv, int socket, int gate)
@@ -421,34 +595,45 @@ static void run(const struct ctl_command *c, char **argv, int socket, int gate)
     sigset_t all;
     pid_t pid;
 
-    prctl(PR_SET_CHILD_SUBREAPER, 1);
-    /* Reset SIGCHLD: if it is ignored, waitpid() reports nothing. */
-    signal(SIGCHLD, SIG_DFL);
+    if (prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) {
+        warn(c, "make the supervisor a subreaper");
+    }
     sigfillset(&all);
-    sigprocmask(SIG_SETMASK, &all, NULL);
-    pid = fork();
+    /* Reset SIGCHLD: if it is ignored, waitpid() reports nothing. */
+    pid = signal(SIGCHLD, SIG_DFL) != SIG_ERR &&
+                  sigprocmask(SIG_SETMASK, &all, NULL) == 0
+              ? fork()
+              : -1;
+    if (pid < 0) {
+        send_number(socket, -errno);
+        _exit(0);
+    }
     if (pid == 0) {
         close(socket);
         exec_command(c, self, gate);
     }
-    if (pid > 0) {
-        /* With a terminal, the command stays in the group of pawlctl, because
-         * only the foreground group may read the terminal. */
-        if (!ctl_has_terminal()) {
-            setpgid(pid, pid);
-        }
-        setsid();
-        rename_process(argv);
-        send_number(socket, pid);
-        supervise(&(struct supervision){
-            .socket = socket,
-            .lock_lost_fd = c->lock_lost_fd,
-            .command = pid,
-            .job = job,
-            .is_running = true,
-            .waits_for_all = c->waits_for_all,
-        });
+    /* With a terminal, the command stays in the group of pawlctl, because only
+     * the foreground group may read the terminal. So it can also stay there
+     * after a failure. */
+    if (!ctl_has_terminal()) {
+        (void)setpgid(pid, pid);
     }
+    if (c->warns) {
+        warn_unless_killable(c, pid);
+    }
+    if (setsid() < 0 || !rename_process(argv)) {
+        warn(c, "detach the supervisor from pawlctl");
+    }
+    send_number(socket, pid);
+    supervise(&(struct supervision){
+        .socket = socket,
+        .lock_lost_fd = c->lock_lost_fd,
+        .has_lock = c->has_lock,
+        .command = pid,
+        .job = job,
+        .is_running = true,
+        .waits_for_all = c->waits_for_all,
+    });
     _exit(0);
 }
 
@@ -480,8 +665,10 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
         return false;
     }
     s->socket = fds[0];
-    if (command->lock_lost_fd >= 0) {
-        prctl(PR_SET_CHILD_SUBREAPER, 1);
+    if (command->has_lock) {
+        if (prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) {
+            warn(command, "make pawlctl a subreaper");
+        }
         s->earlier = mem_alloc(1, sizeof(*s->earlier));
         find_tree(s->earlier, getpid(), NULL);
         s->earlier->n = s->earlier->n_children; /* other pids may be reused */
@@ -493,17 +680,15 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
         close(gate[1]);
         run(command, argv, fds[1], gate[0]);
     }
-    /*
-     * If the supervisor has started but sends no pid, it could not fork: report
-     * EAGAIN.
-     */
-    why = s->pid < 0 ? errno : EAGAIN;
+    why = s->pid < 0 ? errno : ECHILD;
     close(fds[1]);
     close(gate[0]);
-    if (s->pid < 0 || !ctl_supervisor_read(s->socket, &s->command)) {
-        ctl_supervisor_stop(s, false);
+    if (s->pid < 0 || !ctl_supervisor_read(s->socket, &s->command) ||
+        s->command < 0) {
+        /* The command has not started, and exits without its supervisor. */
+        (void)ctl_supervisor_stop(s, false, NULL, NULL);
         close(gate[1]);
-        errno = why;
+        errno = s->command < 0 ? -s->command : why;
         return false;
     }
     forward_if_pending(s->command, SIGINT);
@@ -544,15 +729,28 @@ pid_t ctl_supervisor_any_pid(const struct ctl_supervisor *s)
     return t.n > 0 ? t.pids[0] : 0;
 }
 
-void ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done)
+void ctl_supervisor_kill(const struct ctl_supervisor *s)
 {
+    shutdown(s->socket, SHUT_WR);
+}
+
+pid_t ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done,
+                          struct pawl_keepalive *lock, int *why)
+{
+    pid_t survivor = 0;
+
     close(s->socket);
-    while (s->pid > 0 && waitpid(s->pid, NULL, 0) < 0 && errno == EINTR) {
+    if (s->pid > 0) {
+        (void)wait_for(s->pid, NULL, 0); /* it may have been reaped */
     }
-    if (!is_done && s->earlier != NULL) {
-        kill_tree(s->earlier);
+    if (!is_done && lock != NULL) {
+        while ((survivor = kill_tree(s->earlier, why)) != 0 &&
+               pawl_keepalive_status(lock) == PAWL_OK) {
+            (void)poll(NULL, 0, CTL_RECHECK_MS);
+        }
     }
     free(s->earlier);
+    return survivor;
 }
 
 int ctl_exit_code_of(int wait_status)
@@ -600,12 +798,12 @@ void ctl_supervisor_be_init(void)
         return;
     }
     for (;;) { /* reap_as_init() exits with the child */
-        if (sigwaitinfo(&all, &info) < 0) {
-            continue;
-        }
+        const struct timespec recheck = {.tv_sec = CTL_RECHECK_MS / 1000};
+
         /* Signals from the terminal, except SIGHUP, also reach the child
          * directly, so they are not forwarded. */
-        if (info.si_signo == SIGCHLD) {
+        if (sigtimedwait(&all, &info, &recheck) < 0 ||
+            info.si_signo == SIGCHLD) {
             reap_as_init(child);
         } else if (info.si_code != SI_KERNEL || info.si_signo == SIGHUP) {
             kill(child, info.si_signo);

@@ -8,12 +8,22 @@
 #include <stdbool.h>
 #include <sys/types.h>
 
+struct pawl_keepalive;
+
+/* A process that waits for a child or for the loss of a lock checks it at this
+ * interval too, in case a system call has failed to report the event. */
+#define CTL_RECHECK_MS 1000
+
 /* All pointers and descriptors are borrowed. */
 struct ctl_command {
     char **words;     /* ends with NULL */
     char **variables; /* its environment; ends with NULL */
     int input;        /* its standard input; -1: inherited */
-    int lock_lost_fd; /* readable once its lock is lost; -1: it has no lock */
+    bool has_lock;
+    int lock_lost_fd; /* readable once its lock is lost; or -1 */
+    /* Print a warning before the start if the command's processes may survive
+     * pawlctl or the lock, because a system call is not available. */
+    bool warns;
     /* Also wait for the processes that the command leaves behind. */
     bool waits_for_all;
 };
@@ -60,9 +70,19 @@ void ctl_supervisor_signal_command(const struct ctl_supervisor *s, int signal);
 /* Returns one of the processes that are still running, or 0 if it finds no
  * process. */
 pid_t ctl_supervisor_any_pid(const struct ctl_supervisor *s);
-/* Waits for the supervisor. Unless it has sent CTL_SUPERVISOR_DONE (is_done),
- * this also kills what is left of the command, and waits for that. */
-void ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done);
+/* Tells the supervisor to kill the command and all its descendants, and to
+ * exit. Its earlier messages can still be read. */
+void ctl_supervisor_kill(const struct ctl_supervisor *s);
+/*
+ * Waits for the supervisor. Unless it has sent CTL_SUPERVISOR_DONE (is_done),
+ * this also kills what is left of a command that has a lock, and waits for
+ * that. lock is NULL for other commands.
+ *
+ * It waits for a process that cannot be killed only while the lock is held, and
+ * then returns its pid, with an errno in *why. Otherwise it returns 0.
+ */
+pid_t ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done,
+                          struct pawl_keepalive *lock, int *why);
 
 /*
  * The kernel drops signals for pid 1 that have no handler, and gives it all

@@ -167,7 +167,7 @@ static int run_register(struct ctl *ctl)
     /* The result is ignored: if no thread can be created, the command cannot be
      * started either. */
     (void)pawl_registration_on_change(s.registration, print_change, &s);
-    code = ctl_child_run(ctl, ctl->command, environ, -1);
+    code = ctl_child_run(ctl, ctl->command, environ, -1, true);
     ctl->has_run_command = true;
     if (pawl_registration_close(ctl->pawl, s.registration) != PAWL_OK) {
         fprintf(ctl->err,

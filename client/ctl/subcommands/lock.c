@@ -105,9 +105,11 @@ static void notice_start(struct notice *n)
     o.connect_timeout_ms = o.call_timeout_ms =
         ctl_scaled_ms(ctl, NOTICE_CHECK_MS);
     o.endpoints_in_order = false;
-    n->pawl = pawl_open(&o, NULL);
     n->stop = eventfd(0, EFD_CLOEXEC);
-    ASSERT(n->stop >= 0);
+    if (n->stop < 0) {
+        return;
+    }
+    n->pawl = pawl_open(&o, NULL);
     if (n->pawl == NULL || !pawl_start_thread(&n->thread, run_notice, n)) {
         pawl_close(n->pawl); /* keep waiting, without progress messages */
         n->pawl = NULL;

@@ -115,7 +115,7 @@ static int run_command(struct ctl *ctl, char **command, char **variables,
 
     if (fd >= 0 &&
         pwrite(fd, input.data, input.size, 0) == (ssize_t)input.size) {
-        code = ctl_child_run(ctl, command, variables, fd);
+        code = ctl_child_run(ctl, command, variables, fd, false);
     } else {
         ctl_error(ctl, "%s: %s", command[0], strerror(errno));
     }
