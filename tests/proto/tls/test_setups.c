@@ -1,10 +1,11 @@
 /*
  * test_setups.c - certificates and cipher lists that etcd accepts, although
  * OpenSSL's defaults do not; and similar ones that both reject. Each result is
- * that of Go's crypto/tls.
+ * that of Go's crypto/tls. It also tests unusual common names.
  */
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -22,21 +23,21 @@ struct spec {
     char issuer; /* an earlier id; its own: self-signed */
     char key;    /* an earlier id, whose key it has; or a type, see new_key() */
     const char *extensions; /* NULL: a certificate of version 1 */
-    bool has_expired;
+    enum { VALID, EXPIRED, NOT_YET_VALID } validity;
 };
 
 /* In each row: the root R, the intermediate CAs I and J below it, and K below
  * I. */
 static const struct spec authorities[] = {
-    {'R', 'R', 'R', 'e', CA KEY_IDS, false},
-    {'I', 'I', 'R', 'e', CA, false},
-    {'J', 'J', 'R', 'e', CA, false},
-    {'K', 'K', 'I', 'e', CA, false},
+    {'R', 'R', 'R', 'e', CA KEY_IDS, VALID},
+    {'I', 'I', 'R', 'e', CA, VALID},
+    {'J', 'J', 'R', 'e', CA, VALID},
+    {'K', 'K', 'I', 'e', CA, VALID},
 };
 
 #define LEAF(issuer, extensions)                                               \
     {                                                                          \
-        'L', 'L', issuer, 'e', extensions, false                               \
+        'L', 'L', issuer, 'e', extensions, VALID                               \
     }
 
 /* L is the certificate of the server, and then that of the client. */
@@ -54,29 +55,39 @@ static const struct setup {
     {"the root of a trusted intermediate CA", false, false, "LR", "I", {LEAF('R', HOST)}, NULL},
     {"the certificate itself is trusted", true, true, "L", "L", {LEAF('I', HOST)}, NULL},
     {"a trusted certificate that is no CA signs", false, false, "L", "X",
-     {{'X', 'X', 'R', 'e', HOST, false}, LEAF('X', HOST)}, NULL},
+     {{'X', 'X', 'R', 'e', HOST, VALID}, LEAF('X', HOST)}, NULL},
     {"a certificate that is no CA signs", false, false, "LX", "R",
-     {{'X', 'X', 'R', 'e', HOST, false}, LEAF('X', HOST)}, NULL},
+     {{'X', 'X', 'R', 'e', HOST, VALID}, LEAF('X', HOST)}, NULL},
     {"the trusted intermediate CA has expired", false, false, "L", "X",
-     {{'X', 'X', 'R', 'e', CA, true}, LEAF('X', HOST)}, NULL},
+     {{'X', 'X', 'R', 'e', CA, EXPIRED}, LEAF('X', HOST)}, NULL},
     {"a chain in any order, with others", true, true, "LRJIKI", "R", {LEAF('K', HOST)}, NULL},
     {"two CAs have the same name", true, true, "L", "RX",
-     {{'X', 'R', 'X', 'e', CA, false}, LEAF('X', HOST)}, NULL},
+     {{'X', 'R', 'X', 'e', CA, VALID}, LEAF('X', HOST)}, NULL},
     {"the same, in the other order", true, true, "L", "XR",
-     {{'X', 'R', 'X', 'e', CA, false}, LEAF('X', HOST)}, NULL},
+     {{'X', 'R', 'X', 'e', CA, VALID}, LEAF('X', HOST)}, NULL},
     {"an unknown CA has the name of ours", false, false, "LX", "R",
-     {{'X', 'R', 'X', 'e', CA, false}, LEAF('X', HOST)}, NULL},
+     {{'X', 'R', 'X', 'e', CA, VALID}, LEAF('X', HOST)}, NULL},
     {"the expired certificate of the CA is still there", true, true, "L", "XR",
-     {{'X', 'R', 'X', 'R', CA, true}, LEAF('R', HOST)}, NULL},
+     {{'X', 'R', 'X', 'R', CA, EXPIRED}, LEAF('R', HOST)}, NULL},
+    {"an expired copy of the CA follows the valid one", true, true, "L", "RX",
+     {{'X', 'R', 'X', 'R', CA, EXPIRED}, LEAF('R', HOST)}, NULL},
+    {"a future copy of the CA precedes the valid one", true, true, "L", "XR",
+     {{'X', 'R', 'X', 'R', CA, NOT_YET_VALID}, LEAF('R', HOST)}, NULL},
+    {"a future copy of the CA follows the valid one", true, true, "L", "RX",
+     {{'X', 'R', 'X', 'R', CA, NOT_YET_VALID}, LEAF('R', HOST)}, NULL},
+    {"the only copy of the CA is not valid yet", false, false, "L", "X",
+     {{'X', 'R', 'X', 'R', CA, NOT_YET_VALID}, LEAF('R', HOST)}, NULL},
     {"the CA was renewed with another serial number", true, true, "L", "X",
-     {{'X', 'R', 'X', 'R', CA KEY_IDS, false},
+     {{'X', 'R', 'X', 'R', CA KEY_IDS, VALID},
       LEAF('R', HOST "authorityKeyIdentifier=keyid,issuer:always")}, NULL},
     {"a root without extensions", true, true, "L", "X",
-     {{'X', 'X', 'X', 'e', NULL, false}, LEAF('X', HOST)}, NULL},
+     {{'X', 'X', 'X', 'e', NULL, VALID}, LEAF('X', HOST)}, NULL},
     {"no extensions", false, true, "L", "R", {LEAF('R', NULL)}, NULL},
     {"a key usage without signatures", true, true, "L", "R",
      {LEAF('R', HOST "keyUsage=dataEncipherment")}, NULL},
     {"Netscape's type", true, true, "L", "R", {LEAF('R', HOST "nsCertType=email")}, NULL},
+    {"a CRL distribution point with an issuer but no name", true, true, "L", "R",
+     {LEAF('R', HOST "crlDistributionPoints=DER:30073005a203860178")}, NULL},
     {"any extended key usage", true, true, "L", "R",
      {LEAF('R', HOST "extendedKeyUsage=anyExtendedKeyUsage")}, NULL},
     {"for servers only", true, false, "L", "R",
@@ -84,16 +95,16 @@ static const struct setup {
     {"for clients only", false, true, "L", "R",
      {LEAF('R', HOST "extendedKeyUsage=clientAuth")}, NULL},
     {"a CA for clients only", false, true, "LX", "R",
-     {{'X', 'X', 'R', 'e', CA "extendedKeyUsage=clientAuth", false}, LEAF('X', HOST)}, NULL},
+     {{'X', 'X', 'R', 'e', CA "extendedKeyUsage=clientAuth", VALID}, LEAF('X', HOST)}, NULL},
     {"name constraints do not apply to a common name", false, true, "LX", "R",
-     {{'X', 'X', 'R', 'e', CA "nameConstraints=permitted;DNS:test", false},
+     {{'X', 'X', 'R', 'e', CA "nameConstraints=permitted;DNS:test", VALID},
       LEAF('X', "extendedKeyUsage=clientAuth")}, NULL},
     {"RSA with 1024 bits", true, true, "L", "X",
-     {{'X', 'X', 'X', 'r', CA, false}, {'L', 'L', 'X', 'r', HOST, false}}, NULL},
+     {{'X', 'X', 'X', 'r', CA, VALID}, {'L', 'L', 'X', 'r', HOST, VALID}}, NULL},
     {"a CA with RSA of 512 bits", false, false, "L", "X",
-     {{'X', 'X', 'X', 's', CA, false}, LEAF('X', HOST)}, NULL},
+     {{'X', 'X', 'X', 's', CA, VALID}, LEAF('X', HOST)}, NULL},
     {"Ed25519 and P-521", true, true, "L", "X",
-     {{'X', 'X', 'X', 'p', CA, false}, {'L', 'L', 'X', 'd', HOST, false}}, NULL},
+     {{'X', 'X', 'X', 'p', CA, VALID}, {'L', 'L', 'X', 'd', HOST, VALID}}, NULL},
     {"a wildcard before one label", true, true, "L", "R",
      {LEAF('R', "subjectAltName=DNS:*.test")}, NULL},
     {"a wildcard is one label", false, true, "L", "R",
@@ -118,6 +129,9 @@ static const struct setup {
 /* By id. */
 static X509 *certs[128];
 static EVP_PKEY *keys[128];
+
+/* The client's name, as the server of the last connection saw it, or "". */
+static char client_name[64];
 
 static EVP_PKEY *new_key(char type)
 {
@@ -159,6 +173,10 @@ static void add_extensions(X509 *x, X509 *issuer, const char *list)
 
 static void create(const struct spec *s)
 {
+    static const struct {
+        int from, until;
+    } days[] = {
+        [VALID] = {-2, 1}, [EXPIRED] = {-2, -1}, [NOT_YET_VALID] = {1, 2}};
     X509 *x = certs[(int)s->id] = X509_new(), *issuer = certs[(int)s->issuer];
     char *name = mem_printf("%c.example", s->name);
     X509_NAME *subject = X509_NAME_new();
@@ -171,8 +189,8 @@ static void create(const struct spec *s)
     X509_set_subject_name(x, subject);
     X509_NAME_free(subject);
     X509_set_issuer_name(x, X509_get_subject_name(issuer));
-    X509_gmtime_adj(X509_getm_notBefore(x), -2L * 86400);
-    X509_gmtime_adj(X509_getm_notAfter(x), s->has_expired ? -86400 : 86400);
+    X509_time_adj_ex(X509_getm_notBefore(x), days[s->validity].from, 0, NULL);
+    X509_time_adj_ex(X509_getm_notAfter(x), days[s->validity].until, 0, NULL);
     if (s->extensions != NULL) {
         add_extensions(x, issuer, s->extensions);
     }
@@ -254,6 +272,8 @@ static bool connects(const struct tls_config *server,
             carry(b, a);
         }
         ok = tls_is_open(a) && tls_is_open(b);
+        snprintf(client_name, sizeof(client_name), "%s",
+                 ok && tls_peer_name(b) != NULL ? tls_peer_name(b) : "");
         tls_session_free(a);
         tls_session_free(b);
     }
@@ -282,6 +302,55 @@ TEST(certificates_are_accepted_as_etcd_accepts_them,
                   "as a server: %s", row->why);
     ck_assert_msg(connects(&checks, &shows, host) == row->client_ok,
                   "as a client: %s", row->why);
+    free(own);
+    free(other);
+    free(ca);
+}
+
+/* The subject of a certificate has one attribute. */
+static const struct subject {
+    const char *why;
+    const char *attribute, *value;
+    int value_size;
+    const char *user;    /* as whom the client logs in; "": nobody */
+    bool passes_as_root; /* if "root" is the only allowed name */
+} subjects[] = {
+    {"an ordinary common name", "CN", "root", 4, "root", true},
+    {"a common name with a NUL byte", "CN", "root\0.guest.example", 19, "",
+     false},
+    {"no common name", "O", "root", 4, "", false},
+};
+
+/* Creates the certificate L, which R signs. */
+static void create_with_subject(const struct subject *s)
+{
+    X509_NAME *name = X509_NAME_new();
+
+    create_all((struct spec[2]){LEAF('R', HOST)});
+    ck_assert(X509_NAME_add_entry_by_txt(name, s->attribute, V_ASN1_UTF8STRING,
+                                         (const unsigned char *)s->value,
+                                         s->value_size, -1, 0));
+    X509_set_subject_name(certs['L'], name);
+    X509_NAME_free(name);
+    ck_assert_int_gt(X509_sign(certs['L'], keys['R'], EVP_sha256()), 0);
+}
+
+TEST(client_has_a_name_only_if_its_common_name_is_well_formed,
+     .runs = ARRAY_LENGTH(subjects))
+{
+    const struct subject *row = &subjects[_i];
+    struct tls_config server = {.check = TLS_CHECK_CA}, client = {0};
+    char *own, *other, *ca;
+
+    create_with_subject(row);
+    client.cert = client.key = own = pem_of("L", keys['L']);
+    server.cert = server.key = other = pem_of("J", keys['J']);
+    server.ca = ca = pem_of("R", NULL);
+    ck_assert_msg(connects(&server, &client, "a.test"), "%s", row->why);
+    ck_assert_str_eq(client_name, row->user);
+    server.names = "root";
+    ck_assert_msg(connects(&server, &client, "a.test") == row->passes_as_root,
+                  "%s", row->why);
     free(own);
     free(other);
     free(ca);
@@ -321,7 +390,7 @@ TEST(cipher_lists_are_accepted_as_etcd_accepts_them,
     struct tls_config server = {.cipher_suites = lists[_i].suites};
     char *own;
 
-    create_all((struct spec[2]){{'L', 'L', 'R', 'r', HOST, false}});
+    create_all((struct spec[2]){{'L', 'L', 'R', 'r', HOST, VALID}});
     server.cert = server.key = own = pem_of("L", keys['L']);
     ck_assert_int_eq(connects(&server, &old, "a.test"), lists[_i].with_1_2);
     ck_assert_int_eq(connects(&server, &new, "a.test"), lists[_i].with_1_3);
