@@ -17,7 +17,6 @@
 
 #include "etcd/health.pb-c.h"
 #include "etcd/rpc.pb-c.h"
-#include "pawl.pb-c.h"
 
 #define FDS_MAX 256 /* descriptors of a test are below it */
 
@@ -601,23 +600,50 @@ static void on_acquire(struct rpc_call *c, const ProtobufCMessage *m)
     }
     to.header = &h;
     to.key = (ProtobufCBinaryData){(size_t)size, (uint8_t *)key};
-    to.token = 17;
+    to.token = FAKE_TOKEN;
     to.lease = r->lease;
     to.holder = (ProtobufCBinaryData){3, (uint8_t[]){'x', '/', '1'}};
     to.holder_token = 9;
     rpc_call_reply(c, &to.base);
 }
 
-/* The stream gets one heartbeat. */
+/* The stream gets one heartbeat, and then the messages of fake_send_reports().
+ */
 static void on_subscribe(struct rpc_call *c, const ProtobufCMessage *m)
 {
+    struct fake *f = rpc_call_service(c);
     Pawl__V1__SubscribeResponse to = PAWL__V1__SUBSCRIBE_RESPONSE__INIT;
 
     (void)m;
     if (begin(c, FAKE_SUBSCRIBE)) {
-        to.listed_revision = ((struct fake *)rpc_call_service(c))->lists_locks;
+        to.listed_revision = f->lists_locks;
+        f->subscription = c;
         rpc_call_send(c, &to.base);
     }
+}
+
+static void on_subscribe_close(struct rpc_call *c)
+{
+    struct fake *f = rpc_call_service(c);
+
+    if (f->subscription == c) {
+        f->subscription = NULL;
+    }
+}
+
+static void on_reports(evutil_socket_t fd, short what, void *context)
+{
+    struct fake *f = context;
+    eventfd_t count;
+
+    (void)what;
+    ck_assert_int_eq(eventfd_read(fd, &count), 0);
+    ck_assert_ptr_nonnull(f->subscription);
+    pthread_mutex_lock(&f->mutex);
+    rpc_call_send(f->subscription, &f->reports->base);
+    f->reports = NULL;
+    pthread_cond_broadcast(&f->called);
+    pthread_mutex_unlock(&f->mutex);
 }
 
 static void on_release(struct rpc_call *c, const ProtobufCMessage *m)
@@ -626,7 +652,7 @@ static void on_release(struct rpc_call *c, const ProtobufCMessage *m)
     Pawl__V1__ReleaseResponse to = PAWL__V1__RELEASE_RESPONSE__INIT;
 
     if (begin(c, FAKE_RELEASE)) {
-        to.released = r->token == 17;
+        to.released = r->token == FAKE_TOKEN;
         rpc_call_reply(c, &to.base);
     }
 }
@@ -637,9 +663,9 @@ static void on_check(struct rpc_call *c, const ProtobufCMessage *m)
     Pawl__V1__CheckResponse to = PAWL__V1__CHECK_RESPONSE__INIT;
 
     if (begin(c, FAKE_CHECK)) {
-        to.held = r->token == 17;
+        to.held = r->token == FAKE_TOKEN;
         to.holder = (ProtobufCBinaryData){3, (uint8_t[]){'n', '/', '1'}};
-        to.holder_token = 17;
+        to.holder_token = FAKE_TOKEN;
         to.waiters = 2;
         rpc_call_reply(c, &to.base);
     }
@@ -653,7 +679,7 @@ static void on_queue(struct rpc_call *c, const ProtobufCMessage *m)
     (void)m;
     if (begin(c, FAKE_CHECK)) {
         holder.key = (ProtobufCBinaryData){3, (uint8_t *)"n/1"};
-        holder.token = 17;
+        holder.token = FAKE_TOKEN;
         holder.holds = true;
         to.keys = &list;
         to.n_keys = 1;
@@ -756,7 +782,10 @@ static const struct rpc_method pawl_methods[] = {
     UNARY("/pawl.v1.Session/Open", etcdserverpb__lease_grant_request, on_open),
     UNARY("/pawl.v1.Lock/Acquire", pawl__v1__acquire_request, on_acquire),
     UNARY("/pawl.v1.Lease/Renew", pawl__v1__renew_request, on_renew_many),
-    UNARY("/pawl.v1.Lock/Subscribe", pawl__v1__subscribe_request, on_subscribe),
+    {.path = "/pawl.v1.Lock/Subscribe",
+     .request = &pawl__v1__subscribe_request__descriptor,
+     .on_message = on_subscribe,
+     .on_close = on_subscribe_close},
     UNARY("/pawl.v1.Lock/Release", pawl__v1__release_request, on_release),
     UNARY("/pawl.v1.Lock/Check", pawl__v1__check_request, on_check),
     UNARY("/pawl.v1.Lock/Inspect", pawl__v1__inspect_request, on_queue),
@@ -825,6 +854,10 @@ static void start(struct fake *f, bool is_etcd)
     pthread_cond_init(&f->called, NULL);
     f->stop_event = event_new(f->base, f->stop_fd, EV_READ, on_stop, f);
     event_add(f->stop_event, NULL);
+    f->report_fd = eventfd(0, EFD_CLOEXEC);
+    f->report_event =
+        event_new(f->base, f->report_fd, EV_READ | EV_PERSIST, on_reports, f);
+    event_add(f->report_event, NULL);
     serve(f);
     snprintf(f->address, sizeof(f->address), "127.0.0.1:%d", f->port);
     start_thread(f);
@@ -849,8 +882,10 @@ void fake_stop(struct fake *f)
     rpc_server_free(f->server);
     rpc_loop_free(f->loop);
     event_free(f->stop_event);
+    event_free(f->report_event);
     event_base_free(f->base);
     close(f->stop_fd);
+    close(f->report_fd);
     pthread_cond_destroy(&f->called);
     pthread_mutex_destroy(&f->mutex);
 }
@@ -896,6 +931,17 @@ void fake_set_ttl(struct fake *f, int64_t ttl_s)
 {
     pthread_mutex_lock(&f->mutex);
     f->ttl_s = ttl_s;
+    pthread_mutex_unlock(&f->mutex);
+}
+
+void fake_send_reports(struct fake *f, const Pawl__V1__SubscribeResponse *m)
+{
+    pthread_mutex_lock(&f->mutex);
+    f->reports = m;
+    ck_assert_int_eq(eventfd_write(f->report_fd, 1), 0);
+    while (f->reports != NULL) {
+        pthread_cond_wait(&f->called, &f->mutex);
+    }
     pthread_mutex_unlock(&f->mutex);
 }
 

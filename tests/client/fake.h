@@ -8,6 +8,7 @@
 
 #include <pthread.h>
 
+#include "pawl.pb-c.h"
 #include "proto/rpc/rpc.h"
 
 enum fake_method {
@@ -51,6 +52,7 @@ struct fake_step {
 
 #define FAKE_STEPS 32
 #define FAKE_BYTES 128
+#define FAKE_TOKEN 17    /* of each key that Acquire returns */
 #define FAKE_STREAMS 100 /* on one connection, as with many proxies */
 
 struct fake {
@@ -61,15 +63,17 @@ struct fake {
     int port;
     char address[32]; /* "127.0.0.1:port" */
     bool is_etcd;
-    int stop_fd;
-    struct event *stop_event;
-    bool drop, stopped; /* the thread's */
+    int stop_fd, report_fd;
+    struct event *stop_event, *report_event;
+    bool drop, stopped;            /* the thread's */
+    struct rpc_call *subscription; /* the thread's: the newest open Subscribe */
 
     pthread_cond_t called;
     pthread_mutex_t mutex;                            /* over all below */
     struct fake_step steps[FAKE_METHODS][FAKE_STEPS]; /* then FAKE_RESPOND */
     size_t n_steps[FAKE_METHODS], next_step[FAKE_METHODS];
     bool is_let_go;
+    const Pawl__V1__SubscribeResponse *reports; /* to be sent, or NULL */
     unsigned calls[FAKE_METHODS];
     uint64_t time_left_ms; /* that the last call with a deadline had */
     /* "SESSION/SEQUENCE " for each request that had them. */
@@ -131,6 +135,8 @@ unsigned fake_calls(struct fake *f, enum fake_method m);
 void fake_await_calls(struct fake *f, enum fake_method m, unsigned count);
 void fake_let_go(struct fake *f);
 void fake_set_ttl(struct fake *f, int64_t ttl_s);
+/* Send a message on the open Subscribe stream. m is borrowed for the call. */
+void fake_send_reports(struct fake *f, const Pawl__V1__SubscribeResponse *m);
 
 /*
  * Lose this process's connections to f silently, as a NAT does: no data arrives
