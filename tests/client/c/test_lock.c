@@ -587,6 +587,14 @@ TEST(lease_that_ended_in_the_queue_is_replaced)
     ck_assert_int_ne(one.leases[0], one.leases[1]);
 }
 
+TEST(lease_that_ended_before_the_acquire_is_replaced)
+{
+    reject(&one, FAKE_ACQUIRE, ST_LEASE_NOT_FOUND);
+    ck_assert_int_eq(hold_once(NULL), PAWL_OK);
+    ck_assert_uint_eq(fake_calls(&one, FAKE_GRANT), 2);
+    ck_assert_int_ne(one.leases[0], one.leases[1]);
+}
+
 TEST(release_of_a_hold_does_not_claim_that_the_lock_is_still_held)
 {
     struct pawl_hold *hold;

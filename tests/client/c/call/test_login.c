@@ -115,6 +115,26 @@ TEST(waiters_that_start_together_share_one_login)
     ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 1);
 }
 
+TEST(a_call_that_waits_for_the_login_of_another_ends_at_its_deadline)
+{
+    const struct pawl_lock_options short_wait = {.wait_ms = 100};
+    struct pawl_waiter *first, *second;
+    struct pawl_hold *h;
+
+    pawl_set_call_timeout(p, 600000);
+    fake_respond_with(&f, FAKE_LOGIN, FAKE_NO_RESPONSE, GRPC_OK, NULL);
+    ck_assert_int_eq(pawl_lock_hold_start(p, pawl_text("a"), NULL, &first),
+                     PAWL_OK);
+    fake_await_calls(&f, FAKE_LOGIN, 1);
+    ck_assert_int_eq(
+        pawl_lock_hold_start(p, pawl_text("b"), &short_wait, &second), PAWL_OK);
+    ck_assert(pawl_waiter_wait(second, (int64_t)WAIT_TIMEOUT_MS));
+    ck_assert_int_eq(pawl_waiter_finish(p, second, &h), PAWL_TIMEOUT);
+    ck_assert_str_eq(pawl_error(p), "earlier requests are still pending");
+    ck_assert_uint_eq(fake_calls(&f, FAKE_LOGIN), 1);
+    ck_assert_int_eq(pawl_waiter_finish(p, first, &h), PAWL_TIMEOUT);
+}
+
 TEST(a_watch_does_not_begin_if_every_token_is_rejected)
 {
     struct pawl_watch *w;
