@@ -964,6 +964,29 @@ TEST(ctrl_c_ends_the_command_and_releases_the_lock)
     close(terminal);
 }
 
+/* The exit code of the command says which signal has ended its worker. */
+TEST(sighup_at_an_open_terminal_is_a_reload_that_spares_the_workers)
+{
+    int terminal;
+    pid_t pid = start_job(
+        (char *[]){
+            W("job"), W("lock"), W("n"), W("--"), W("sh"), W("-c"),
+            W("tail -f /dev/null &"
+              "trap 'echo reloaded; read line; kill $!; wait $!; exit $?' HUP;"
+              "echo ready; wait"),
+            NULL},
+        &terminal);
+
+    await_text(terminal, "ready");
+    ck_assert_int_eq(kill(tcgetpgrp(terminal), SIGHUP), 0);
+    await_text(terminal, "reloaded");
+    /* The virtual clock advances only after pawlctl has sent all signals. */
+    poll(NULL, 0, 1);
+    ck_assert_int_eq(write(terminal, "\n", 1), 1);
+    ck_assert_int_eq(exit_code(pid), 128 + SIGTERM);
+    close(terminal);
+}
+
 TEST(cluster_without_client_urls_is_unavailable)
 {
     fake.is_unpublished = true;

@@ -273,6 +273,8 @@ static const struct {
     {"pawlctl lock n --once-per 29d true", "monthly cron job, use 1d"},
     {"pawlctl lock n --once-per 1h --shared true",
      "--once-per cannot be used with"},
+    {"pawlctl lock n --once-per 1h --permits 2 true",
+     "--once-per cannot be used with"},
     {"pawlctl lock n --ttl=0", "is not a positive duration"},
     {"pawlctl lock n --", "lock: expected a command after --"},
     {"pawlctl unlock k", "a lock key and its fencing token"},
