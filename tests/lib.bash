@@ -31,7 +31,7 @@ test_end() {
         clean_up
     fi
     for job in $(jobs -pr); do
-        kill "$job" && wait "$job"
+        kill "$job" && await_exit "$job"
     done 2>/dev/null
     [ "$failed" -eq 0 ] || status=1
     [ "$status" -eq 0 ] || find "$dir" -maxdepth 2 -name '*.log' -exec tail -vn 20 {} +
@@ -72,6 +72,22 @@ require() { check "$@" || exit; }
 check_equal() { # NAME WANTED GOT
     check "$1" prints_exactly "$2" printf %s "$3" || failures+="  wanted: $2"$'\n'
 }
+
+# ---- time limits -----------------------------------------------------------------------
+
+# await_exit PID is `wait` with the time limit of until_true. A job that exceeds the limit is
+# killed, and counts as a failed check even if the caller ignores the status.
+await_exit() {
+    if ! until_true fails kill -0 "$1" 2>/dev/null; then
+        check "the background job exits: $(xargs -0 <"/proc/$1/cmdline")" false
+        kill -KILL "$1"
+    fi
+    wait "$1"
+}
+
+# bounded PROGRAM [ARGUMENT...] ends the program at the same limit; the status is then 124 or
+# 137. It is for commands such as `pawlctl lock`, which --command-timeout does not end.
+bounded() { timeout --foreground -k 10 "${WAIT_TIMEOUT_S:-120}" "$@"; }
 
 # ---- conditions, for check and until_true ----------------------------------------------
 

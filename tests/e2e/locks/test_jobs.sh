@@ -46,7 +46,7 @@ for signal in TERM HUP; do
         sh -c "$stops_gracefully" 2>stopped.log &
     until_true test -e started
     kill -s $signal $!
-    check "a run that gets SIG$signal fails, although its command exits with 0" exits_with 1 '' wait $!
+    check "a run that gets SIG$signal fails, although its command exits with 0" exits_with 1 '' await_exit $!
     check "it says why" logged stopped 'may run again in this period'
 done
 check "the next machine runs the job" prints_exactly ran ctl lock stopped --ttl 1h --once-per 1d -q -- echo ran

@@ -12,6 +12,8 @@ start() { # CLIENT ARGUMENT...: a pawlctl in the background
     pids[$1]=$!
 }
 
+run() { bounded pawlctl --command-timeout 100s "$@"; } # for a subcommand that may wait forever
+
 queue_is() { # NAME 'STATE MODE ...'
     [ "$(ctl lock-check "$1" -w table | awk 'NR > 1 {print $1, $2}' | xargs)" = "$2" ]
 }
@@ -22,7 +24,7 @@ until_true pawlctl put a 1 >"$dir/start.log" 2>&1 || exit
 
 # ---- register -----------------------------------------------------------------
 check "register ends with the exit code of its command" \
-    exits_with 42 '' ctl register web/a one --ttl 1h -- sh -c 'exit 42'
+    exits_with 42 '' run register web/a one --ttl 1h -- sh -c 'exit 42'
 check "and removes its key" value_is web/a ""
 start service register web/a one --ttl 1h -- sh -c 'echo runs; exec tail -f /dev/null'
 until_true test -s "$dir/service.out"
@@ -31,16 +33,16 @@ check "register reports that a deleted key is back" \
     until_true grep -q "registered again" "$dir/service.err"
 check "with its value" value_is web/a one
 kill "${pids[service]}"
-wait "${pids[service]}"
+await_exit "${pids[service]}"
 check "SIGTERM ends the command and the key" value_is web/a ""
 
 # ---- a name that looks like a subcommand --------------------------------------
 ln -s "$build/pawlctl" "$dir/etcdctl"
-check "without --, the name 'break' is a usage error" exits_with 2 lock-break pawlctl lock break true
-check "with --, it names a lock" prints_exactly ran pawlctl lock break -- echo ran
-check "-- may also precede the name" prints_exactly ran pawlctl lock -- list echo ran
-check "other names need no --" prints_exactly ran pawlctl lock breakfast echo ran
-check "nor does any name under etcdctl" prints_exactly ran "$dir/etcdctl" lock break echo ran
+check "without --, the name 'break' is a usage error" exits_with 2 lock-break run lock break true
+check "with --, it names a lock" prints_exactly ran run lock break -- echo ran
+check "-- may also precede the name" prints_exactly ran run lock -- list echo ran
+check "other names need no --" prints_exactly ran run lock breakfast echo ran
+check "nor does any name under etcdctl" prints_exactly ran bounded "$dir/etcdctl" lock break echo ran
 
 # ---- modes --------------------------------------------------------------------
 start ann lock job --shared --ttl 1h --owner ann
@@ -54,7 +56,7 @@ post lock/lock "{\"name\": \"$(encode job)\", \"lease\": 7}" -o "$dir/etcd.out" 
 check "a lock of etcd waits for readers" \
     until_true queue_is job "holds shared holds shared waits exclusive"
 check "a reader that asks again waits for that writer" \
-    exits_with 75 '' ctl lock job --shared --timeout 50ms
+    exits_with 75 '' run lock job --shared --timeout 50ms
 start cy lock job --permits 2 --ttl 1h -w json
 until_true queue_is job "holds shared holds shared waits exclusive waits permits=2"
 
@@ -80,7 +82,7 @@ check "a break with another token finds no holder" \
     exits_with 3 '' ctl lock-break job 999 --reason x
 ctl lock-break job --reason 'the backup hangs' >"$dir/break.out"
 for reader in ann bob; do
-    check "$reader loses the broken lock" exits_with 8 '' wait "${pids[$reader]}"
+    check "$reader loses the broken lock" exits_with 8 '' await_exit "${pids[$reader]}"
     check "$reader receives the reason" grep -q 'broken by .*: the backup hangs' "$dir/$reader.err"
 done
 check "the history of a holder's key has the reason" \
@@ -106,7 +108,7 @@ check "so is a lock below its prefix" guard_is_rejected 'own keys' job/ job/lock
 check "a guard is removed once" exits_with 3 '' ctl guard remove old/
 check "a write without a token is rejected, with prefix and lock" \
     exits_with 7 'prefix "data/", lock "report"' ctl put data/x 1
-check "the holder writes" exits_with 0 '' ctl lock report --ttl 1h -- pawlctl put data/x 1 --fenced
+check "the holder writes" exits_with 0 '' run lock report --ttl 1h -- pawlctl put data/x 1 --fenced
 ctl snapshot save "$dir/backup" >>"$dir/start.log" 2>&1
 mkdir "$dir/restored"
 pawld --restore-from "$dir/backup" --name one --data-dir "$dir/restored/one.data" \

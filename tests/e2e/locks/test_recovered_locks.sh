@@ -82,7 +82,7 @@ check "both name the reason" \
     test "$(cat "$dir/single.err" "$dir/several.err" | grep -c "lost: .*cluster ID mismatch")" = 2
 check "their locks wait for the delay" exits_with 75 "held by" ctl lock --try single -- true
 ctl lock-break single --reason stopped >/dev/null
-wait "${pids[2]}"
+await_exit "${pids[2]}"
 check "a waiter does not go on in the new cluster" test $? -ne 0
 check "and names the reason" grep -q "cluster ID mismatch" "$dir/old_waiter.err"
 check "the list of locks explains the wait" exits_with 0 "Lock 'job'*lease 7 expires" ctl locks
