@@ -8,12 +8,16 @@
 
 #include "client/ctl/main.h"
 #include "proto/base/portable.h"
+#include "proto/tls/tls.h"
 
 int main(int argc, char **argv)
 {
     struct ctl ctl = {.out = stdout, .err = stderr};
     int code;
 
+    /* libpawl's threads may still use OpenSSL when main() returns: after a lost
+     * lock with a lock-delay, for example. This must precede any other use. */
+    tls_disable_exit_handler();
     portable_init();
     code = ctl_main(&ctl, argc, argv);
     if (fflush(stdout) != 0 || ferror(stdout)) {
