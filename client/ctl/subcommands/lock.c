@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <poll.h>
 #include <pwd.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/eventfd.h>
@@ -269,6 +270,15 @@ static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
     return CTL_LOST;
 }
 
+/* A script starts a background command with SIGINT ignored. etcdctl handles
+ * that signal all the same while it waits, so Ctrl-C leaves no lock behind. */
+static void accept_sigint_as_etcdctl(const struct ctl *ctl)
+{
+    if (ctl->options.as_etcdctl && ctl->command[0] == NULL) {
+        signal(SIGINT, SIG_DFL);
+    }
+}
+
 /* Acquires the lock; runs the command, or holds the lock until a signal
  * arrives; releases it. value is NULL for a lock, and the candidate's value for
  * an election. */
@@ -382,6 +392,7 @@ static int run_lock(struct ctl *ctl)
     if (ctl->options.as_etcdctl && freopen("/dev/null", "r", stdin) == NULL) {
         return ctl_error(ctl, "cannot open /dev/null");
     }
+    accept_sigint_as_etcdctl(ctl);
     return hold_lock(ctl, ctl->arguments[0], NULL, ctl->command);
 }
 
@@ -563,6 +574,7 @@ static int prepare_elect(struct ctl *ctl)
 
 static int run_elect(struct ctl *ctl)
 {
+    accept_sigint_as_etcdctl(ctl);
     if (ctl->options.listen) {
         return listen_to(ctl, ctl->arguments[0]);
     }

@@ -8,6 +8,27 @@ cluster_use_tls "$dir"
 cluster_up pawld n1
 cd "$dir" || exit
 
+# ---- SIGINT, which a script's background commands ignore -------------------------------
+
+ln -s "$build/pawlctl" etcdctl
+export ETCDCTL_ENDPOINTS=$PAWLCTL_ENDPOINTS
+pawlctl --command-timeout 100s elect observed leader --ttl 1h >leader.out &
+until_true test -s leader.out
+for words in 'lock --ttl 3600 job' 'elect job value' 'elect --listen observed'; do
+    rm -f out
+    # shellcheck disable=SC2086 # word splitting is intended
+    ./etcdctl --command-timeout 100s $words >out &
+    until_true test -s out
+    kill -INT $!
+    check "etcdctl $words ends on an ignored SIGINT" exits_with 0 '' await_exit $!
+    check "and the lock is free" exits_with 3 '' ctl lock-check job
+done
+pawlctl --command-timeout 100s lock --ttl 1h job >pawlctl.out &
+until_true test -s pawlctl.out
+kill -INT $!
+ctl lock-break job --reason test >/dev/null
+check "pawlctl keeps ignoring it" exits_with 8 '' await_exit $!
+
 # ---- an exit while libpawl's thread is reconnecting ------------------------------------
 
 # A lock with a lock-delay is not released after a loss, so the thread runs until the process ends.
