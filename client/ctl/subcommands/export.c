@@ -260,6 +260,16 @@ static bool read_string(struct json_object *item, const char *name,
     return !is_base64 || grpc_base64_decode(bytes, &b->size, text);
 }
 
+/* Reads a field of Consul or etcdctl, whose name does not say that it is in
+ * base64. Both write padding, so a string without it was probably typed in. */
+static bool read_padded(struct json_object *item, const char *name,
+                        struct arena *arena, struct pawl_bytes *b)
+{
+    int size = json_object_get_string_len(json_object_object_get(item, name));
+
+    return size % 4 == 0 && read_string(item, name, true, arena, b);
+}
+
 static bool has(struct json_object *object, const char *name)
 {
     return json_object_object_get_ex(object, name, NULL);
@@ -280,14 +290,13 @@ static const char *read_item(struct json_object *item, enum ctl_source source,
 
     if (source == CTL_FROM_ETCDCTL) { /* etcdctl leaves out an empty value */
         kv->lease = number_of(item, "lease");
-        ok = read_string(item, "key", true, a, &kv->key) &&
-             (!has(item, "value") ||
-              read_string(item, "value", true, a, &kv->value));
+        ok = read_padded(item, "key", a, &kv->key) &&
+             (!has(item, "value") || read_padded(item, "value", a, &kv->value));
         return ok ? NULL : "a base64-encoded key and value";
     }
     if (source == CTL_FROM_CONSUL) {
         ok = read_string(item, "key", false, a, &kv->key) &&
-             read_string(item, "value", true, a, &kv->value);
+             read_padded(item, "value", a, &kv->value);
         return ok ? NULL : "a key and a base64-encoded value";
     }
     ok = (read_string(item, "key", false, a, &kv->key) ||
@@ -297,17 +306,6 @@ static const char *read_item(struct json_object *item, enum ctl_source source,
          json_object_object_length(item) == 2;
     return ok ? NULL
               : "two strings: key or key_base64, and value or value_base64";
-}
-
-/* Returns true if the item could be from a Consul export, whose values are in
- * padded base64. *kv then gets the decoded item. */
-static bool fits_consul(struct json_object *item, struct arena *a,
-                        struct pawl_kv *kv)
-{
-    int size =
-        json_object_get_string_len(json_object_object_get(item, "value"));
-
-    return size % 4 == 0 && read_item(item, CTL_FROM_CONSUL, a, kv) == NULL;
 }
 
 /*
@@ -328,7 +326,8 @@ static enum ctl_source find_format(struct ctl *ctl, struct json_object *items,
         if (has(item, "flags")) {
             return CTL_FROM_CONSUL;
         }
-        fits_both = fits_both && fits_consul(item, &ctl->import->arena, &kv);
+        fits_both = fits_both && read_item(item, CTL_FROM_CONSUL,
+                                           &ctl->import->arena, &kv) == NULL;
         if (fits_both && kv.value.size > 0) {
             has_value = true;
             has_text |= ctl_is_text(kv.value);

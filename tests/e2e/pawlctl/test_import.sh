@@ -115,6 +115,12 @@ check "an export of Consul has its values in base64" prints_exactly '[
   {"key": "c/a", "value": "blue"},
   {"key": "c/b", "value": ""}
 ]' ctl export c/
+check "a word that was typed into it is rejected" \
+    rejected "base64-encoded value" <(echo '[{"key": "c/a", "flags": 0, "value": "production"}]')
+check "also in an export of etcdctl" \
+    rejected "base64-encoded key and value" <(echo '{"header": {}, "kvs": [{"key": "Yy9h", "value": "production"}]}')
+ctl import <(echo '[{"key": "c/a", "value_base64": "cmVkZA"}]') >/dev/null
+check "a field that is named base64 needs no padding" prints_exactly redd value c/a
 
 echo '[{"key": "f", "value": "Ymx1ZQ=="}]' >both.json
 check "a file that fits two formats is rejected" rejected "use --format consul" both.json
