@@ -173,6 +173,7 @@ check "recipes.md: the other one follows it" \
     until_true last_line_is "$second/followed" "$first"
 check "recipes.md: the program reads its configuration" \
     until_true last_line_is reload/applied 'workers = 4'
+check_equal "recipes.md: only its user can read that file" 600 "$(stat -c %a "$dir/reload/app.conf")"
 check "config.c reads the configuration" \
     until_true has_line config/output 'app/config = workers = 4'
 
@@ -183,6 +184,7 @@ kill -9 -- "-$(cat "$dir/$first/pid")" "-$(cat "$dir/leader1/pid")"
 until_true pawlctl put app/config 'workers = 8' >>"$dir/start.log" 2>&1
 check "recipes.md: the program reads its configuration again" \
     until_true last_line_is reload/applied 'workers = 8'
+check_equal "recipes.md: the new file is private too" 600 "$(stat -c %a "$dir/reload/app.conf")"
 check "config.c receives the change" \
     until_true last_line_is config/output 'app/config = workers = 8'
 large=$(printf '%0140000d' 1)
