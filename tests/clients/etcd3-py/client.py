@@ -95,6 +95,23 @@ def _():
         assert not connect().range("other").kvs
 
 
+@with_users("a watch reports its expired token after a restart, and works after a login")
+def _():
+    cluster("shorten-tokens")
+    client = connect()
+    with client.watch_create("login") as stream:
+        assert "canceled" not in next(iter(stream))
+        cluster("expire-tokens")
+    with client.watch_create("login") as stream:
+        assert next(iter(stream)).cancel_reason.endswith("etcdserver: invalid auth token")
+    client.auth("root", "root")
+    with client.watch_create("login") as stream:
+        responses = iter(stream)
+        assert "canceled" not in next(responses)
+        client.put("login", "after")
+        assert next(responses).events[0].kv.value == b"after"
+
+
 for variable in ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"):
     os.environ.pop(variable, None)  # it would replace our CA
 for text, function in FACTS:

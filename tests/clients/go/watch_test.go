@@ -2,6 +2,7 @@ package clientgo
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -175,5 +176,32 @@ func TestLease(t *testing.T) {
 		must(t, err)
 		for range renewals { // until the client closes it
 		}
+	})
+}
+
+// The watching client makes no other call, because that would renew its token.
+func TestWatchLogsInAgain(t *testing.T) {
+	if os.Getenv("PAWL_CERTS") == "" {
+		t.Skip("this cluster has no users")
+	}
+	continues := func(t *testing.T, interrupt func()) {
+		ctx := withDeadline(t)
+		app := newClientOf(t, "app", "app", members()...)
+		w := app.Watch(ctx, "/app/login", clientv3.WithCreatedNotify())
+		equal(t, "created", receive(t, "created", w).Created, true)
+		interrupt()
+		put(ctx, t, newClient(t, members()...), "/app/login", "after")
+		equal(t, "events", events(t, w, 1), []string{"PUT login=after"})
+	}
+	t.Run("after its password is set to the same value", func(t *testing.T) {
+		continues(t, func() {
+			ctx, root, _ := withClient(t)
+			_, err := root.UserChangePassword(ctx, "app", "app")
+			must(t, err)
+		})
+	})
+	t.Run("after a restart with an expired token", func(t *testing.T) {
+		cluster(t, "shorten-tokens")
+		continues(t, func() { cluster(t, "expire-tokens") })
 	})
 }

@@ -108,7 +108,7 @@ public class Client {
         }
     }
 
-    // kill-leader or restart
+    // Runs a subcommand of tests/clients/cluster.
     static void cluster(String command) throws Exception {
         Process process = new ProcessBuilder(System.getenv("PAWL_CLUSTER"), command)
                 .redirectOutput(ProcessBuilder.Redirect.DISCARD)
@@ -478,6 +478,35 @@ public class Client {
         }
     }
 
+    // The watching client makes no other call, because that would renew its token.
+    static void watchContinuesAfter(Test interruption) throws Exception {
+        ByteSequence key = bytes("/app/login");
+        BlockingQueue<String> seen = new LinkedBlockingQueue<>();
+        try (var app = connect("app", "app")) {
+            long start = untilAnswered(() -> client.getKVClient().put(key, bytes("before")))
+                    .getHeader().getRevision();
+            app.getWatchClient().watch(key, WatchOption.builder().withRevision(start).build(),
+                    response -> response.getEvents()
+                            .forEach(event -> seen.add("" + event.getKeyValue().getValue())),
+                    error -> System.err.println("interrupted watch: " + error),
+                    () -> seen.add("the end of the watch"));
+            equal(seen.take(), "before");
+            interruption.run();
+            untilAnswered(() -> client.getKVClient().put(key, bytes("after")));
+            equal(seen.take(), "after");
+        }
+    }
+
+    static void passwordIsSetAgain() throws Exception {
+        watchContinuesAfter(() ->
+                client.getAuthClient().userChangePassword(bytes("app"), bytes("app")).get());
+    }
+
+    static void tokenExpires() throws Exception {
+        cluster("shorten-tokens");
+        watchContinuesAfter(() -> cluster("expire-tokens"));
+    }
+
     public static void main(String[] args) throws Exception {
         fact("keys are put, read in order and at old revisions, and deleted",
                 Client::keysAreReadInOrder);
@@ -506,6 +535,10 @@ public class Client {
                     () -> mayUseOnlyApp("root", "app"));
             fact("a user by its certificate may use only its keys",
                     () -> mayUseOnlyApp("app", null));
+            fact("a watch continues after its password is set to the same value",
+                    Client::passwordIsSetAgain);
+            fact("a watch continues after a restart with an expired token",
+                    Client::tokenExpires);
         }
         System.exit(failed ? 1 : 0);
     }

@@ -25,7 +25,7 @@ function fact(text, test) {
     facts.push([text, test])
 }
 
-// kill-leader or restart
+// Runs a subcommand of tests/clients/cluster.
 function cluster(command) {
     execFileSync(process.env.PAWL_CLUSTER, [command], { stdio: ['ignore', 2, 2] })
 }
@@ -330,11 +330,32 @@ async function mayUseOnlyApp(certificate, username) {
     await assert.rejects(app.getUsers(), EtcdPermissionDeniedError)
     app.close()
 }
+
+// As with etcd, the client does not log in again for a watch.
+async function tokenExpires() {
+    cluster('shorten-tokens')
+    const old = connect()
+    const watcher = await old.watch().key('login').create()
+    const failed = once(watcher, 'error')
+    cluster('expire-tokens')
+    const [error] = await failed
+    assert.match(error.message, /etcdserver: invalid auth token/)
+    old.close()
+
+    const fresh = connect()
+    const event = once(await fresh.watch().key('login').create(), 'put')
+    await fresh.put('login').value('after')
+    const [kv] = await event
+    assert.equal(String(kv.value), 'after')
+    fresh.close()
+}
+
 if (certs) {
     fact('a user with a password may use only its keys', () =>
         mayUseOnlyApp('root', 'app')
     )
     fact('a user by its certificate may use only its keys', () => mayUseOnlyApp('app'))
+    fact('a watch reports its expired token after a restart, and a new client works', tokenExpires)
 }
 
 let client

@@ -84,17 +84,33 @@ def _():
     assert leader_key() == key
 
 
+def connect(**settings):
+    """Returns Patroni's client of the store, configured like the first server."""
+    with open(servers[0].config, encoding="utf-8") as file:
+        return get_dcs({**json.load(file), "ttl": TTL_S, "loop_wait": 1,
+                        "retry_timeout": 9, **settings})
+
+
 @with_users("a key outside its namespace is rejected")
 def _():
-    with open(servers[0].config, encoding="utf-8") as file:
-        store = get_dcs({**json.load(file), "ttl": TTL_S, "loop_wait": 1,
-                         "retry_timeout": 9, "patronictl": True})
+    store = connect(patronictl=True)
     assert store._client.put("/app/a", "1")
     try:
         store._client.put("/other", "1")
         assert False, "permitted"
     except PermissionDenied:
         pass
+
+
+@with_users("its cache follows the store after a restart with an expired token")
+def _():
+    cluster("shorten-tokens")
+    # The cache watches in a thread of its own. Nothing else uses this client's token.
+    cache = connect(scope="login")._client._kv_cache
+    until(cache.is_ready)
+    cluster("expire-tokens")
+    connect(patronictl=True)._client.put("/app/login/a", "after")
+    until(cache.copy)
 
 
 servers = [Server(f"s{i}", *PORTS[2 * i:2 * i + 2]) for i in range(3)]

@@ -64,7 +64,7 @@ def hangs(text):
 
 
 def cluster(command):
-    """kill-leader or restart"""
+    """Runs a subcommand of tests/clients/cluster."""
     subprocess.run([os.environ["PAWL_CLUSTER"], command],
                    check=True, stdout=sys.stderr)
 

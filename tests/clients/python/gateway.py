@@ -109,6 +109,26 @@ def _():
             assert "etcdserver: permission denied" in error.detail_text
 
 
+@with_users("a get reports the expired token after a restart, and a new client works")
+def _():
+    # As with etcd, the client reports neither the end of a watch nor its rejection.
+    cluster("shorten-tokens")
+    old = connect(*ENDPOINTS[0])
+    old.watch("login")
+    cluster("expire-tokens")
+    try:
+        old.get("login")
+        assert False, "permitted"
+    except exceptions.Etcd3Exception as error:
+        assert "etcdserver: invalid auth token" in error.detail_text
+
+    new = connect(*ENDPOINTS[0])
+    events, cancel = new.watch("login")
+    new.put("login", "after")
+    assert next(events)["kv"]["value"] == b"after"
+    cancel()
+
+
 client = connect(*ENDPOINTS[0])
 for _, found in client.get_all():
     client.delete(found["key"])  # what the programs before left

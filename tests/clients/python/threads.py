@@ -338,6 +338,28 @@ def _():
     may_use_only_app("app", None)
 
 
+@with_users("a get reports the expired token after a restart, and a new client works")
+def _():
+    cluster("shorten-tokens")
+    old, responses = connect(), queue.Queue()
+    assert old.add_watch_callback("login", responses.put) >= 0
+    cluster("expire-tokens")
+    assert isinstance(responses.get(), grpc.RpcError)
+    try:
+        until_answered(lambda: old.get("login"))
+        assert False, "permitted"
+    except grpc.RpcError as error:
+        assert error.details() == "etcdserver: invalid auth token"
+    # As with etcd, only the ID shows that a watch was rejected: the client drops the reason.
+    assert until_answered(lambda: old.add_watch_callback("login", responses.put)) == -1
+
+    new = connect()
+    received, cancel = new.watch("login")
+    new.put("login", "after")
+    assert next(received).value == b"after"
+    cancel()
+
+
 client = connect()
 for _, meta in list(until_answered(lambda: client.get_all(keys_only=True))):
     client.delete(meta.key)

@@ -45,7 +45,7 @@ fn options(certificate: &str, user: Option<&str>) -> Option<ConnectOptions> {
     })
 }
 
-/// kill-leader or restart
+/// Runs a subcommand of tests/clients/cluster.
 fn cluster(command: &str) {
     let status = Command::new(std::env::var("PAWL_CLUSTER").unwrap())
         .arg(command)
@@ -439,6 +439,33 @@ async fn may_use_only_app(certificate: &'static str, user: Option<&'static str>)
     Ok(())
 }
 
+/// As with etcd, the automatic refresh does not apply to a rejected watch.
+async fn token_expires() -> Outcome {
+    cluster("shorten-tokens");
+    let options = options("root", Some("root")).map(|o| o.with_auto_token_refresh(true));
+    let mut client = Client::connect(endpoints(), options).await?;
+    let mut stream = client.watch("login", None).await?;
+    assert!(!stream.message().await?.unwrap().canceled());
+    cluster("expire-tokens");
+    while let Ok(Some(_)) = stream.message().await {}
+
+    let watch_again = || {
+        let mut client = client.clone();
+        async move { client.watch("login", None).await }
+    };
+    let rejection = until_answered(watch_again).await.message().await?.unwrap();
+    assert!(rejection.canceled(), "{rejection:?}");
+    assert!(rejection.cancel_reason().ends_with("etcdserver: invalid auth token"));
+
+    until_answered(|| client.refresh_token()).await;
+    let mut stream = until_answered(watch_again).await;
+    assert!(!stream.message().await?.unwrap().canceled());
+    connect().await.put("login", "after", None).await?;
+    let response = stream.message().await?.unwrap();
+    assert_eq!(response.events()[0].kv().unwrap().value(), b"after");
+    Ok(())
+}
+
 #[tokio::main]
 async fn main() {
     let mut results = vec![
@@ -495,6 +522,13 @@ async fn main() {
             fact(
                 "a user by its certificate may use only its keys",
                 may_use_only_app("app", None),
+            )
+            .await,
+        );
+        results.push(
+            fact(
+                "a watch reports its expired token after a restart, and works after a login",
+                token_expires(),
             )
             .await,
         );
