@@ -181,6 +181,7 @@ struct password_call {
     /* The following fields are used for a login. */
     struct auth_subject who;
     const char *expected; /* the stored hash of the user's password */
+    char *password; /* a copy for a second check, until erase_password() */
     /*
      * If this is not ST_OK, the login fails with it, whatever the password is.
      */
@@ -189,8 +190,16 @@ struct password_call {
 
 #define TOO_MANY_LOGINS "too many logins are waiting for a password check"
 
+static void erase_password(const struct password_call *p)
+{
+    if (p->password != NULL) {
+        explicit_bzero(p->password, strlen(p->password));
+    }
+}
+
 static void cancel_hashing(struct call_context *w)
 {
+    erase_password((struct password_call *)w);
     passwords_cancel(((struct password_call *)w)->task);
 }
 
@@ -205,6 +214,7 @@ static void start_hashing(struct password_call *p,
         passwords_hash(l->passwords, login, password, p->expected, done, p);
     explicit_bzero(password, strlen(password));
     if (p->task == NULL) {
+        erase_password(p);
         rpc_call_report_rejected(p->call, TOO_MANY_LOGINS);
         rpc_call_fail(p->call, ST_OVERLOADED);
         return;
@@ -322,6 +332,8 @@ static void log_wrong_password(const struct password_call *p)
     caller_log_rejection(&l->wrong_passwords, p->call, reason);
 }
 
+static void start_login(struct rpc_call *c, char *password);
+
 static void check_password(void *context, const char *hash)
 {
     const struct password_call *p = context;
@@ -337,9 +349,15 @@ static void check_password(void *context, const char *hash)
         st = ST_AUTH_FAILED;
     }
     /*
-     * Check the user again, because the password may have changed during the
-     * hashing.
+     * The password may have been set during the hashing, perhaps to the same
+     * value. As in etcd, it is then checked again. A failure would be final for
+     * etcd's clients, which all log in just after a password was set.
      */
+    if (st == ST_OK && auth_check_user(a, p->who) == ST_AUTH_OLD_REVISION) {
+        start_login(p->call, p->password);
+        return;
+    }
+    erase_password(p);
     if (st == ST_OK && auth_is_enabled(a) &&
         auth_check_user(a, p->who) != ST_OK) {
         st = ST_AUTH_FAILED;
@@ -355,23 +373,25 @@ static void check_password(void *context, const char *hash)
 }
 
 /* The login of an unknown user takes as long as that of a known one, so an
- * attacker cannot find out which names exist. */
-static void serve_authenticate(struct rpc_call *c, const void *m)
+ * attacker cannot find out which names exist. password is erased. */
+static void start_login(struct rpc_call *c, char *password)
 {
     const struct logins *l = service_state(c);
-    const Etcdserverpb__AuthenticateRequest *rq = m;
+    const Etcdserverpb__AuthenticateRequest *rq =
+        (const Etcdserverpb__AuthenticateRequest *)rpc_call_request(c);
     const struct auth *a = service_auth(c);
     const struct auth_user *u = auth_find_user(a, rq->name);
     const struct password_login login = {rpc_call_peer(c), rq->name};
     struct password_call *p = arena_alloc(rpc_call_arena(c), sizeof(*p));
 
     if (!auth_is_enabled(a)) {
-        explicit_bzero(rq->password, strlen(rq->password));
+        explicit_bzero(password, strlen(password));
         rpc_call_fail(c, ST_AUTH_NOT_ENABLED);
         return;
     }
     p->call = c;
     p->who = (struct auth_subject){rq->name, auth_revision(a)};
+    p->password = arena_copy(rpc_call_arena(c), password, strlen(password) + 1);
     if (u == NULL || u->password[0] == '\0') {
         p->deferred_error =
             u != NULL && u->no_password ? ST_NO_PASSWORD_USER : ST_AUTH_FAILED;
@@ -381,7 +401,12 @@ static void serve_authenticate(struct rpc_call *c, const void *m)
     } else {
         p->expected = arena_printf(rpc_call_arena(c), "%s", u->password);
     }
-    start_hashing(p, &login, rq->password, check_password);
+    start_hashing(p, &login, password, check_password);
+}
+
+static void serve_authenticate(struct rpc_call *c, const void *m)
+{
+    start_login(c, ((const Etcdserverpb__AuthenticateRequest *)m)->password);
 }
 
 /* ---- reads --------------------------------------------------------------- */
