@@ -286,7 +286,8 @@ static int print_notice(struct child *c, int wait_ms)
         return wait_ms >= 0 && wait_ms < left_ms ? wait_ms : left_ms;
     }
     if (c->notice_ms != 0) {
-        bool flag_helps = c->keepalive != NULL && c->termination_signal == 0;
+        bool flag_helps = c->keepalive != NULL && c->termination_signal == 0 &&
+                          !c->ctl->options.leave_daemons;
 
         c->notice_ms = 0;
         fprintf(
@@ -315,7 +316,7 @@ static void report_leftovers(const struct child *c)
 /*
  * Handles signals and the supervisor's messages until all processes have
  * exited. Returns false if the supervisor exited without sending
- * CTL_SUPERVISOR_DONE, or if pawlctl cannot receive its messages.
+ * CTL_SUPERVISOR_DONE, or if pawlctl cannot receive messages or signals.
  */
 static bool run_until_end(struct child *c)
 {
@@ -333,6 +334,8 @@ static bool run_until_end(struct child *c)
         }
         if (read(c->signals, &info, sizeof(info)) == (ssize_t)sizeof(info)) {
             take_signal(c, (int)info.ssi_signo, info.ssi_code == SI_KERNEL);
+        } else if (errno != EAGAIN && errno != EINTR) {
+            return false;
         }
         if (fds[0].revents == 0) {
             continue;
@@ -411,7 +414,10 @@ static int run(struct child *c, const struct ctl_command *command)
         }
         survivor =
             ctl_supervisor_stop(&c->supervisor, is_done, c->keepalive, &why);
-        if (survivor != 0) {
+        if (survivor == CTL_SUPERVISOR_UNSEEN) {
+            ctl_error(c->ctl, "cannot find the remaining processes of the "
+                              "command; they keep running without the lock");
+        } else if (survivor != 0) {
             ctl_error(c->ctl,
                       "cannot kill process %d of the command: %s; it keeps "
                       "running without the lock",
@@ -419,7 +425,8 @@ static int run(struct child *c, const struct ctl_command *command)
         }
     } else {
         c->code = errno == ENOENT ? 127 : 126;
-        ctl_error(c->ctl, "%s: %s", command->words[0], strerror(errno));
+        ctl_error(c->ctl, "cannot start a process for %s: %s",
+                  command->words[0], strerror(errno));
     }
     sigprocmask(SIG_SETMASK, &before, NULL);
     close(c->signals);

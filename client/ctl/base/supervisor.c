@@ -59,7 +59,8 @@
 #define PROCESS_NAME "reaper"
 
 /* The supervisor is forked from a process with threads. So the code that it
- * runs allocates no memory and takes no lock. */
+ * runs allocates no memory and takes no lock, except to print an error, which
+ * the C library's fork() makes safe. */
 
 /* ---- the process tree ---------------------------------------------------- */
 
@@ -666,6 +667,7 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
     }
     s->socket = fds[0];
     if (command->has_lock) {
+        signal(SIGCHLD, SIG_DFL); /* kill_tree() must be able to wait */
         if (prctl(PR_SET_CHILD_SUBREAPER, 1) != 0) {
             warn(command, "make pawlctl a subreaper");
         }
@@ -734,6 +736,20 @@ void ctl_supervisor_kill(const struct ctl_supervisor *s)
     shutdown(s->socket, SHUT_WR);
 }
 
+/* As kill_tree(), but also asks the kernel for children that /proc does not
+ * show. That is not possible if pawlctl has children of its own. */
+static pid_t kill_inherited(const struct ctl_supervisor *s, int *why)
+{
+    pid_t survivor = kill_tree(s->earlier, why), pid;
+
+    if (survivor != 0 || s->earlier->n > 0) {
+        return survivor;
+    }
+    while ((pid = wait_for(-1, NULL, WNOHANG)) > 0) {
+    }
+    return pid == 0 ? CTL_SUPERVISOR_UNSEEN : 0;
+}
+
 pid_t ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done,
                           struct pawl_keepalive *lock, int *why)
 {
@@ -744,9 +760,15 @@ pid_t ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done,
         (void)wait_for(s->pid, NULL, 0); /* it may have been reaped */
     }
     if (!is_done && lock != NULL) {
-        while ((survivor = kill_tree(s->earlier, why)) != 0 &&
-               pawl_keepalive_status(lock) == PAWL_OK) {
-            (void)poll(NULL, 0, CTL_RECHECK_MS);
+        survivor = kill_inherited(s, why);
+    }
+    /* Try again at least once: a call may have failed by chance, and a process
+     * that was killed through its group may still be exiting. */
+    while (survivor != 0) {
+        (void)poll(NULL, 0, CTL_RECHECK_MS);
+        survivor = kill_inherited(s, why);
+        if (pawl_keepalive_status(lock) != PAWL_OK) {
+            break;
         }
     }
     free(s->earlier);

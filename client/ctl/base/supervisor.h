@@ -79,8 +79,10 @@ void ctl_supervisor_kill(const struct ctl_supervisor *s);
  * that. lock is NULL for other commands.
  *
  * It waits for a process that cannot be killed only while the lock is held, and
- * then returns its pid, with an errno in *why. Otherwise it returns 0.
+ * then returns its pid, with an errno in *why, or CTL_SUPERVISOR_UNSEEN if
+ * /proc does not show the process. Otherwise it returns 0.
  */
+#define CTL_SUPERVISOR_UNSEEN (-1)
 pid_t ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done,
                           struct pawl_keepalive *lock, int *why);
 

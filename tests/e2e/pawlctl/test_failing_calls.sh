@@ -47,6 +47,7 @@ start() {
     until_true has_started_or_exited && until_true test -s pid
 }
 
+kill_supervisor() { pkill -KILL -x -P "$(<pid)" reaper; }
 break_lock() { quietly ctl lock-break "$lock" --reason test; }
 
 # ---- each call fails once, or always ---------------------------------------------------
@@ -57,7 +58,7 @@ job_ends_with_its_lock() { # FAULT
     start "$1" lock -q --ttl 3600 -- sh ../job || return
     has_exited || break_lock
     until_true has_exited && [ "$(<status)" != 0 ] && said '*[Ee]rror*' &&
-        { worker_is_gone || said 'Warning: cannot*started*' || said '*cannot kill process*'; }
+        { worker_is_gone || said 'Warning: cannot*started*' || said '*Error: cannot @(kill|find)*'; }
 }
 
 # The command fails and leaves its worker behind: pawlctl must not release the lock while the worker
@@ -136,12 +137,44 @@ rm stay
 check "until it ends" until_true has_exited
 
 start kill:error=EPERM lock -q --ttl 3600 -- sh ../job
-pkill -KILL -x -P "$(<pid)" reaper
+kill_supervisor
 until_true said '*supervisor process was killed*'
 sleep 2 # pawlctl tries again each second
 check "the lock also stays held for it after the supervisor was killed" is_held
 rm stay
 check "until it ends" until_true has_exited
+
+# ---- pawlctl in place of its supervisor ------------------------------------------------
+
+# inject FAULT attaches strace to the running pawlctl, but not to its supervisor.
+inject() {
+    strace -qq -o /dev/null -p "$(<pid)" -e "trace=${1%%:*}" -e "inject=$1" &
+    until_true grep -qE 'TracerPid:\s+[1-9]' "/proc/$(<pid)/status"
+}
+
+for call in openat getdents64 '?readlink,readlinkat' kill; do
+    start '' lock -q --ttl 3600 -- sh ../job
+    inject "$call:error=ENOMEM:when=1" && kill_supervisor && until_true has_exited
+    check "$call fails once after the supervisor was killed: the worker is killed" worker_is_gone
+done
+
+# Each process of this job starts the next one, and so is missed by a search that has begun.
+echo 'echo $$ >>chain; sleep 0.005; [ ! -e stay ] || setsid sh ../chain & wait' >"$dir/chain"
+printf '#!/bin/sh\nexec env --ignore-signal=CHLD pawlctl "$@"\n' >"$dir/without-sigchld"
+chmod +x "$dir/without-sigchld"
+# shellcheck disable=SC2016 # the job expands it
+program=$dir/without-sigchld start '' lock -q --ttl 3600 -- sh -c 'echo $$ >worker; exec sh ../chain'
+inject kill:delay_enter=20ms:when=1..3 && kill_supervisor && until_true has_exited
+check "a job that keeps forking is killed although SIGCHLD was ignored" is_gone "$(tail -n 1 chain)"
+
+start 'getdents64:error=ENOMEM:when=1+' lock -q --ttl 3600 -- sh ../job
+break_lock && until_true has_exited
+check "after a loss, pawlctl reports processes that it cannot find" said "*Error: cannot find the remaining*"
+
+start '' lock -q --ttl 3600 -- sh ../job
+inject read:error=EIO && kill -USR1 "$(<pid)"
+check "pawlctl exits if it cannot read its signals" until_true has_exited
+check "and has killed the job" worker_is_gone
 
 # ---- a kernel without CONFIG_PROC_CHILDREN ---------------------------------------------
 
