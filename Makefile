@@ -62,8 +62,9 @@ LTO := $(LTO)
 VERSION := $(shell cat VERSION 2>/dev/null || echo 0.0.0)
 COMMIT := $(shell git rev-parse --short HEAD 2>/dev/null || echo $(VERSION))
 SONAME := libpawl.so.$(firstword $(subst ., ,$(VERSION)))
-# libpawl-raft has its own version. Any change of its interface raises the minor number.
-RAFT_VERSION := 0.2.0
+# libpawl-raft has its own version. An addition to its interface raises the last number, and
+# any other change the minor number, which is part of the soname.
+RAFT_VERSION := 0.2.1
 RAFT_SONAME := libpawl-raft.so.$(basename $(RAFT_VERSION))
 
 # ---- libraries --------------------------------------------------------------

@@ -71,6 +71,48 @@ static bool is_failing_over(const struct raft *r)
     return r->leader_id == 0 && r->now < r->election.failover_until;
 }
 
+/*
+ * An earlier event takes precedence over the one that completes the loss. For
+ * example, a follower that suspects its leader often loses it to the vote
+ * request of another follower, and so does a leader that is handing over.
+ */
+void election_record_loss(struct raft *r, enum raft_loss_cause cause,
+                          raft_id member)
+{
+    struct election *e = &r->election;
+    struct raft_leader_loss *loss = &e->loss;
+
+    if (r->leader_id == 0) {
+        return;
+    }
+    *loss = (struct raft_leader_loss){
+        .cause = cause, .leader = r->leader_id, .member = member};
+    if (cause == RAFT_LOSS_NO_QUORUM) {
+        replication_list_inactive(r, loss);
+    } else if (cause == RAFT_LOSS_TRANSFER ||
+               cause == RAFT_LOSS_HISTORY_CONFLICT) {
+        return;
+    } else if (e->steps_down) {
+        loss->cause = RAFT_LOSS_NOT_A_VOTER;
+    } else if (e->transferee != 0) {
+        loss->cause =
+            e->transfers_for_stall ? RAFT_LOSS_DISK_STALL : RAFT_LOSS_TRANSFER;
+        loss->member = e->transferee;
+    } else if (e->suspicion != RAFT_LOSS_NONE) {
+        loss->cause = e->suspicion;
+        loss->idle_ticks = r->now - e->leader_active_at;
+        loss->timeout_ticks = r->detector.wait;
+    } else if (cause == RAFT_LOSS_TIMEOUT) {
+        loss->idle_ticks = e->elapsed;
+        loss->timeout_ticks = e->timeout;
+    }
+}
+
+const struct raft_leader_loss *raft_last_leader_loss(const struct raft *r)
+{
+    return &r->election.loss;
+}
+
 static void set_leader(struct raft *r, raft_id leader)
 {
     if (r->leader_id != leader) {
@@ -106,6 +148,7 @@ void election_reset_timer(struct raft *r)
     unsigned n = r->options.election_ticks;
 
     r->election.elapsed = 0;
+    r->election.suspicion = RAFT_LOSS_NONE;
     if (r->role == RAFT_FOLLOWER && is_failing_over(r)) {
         campaign_soon(r);
         r->election.timeout += r->detector.wait_min;
@@ -171,6 +214,7 @@ void election_converge_term(struct raft *r, raft_term term)
 
     if (r->current_term > 0 && term > next && next < INT64_MAX &&
         !election_leader_is_active(r)) {
+        election_record_loss(r, RAFT_LOSS_HIGHER_TERM, 0);
         election_become_follower(r, next, 0);
     }
 }
@@ -549,6 +593,7 @@ static void begin_transfer(struct raft *r, const struct progress *p)
     r->election.transferee = p->id;
     r->election.transfer_at = r->now;
     r->election.transfer_commit_ticks = 0;
+    r->election.transfers_for_stall = false;
     election_transfer_caught_up(r, p);
 }
 
@@ -581,6 +626,7 @@ static void transfer_if_others_sync(struct raft *r)
             p->match_index >= e->stall_noop_index) {
             e->stall_noop_index = 0; /* another attempt needs a new no-op */
             begin_transfer(r, p);
+            e->transfers_for_stall = true;
         }
     }
 }
@@ -622,6 +668,7 @@ static void leader_tick(struct raft *r)
         r->election.transferee = 0; /* the transfer has timed out (A10) */
     }
     if (r->election.steps_down && r->now - r->election.step_down_since >= n) {
+        election_record_loss(r, RAFT_LOSS_NOT_A_VOTER, 0);
         election_become_follower(r, r->current_term, 0);
         return;
     }
@@ -637,6 +684,7 @@ static void leader_tick(struct raft *r)
      * after the last response (A14).
      */
     if (!r->no_check_quorum && !replication_quorum_is_active(r)) {
+        election_record_loss(r, RAFT_LOSS_NO_QUORUM, 0);
         election_become_follower(r, r->current_term, 0);
         /* Let the others campaign first: their links may be better. */
         r->election.timeout += is_failing_over(r) ? r->detector.wait_min : 0;
@@ -671,12 +719,14 @@ static bool is_follower_of(const struct raft *r, raft_id id)
 /* Act as if the leader had been inactive for an election timeout: grant
  * pre-votes, and campaign soon. Without pre-vote, a wrong suspicion would
  * depose the leader, so nothing happens then. */
-static void suspect_leader(struct raft *r)
+static void suspect_leader(struct raft *r, enum raft_loss_cause why)
 {
     ASSERT(r->role == RAFT_FOLLOWER && r->leader_id != 0);
     if (r->no_pre_vote || !election_leader_is_active(r)) {
         return;
     }
+    r->election.suspicion = why;
+    r->election.leader_active_at = r->detector.received_at;
     begin_failover(r);
     r->election.elapsed = r->options.election_ticks;
     campaign_soon(r);
@@ -715,18 +765,20 @@ void election_tick(struct raft *r)
     }
     advance_timer(r);
     if (detector_suspects(&r->detector, r->leader_id, r->now)) {
-        suspect_leader(r);
+        suspect_leader(r, RAFT_LOSS_TIMEOUT);
     }
     if (r->election.elapsed < r->election.timeout || waits_for_disk(r)) {
         return;
     }
     if (election_may_campaign(r)) {
+        election_record_loss(r, RAFT_LOSS_TIMEOUT, 0);
         campaign(r, false);
     } else if (!is_voter(r)) {
         /*
          * Forget the leader. A voter does that when it campaigns. A learner
          * never campaigns, but its clients must learn of a partition too.
          */
+        election_record_loss(r, RAFT_LOSS_TIMEOUT, 0);
         set_leader(r, 0);
     }
 }
@@ -742,7 +794,7 @@ void raft_report_unreachable(struct raft *r, raft_id id)
     }
     detector_forget(&r->detector, id);
     if (is_follower_of(r, id)) {
-        suspect_leader(r);
+        suspect_leader(r, RAFT_LOSS_UNREACHABLE);
     }
     check_all(r);
 }
@@ -853,6 +905,7 @@ void election_timeout_now(struct raft *r, const struct raft_message *m)
 {
     if (r->role == RAFT_FOLLOWER && r->leader_id == m->from &&
         election_may_campaign(r)) {
+        election_record_loss(r, RAFT_LOSS_TRANSFER, r->options.id);
         campaign(r, true);
     }
 }

@@ -70,6 +70,7 @@ static bool lacks_entry(const struct raft *r, const struct raft_message *m)
 void history_set_conflict(struct raft *r)
 {
     r->has_history_conflict = true;
+    election_record_loss(r, RAFT_LOSS_HISTORY_CONFLICT, 0);
     election_become_follower(r, r->current_term, 0);
 }
 

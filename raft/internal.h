@@ -439,6 +439,15 @@ struct election {
      * whether the other members' disks work; 0: none.
      */
     raft_index stall_noop_index;
+
+    /* These fields only explain the loss of a leader: see
+     * election_record_loss(). */
+    struct raft_leader_loss loss;
+    /* Why this follower suspects its leader; NONE after a reset of the timer.
+     */
+    enum raft_loss_cause suspicion;
+    uint64_t leader_active_at; /* if it is suspected: its last message */
+    bool transfers_for_stall;  /* the reason for the current transfer */
 };
 
 struct read_request {
@@ -625,6 +634,10 @@ void raft_append(struct raft *r, const struct raft_entry *e);
 
 void election_reset_timer(struct raft *r);
 /* Become a follower in that term. leader is 0 if it is not known. */
+/* Call this before a step that makes this member lose its leader, if it has
+ * one. For cause and member, see struct raft_leader_loss. */
+void election_record_loss(struct raft *r, enum raft_loss_cause cause,
+                          raft_id member);
 void election_become_follower(struct raft *r, raft_term term, raft_id leader);
 /*
  * Handle a message whose term is too far ahead: a member without an active
@@ -691,6 +704,9 @@ raft_index replication_min_match_index(const struct raft *r);
  * quorum within an election timeout.
  */
 bool replication_quorum_is_active(const struct raft *r);
+/* Adds the voters to loss->inactive that do not count for that quorum. */
+void replication_list_inactive(const struct raft *r,
+                               struct raft_leader_loss *loss);
 /* Has that member sent a message within an election timeout? */
 bool replication_is_recent(const struct raft *r, const struct progress *p);
 /*

@@ -676,6 +676,7 @@ static bool update_term(struct raft *r, const struct raft_message *m)
         return false;
     }
     if (m->term > r->current_term) {
+        election_record_loss(r, RAFT_LOSS_HIGHER_TERM, m->from);
         election_become_follower(r, m->term, is_from_leader(m) ? m->from : 0);
     }
     return true;

@@ -823,6 +823,42 @@ struct raft_progress {
  */
 bool raft_progress_at(const struct raft *r, size_t i, struct raft_progress *p);
 
+/* Why a follower gave up its leader, or why a leader stepped down. */
+enum raft_loss_cause {
+    RAFT_LOSS_NONE,        /* this member has never lost a leader */
+    RAFT_LOSS_TIMEOUT,     /* follower: the leader was idle for too long */
+    RAFT_LOSS_UNREACHABLE, /* follower: raft_report_unreachable() */
+    /* The leader was transferring leadership to `member`. A follower knows that
+     * only if it is the target. */
+    RAFT_LOSS_TRANSFER,
+    RAFT_LOSS_DISK_STALL,  /* leader: as TRANSFER, because its disk stalled */
+    RAFT_LOSS_NOT_A_VOTER, /* leader: it was removed or demoted */
+    RAFT_LOSS_HIGHER_TERM, /* `member` had a higher term; 0: it is unknown */
+    RAFT_LOSS_NO_QUORUM,   /* leader: check quorum has failed (§6.2) */
+    RAFT_LOSS_HISTORY_CONFLICT, /* see raft_has_history_conflict() */
+};
+
+#define RAFT_LOSS_INACTIVE_MAX 8
+
+/* An explanation for the driver's log. No decision of the core depends on it.
+ */
+struct raft_leader_loss {
+    enum raft_loss_cause cause;
+    raft_id leader; /* the leader that was lost, which may be this member */
+    raft_id member; /* see the cause */
+    /* TIMEOUT: the ticks since the leader's last message, and their limit. */
+    uint64_t idle_ticks, timeout_ticks;
+    /* NO_QUORUM: the first of the voters that did not count as active. */
+    size_t n_inactive;
+    struct raft_inactive_voter {
+        raft_id id;
+        bool responds; /* but log entries do not reach it */
+    } inactive[RAFT_LOSS_INACTIVE_MAX];
+};
+/* Returns the most recent loss. The result is borrowed, and describes a later
+ * loss after the next call that changes r. */
+const struct raft_leader_loss *raft_last_leader_loss(const struct raft *r);
+
 #ifdef __GNUC__
 #pragma GCC visibility pop
 #endif

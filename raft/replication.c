@@ -131,18 +131,39 @@ static bool appends_are_blocked(const struct raft *r, const struct progress *p)
                (uint64_t)BLOCKED_TIMEOUTS * r->options.election_ticks;
 }
 
+static bool responds(const struct raft *r, const struct progress *p)
+{
+    return r->now - p->active_at < r->options.election_ticks;
+}
+
+static bool is_active(const struct raft *r, const struct progress *p)
+{
+    return p->id == r->options.id ||
+           (responds(r, p) && !appends_are_blocked(r, p));
+}
+
 bool replication_quorum_is_active(const struct raft *r)
 {
     uint64_t *values = r->scratch, *spare = r->scratch + r->n_progress;
 
     for (size_t i = 0; i < r->n_progress; i++) {
-        const struct progress *p = &r->progress[i];
-        bool responds = r->now - p->active_at < r->options.election_ticks;
-
-        values[i] =
-            p->id == r->options.id || (responds && !appends_are_blocked(r, p));
+        values[i] = is_active(r, &r->progress[i]);
     }
     return config_quorum_value(raft_members(r), values, spare) > 0;
+}
+
+void replication_list_inactive(const struct raft *r,
+                               struct raft_leader_loss *loss)
+{
+    for (size_t i = 0; i < r->n_progress; i++) {
+        const struct progress *p = &r->progress[i];
+
+        if (!is_active(r, p) && config_is_voter(raft_members(r), p->id) &&
+            loss->n_inactive < RAFT_LOSS_INACTIVE_MAX) {
+            loss->inactive[loss->n_inactive++] =
+                (struct raft_inactive_voter){p->id, responds(r, p)};
+        }
+    }
 }
 
 bool replication_is_recent(const struct raft *r, const struct progress *p)

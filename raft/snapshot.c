@@ -142,6 +142,7 @@ enum raft_status raft_restore_begin(struct raft *r,
         return RAFT_BUSY;
     }
     if (s->term > r->current_term || r->role != RAFT_FOLLOWER) {
+        election_record_loss(r, RAFT_LOSS_HIGHER_TERM, 0);
         election_become_follower(
             r, s->term > r->current_term ? s->term : r->current_term, 0);
     }

@@ -8,6 +8,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "proto/base/bytes.h"
+#include "server/base/logger.h"
 #include "server/log/space.h"
 #include "server/monitor/parts.h"
 #include "server/monitor/stats.h"
@@ -15,8 +17,10 @@
 #include "server/node/reports/memory.h"
 #include "server/node/transfer.h"
 #include "server/peers/quorum.h"
+#include "server/request/caller.h"
 #include "server/request/write.h"
 #include "server/snapshot/snapshot.h"
+#include "server/state/members.h"
 
 /* ---- alarms -------------------------------------------------------------- */
 
@@ -279,12 +283,32 @@ static enum status check_move(struct rpc_call *c, const void *m)
     return raft_role(node_raft(s->node)) == RAFT_LEADER ? ST_OK : ST_NOT_LEADER;
 }
 
+static void log_move(const struct service *s, const struct move_call *mc)
+{
+    struct arena *arena = rpc_call_arena(mc->call);
+    const char *user = caller_subject(mc->call).user;
+
+    log_line(LOG_INFO,
+             "transferring leadership to %s, at the request of client %s%s",
+             members_label(applier_member_set(s->applier), mc->target).text,
+             rpc_call_peer(mc->call),
+             user != NULL
+                 ? arena_printf(arena, " (user \"%s\")",
+                                arena_printable(arena, slice_of_text(user)))
+                 : "");
+}
+
 static enum status start_move(struct service *s, struct move_call *mc)
 {
+    bool was_transferring = raft_is_transferring(node_raft(s->node));
+
     mc->deadline_ms =
         node_now_ms(s->node) + 2 * (uint64_t)s->config.election_ms;
     switch (node_move_leader(s->node, mc->target)) {
     case RAFT_OK:
+        if (!was_transferring && raft_is_transferring(node_raft(s->node))) {
+            log_move(s, mc);
+        }
         return ST_OK;
     case RAFT_NOT_LEADER:
         return ST_NOT_LEADER;

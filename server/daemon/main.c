@@ -157,7 +157,9 @@ static void begin_shutdown(struct pawld *p)
 
     if (to != 0) {
         log_line(
-            LOG_INFO, "transferring leadership to %s",
+            LOG_INFO,
+            "transferring leadership to %s, because this member is shutting "
+            "down",
             members_label(applier_member_set(node_applier(p->daemon->node)), to)
                 .text);
     }

@@ -22,6 +22,7 @@
 #include "server/node/recovery.h"
 #include "server/node/reports/digests.h"
 #include "server/node/reports/lag.h"
+#include "server/node/reports/leader.h"
 #include "server/node/reports/memory.h"
 #include "server/node/reports/slow.h"
 #include "server/node/reports/space.h"
@@ -235,7 +236,7 @@ static void handle_role_change(struct node *n)
         log_line(LOG_INFO, "became leader in term %" PRIu64, term);
         node_set_has_inherited_entries(n, true);
     } else if (role != RAFT_LEADER && r->role == RAFT_LEADER) {
-        log_line(LOG_WARN, "no longer leader in term %" PRIu64, term);
+        node_log_leader_loss(n);
         node_set_has_inherited_entries(n, false);
         leases_stop_clock(applier_leases(n->applier));
     }
@@ -244,7 +245,7 @@ static void handle_role_change(struct node *n)
                  members_label(applier_member_set(n->applier), leader).text,
                  term);
     } else if (leader == 0 && r->leader != 0 && r->leader != n->config.id) {
-        log_line(LOG_WARN, "no leader in term %" PRIu64, term);
+        node_log_leader_loss(n);
     }
     n->stats.leader_changes += leader != r->leader && leader != 0;
     if (leader != 0 && term != r->leader_term) {
