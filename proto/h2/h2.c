@@ -59,7 +59,8 @@ static const char http1_answer[] =
 
 /* ---- connections --------------------------------------------------------- */
 
-static void release(struct h2 *c)
+/* reason is NULL unless the connection has failed. */
+static void release(struct h2 *c, const char *reason)
 {
     struct h2_stream *s;
 
@@ -69,6 +70,7 @@ static void release(struct h2 *c)
     timer_cancel(&c->timer);
     c->draining = true;
     while ((s = TAILQ_FIRST(&c->streams)) != NULL) {
+        s->loss = reason;
         h2_close_stream(s, H2_LOST);
     }
     if (c->queue != NULL) {
@@ -104,7 +106,7 @@ void h2_fail(struct h2 *c, const char *reason)
     if (c->config.charges_socket && !c->draining && net_has_unsent(c->fd)) {
         net_discard_at_close(c->fd);
     }
-    release(c);
+    release(c, reason);
     c->config.events->on_lost(c, reason);
     tls_session_free(c->tls);
     free(c);
@@ -112,7 +114,7 @@ void h2_fail(struct h2 *c, const char *reason)
 
 void h2_free(struct h2 *c)
 {
-    release(c);
+    release(c, NULL);
     tls_session_free(c->tls);
     free(c);
 }

@@ -139,6 +139,8 @@ enum h2_headers_state {
 struct h2_stream {
     struct h2 *h2; /* NULL: not on a connection, or the stream is closed */
     TAILQ_ENTRY(h2_stream) link;
+    /* During on_closed(H2_LOST): why the connection has failed; or NULL. */
+    const char *loss;
     int32_t id;
     enum h2_headers_state headers_state;
     bool deferred;     /* the session waits until more output is queued */

@@ -311,12 +311,17 @@ static void report_closed(struct rpc_call *c, uint32_t error)
 {
     bool maybe = c->stream.headers_state == H2_HEADERS_SENT &&
                  error != H2_REFUSED_STREAM;
-    char text[80];
+    char text[160];
 
     if (c->client.channel->freeing) {
         end_call(c, GRPC_CANCELLED, "the channel was closed", maybe);
     } else if (error == H2_LOST) {
-        end_call(c, GRPC_UNAVAILABLE, "the connection was lost", maybe);
+        bool explains =
+            c->client.channel->config.explains_loss && c->stream.loss != NULL;
+
+        snprintf(text, sizeof(text), "the connection was lost%s%s",
+                 explains ? ": " : "", explains ? c->stream.loss : "");
+        end_call(c, GRPC_UNAVAILABLE, text, maybe);
     } else {
         snprintf(text, sizeof(text),
                  "the stream was reset with HTTP/2 error %u", error);

@@ -521,6 +521,8 @@ struct rpc_channel_config {
     /* For TLS and HTTP/2 once TCP is connected; 0: the rest of that timeout. */
     uint64_t handshake_timeout_ms;
     struct rpc_limits limits;
+    /* The error of a call whose connection was lost also gives the reason. */
+    bool explains_loss;
     void (*on_state)(void *context, bool up, const char *reason);
     void *context;
 };

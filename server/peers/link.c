@@ -67,6 +67,7 @@ struct rpc_channel *peers_channel_new(struct rpc_loop *loop,
      */
     config.handshake_timeout_ms =
         deadline_scaled_ms(config.limits.handshake_ms, election_ms);
+    config.explains_loss = true;
     config.limits.message_bytes_max = PEERS_MESSAGE_BYTES_MAX;
     config.limits.has_large_window = true;
     config.limits.ping_interval_ms = PING_INTERVAL_MS;
