@@ -1,39 +1,66 @@
 /*
- * slowlog.c - warnings about slow operations, at most one per interval.
+ * slowlog.c - see slowlog.h.
  */
 #include "server/base/slowlog.h"
 
 #include <inttypes.h>
+#include <pthread.h>
 #include <stdarg.h>
 #include <stdio.h>
 
 #include "proto/base/base.h"
 #include "server/base/logger.h"
 
+/* It guards every struct slowlog, because the main thread flushes those of the
+ * threads that write to the disk. Such a thread may be idle, or may hang. */
+static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+
+static void begin_interval(struct slowlog *l, uint64_t now_ms)
+{
+    l->end_ms =
+        now_ms + (l->interval_ms != 0 ? l->interval_ms : SLOWLOG_INTERVAL_MS);
+    l->n_warnings = l->n_suppressed = 0;
+}
+
+/* The count is the first line of a new interval, so a constant flood causes no
+ * more lines than the limit. */
+static void flush(struct slowlog *l, uint64_t now_ms)
+{
+    if (l->n_suppressed > 0 && now_ms >= l->end_ms) {
+        log_line(LOG_WARN, SLOWLOG_COUNT_FORMAT, l->n_suppressed, l->longest);
+        begin_interval(l, now_ms);
+        l->n_warnings = 1;
+    }
+}
+
 void slowlog_add(struct slowlog *l, uint64_t now_ms, uint64_t took_ms,
                  const char *format, ...)
 {
-    char text[512];
+    char text[SLOWLOG_TEXT_BYTES];
     va_list arguments;
 
-    if (now_ms < l->quiet_until_ms) {
-        l->n_skipped++;
-        l->longest_ms = took_ms > l->longest_ms ? took_ms : l->longest_ms;
-        return;
-    }
     va_start(arguments, format);
-    vsnprintf(text, sizeof(text), format, arguments);
-    va_end(arguments);
-    if (l->n_skipped == 0) {
-        log_line(LOG_WARN, "%s", text);
-    } else {
-        log_line(LOG_WARN,
-                 "%s (%" PRIu64
-                 " similar messages suppressed; the slowest took %" PRIu64
-                 " ms)",
-                 text, l->n_skipped, l->longest_ms);
+    pthread_mutex_lock(&mutex);
+    flush(l, now_ms);
+    if (now_ms >= l->end_ms) {
+        begin_interval(l, now_ms);
     }
-    *l = (struct slowlog){.quiet_until_ms = now_ms + SLOWLOG_INTERVAL_MS};
+    if (l->n_warnings++ <= l->n_extra_lines) {
+        vsnprintf(text, sizeof(text), format, arguments);
+        log_line(LOG_WARN, "%s", text);
+    } else if (l->n_suppressed++ == 0 || took_ms > l->longest_ms) {
+        vsnprintf(l->longest, sizeof(l->longest), format, arguments);
+        l->longest_ms = took_ms;
+    }
+    pthread_mutex_unlock(&mutex);
+    va_end(arguments);
+}
+
+void slowlog_flush(struct slowlog *l, uint64_t now_ms)
+{
+    pthread_mutex_lock(&mutex);
+    flush(l, now_ms);
+    pthread_mutex_unlock(&mutex);
 }
 
 void slowlog_check_sync(struct slowlog *l, const char *file, uint64_t start_us)

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "server/base/logger.h"
+#include "server/base/slowlog.h"
 #include "server/statedb/statedb.h"
 
 /* This is ample, because a member opens only a few connections. */
@@ -243,11 +244,31 @@ bool connections_report_memory(struct rejections *r, const char *address,
 {
     struct rejection *line = find_rejection(r, address, now_ms);
 
-    if (line == NULL || !is_due(line->reported_ms, now_ms)) {
+    if (line == NULL) {
+        return false;
+    }
+    if (!is_due(line->reported_ms, now_ms)) {
+        line->unreported++;
         return false;
     }
     line->reported_ms = now_ms;
     return true;
+}
+
+void connections_flush(struct rejections *r, const char *prefix,
+                       uint64_t now_ms)
+{
+    for (size_t i = 0; i < REJECTIONS_MAX; i++) {
+        struct rejection *line = &r->lines[i];
+        char text[256];
+
+        if (line->unreported > 0 && is_due(line->reported_ms, now_ms)) {
+            snprintf(text, sizeof(text), "%s%s", prefix, line->reason);
+            log_line(LOG_WARN, SLOWLOG_COUNT_FORMAT, line->unreported, text);
+            line->reported_ms = now_ms;
+            line->unreported = 0;
+        }
+    }
 }
 
 void connections_log_rejected(void *rejections, const char *client,

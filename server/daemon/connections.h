@@ -79,6 +79,9 @@ bool connections_report_rejected(struct rejections *r, const char *client,
  * address, and for at most REJECTIONS_MAX addresses. */
 bool connections_report_memory(struct rejections *r, const char *address,
                                uint64_t now_ms);
+/* As slowlog_flush(), for each subject, which is printed after the prefix. */
+void connections_flush(struct rejections *r, const char *prefix,
+                       uint64_t now_ms);
 
 /* The callback for rpc_server_on_rejected(): logs what
  * connections_report_rejected() reports. The context is a struct rejections. */

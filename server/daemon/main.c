@@ -42,6 +42,7 @@
 #include "server/daemon/startupserver.h"
 #include "server/gateway/gateway.h"
 #include "server/node/level.h"
+#include "server/node/reports/slow.h"
 #include "server/node/transfer.h"
 #include "server/options/images.h"
 #include "server/options/options.h"
@@ -795,6 +796,18 @@ static void log_when_ready(struct pawld *p)
     }
 }
 
+/* Logs how many warnings of each kind were suppressed. */
+static void flush_warnings(struct pawld *p, uint64_t now_ms)
+{
+    node_flush_warnings(p->daemon->node, now_ms);
+    api_flush_warnings(p->daemon->api, now_ms);
+    logthread_flush_warnings(p->daemon->logthread, now_ms);
+    statethread_flush_warnings(p->daemon->statethread, now_ms);
+    slowlog_flush(&p->slow_requests, now_ms);
+    connections_flush(&p->rejected, "a client was rejected: ", now_ms);
+    connections_flush(&p->memory_reports, "rejecting requests from ", now_ms);
+}
+
 static void on_tick(void *context)
 {
     struct pawld *p = context;
@@ -811,6 +824,7 @@ static void on_tick(void *context)
     }
     addressfile_update(p->addresses, p->daemon->statethread);
     report_connections(p);
+    flush_warnings(p, clock_ms());
     report_to_manager(p);
     log_when_ready(p);
     ram_warn_if_low(p->options.ram_bytes);
@@ -840,6 +854,7 @@ static void run(struct pawld *p)
         }
         event_base_loop(p->base, EVLOOP_ONCE | (more ? EVLOOP_NONBLOCK : 0));
     }
+    flush_warnings(p, SLOWLOG_AT_EXIT);
     looptimer_free(tick);
     looptimer_free(scrub);
     looptimer_free(certificates);

@@ -488,3 +488,8 @@ void logthread_free(struct logthread *t)
     free(t->batches);
     free(t);
 }
+
+void logthread_flush_warnings(struct logthread *t, uint64_t now_ms)
+{
+    slowlog_flush(&t->slow_writes, now_ms);
+}

@@ -28,6 +28,9 @@
 
 struct logthread;
 
+/* Calls slowlog_flush() for the warnings about slow writes. Main thread. */
+void logthread_flush_warnings(struct logthread *t, uint64_t now_ms);
+
 /*
  * store is borrowed until logthread_free(). on_stable is called on the main
  * thread, with the number of the newest synced batch.

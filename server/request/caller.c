@@ -3,11 +3,9 @@
  */
 #include "server/request/caller.h"
 
-#include <inttypes.h>
 #include <string.h>
 #include <time.h>
 
-#include "server/base/logger.h"
 #include "server/state/access.h"
 
 /* Each kind of wrong credentials is logged at most once in this interval. */
@@ -166,17 +164,10 @@ struct tokens_time caller_clock_for_tokens(const struct service *s)
     };
 }
 
-void caller_log_rejection(struct auth_failures *r, const struct rpc_call *c,
+void caller_log_rejection(struct slowlog *l, const struct rpc_call *c,
                           const char *reason)
 {
-    uint64_t now_ms = clock_ms();
-
-    r->n++;
-    if (r->logged_ms == 0 || now_ms - r->logged_ms >= REJECTED_LOG_MS) {
-        r->logged_ms = now_ms;
-        log_line(LOG_WARN,
-                 "client %s was rejected: %s (%" PRIu64
-                 " such requests since startup)",
-                 rpc_call_peer(c), reason, r->n);
-    }
+    l->interval_ms = REJECTED_LOG_MS;
+    slowlog_add(l, clock_ms(), 0, "client %s was rejected: %s",
+                rpc_call_peer(c), reason);
 }

@@ -5,6 +5,7 @@
 #ifndef PAWL_CALLER_H
 #define PAWL_CALLER_H
 
+#include "server/base/slowlog.h"
 #include "server/login/tokens.h"
 #include "server/node/read.h"
 #include "server/request/metadata.h"
@@ -60,13 +61,8 @@ void caller_keep_token_alive(struct rpc_call *c);
 /* Returns the current time, for the functions of tokens.h. */
 struct tokens_time caller_clock_for_tokens(const struct service *s);
 
-/* Counts the requests with one kind of wrong credentials. */
-struct auth_failures {
-    uint64_t n;
-    uint64_t logged_ms; /* the time of the last log line; 0: none yet */
-};
-/* Counts the call in r, and logs at most one line a minute for each r. */
-void caller_log_rejection(struct auth_failures *r, const struct rpc_call *c,
+/* Warns of wrong credentials, in at most one line a minute for each l. */
+void caller_log_rejection(struct slowlog *l, const struct rpc_call *c,
                           const char *reason);
 
 #endif

@@ -346,3 +346,8 @@ void statethread_free(struct statethread *t)
     free(t->changes);
     free(t);
 }
+
+void statethread_flush_warnings(struct statethread *t, uint64_t now_ms)
+{
+    slowlog_flush(&t->slow_writes, now_ms);
+}

@@ -68,3 +68,9 @@ void node_heartbeats_tick(struct node *n, bool is_leader)
         n->slow->sends_heartbeats = false;
     }
 }
+
+void node_flush_warnings(struct node *n, uint64_t now_ms)
+{
+    slowlog_flush(&n->slow->applies, now_ms);
+    slowlog_flush(&n->slow->heartbeats, now_ms);
+}

@@ -24,25 +24,46 @@ static void die(const char *text)
     ck_abort_msg("%s", text);
 }
 
-TEST(operations_within_the_interval_are_reported_by_the_next_line)
+#define COUNT(n) "suppressed " #n " similar warning(s), such as: "
+
+static void setup(void)
+{
+    logger_set_sink(&(struct log_sink){keep_line, die});
+}
+
+TEST(count_and_slowest_warning_are_logged_when_the_interval_ends)
 {
     struct slowlog l = {0};
 
-    logger_set_sink(&(struct log_sink){keep_line, die});
     slowlog_add(&l, 0, 400, "first");
     ck_assert_str_eq(last_line, "first");
-    slowlog_add(&l, 1, 900, "second");
-    slowlog_add(&l, SLOWLOG_INTERVAL_MS - 1, 500, "third");
+    slowlog_add(&l, 1, 500, "second");
+    slowlog_add(&l, 2, 900, "third");
+    slowlog_add(&l, 3, 600, "fourth");
+    slowlog_flush(&l, SLOWLOG_INTERVAL_MS - 1);
     ck_assert_uint_eq(n_lines, 1);
-    slowlog_add(&l, SLOWLOG_INTERVAL_MS, 400, "fourth");
-    ck_assert_str_eq(
-        last_line,
-        "fourth (2 similar messages suppressed; the slowest took 900 ms)");
+    slowlog_flush(&l, SLOWLOG_INTERVAL_MS);
+    ck_assert_str_eq(last_line, COUNT(3) "third");
+    slowlog_flush(&l, (uint64_t)2 * SLOWLOG_INTERVAL_MS);
+    ck_assert_uint_eq(n_lines, 2);
     slowlog_add(&l, (uint64_t)2 * SLOWLOG_INTERVAL_MS, 400, "fifth");
     ck_assert_str_eq(last_line, "fifth");
 }
 
+TEST(constant_flood_causes_one_line_in_each_interval)
+{
+    struct slowlog l = {.interval_ms = 100};
+
+    for (uint64_t ms = 0; ms < 1000; ms++) {
+        slowlog_add(&l, ms, 0, "at %" PRIu64, ms);
+    }
+    ck_assert_uint_eq(n_lines, 10);
+    ck_assert_str_eq(last_line, COUNT(100) "at 800");
+    slowlog_flush(&l, SLOWLOG_AT_EXIT);
+    ck_assert_str_eq(last_line, COUNT(100) "at 900");
+}
+
 int main(void)
 {
-    return suite_run(NULL, NULL);
+    return suite_run(setup, NULL);
 }

@@ -2,6 +2,7 @@
  * test_connections.c - what the log reports about clients that hold all
  * connections.
  */
+#include "server/base/logger.h"
 #include "server/daemon/connections.h"
 
 #include <arpa/inet.h>
@@ -155,6 +156,31 @@ TEST(each_reason_of_a_rejection_is_reported_once_a_minute)
     ck_assert(!REPORT("one more", 61000));
     ck_assert(REPORT("one more", 121000));
 #undef REPORT
+}
+
+static char logged[512];
+
+static void keep_line(enum log_level level, const char *text)
+{
+    (void)level;
+    snprintf(logged, sizeof(logged), "%s", text);
+}
+
+TEST(suppressed_rejections_are_counted_after_a_minute_without_another_one)
+{
+    struct rejections r = {0};
+
+    logger_set_sink(&(struct log_sink){.write = keep_line});
+    ck_assert(connections_report_memory(&r, "10.0.0.7", 1000));
+    ck_assert(!connections_report_memory(&r, "10.0.0.7", 2000));
+    connections_flush(&r, "from ", 60999);
+    ck_assert_str_eq(logged, "");
+    connections_flush(&r, "from ", 61000);
+    ck_assert_str_eq(logged,
+                     "suppressed 1 similar warning(s), such as: from 10.0.0.7");
+    logged[0] = '\0';
+    connections_flush(&r, "from ", 121000);
+    ck_assert_str_eq(logged, "");
 }
 
 int main(void)
