@@ -121,6 +121,15 @@ static uint64_t env_boot_ms(void *context)
     return clock_boot_ms();
 }
 
+static uint64_t env_cpu_ms(void *context)
+{
+    struct timespec ts = {0};
+
+    (void)context;
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &ts); /* or it stays 0 */
+    return (uint64_t)ts.tv_sec * 1000 + (uint64_t)ts.tv_nsec / 1000000;
+}
+
 static uint32_t env_wall_s(void *context)
 {
     (void)context;
@@ -290,6 +299,7 @@ static struct node_env effects(struct daemon *d)
         .context = d,
         .now_ms = env_now_ms,
         .boot_ms = env_boot_ms,
+        .cpu_ms = env_cpu_ms,
         .wall_s = env_wall_s,
         .log_append = env_log_append,
         .log_compact = env_log_compact,

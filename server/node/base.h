@@ -44,6 +44,8 @@ struct node_env {
      * now_ms is used.
      */
     uint64_t (*boot_ms)(void *context);
+    /* The CPU time of this thread, for log lines. May be NULL. */
+    uint64_t (*cpu_ms)(void *context);
     /* The wall clock, in seconds since 1970. Its time is recorded in the log,
      * but no decision depends on it. May be NULL. */
     uint32_t (*wall_s)(void *context);

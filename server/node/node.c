@@ -304,7 +304,6 @@ static void handle_ready(struct node *n, const struct raft_ready *rd)
     }
     if (rd->n_messages > 0) {
         n->env.send(n->env.context, rd->messages, rd->n_messages);
-        node_check_heartbeats(n, rd);
     }
     node_apply_committed(n, rd);
     for (size_t i = 0; i < rd->n_reads; i++) {
@@ -460,7 +459,7 @@ void node_tick(struct node *n)
     node_compaction_tick(n, &n->loop->compaction_due_ms);
     send_report(n, now_ms);
     node_recovery_tick(n, now_ms);
-    node_heartbeats_tick(n, n->loop->role == RAFT_LEADER);
+    node_check_pause(n);
     node_proposals_retry(n, false);
 }
 

@@ -1,5 +1,6 @@
 /*
- * slow.c - warns of a slow entry, a slow range read, and a late heartbeat.
+ * slow.c - warns of a slow entry, a slow range read, and a pause of the
+ * event loop.
  */
 #include "server/node/reports/slow.h"
 
@@ -9,15 +10,18 @@
 #include "server/node/internal.h"
 
 struct node_slow {
-    /* The state of the warnings about slow applies and late heartbeats. */
-    struct slowlog applies, heartbeats;
-    bool sends_heartbeats; /* this member leads, and has sent a heartbeat */
-    uint64_t heartbeat_sent_ms; /* the time of the last heartbeat */
+    struct slowlog applies, pauses;
+    /* As of the previous tick. tick_ms is 0 before the first one. */
+    uint64_t tick_ms, cpu_ms;
+    size_t n_followers; /* 0 unless this member was the leader */
 };
 
 struct node_slow *node_slow_new(void)
 {
-    return mem_alloc(1, sizeof(struct node_slow));
+    struct node_slow *s = mem_alloc(1, sizeof(*s));
+
+    s->pauses.n_extra_lines = 2; /* each may explain an election */
+    return s;
 }
 
 void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
@@ -35,42 +39,47 @@ void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
     }
 }
 
-/* As in etcd, a heartbeat is late if the previous heartbeat was sent more than
- * two intervals ago, and it is counted once for each receiver. */
-void node_check_heartbeats(struct node *n, const struct raft_ready *rd)
+/*
+ * A leader's pause counts if it delays a heartbeat by more than two intervals,
+ * as in etcd. The pause of any other member causes no election, so only a long
+ * one is worth a warning.
+ */
+static uint64_t pause_limit_ms(const struct node *n)
 {
-    uint64_t n_heartbeats = 0, now_ms, gap_ms;
+    uint64_t leader_ms = 2 * (uint64_t)n->config.heartbeat_ms;
 
-    for (size_t i = 0; i < rd->n_messages; i++) {
-        n_heartbeats += rd->messages[i].type == RAFT_HEARTBEAT;
-    }
-    if (n_heartbeats == 0) {
-        return;
-    }
-    now_ms = node_now_ms(n);
-    gap_ms =
-        n->slow->sends_heartbeats ? now_ms - n->slow->heartbeat_sent_ms : 0;
-    n->slow->sends_heartbeats = true;
-    n->slow->heartbeat_sent_ms = now_ms;
-    if (gap_ms > 2 * (uint64_t)n->config.heartbeat_ms) {
-        n->stats.late_heartbeats += n_heartbeats;
-        slowlog_add(&n->slow->heartbeats, now_ms, gap_ms,
-                    "slow leader: no heartbeat was sent for %" PRIu64
-                    " ms (--heartbeat-interval is %u ms); the process was "
-                    "paused, or the machine is overloaded",
-                    gap_ms, n->config.heartbeat_ms);
-    }
+    return n->slow->n_followers > 0 ? leader_ms
+                                    : MAX(leader_ms, n->config.election_ms / 2);
 }
 
-void node_heartbeats_tick(struct node *n, bool is_leader)
+/* The role counts as of the previous tick, because a leader that resumes may
+ * learn of its successor before its next tick. */
+void node_check_pause(struct node *n)
 {
-    if (!is_leader || raft_configuration_now(n->raft)->n_servers == 1) {
-        n->slow->sends_heartbeats = false;
+    struct node_slow *s = n->slow;
+    uint64_t now_ms = node_boot_ms(n), gap_ms = now_ms - s->tick_ms;
+    uint64_t cpu_ms = n->env.cpu_ms != NULL ? n->env.cpu_ms(n->env.context) : 0;
+
+    if (s->tick_ms != 0 && gap_ms > pause_limit_ms(n)) {
+        n->stats.late_heartbeats += s->n_followers;
+        slowlog_add(
+            &s->pauses, node_now_ms(n), gap_ms,
+            "slow %s: its event loop was delayed for %" PRIu64
+            " ms, and used %" PRIu64 " ms of CPU time: %s",
+            s->n_followers > 0 ? "leader" : "member", gap_ms,
+            cpu_ms - s->cpu_ms,
+            cpu_ms - s->cpu_ms > gap_ms / 2
+                ? "the member was busy"
+                : "the process was paused, or starved of CPU or memory");
     }
+    s->tick_ms = now_ms;
+    s->cpu_ms = cpu_ms;
+    s->n_followers =
+        node_leads(n) ? raft_configuration_now(n->raft)->n_servers - 1 : 0;
 }
 
 void node_flush_warnings(struct node *n, uint64_t now_ms)
 {
     slowlog_flush(&n->slow->applies, now_ms);
-    slowlog_flush(&n->slow->heartbeats, now_ms);
+    slowlog_flush(&n->slow->pauses, now_ms);
 }

@@ -19,13 +19,7 @@ void node_flush_warnings(struct node *n, uint64_t now_ms);
 /* ---- for the other parts of the node ------------------------------------- */
 
 struct node_slow *node_slow_new(void); /* release it with free() */
-/* The messages of rd were sent: check whether heartbeats among them are late.
- */
-void node_check_heartbeats(struct node *n, const struct raft_ready *rd);
-/*
- * Call this on each tick. is_leader is true if this member led in the last
- * event loop iteration.
- */
-void node_heartbeats_tick(struct node *n, bool is_leader);
+/* Call this on each tick. It warns if the previous tick is too long ago. */
+void node_check_pause(struct node *n);
 
 #endif
