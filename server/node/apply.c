@@ -190,6 +190,7 @@ static bool apply_step(struct node *n, const struct raft_entry *e)
     if (!is_first) {
         tasks_spend(&n->tasks, tasks_work_left(&n->tasks));
     }
+    node_log_lost_locks(n, e->index, a->result.lost_locks);
     if (is_last) {
         complete_entry(n, a, e);
     }

@@ -161,7 +161,7 @@ static void create_parts(struct node *n)
     n->space = node_space_new();
     n->reports = node_reports_new();
     n->lags = node_lags_new();
-    n->slow = node_slow_new();
+    n->slow = node_slow_new(n);
 }
 
 struct node *node_new(const struct node_config *config,

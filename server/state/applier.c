@@ -219,16 +219,17 @@ static bool first_step(struct applier *a, const struct raft_entry *e,
  * Continues a command that is applied incrementally, for up to work_max work
  * units.
  */
-static void next_step(struct applier *a, size_t work_max,
+static void next_step(struct applier *a, size_t work_max, struct arena *arena,
                       struct apply_result *out)
 {
     out->work = 0;
+    out->lost_locks = NULL;
     kv_step(a->kv, work_max);
     if (a->txn != NULL) {
         txn_continue(a->txn);
         a->txn = a->txn->rest != NULL ? a->txn : NULL;
     } else if (a->revoking != 0) {
-        command_continue_revoke(a);
+        command_continue_revoke(a, arena, out);
     }
 }
 
@@ -261,7 +262,7 @@ bool applier_step(struct applier *a, const struct raft_entry *e,
     ASSERT(e->index == a->index + 1);
     a->n_recorded = 0;
     if (!applier_is_settled(a)) {
-        next_step(a, work_max, out);
+        next_step(a, work_max, arena, out);
     } else if (!first_step(a, e, work_max, arena, out)) {
         return false;
     }

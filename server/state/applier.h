@@ -24,6 +24,17 @@
 struct applier;
 
 /* The result of a command, for the request that waits for it. */
+/* A holder has lost its lock, because its lease expired or the lock was broken.
+ * This is only for the log. The strings are from arena_printable(). */
+struct lock_loss {
+    struct lock_loss *next;
+    const char *name;
+    const char *owner;  /* empty if there is none, or if its value is cold */
+    const char *reason; /* "broken by ..."; NULL: the lease has expired */
+    int64_t token, lease, ttl_s;
+    uint64_t renewed_ms; /* see lease_renewed_ms() */
+};
+
 struct apply_result {
     /*
      * These fields are copied from the command, and identify the request.
@@ -47,7 +58,9 @@ struct apply_result {
     /* The result follows with a later entry: this is the first of the two
      * entries of a joint consensus change. */
     bool half_done;
-    bool permissions_changed; /* may be set even if none have changed */
+    bool is_expiry; /* the command revokes a lease whose TTL has passed */
+    struct lock_loss *lost_locks; /* those of the last step, from the arena */
+    bool permissions_changed;     /* may be set even if none have changed */
     size_t work;    /* work of the last step, in the units of task.h */
     unsigned level; /* the feature level (level.h) that the command needs */
     /*

@@ -136,7 +136,8 @@ command_lookahead_fn command_lookahead_revoke, command_lookahead_release,
     command_lookahead_orphans;
 /* Delete keys of a->revoking until the step has used up its work budget. The
  * lease is removed together with its last key. */
-void command_continue_revoke(struct applier *a);
+void command_continue_revoke(struct applier *a, struct arena *arena,
+                             struct apply_result *out);
 /*
  * After a recovery from the loss of a quorum or from a backup, mark every lease
  * as orphaned (lease.h).

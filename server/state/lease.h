@@ -265,6 +265,9 @@ bool lease_has_expired(const struct leases *ls, int64_t id, uint64_t now_ms);
 /* Returns the remaining seconds, rounded down; or -1 if the lease does not
  * exist or the clock is stopped. */
 int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms);
+/* Returns the time at which this leader last renewed the lease, or granted it.
+ * Returns 0 if that is unknown, as it is after an election. */
+uint64_t lease_renewed_ms(const struct leases *ls, int64_t id);
 /*
  * When a lease expires. Leases expire in the order of ms, and then of number.
  * The lease must exist. If the clock is stopped, each lease has its full TTL

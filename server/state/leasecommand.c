@@ -81,7 +81,43 @@ static void record_removed_slots(struct applier *a, int64_t lease)
 }
 
 /* The keys are deleted in byte order (REV5). */
-void command_continue_revoke(struct applier *a)
+/*
+ * Adds a key that is about to be deleted to out->lost_locks, if it holds a
+ * lock. reason is empty unless the lock is broken. The value of a candidate is
+ * not an owner, and is left out like any other value.
+ */
+static void report_if_holder(const struct applier *a, struct slice key,
+                             struct slice reason, struct arena *arena,
+                             struct apply_result *out)
+{
+    struct kv_change pair;
+    struct lock_value value;
+    struct lock_loss *loss;
+    struct slice name;
+
+    if (!kv_get(a->kv, key, &pair) || !lock_is_key(key, pair.lease, &name) ||
+        !lock_is_holder(a->locks, key, pair.create_revision)) {
+        return;
+    }
+    value = lock_parse_value(pair.value);
+    loss = arena_alloc(arena, sizeof(*loss));
+    *loss = (struct lock_loss){
+        .next = out->lost_locks,
+        .name = arena_printable(arena, name),
+        .owner = value.is_campaign ? "" : arena_printable(arena, value.owner),
+        .reason = slice_take_prefix(&reason, LOCK_VALUE_PREFIX)
+                      ? arena_printable(arena, reason)
+                      : NULL,
+        .token = pair.create_revision,
+        .lease = pair.lease,
+        .ttl_s = lease_ttl_s(a->leases, pair.lease),
+        .renewed_ms = lease_renewed_ms(a->leases, pair.lease),
+    };
+    out->lost_locks = loss;
+}
+
+void command_continue_revoke(struct applier *a, struct arena *arena,
+                             struct apply_result *out)
 {
     /* The last element is the key at which the next batch begins. */
     struct slice keys[REVOKED_KEYS + 1] = {0};
@@ -94,6 +130,9 @@ void command_continue_revoke(struct applier *a)
         for (size_t i = 0; i < n && i < REVOKED_KEYS; i++) {
             if (kv_step_is_full(a->kv)) {
                 return;
+            }
+            if (out->is_expiry && lock_is_key(keys[i], a->revoking, NULL)) {
+                report_if_holder(a, keys[i], (struct slice){0}, arena, out);
             }
             kv_delete(a->kv, keys[i]);
         }
@@ -109,11 +148,12 @@ void command_continue_revoke(struct applier *a)
 }
 
 /* Revoke a lease, which must exist, in this step or a later one. */
-static void revoke(struct applier *a, int64_t id)
+static void revoke(struct applier *a, int64_t id, struct arena *arena,
+                   struct apply_result *out)
 {
     ASSERT(a->revoking == 0 && lease_exists(a->leases, id));
     a->revoking = id;
-    command_continue_revoke(a);
+    command_continue_revoke(a, arena, out);
 }
 
 enum status command_lease_grant(struct applier *a, const command *c,
@@ -168,8 +208,9 @@ enum status command_lease_revoke(struct applier *a, const command *c,
         lease_expire_again(a->leases, rq->id, 0);
         return ST_CORRUPT;
     }
-    a->stats.leases_expired += rq->expiry_term != 0;
-    revoke(a, rq->id);
+    out->is_expiry = rq->expiry_term != 0;
+    a->stats.leases_expired += out->is_expiry;
+    revoke(a, rq->id, arena, out);
     return ST_OK;
 }
 
@@ -429,10 +470,11 @@ enum status command_lock_release(struct applier *a, const command *c,
         return ST_OK;
     }
     if (rq->last_value.len > 0) {
+        report_if_holder(a, key, slice_of(rq->last_value), arena, out);
         write_reason(a, rq, arena);
     }
     if (rq->revoke_lease) {
-        revoke(a, pair.lease); /* this deletes the key too */
+        revoke(a, pair.lease, arena, out); /* this deletes the key too */
     } else {
         kv_delete(a->kv, key);
     }

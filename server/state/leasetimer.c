@@ -199,7 +199,7 @@ static uint64_t keepalive_wait_ms(const struct leases *ls,
 static void run_from(struct leases *ls, struct lease *l, uint64_t now_ms)
 {
     dequeue_checkpoint(ls, l);
-    l->fresh = false;
+    l->fresh = l->is_inherited = false;
     l->expiry_ms = now_ms + ttl_ms(l);
     set_due(ls, l, now_ms + keepalive_wait_ms(ls, l, now_ms));
 }
@@ -231,7 +231,7 @@ static void start_lease(struct leases *ls, struct lease *l, uint64_t now_ms,
         l->ttl_s >= lease_usual_min_s(election_ms) ? election_ms : 0;
 
     l->fresh = l->is_queued = l->renewing = false;
-    l->was_renewed = true;
+    l->was_renewed = l->is_inherited = true;
     l->has_checkpoint = l->checkpointed_ms != 0;
     if (l->has_checkpoint) {
         left_ms = l->checkpointed_ms > ls->time_ms
@@ -345,6 +345,15 @@ int64_t lease_remaining_s(const struct leases *ls, int64_t id, uint64_t now_ms)
     }
     return now_ms < l->expiry_ms ? (int64_t)((l->expiry_ms - now_ms) / 1000)
                                  : 0;
+}
+
+uint64_t lease_renewed_ms(const struct leases *ls, int64_t id)
+{
+    const struct lease *l = lease_find(ls, id);
+    bool is_known =
+        l != NULL && ls->clock_runs && !l->fresh && !l->is_inherited;
+
+    return is_known ? l->expiry_ms - ttl_ms(l) : 0;
 }
 
 struct lease_expiry lease_expiry(const struct leases *ls, int64_t id,

@@ -70,6 +70,9 @@ struct lease {
      * leader. If false, its expiry time is checkpointed sooner.
      */
     bool was_renewed;
+    /* Its TTL was last started by an earlier leader. Only the log shows this.
+     */
+    bool is_inherited;
     /*
      * The log has a checkpoint of its expiry time, which may not be applied
      * yet.

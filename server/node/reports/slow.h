@@ -1,5 +1,6 @@
 /*
- * slow.h - counts and logs work that took too long on the main thread.
+ * slow.h - the node's rate-limited warnings: work that took too long on the
+ * main thread, and lost locks.
  */
 #ifndef PAWL_NODE_SLOW_H
 #define PAWL_NODE_SLOW_H
@@ -18,7 +19,11 @@ void node_flush_warnings(struct node *n, uint64_t now_ms);
 
 /* ---- for the other parts of the node ------------------------------------- */
 
-struct node_slow *node_slow_new(void); /* release it with free() */
+/* Release the result with free(). */
+struct node_slow *node_slow_new(const struct node *n);
+/* A step of the entry at index has been applied. list may be NULL. */
+void node_log_lost_locks(struct node *n, raft_index index,
+                         const struct lock_loss *list);
 /* Call this on each tick. It warns if the previous tick is too long ago. */
 void node_check_pause(struct node *n);
 
