@@ -259,7 +259,7 @@ static void lose_key(struct pawl_waiter *w, const char *reason)
         *c = iscntrl((unsigned char)*c) ? ' ' : *c;
     }
     keepalive_end(w->hold.keepalive, PAWL_LOST,
-                  reason[0] != '\0' ? text : "its key was deleted");
+                  reason[0] != '\0' ? text : KEY_DELETED_ERROR);
 }
 
 static void on_last_change(struct job *j, struct reply *reply)

@@ -13,6 +13,8 @@
 /* ---- pawl.c -------------------------------------------------------------- */
 
 #define RESOURCES_ERROR "the process has run out of file descriptors or threads"
+/* A reason for the loss of a lock. pawlctl adds advice to it. */
+#define KEY_DELETED_ERROR "its key was deleted"
 
 /*
  * Returns a handle for another thread, or NULL if the process has no

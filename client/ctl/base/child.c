@@ -24,6 +24,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "client/c/internal.h"
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/supervisor.h"
 #include "proto/base/base.h"
@@ -43,7 +44,9 @@
 
 struct child {
     struct ctl *ctl;
-    struct pawl_keepalive *keepalive; /* NULL: there is no lock */
+    /* Both are NULL if there is no lock. */
+    const struct pawl_hold *hold;
+    struct pawl_keepalive *keepalive;
     struct ctl_supervisor supervisor;
     int signals; /* signalfd */
     uint64_t grace_ms;
@@ -227,18 +230,33 @@ static void take_signal(struct child *c, int signal, bool from_kernel)
     }
 }
 
-/* Only the first call prints a message. */
-static void report_loss(struct child *c, const char *what)
+void ctl_child_print_loss(struct ctl *ctl, const struct pawl_hold *hold,
+                          const char *what)
 {
     char why[PAWL_ERROR_BYTES];
 
+    pawl_keepalive_error(hold->keepalive, why, sizeof(why));
+    ctl_error(ctl, "%s: %s", what,
+              why[0] != '\0' ? why : "the lease could not be renewed");
+    /* A renewal may notice a revoke before the deletion is reported. */
+    if (strcmp(why, KEY_DELETED_ERROR) == 0 ||
+        strcmp(why, status_text(ST_LEASE_NOT_FOUND)) == 0) {
+        fputs("To see when its key was deleted, and by which user, run "
+              "'pawlctl history' for the key ",
+              ctl->err);
+        ctl_print_escaped(ctl->err, hold->lock->key);
+        fputc('\n', ctl->err);
+    }
+    fflush(ctl->err);
+}
+
+/* Only the first call prints a message. */
+static void report_loss(struct child *c, const char *what)
+{
     if (c->terminating) {
         return;
     }
-    pawl_keepalive_error(c->keepalive, why, sizeof(why));
-    ctl_error(c->ctl, "%s: %s", what,
-              why[0] != '\0' ? why : "the lease could not be renewed");
-    fflush(c->ctl->err);
+    ctl_child_print_loss(c->ctl, c->hold, what);
     c->terminating = true;
     c->ctl->has_reported_loss = true;
 }
@@ -456,6 +474,7 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
 {
     struct child c = {
         .ctl = ctl,
+        .hold = hold,
         .keepalive = hold->keepalive,
         .grace_ms = grace_of(hold->lock),
     };

@@ -58,6 +58,10 @@ int ctl_child_run_locked(struct ctl *ctl, const struct pawl_hold *hold,
 int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input,
                   bool warns);
 
+/* Prints the error `what`, followed by the reason why the lock is lost. */
+void ctl_child_print_loss(struct ctl *ctl, const struct pawl_hold *hold,
+                          const char *what);
+
 /* Waits for a termination signal, and returns it. Returns 0 if the lease is
  * lost first. */
 int ctl_child_hold(struct pawl_keepalive *keepalive);

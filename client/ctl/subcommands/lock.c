@@ -246,8 +246,6 @@ static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
 /* Without a command: hold the lock until a signal arrives. */
 static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
 {
-    char why[PAWL_ERROR_BYTES];
-
     if (ctl->options.as_etcdctl) { /* it prints the key and its value */
         struct pawl_get_result *r;
         enum pawl_status st = pawl_get(ctl->pawl, hold->lock->key, NULL, &r);
@@ -265,8 +263,7 @@ static int await_signal(struct ctl *ctl, const struct pawl_hold *hold)
     if (ctl_child_hold(hold->keepalive) != 0) {
         return CTL_OK;
     }
-    pawl_keepalive_error(hold->keepalive, why, sizeof(why));
-    ctl_error(ctl, "the lock was lost: %s", why);
+    ctl_child_print_loss(ctl, hold, "the lock was lost");
     return CTL_LOST;
 }
 
