@@ -74,6 +74,8 @@ TEST(write_waits_for_the_new_leader_and_succeeds, .runs = ARRAY_LENGTH(timings))
     for (size_t i = 0; i < t->kills; i++) {
         us[i] = measure(c, &r);
     }
+    cluster_await_log(c, ": the connection to leader ");
+    cluster_await_log(c, "the connection was lost: ");
     qsort(us, t->kills, sizeof(us[0]), compare);
     printf("failover, heartbeat/election %s/%s ms, %zu kills: median %" PRIu64
            " ms, least %" PRIu64 ", most %" PRIu64 "\n",
@@ -147,15 +149,20 @@ static void wait_for_writes(struct writing *w, unsigned n, const char *when)
 static bool was_handed_over(struct cluster *c, size_t old, uint64_t old_term)
 {
     struct member_status s;
-    char asked[60], seen[60];
+    char asked[60], seen[100];
 
     ck_assert(cluster_status(c, cluster_leader(c), &s));
     snprintf(asked, sizeof(asked), "transferring leadership to %" PRIx64,
              s.member);
-    snprintf(seen, sizeof(seen), "no longer leader in term %" PRIu64 "\n",
+    snprintf(seen, sizeof(seen),
+             "no longer leader in term %" PRIu64
+             ": this member has handed over",
              s.term);
     return s.term == old_term + 1 && cluster_log_has(c, old, asked) &&
-           cluster_log_has(c, old, seen);
+           cluster_log_has(c, old, "because this member is shutting down") &&
+           cluster_log_has(c, old, seen) &&
+           cluster_log_has(c, cluster_leader(c),
+                           "is handing over to this member");
 }
 
 struct stop {

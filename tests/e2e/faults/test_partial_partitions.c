@@ -276,6 +276,8 @@ TEST(A12_member_returns_from_a_long_partition_without_an_election)
     network_cut_from_all(net, lost, true);
     assert_stable(leader);
     assert_stable(leader);
+    cluster_await_log(cluster,
+                      "the connection was lost: keepalive ping timed out");
     healed_ms = clock_ms();
     network_heal(net);
     assert_stable(leader);
@@ -321,6 +323,8 @@ TEST(A14_leader_with_a_one_way_partition_is_replaced, .runs = 2)
     }
     printf("%s leader: has given up after %" PRIu64 " ms\n",
            _i == 0 ? "deaf" : "mute", clock_ms() - start_ms);
+    cluster_await_log(cluster, _i == 0 ? "this member has lost its quorum; "
+                                       : "has been unresponsive for");
     assert_stable((leader + 1) % 3);
     network_heal(net);
     assert_stable((leader + 1) % 3);

@@ -134,6 +134,7 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced_within_the_bound)
         cluster, ms,
         (STALL_ELECTIONS + HAND_OVER_ELECTIONS) * ELECTION_MS + 1000,
         waited_ms);
+    cluster_await_log(cluster, ", because its disk is stalled");
     before = step_status(cluster, other);
     assert_stable(other, &before, 3 * ELECTION_MS); /* it follows, and hangs */
     stall(leader, false);
@@ -230,6 +231,10 @@ TEST(A12_paused_leader_is_replaced_and_returns_without_an_election)
     assert_stable(other, &before, 2 * ELECTION_MS);
     cluster_resume(cluster, leader);
     assert_stable(other, &before, 3 * ELECTION_MS);
+    cluster_await_log(cluster, "has been unresponsive for");
+    ck_assert(cluster_log_has(cluster, leader,
+                              "slow leader: its event loop was delayed"));
+    ck_assert(cluster_log_has(cluster, leader, "the process was paused"));
     cluster_settle(cluster);
     cluster_free(cluster);
 }
@@ -270,6 +275,7 @@ TEST(A12_paused_follower_returns_without_an_election)
     assert_stable(leader, &before, 5 * ELECTION_MS);
     cluster_resume(cluster, other);
     assert_stable(leader, &before, 3 * ELECTION_MS);
+    cluster_await_log(cluster, "slow member: its event loop was delayed");
     cluster_settle(cluster);
     cluster_free(cluster);
 }

@@ -439,6 +439,16 @@ bool cluster_log_has(const struct cluster *c, size_t i, const char *text)
     return found;
 }
 
+void cluster_await_log(const struct cluster *c, const char *text)
+{
+    uint64_t end_ms = clock_ms() + WAIT_TIMEOUT_MS;
+
+    for (size_t i = 0; !cluster_log_has(c, i % cluster_size(c), text); i++) {
+        ck_assert_msg(clock_ms() < end_ms, "no member has logged: %s", text);
+        short_sleep();
+    }
+}
+
 /* ---- processes ----------------------------------------------------------- */
 
 /*

@@ -134,6 +134,8 @@ void cluster_assert_same_term(struct cluster *c, uint64_t term,
 
 /* Does the log of member i contain this text? */
 bool cluster_log_has(const struct cluster *c, size_t i, const char *text);
+/* Wait until the log of any member contains this text. */
+void cluster_await_log(const struct cluster *c, const char *text);
 
 /* ---- running programs without a cluster ---------------------------------- */
 

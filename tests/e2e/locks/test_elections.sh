@@ -82,7 +82,7 @@ ends_without_its_key() { # SUBCOMMAND
     until_true ctl del "$1/" --prefix >>"$dir/start.log" 2>&1
     until_true grep -q 'lock was lost: its key was deleted' "$dir/$1.log" || kill "$pid"
     wait "$pid"
-    [ $? -eq 8 ]
+    [ $? -eq 8 ] && ctl history "$(sed -n "s/.*'pawlctl history' for the key //p" "$dir/$1.log")" | grep -q deleted
 }
 check "elect ends its command when its key is deleted" ends_without_its_key elect
 check "lock ends its command when its key is deleted" ends_without_its_key lock

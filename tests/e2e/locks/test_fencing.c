@@ -158,6 +158,7 @@ TEST(I8_lock_of_a_dead_holder_is_granted_after_its_ttl_and_not_before)
            waited_ms);
     ck_assert_uint_ge(waited_ms, 1000);
     ck_assert_uint_le(waited_ms, WAIT_TIMEOUT_MS);
+    cluster_await_log(cluster, "lease 5, TTL 1 s, last renew");
     cluster_settle(cluster);
     for (size_t i = 0; i < 3; i++) {
         struct answer a = client_get(clients[i], dead.key, 0, true);

@@ -150,6 +150,8 @@ TEST(C05_leader_is_removed_under_load)
         member_remove(r.cluster, round == 0 ? leader : other,
                       member_id(r.cluster, leader));
         ck_assert_int_eq(cluster_wait_exit(r.cluster, leader), REMOVED_STATUS);
+        cluster_await_log(r.cluster,
+                          ": this member was removed, or is no longer a voter");
         run_wait_for_writes(&r, 50);
         member_wipe(r.cluster, leader);
         (void)member_add(r.cluster, other, leader, false);

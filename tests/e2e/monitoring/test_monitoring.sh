@@ -104,6 +104,8 @@ for kind in 'slow request' 'syncing raft.db'; do
         test "$(grep -c "$kind" "$dir/one.log")" -le $((1 + (SECONDS - begin + 1) / 10))
 done
 delay_syncs one 0
+check "the count of the suppressed warnings follows without another one" \
+    until_true logged one 'suppressed [0-9]+ similar warning.s., such as: slow disk'
 
 # ---- --quota-backend-bytes, and a read replica with little memory -----------------
 
@@ -151,7 +153,7 @@ pauses_leader() {
         metric_meets etcd_server_heartbeat_send_failures_total 'v >= 2'
 }
 check "the heartbeats of a paused leader are late" until_true pauses_leader
-check "and that is logged" until_true logged n3 'slow leader: no heartbeat was sent for'
+check "and that is logged" until_true logged n3 'slow leader: its event loop was delayed for'
 
 printf 127.0.0.2 >"$dir/n1.dns"
 restart n1

@@ -175,6 +175,8 @@ for endpoint in ${PAWLCTL_ENDPOINTS//,/ }; do
     check "the leader moves to $endpoint" \
         until_true move_leader "$endpoint" "$id"
 done
+check "the old leader logs the client" \
+    until_true grep -qs 'transferring leadership to .*, at the request of client 127.0.0.1:' "$dir"/n?.log
 check "a member's name is as good as its id" \
     until_true move_leader "${PAWLCTL_ENDPOINTS%%,*}" n1
 check "an unknown name gets the list" \
