@@ -45,7 +45,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} saw {{ $value | humanize }} leader changes in 15 minutes"
-          description: "Frequent elections are usually caused by a slow disk, or by an overloaded network or machine."
+          description: "The members log the reason for each election. See 'The leader has changed' in docs/monitoring.md."
       # Only for two members that both run: PawlMemberDown reports the other case.
       - alert: PawlPeerLinkDown
         expr: etcd_network_active_peers{job="pawl"} == 0 and on (job, Remote) label_replace(etcd_server_id{job="pawl"}, "Remote", "$1", "server_id", "(.+)")

@@ -286,7 +286,7 @@ check-surface: check-reference $(PAWL_SO) ## check that the public interface mat
 check-rules: ## check that each cited etcd rule is defined in docs/etcd-behaviour.md
 	@scripts/check-rules
 
-check-monitoring: ## check that each metric and each alert has a test
+check-monitoring: ## check that each metric and each alert has a test, and that the documented log lines exist
 	@scripts/check-monitoring
 
 check-help: # checks that each documented target is in a group of `make help`

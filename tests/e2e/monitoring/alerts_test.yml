@@ -184,7 +184,7 @@ tests:
           - exp_labels: {job: pawl, instance: a, severity: warning}
             exp_annotations:
               summary: "a saw 15 leader changes in 15 minutes"
-              description: "Frequent elections are usually caused by a slow disk, or by an overloaded network or machine."
+              description: "The members log the reason for each election. See 'The leader has changed' in docs/monitoring.md."
       - eval_time: 19m
         alertname: PawlMemberLags
       - eval_time: 30m
