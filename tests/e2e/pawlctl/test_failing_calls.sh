@@ -24,6 +24,7 @@ clean_up() { rm -f "$dir"/*/stay; }
 
 is_gone() { [[ $(ps -o stat= -p "$1") != [^Z]* ]]; } # PID
 worker_is_gone() { [ ! -s worker ] || is_gone "$(<worker)"; }
+worker_was_killed() { [ -s worker ] && worker_is_gone; }
 has_exited() { [ -s status ]; }
 has_started_or_exited() { [ -s worker ] || has_exited; }
 is_held() { quietly ctl lock-check "$lock"; }
@@ -116,11 +117,12 @@ check "without signalfd, pawlctl exits with an error" said "Error: cannot receiv
 
 start timerfd_create:error=EINVAL lock -q --ttl 3600 -- sh ../job
 break_lock && until_true has_exited
-check "without a timer, a running pawlctl still kills the job" worker_is_gone
+check "without a timer, a running pawlctl still kills the job" worker_was_killed
 
 start getpgid:error=ENOSYS lock -- sh -c 'echo $$ >worker; exec sleep 3600'
 kill "$(<pid)"
-check "SIGTERM is forwarded although getpgid fails" until_true has_exited
+until_true has_exited
+check_equal "SIGTERM is forwarded although getpgid fails" 143 "$(<status)"
 
 # ---- processes that cannot be killed, such as those of sudo ----------------------------
 
@@ -155,7 +157,7 @@ inject() {
 for call in openat getdents64 '?readlink,readlinkat' kill; do
     start '' lock -q --ttl 3600 -- sh ../job
     inject "$call:error=ENOMEM:when=1" && kill_supervisor && until_true has_exited
-    check "$call fails once after the supervisor was killed: the worker is killed" worker_is_gone
+    check "$call fails once after the supervisor was killed: the worker is killed" worker_was_killed
 done
 
 # Each process of this job starts the next one, and so is missed by a search that has begun.
@@ -174,7 +176,7 @@ check "after a loss, pawlctl reports processes that it cannot find" said "*Error
 start '' lock -q --ttl 3600 -- sh ../job
 inject read:error=EIO && kill -USR1 "$(<pid)"
 check "pawlctl exits if it cannot read its signals" until_true has_exited
-check "and has killed the job" worker_is_gone
+check "and has killed the job" worker_was_killed
 
 # ---- a kernel without CONFIG_PROC_CHILDREN ---------------------------------------------
 
@@ -188,8 +190,8 @@ cp /bin/sh "$dir/a) S 1 b"
 start '' lock -q --ttl 3600 -- "../a) S 1 b" -c \
     'trap "" TERM; setsid env --default-signal=TERM sh -c "echo \$\$ >worker; exec sleep 3600"; :'
 kill "$(<pid)"
-check "without lists of children, a grandchild gets SIGTERM" until_true worker_is_gone
+check "without lists of children, a grandchild gets SIGTERM" until_true worker_was_killed
 start '' lock -q --ttl 3600 -- sh ../job
 break_lock && until_true has_exited
-check "and a daemon is killed with the lock" worker_is_gone
+check "and a daemon is killed with the lock" worker_was_killed
 check "without a warning" said 'started?Error: the command was killed: the lock was lost*'
