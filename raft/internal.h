@@ -633,11 +633,11 @@ void raft_append(struct raft *r, const struct raft_entry *e);
 /* ---- election.c ---------------------------------------------------------- */
 
 void election_reset_timer(struct raft *r);
-/* Become a follower in that term. leader is 0 if it is not known. */
 /* Call this before a step that makes this member lose its leader, if it has
  * one. For cause and member, see struct raft_leader_loss. */
 void election_record_loss(struct raft *r, enum raft_loss_cause cause,
                           raft_id member);
+/* Become a follower in that term. leader is 0 if it is not known. */
 void election_become_follower(struct raft *r, raft_term term, raft_id leader);
 /*
  * Handle a message whose term is too far ahead: a member without an active

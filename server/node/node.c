@@ -232,11 +232,12 @@ static void handle_role_change(struct node *n)
     if (role == r->role && leader == r->leader && term == r->term) {
         return;
     }
+    node_check_pause(n);
     if (role == RAFT_LEADER && (r->role != RAFT_LEADER || term != r->term)) {
         log_line(LOG_INFO, "became leader in term %" PRIu64, term);
         node_set_has_inherited_entries(n, true);
     } else if (role != RAFT_LEADER && r->role == RAFT_LEADER) {
-        node_log_leader_loss(n);
+        node_log_leader_loss(n, r->term, true);
         node_set_has_inherited_entries(n, false);
         leases_stop_clock(applier_leases(n->applier));
     }
@@ -245,7 +246,7 @@ static void handle_role_change(struct node *n)
                  members_label(applier_member_set(n->applier), leader).text,
                  term);
     } else if (leader == 0 && r->leader != 0 && r->leader != n->config.id) {
-        node_log_leader_loss(n);
+        node_log_leader_loss(n, r->term, false);
     }
     n->stats.leader_changes += leader != r->leader && leader != 0;
     if (leader != 0 && term != r->leader_term) {

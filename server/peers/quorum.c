@@ -153,7 +153,7 @@ void quorum_tick(struct quorum *q)
     if (raft_has_active_leader(node_raft(q->node))) {
         if (q->logged_ms != 0) {
             log_line(LOG_INFO,
-                     "the cluster has a leader again after %" PRIu64 " s",
+                     "this member has a leader again after %" PRIu64 " s",
                      (now_ms - q->since_ms) / 1000);
         }
         q->since_ms = q->logged_ms = 0;

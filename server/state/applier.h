@@ -23,7 +23,6 @@
 
 struct applier;
 
-/* The result of a command, for the request that waits for it. */
 /* A holder has lost its lock, because its lease expired or the lock was broken.
  * This is only for the log. The strings are from arena_printable(). */
 struct lock_loss {
@@ -35,6 +34,7 @@ struct lock_loss {
     uint64_t renewed_ms; /* see lease_renewed_ms() */
 };
 
+/* The result of a command, for the request that waits for it. */
 struct apply_result {
     /*
      * These fields are copied from the command, and identify the request.

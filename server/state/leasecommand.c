@@ -80,7 +80,6 @@ static void record_removed_slots(struct applier *a, int64_t lease)
     }
 }
 
-/* The keys are deleted in byte order (REV5). */
 /*
  * Adds a key that is about to be deleted to out->lost_locks, if it holds a
  * lock. reason is empty unless the lock is broken. The value of a candidate is
@@ -116,6 +115,7 @@ static void report_if_holder(const struct applier *a, struct slice key,
     out->lost_locks = loss;
 }
 
+/* The keys are deleted in byte order (REV5). */
 void command_continue_revoke(struct applier *a, struct arena *arena,
                              struct apply_result *out)
 {

@@ -52,12 +52,12 @@ static const char *explain(const struct node *n, struct arena *a,
         return arena_printf(a, "the connection to leader %s has ended", leader);
     case RAFT_LOSS_TRANSFER:
         return loss->leader == n->config.id
-                   ? arena_printf(a, "this member has handed over to %s",
+                   ? arena_printf(a, "this member was handing over to %s",
                                   member)
                    : arena_printf(a, "leader %s is handing over to this member",
                                   leader);
     case RAFT_LOSS_DISK_STALL:
-        return arena_printf(a, "this member has handed over to %s, %s", member,
+        return arena_printf(a, "this member was handing over to %s, %s", member,
                             node_has_lost_files(n)
                                 ? "because it has lost its files"
                                 : "because its disk is stalled");
@@ -76,16 +76,19 @@ static const char *explain(const struct node *n, struct arena *a,
     return "the reason is unknown";
 }
 
-void node_log_leader_loss(const struct node *n)
+/* A follower that only learns of a higher term has observed no fault. That is
+ * all that it sees of a transfer between two other members. */
+void node_log_leader_loss(const struct node *n, raft_term term, bool was_leader)
 {
     const struct raft_leader_loss *loss = raft_last_leader_loss(n->raft);
-    bool is_planned = loss->cause == RAFT_LOSS_TRANSFER ||
-                      loss->cause == RAFT_LOSS_NOT_A_VOTER;
+    bool is_routine = loss->cause == RAFT_LOSS_TRANSFER ||
+                      loss->cause == RAFT_LOSS_NOT_A_VOTER ||
+                      (loss->cause == RAFT_LOSS_HIGHER_TERM && !was_leader);
     struct arena arena;
 
     arena_init(&arena);
-    log_line(is_planned ? LOG_INFO : LOG_WARN, "%s in term %" PRIu64 ": %s",
-             loss->leader == n->config.id ? "no longer leader" : "no leader",
-             raft_current_term(n->raft), explain(n, &arena, loss));
+    log_line(is_routine ? LOG_INFO : LOG_WARN, "%s in term %" PRIu64 ": %s",
+             was_leader ? "no longer leader" : "no leader", term,
+             explain(n, &arena, loss));
     arena_release(&arena);
 }

@@ -7,7 +7,9 @@
 
 #include "server/node/base.h"
 
-/* Logs why this member has just lost its leader, or its own leadership. */
-void node_log_leader_loss(const struct node *n);
+/* Logs why this member has just lost the leader of that term, or its own
+ * leadership. If it has lost several leaders since, the last loss counts. */
+void node_log_leader_loss(const struct node *n, raft_term term,
+                          bool was_leader);
 
 #endif

@@ -14,8 +14,8 @@
 struct node_slow {
     struct slowlog applies, pauses, lost_locks;
     raft_index old_index; /* the end of the log when this process started */
-    /* As of the previous tick. tick_ms is 0 before the first one. */
-    uint64_t tick_ms, cpu_ms;
+    /* As of the last node_check_pause(). checked_ms is 0 before the first. */
+    uint64_t checked_ms, cpu_ms;
     size_t n_followers; /* 0 unless this member was the leader */
 };
 
@@ -57,15 +57,15 @@ static uint64_t pause_limit_ms(const struct node *n)
                                     : MAX(leader_ms, n->config.election_ms / 2);
 }
 
-/* The role counts as of the previous tick, because a leader that resumes may
- * learn of its successor before its next tick. */
+/* The role counts as of the previous call, because a leader that resumes may
+ * have learned of its successor already. */
 void node_check_pause(struct node *n)
 {
     struct node_slow *s = n->slow;
-    uint64_t now_ms = node_boot_ms(n), gap_ms = now_ms - s->tick_ms;
+    uint64_t now_ms = node_boot_ms(n), gap_ms = now_ms - s->checked_ms;
     uint64_t cpu_ms = n->env.cpu_ms != NULL ? n->env.cpu_ms(n->env.context) : 0;
 
-    if (s->tick_ms != 0 && gap_ms > pause_limit_ms(n)) {
+    if (s->checked_ms != 0 && gap_ms > pause_limit_ms(n)) {
         n->stats.late_heartbeats += s->n_followers;
         slowlog_add(
             &s->pauses, node_now_ms(n), gap_ms,
@@ -77,7 +77,7 @@ void node_check_pause(struct node *n)
                 ? "the member was busy"
                 : "the process was paused, or starved of CPU or memory");
     }
-    s->tick_ms = now_ms;
+    s->checked_ms = now_ms;
     s->cpu_ms = cpu_ms;
     s->n_followers =
         node_leads(n) ? raft_configuration_now(n->raft)->n_servers - 1 : 0;
@@ -86,18 +86,20 @@ void node_check_pause(struct node *n)
 static void log_lost_lock(struct node *n, const struct lock_loss *l)
 {
     char renewal[64] = "last renewal unknown";
+    char cause[320] = "the lease has expired";
 
     if (l->renewed_ms != 0) {
         snprintf(renewal, sizeof(renewal), "last renewed %" PRIu64 " ms ago",
                  node_lease_now_ms(n) - l->renewed_ms);
     }
-    slowlog_add(
-        &n->slow->lost_locks, node_now_ms(n), 0,
-        "lock \"%s\" was lost by its holder (token %" PRId64
-        ", owner \"%s\", lease %" PRIx64 ", TTL %" PRId64 " s, %s): %s%s",
-        l->name, l->token, l->owner, (uint64_t)l->lease, l->ttl_s, renewal,
-        l->reason != NULL ? "it was " : "the lease has expired",
-        l->reason != NULL ? l->reason : "");
+    if (l->reason != NULL) {
+        snprintf(cause, sizeof(cause), "it was \"%s\"", l->reason);
+    }
+    slowlog_add(&n->slow->lost_locks, node_now_ms(n), 0,
+                "lock \"%s\" was lost by its holder (token %" PRId64
+                ", owner \"%s\", lease %" PRIx64 ", TTL %" PRId64 " s, %s): %s",
+                l->name, l->token, l->owner, (uint64_t)l->lease, l->ttl_s,
+                renewal, cause);
 }
 
 /*

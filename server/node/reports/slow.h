@@ -24,7 +24,8 @@ struct node_slow *node_slow_new(const struct node *n);
 /* A step of the entry at index has been applied. list may be NULL. */
 void node_log_lost_locks(struct node *n, raft_index index,
                          const struct lock_loss *list);
-/* Call this on each tick. It warns if the previous tick is too long ago. */
+/* Call this on each tick, and after each change of role. It warns if the
+ * previous call is too long ago. */
 void node_check_pause(struct node *n);
 
 #endif

@@ -156,8 +156,8 @@ static bool was_handed_over(struct cluster *c, size_t old, uint64_t old_term)
              s.member);
     snprintf(seen, sizeof(seen),
              "no longer leader in term %" PRIu64
-             ": this member has handed over",
-             s.term);
+             ": this member was handing over",
+             old_term);
     return s.term == old_term + 1 && cluster_log_has(c, old, asked) &&
            cluster_log_has(c, old, "because this member is shutting down") &&
            cluster_log_has(c, old, seen) &&

@@ -86,7 +86,7 @@ for reader in ann bob; do
     check "$reader receives the reason" grep -q 'broken by .*: the backup hangs' "$dir/$reader.err"
 done
 check "the leader logs a broken lock" until_true grep -qsE \
-    'lock "job" was lost by its holder .token [0-9]+, owner "ann", .*: it was broken by .*: the backup hangs' "$dir"/*.log
+    'lock "job" was lost by its holder .token [0-9]+, owner "ann", .*: it was "broken by .*: the backup hangs"' "$dir"/*.log
 check "the history of a holder's key has the reason" \
     grep -q 'deleted *broken by .*: the backup hangs' \
     <(ctl history "$(awk '{print $2; exit}' "$dir/break.out")")

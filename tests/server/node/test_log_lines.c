@@ -133,7 +133,7 @@ TEST(old_suspicion_does_not_explain_a_later_transfer)
 
 TEST(both_ends_of_a_transfer_log_it_without_a_warning)
 {
-    raft_term term = raft_current_term(node_raft(node_of(leader))) + 1;
+    raft_term term = raft_current_term(node_raft(node_of(leader)));
 
     ck_assert_int_eq(node_move_leader(node_of(leader), follower), RAFT_OK);
     three_nodes_pass_ms(w, 500);
@@ -141,9 +141,10 @@ TEST(both_ends_of_a_transfer_log_it_without_a_warning)
                  "info no leader in term %" PRIu64
                  ": leader %s is handing over to this member\n",
                  term, label(leader));
+    assert_count(0, "warn");
     assert_count(1,
                  "info no longer leader in term %" PRIu64
-                 ": this member has handed over to %s\n",
+                 ": this member was handing over to %s\n",
                  term, label(follower));
 }
 
@@ -163,7 +164,7 @@ TEST(leader_with_a_stalled_disk_gives_that_reason_only_for_that_transfer)
     three_nodes_pass_ms(w, 500);
     ck_assert_int_eq(node_move_leader(node_of(stalled), leader), RAFT_OK);
     three_nodes_pass_ms(w, 500);
-    assert_count(3, "this member has handed over to");
+    assert_count(3, "this member was handing over to");
     assert_count(1, "because");
 }
 
@@ -172,6 +173,23 @@ TEST(demoted_leader_logs_that_it_is_no_longer_a_voter)
     three_nodes_make_learner(w, leader);
     three_nodes_pass_ms(w, 2000);
     assert_count(1, ": this member was removed, or is no longer a voter\n");
+}
+
+TEST(leader_that_learns_of_two_successors_at_once_logs_its_step_down)
+{
+    raft_id next;
+
+    w->members[leader - 1].stopped = true;
+    three_nodes_pass_ms(w, 1000);
+    next = raft_leader(node_raft(node_of(follower)));
+    ck_assert_int_eq(
+        node_move_leader(node_of(next), next == third ? follower : third),
+        RAFT_OK);
+    three_nodes_pass_ms(w, 500);
+    lines[0] = '\0';
+    w->members[leader - 1].stopped = false;
+    three_nodes_settle(w);
+    assert_count(1, "warn no longer leader in term");
 }
 
 TEST(isolated_leader_names_the_voters_that_do_not_respond)
@@ -204,8 +222,8 @@ static const struct {
     {"two heartbeat intervals", true, 200, NULL},
     {"more than that", true, 250,
      "warn slow leader: its event loop was delayed for 250 ms"},
-    {"long enough for an election", true, 3000,
-     "warn slow leader: its event loop was delayed for 3000 ms"},
+    {"it steps down one tick before the end of the gap", true, 3000,
+     "warn slow leader: its event loop was delayed for 2950 ms"},
     {"half an election timeout", false, 500, NULL},
     {"more than that", false, 550,
      "warn slow member: its event loop was delayed for 550 ms"},
@@ -230,6 +248,14 @@ TEST(pause_is_logged_if_it_is_too_long_for_the_role,
         assert_count(1, "%s, and used 0 ms of CPU time: the process was paused",
                      pauses[_i].line);
     }
+}
+
+TEST(pause_just_after_a_step_down_is_not_that_of_a_leader)
+{
+    ck_assert_int_eq(node_move_leader(node_of(leader), follower), RAFT_OK);
+    three_nodes_settle(w);
+    pause_member(leader, 1000);
+    assert_count(1, "slow member");
 }
 
 static uint64_t read_cpu_ms(void *context)
@@ -346,7 +372,7 @@ TEST(broken_lock_is_logged_with_its_owner_and_the_reason)
     three_nodes_pass_ms(w, 700);
     release("job/a", token, "pawl-lock: broken by root: it hangs");
     assert_count(1, "owner \"ann\", lease a, TTL 3600 s, last renewed ");
-    assert_count(1, " ms ago): it was broken by root: it hangs\n");
+    assert_count(1, " ms ago): it was \"broken by root: it hangs\"\n");
 }
 
 TEST(nothing_else_that_ends_a_key_or_a_lease_is_logged)
