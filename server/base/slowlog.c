@@ -27,7 +27,9 @@ static void begin_interval(struct slowlog *l, uint64_t now_ms)
 static void flush(struct slowlog *l, uint64_t now_ms)
 {
     if (l->n_suppressed > 0 && now_ms >= l->end_ms) {
-        log_line(LOG_WARN, SLOWLOG_COUNT_FORMAT, l->n_suppressed, l->longest);
+        log_line(LOG_WARN,
+                 "suppressed %" PRIu64 " similar warning(s), such as: %s",
+                 l->n_suppressed, l->longest);
         begin_interval(l, now_ms);
         l->n_warnings = 1;
     }

@@ -9,15 +9,12 @@
 #ifndef PAWL_SLOWLOG_H
 #define PAWL_SLOWLOG_H
 
-#include <inttypes.h>
+#include <stdint.h>
 
 #define SLOWLOG_INTERVAL_MS 10000
 /* As in etcd, a synced write is slow if it takes longer than this. */
 #define SLOWLOG_SYNC_MS 1000
 #define SLOWLOG_TEXT_BYTES 1024
-/* The line with the count, and with one of the suppressed warnings. */
-#define SLOWLOG_COUNT_FORMAT                                                   \
-    "suppressed %" PRIu64 " similar warning(s), such as: %s"
 /* As now_ms, this makes slowlog_flush() log any count, before an exit. */
 #define SLOWLOG_AT_EXIT (UINT64_MAX / 2)
 

@@ -10,7 +10,6 @@
 #include <unistd.h>
 
 #include "server/base/logger.h"
-#include "server/base/slowlog.h"
 #include "server/statedb/statedb.h"
 
 /* This is ample, because a member opens only a few connections. */
@@ -188,86 +187,46 @@ bool connections_report_streams(struct connections_report *r,
 }
 
 /*
- * Returns the element for that reason. If there is none, an unused or old
+ * Returns the element for that subject. If there is none, an unused or old
  * element is reused. Returns NULL if all are in use.
  */
 static struct rejection *find_rejection(struct rejections *r,
-                                        const char *reason, uint64_t now_ms)
+                                        const char *subject, uint64_t now_ms)
 {
     struct rejection *place = NULL;
 
     for (size_t i = 0; i < REJECTIONS_MAX; i++) {
         struct rejection *line = &r->lines[i];
 
-        if (line->reported_ms != 0 &&
-            strncmp(line->reason, reason, sizeof(line->reason) - 1) == 0) {
+        if (line->log.end_ms != 0 &&
+            strncmp(line->subject, subject, sizeof(line->subject) - 1) == 0) {
             return line;
         }
-        if (is_due(line->reported_ms, now_ms)) {
+        if (now_ms >= line->log.end_ms && line->log.n_suppressed == 0) {
             place = line;
         }
     }
     if (place != NULL) {
-        *place = (struct rejection){0};
-        snprintf(place->reason, sizeof(place->reason), "%s", reason);
+        *place = (struct rejection){.log.interval_ms = REPORT_MS};
+        snprintf(place->subject, sizeof(place->subject), "%s", subject);
     }
     return place;
 }
 
-bool connections_report_rejected(struct rejections *r, const char *client,
-                                 const char *reason, uint64_t now_ms,
-                                 char *text, size_t size)
+void connections_warn(struct rejections *r, const char *subject,
+                      uint64_t now_ms, const char *text)
 {
-    struct rejection *line = find_rejection(r, reason, now_ms);
-    int n;
+    struct rejection *line = find_rejection(r, subject, now_ms);
 
-    if (line == NULL) {
-        return false;
+    if (line != NULL) {
+        slowlog_add(&line->log, now_ms, 0, "%s", text);
     }
-    if (!is_due(line->reported_ms, now_ms)) {
-        line->unreported++;
-        return false;
-    }
-    n = snprintf(text, size, "client %s was rejected: %s", client, reason);
-    if (line->unreported > 0 && n > 0 && (size_t)n < size) {
-        snprintf(text + n, size - (size_t)n,
-                 " (%" PRIu64 " similar messages suppressed)",
-                 line->unreported);
-    }
-    line->reported_ms = now_ms;
-    line->unreported = 0;
-    return true;
 }
 
-bool connections_report_memory(struct rejections *r, const char *address,
-                               uint64_t now_ms)
-{
-    struct rejection *line = find_rejection(r, address, now_ms);
-
-    if (line == NULL) {
-        return false;
-    }
-    if (!is_due(line->reported_ms, now_ms)) {
-        line->unreported++;
-        return false;
-    }
-    line->reported_ms = now_ms;
-    return true;
-}
-
-void connections_flush(struct rejections *r, const char *prefix,
-                       uint64_t now_ms)
+void connections_flush(struct rejections *r, uint64_t now_ms)
 {
     for (size_t i = 0; i < REJECTIONS_MAX; i++) {
-        struct rejection *line = &r->lines[i];
-        char text[256];
-
-        if (line->unreported > 0 && is_due(line->reported_ms, now_ms)) {
-            snprintf(text, sizeof(text), "%s%s", prefix, line->reason);
-            log_line(LOG_WARN, SLOWLOG_COUNT_FORMAT, line->unreported, text);
-            line->reported_ms = now_ms;
-            line->unreported = 0;
-        }
+        slowlog_flush(&r->lines[i].log, now_ms);
     }
 }
 
@@ -276,8 +235,6 @@ void connections_log_rejected(void *rejections, const char *client,
 {
     char text[512];
 
-    if (connections_report_rejected(rejections, client, reason, clock_ms(),
-                                    text, sizeof(text))) {
-        log_line(LOG_WARN, "%s", text);
-    }
+    snprintf(text, sizeof(text), "client %s was rejected: %s", client, reason);
+    connections_warn(rejections, reason, clock_ms(), text);
 }

@@ -7,6 +7,7 @@
 #define PAWL_CONNECTIONS_H
 
 #include "proto/rpc/rpc.h"
+#include "server/base/slowlog.h"
 
 /*
  * Set limits->connections_max. Each port gets a share of the open file limit,
@@ -60,31 +61,20 @@ bool connections_report_streams(struct connections_report *r,
 #define REJECTIONS_MAX 16
 struct rejections {
     struct rejection {
-        char reason[160];
-        /* When the line was last logged; 0: this element is unused. */
-        uint64_t reported_ms;
-        uint64_t unreported; /* how often the line was suppressed since then */
+        char subject[160];
+        struct slowlog log;
     } lines[REJECTIONS_MAX];
 };
 
-/* A client has failed the TLS handshake. Returns true, and the line in text, at
- * most once a minute for each reason, and for at most REJECTIONS_MAX
- * reasons. */
-bool connections_report_rejected(struct rejections *r, const char *client,
-                                 const char *reason, uint64_t now_ms,
-                                 char *text, size_t size);
+/* Logs the text, at most once a minute for each subject, and for at most
+ * REJECTIONS_MAX subjects. */
+void connections_warn(struct rejections *r, const char *subject,
+                      uint64_t now_ms, const char *text);
+/* Calls slowlog_flush() for each subject. */
+void connections_flush(struct rejections *r, uint64_t now_ms);
 
-/* A request was rejected because its address has used up its share of the
- * memory. Returns true if a log line is due: at most once a minute for each
- * address, and for at most REJECTIONS_MAX addresses. */
-bool connections_report_memory(struct rejections *r, const char *address,
-                               uint64_t now_ms);
-/* As slowlog_flush(), for each subject, which is printed after the prefix. */
-void connections_flush(struct rejections *r, const char *prefix,
-                       uint64_t now_ms);
-
-/* The callback for rpc_server_on_rejected(): logs what
- * connections_report_rejected() reports. The context is a struct rejections. */
+/* The callback for rpc_server_on_rejected(), whose context is a struct
+ * rejections. The reason is the subject of the warning. */
 void connections_log_rejected(void *rejections, const char *client,
                               const char *reason);
 

@@ -302,13 +302,13 @@ static void warn_if_container_is_unreachable(const struct options *o)
 static void on_over_share(void *context, const char *client, const char *text)
 {
     struct pawld *p = context;
+    char line[SLOWLOG_TEXT_BYTES];
 
-    if (connections_report_memory(&p->memory_reports, client, clock_ms())) {
-        log_line(LOG_WARN,
-                 "rejecting requests from %s, which has exceeded its "
-                 "per-client limit: %s",
-                 client, text);
-    }
+    snprintf(line, sizeof(line),
+             "rejecting requests from %s, which has exceeded its per-client "
+             "limit: %s",
+             client, text);
+    connections_warn(&p->memory_reports, client, clock_ms(), line);
 }
 
 /* The log line does not name the key of the request, because keys may be
@@ -804,8 +804,8 @@ static void flush_warnings(struct pawld *p, uint64_t now_ms)
     logthread_flush_warnings(p->daemon->logthread, now_ms);
     statethread_flush_warnings(p->daemon->statethread, now_ms);
     slowlog_flush(&p->slow_requests, now_ms);
-    connections_flush(&p->rejected, "a client was rejected: ", now_ms);
-    connections_flush(&p->memory_reports, "rejecting requests from ", now_ms);
+    connections_flush(&p->rejected, now_ms);
+    connections_flush(&p->memory_reports, now_ms);
 }
 
 static void on_tick(void *context)

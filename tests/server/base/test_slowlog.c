@@ -1,6 +1,7 @@
 /*
  * test_slowlog.c - the limit on the rate of warnings about slow operations.
  */
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 

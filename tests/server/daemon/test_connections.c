@@ -117,47 +117,6 @@ TEST(limit_of_streams_is_reported_once_a_minute)
 #undef REPORT
 }
 
-TEST(J5_each_address_over_its_share_gets_one_line_a_minute)
-{
-    struct rejections r = {0};
-    char address[CLIENT_NAME_BYTES];
-
-    ck_assert(connections_report_memory(&r, "10.0.0.7", 1000));
-    ck_assert(!connections_report_memory(&r, "10.0.0.7", 60999));
-    ck_assert(connections_report_memory(&r, "10.0.0.8", 60999));
-    ck_assert(connections_report_memory(&r, "10.0.0.7", 61000));
-    for (int i = 2; i < REJECTIONS_MAX; i++) {
-        snprintf(address, sizeof(address), "10.0.1.%d", i);
-        ck_assert(connections_report_memory(&r, address, 61000));
-    }
-    ck_assert(!connections_report_memory(&r, "10.0.0.9", 61000));
-    ck_assert(!connections_report_memory(&r, "10.0.0.7", 120999));
-    ck_assert(connections_report_memory(&r, "10.0.0.9", 121000));
-}
-
-TEST(each_reason_of_a_rejection_is_reported_once_a_minute)
-{
-    struct rejections r = {0};
-    char text[256], reason[20];
-
-#define REPORT(reason, ms)                                                     \
-    connections_report_rejected(&r, "10.0.0.7:1", reason, ms, text,            \
-                                sizeof(text))
-    ck_assert(REPORT("a", 1000));
-    ck_assert_str_eq(text, "client 10.0.0.7:1 was rejected: a");
-    ck_assert(REPORT("b", 1000));
-    ck_assert(!REPORT("a", 60999));
-    ck_assert(REPORT("a", 61000));
-    ck_assert_ptr_nonnull(strstr(text, "a (1 similar messages suppressed"));
-    for (int i = 1; i < REJECTIONS_MAX; i++) {
-        snprintf(reason, sizeof(reason), "reason %d", i);
-        ck_assert(REPORT(reason, 61000));
-    }
-    ck_assert(!REPORT("one more", 61000));
-    ck_assert(REPORT("one more", 121000));
-#undef REPORT
-}
-
 static char logged[512];
 
 static void keep_line(enum log_level level, const char *text)
@@ -166,21 +125,54 @@ static void keep_line(enum log_level level, const char *text)
     snprintf(logged, sizeof(logged), "%s", text);
 }
 
-TEST(suppressed_rejections_are_counted_after_a_minute_without_another_one)
+/* Returns true if the warning itself is logged. */
+static bool warns(struct rejections *r, const char *subject, uint64_t now_ms)
+{
+    logger_set_sink(&(struct log_sink){.write = keep_line});
+    logged[0] = '\0';
+    connections_warn(r, subject, now_ms, subject);
+    return strcmp(logged, subject) == 0;
+}
+
+TEST(each_of_a_limited_number_of_subjects_is_logged_once_a_minute)
+{
+    struct rejections r = {0};
+    char subject[20];
+
+    ck_assert(warns(&r, "a", 1000));
+    ck_assert(warns(&r, "b", 60999));
+    ck_assert(warns(&r, "a", 61000));
+    for (int i = 2; i < REJECTIONS_MAX; i++) {
+        snprintf(subject, sizeof(subject), "subject %d", i);
+        ck_assert(warns(&r, subject, 61000));
+    }
+    ck_assert(!warns(&r, "one more", 61000));
+    ck_assert(!warns(&r, "a", 120999));
+    ck_assert(warns(&r, "one more", 121000));
+}
+
+TEST(suppressed_warnings_are_counted_after_a_minute_without_another_one)
+{
+    struct rejections r = {0};
+
+    ck_assert(warns(&r, "a", 1000));
+    connections_warn(&r, "a", 2000, "from another address");
+    connections_flush(&r, 60999);
+    ck_assert_str_eq(logged, "a");
+    ck_assert(warns(&r, "b", 61000)); /* it does not replace the count */
+    connections_flush(&r, 61000);
+    ck_assert_str_eq(
+        logged,
+        "suppressed 1 similar warning(s), such as: from another address");
+}
+
+TEST(rejected_client_is_logged_with_its_address_and_the_reason)
 {
     struct rejections r = {0};
 
     logger_set_sink(&(struct log_sink){.write = keep_line});
-    ck_assert(connections_report_memory(&r, "10.0.0.7", 1000));
-    ck_assert(!connections_report_memory(&r, "10.0.0.7", 2000));
-    connections_flush(&r, "from ", 60999);
-    ck_assert_str_eq(logged, "");
-    connections_flush(&r, "from ", 61000);
-    ck_assert_str_eq(logged,
-                     "suppressed 1 similar warning(s), such as: from 10.0.0.7");
-    logged[0] = '\0';
-    connections_flush(&r, "from ", 121000);
-    ck_assert_str_eq(logged, "");
+    connections_log_rejected(&r, "10.0.0.7:1", "a");
+    ck_assert_str_eq(logged, "client 10.0.0.7:1 was rejected: a");
 }
 
 int main(void)
