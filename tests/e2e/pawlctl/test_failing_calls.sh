@@ -28,6 +28,7 @@ worker_was_killed() { [ -s worker ] && worker_is_gone; }
 has_exited() { [ -s status ]; }
 has_started_or_exited() { [ -s worker ] || has_exited; }
 is_held() { quietly ctl lock-check "$lock"; }
+# shellcheck disable=SC2053 # the argument is a pattern
 said() { capture cat said && [[ $printed == $1 ]]; } # GLOB
 
 # start FAULT ARGUMENT... runs $program in a new directory. FAULT is a value of strace's --inject, or
