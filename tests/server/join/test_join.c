@@ -305,25 +305,52 @@ TEST(log_without_bootstrap_entries_has_no_term, .no_fixture = true)
 
 /* The cookie in the first entry tells two clusters with the same flags apart.
  */
-TEST(F6_bootstrap_entries_are_unique_and_are_copied_only_if_they_are_valid)
+TEST(F6_bootstrap_entries_of_two_clusters_with_the_same_flags_differ)
 {
-    ProtobufCBinaryData list[BOOTSTRAP_ENTRIES_MAX + 1];
     struct bootstrap b = {0};
 
     prepare(1);
     (void)bootstrap_make(&b, &config.self, 1, (struct cluster_identity){0}, 0);
     ck_assert(!slice_equal(slice_of_buffer(b.entries),
                            slice_of_buffer(entries.entries)));
-    for (size_t i = 0; i < 2 * ARRAY_LENGTH(list); i++) {
-        size_t n = i / 2 + 1;
+    bootstrap_release(&b);
+}
 
-        bootstrap_release(&b);
-        list[n - 1] = list[0] = bytes_of(slice_of_buffer(entries.entries));
-        list[0].len -= i % 2;
-        bootstrap_copy(&b, list, n);
-        ck_assert_uint_eq(b.n,
-                          i % 2 == 0 && n <= BOOTSTRAP_ENTRIES_MAX ? n : 0);
+static const struct copy {
+    const char *name;
+    size_t n_sent;
+    bool is_truncated; /* the first entry lacks its last byte */
+    size_t n_copied;
+} copies[] = {
+    {"no entry", 0, false, 0},
+    {"a configuration alone", 1, false, 1},
+    {"two entries, as after a recovery", 2, false, 2},
+    {"the most entries", BOOTSTRAP_ENTRIES_MAX, false, BOOTSTRAP_ENTRIES_MAX},
+    {"too many entries", BOOTSTRAP_ENTRIES_MAX + 1, false, 0},
+    {"a truncated configuration alone", 1, true, 0},
+    {"truncated, two entries", 2, true, 0},
+    {"truncated, the most entries", BOOTSTRAP_ENTRIES_MAX, true, 0},
+    {"truncated, too many entries", BOOTSTRAP_ENTRIES_MAX + 1, true, 0},
+};
+
+TEST(F6_bootstrap_entries_are_copied_only_if_they_are_valid,
+     .runs = ARRAY_LENGTH(copies))
+{
+    const struct copy *row = &copies[_i];
+    ProtobufCBinaryData sent[BOOTSTRAP_ENTRIES_MAX + 1];
+    struct bootstrap b = {0};
+
+    prepare(1);
+    for (size_t i = 0; i < ARRAY_LENGTH(sent); i++) {
+        sent[i] = bytes_of(slice_of_buffer(entries.entries));
     }
+    if (row->is_truncated) {
+        sent[0].len--;
+    }
+    bootstrap_copy(&b, sent, row->n_sent);
+    ck_assert_msg(b.n == row->n_copied, "%s: %zu entries were copied, not %zu",
+                  row->name, b.n, row->n_copied);
+    bootstrap_release(&b);
 }
 
 static void wipe(struct other *o)

@@ -92,41 +92,109 @@ static raft_term term_of(raft_id id)
 }
 
 enum {
-    OTHER_KEY_1 = 1, /* member 2 lists another key for member 1 */
-    OTHER_KEY_2 = 2,
-    OTHER_CLUSTER = 4,
-    IS_REMOVED = 8, /* only member 1 knows that member 2 is removed */
-    HAS_CA = 16,    /* each Hello names a key, which TLS does not prove */
+    WRONG_KEY_1 = 1, /* member 2 lists a wrong key for member 1 */
+    WRONG_KEY_2 = 2, /* member 1 lists a wrong key for member 2 */
+    IS_REMOVED = 4,  /* only member 1 knows that member 2 is removed */
+    HAS_CA = 8,      /* each Hello names a key, which TLS does not prove */
 };
 
-TEST(F6_member_accepts_messages_and_rejections_only_from_a_listed_key,
-     .runs = 32)
-{
-    bool is_foreign = (_i & OTHER_CLUSTER) != 0, has_ca = (_i & HAS_CA) != 0;
-    bool knows_1 = (_i & OTHER_KEY_1) == 0, knows_2 = (_i & OTHER_KEY_2) == 0;
-    bool connects = !is_foreign && knows_1 && knows_2;
-    bool is_removed = (_i & IS_REMOVED) != 0;
+/* An outcome is the set of what a member accepts from the other one. */
+enum {
+    NOTHING = 0,
+    HEARTBEATS = 1,
+    REQUESTS = 2,
+    MESSAGES = HEARTBEATS | REQUESTS,
+    LOST_DATA = 4, /* the rejection PEERS_LOST_DATA */
+    REMOVED = 8,   /* the rejection PEERS_REMOVED */
+};
 
-    for (struct peer_port *p = peer_ports; has_ca && p < peer_ports + 2; p++) {
-        trust_free(p->tls.trust);
-        p->tls.trust = trust_new(p->tls.tls, &p->tls.key, true);
+/*
+ * Messages arrive only if both keys are right. A member whose key is rejected
+ * believes that it has lost its data only if the rejecting server has the
+ * listed key, or a certificate of the CA. A removal is reported whatever the
+ * keys are; see trusted_rejection() in link.c.
+ */
+static const struct pair {
+    const char *name;
+    unsigned setup;
+    unsigned member_1, member_2; /* their outcomes */
+} pairs[] = {
+    {"right keys", 0, MESSAGES, MESSAGES},
+    {"key 1 is wrong", WRONG_KEY_1, LOST_DATA, NOTHING},
+    {"key 2 is wrong", WRONG_KEY_2, NOTHING, LOST_DATA},
+    {"both keys are wrong, so neither rejection is believed",
+     WRONG_KEY_1 | WRONG_KEY_2, NOTHING, NOTHING},
+
+    {"removed, right keys", IS_REMOVED, NOTHING, MESSAGES | REMOVED},
+    {"removed, key 1 is wrong", IS_REMOVED | WRONG_KEY_1, LOST_DATA, REMOVED},
+    {"removed, key 2 is wrong", IS_REMOVED | WRONG_KEY_2, NOTHING, REMOVED},
+    {"removed, both keys are wrong", IS_REMOVED | WRONG_KEY_1 | WRONG_KEY_2,
+     NOTHING, REMOVED},
+
+    {"CA, right keys", HAS_CA, MESSAGES, MESSAGES},
+    {"CA, key 1 is wrong", HAS_CA | WRONG_KEY_1, LOST_DATA, NOTHING},
+    {"CA, key 2 is wrong", HAS_CA | WRONG_KEY_2, NOTHING, LOST_DATA},
+    {"CA, both keys are wrong, but both rejections are believed",
+     HAS_CA | WRONG_KEY_1 | WRONG_KEY_2, LOST_DATA, LOST_DATA},
+
+    {"CA, removed, right keys", HAS_CA | IS_REMOVED, NOTHING,
+     MESSAGES | REMOVED},
+    {"CA, removed, key 1 is wrong", HAS_CA | IS_REMOVED | WRONG_KEY_1,
+     LOST_DATA, REMOVED},
+    {"CA, removed, key 2 is wrong", HAS_CA | IS_REMOVED | WRONG_KEY_2, NOTHING,
+     REMOVED},
+    {"CA, removed, both keys are wrong",
+     HAS_CA | IS_REMOVED | WRONG_KEY_1 | WRONG_KEY_2, LOST_DATA, REMOVED},
+};
+
+static void start_pair(unsigned setup)
+{
+    if ((setup & HAS_CA) != 0) {
+        for (struct peer_port *p = peer_ports; p < peer_ports + 2; p++) {
+            trust_free(p->tls.trust);
+            p->tls.trust = trust_new(p->tls.tls, &p->tls.key, true);
+        }
     }
-    peer_ports[1].config.cluster_id += is_foreign;
-    start(0, knows_2 ? 0 : 2);
-    start(1, knows_1 ? 0 : 1);
-    if (is_removed) {
+    start(0, (setup & WRONG_KEY_2) != 0 ? 2 : 0);
+    start(1, (setup & WRONG_KEY_1) != 0 ? 1 : 0);
+    if ((setup & IS_REMOVED) != 0) {
         applier_load_removed(peer_ports[0].node.applier, 2);
     }
+}
+
+static void assert_outcome(const char *name, raft_id id, unsigned wanted)
+{
+    const enum peers_rejection rejection = rejections[id - 1];
+    const unsigned got = (term_of(id) == TERM ? HEARTBEATS : 0) |
+                         (has_request[id - 1] ? REQUESTS : 0) |
+                         (rejection == PEERS_LOST_DATA ? LOST_DATA : 0) |
+                         (rejection == PEERS_REMOVED ? REMOVED : 0);
+
+    ck_assert_msg(got == wanted, "%s: member %u has the outcome %u, not %u",
+                  name, (unsigned)id, got, wanted);
+}
+
+TEST(F6_member_accepts_messages_and_rejections_only_from_a_listed_key,
+     .runs = ARRAY_LENGTH(pairs))
+{
+    const struct pair *row = &pairs[_i];
+
+    start_pair(row->setup);
     talk(3, 100);
-    wait_until(!connects || (has_request[1] && (is_removed || has_request[0])),
-               talk(1, 100));
-    ck_assert((term_of(1) == TERM) == (connects && !is_removed));
-    ck_assert((term_of(2) == TERM) == connects);
-    ck_assert(has_request[0] == (connects && !is_removed));
-    ck_assert(has_request[1] == connects);
-    ck_assert((rejections[0] == PEERS_LOST_DATA) ==
-              (!is_foreign && !knows_1 && (knows_2 || has_ca)));
-    ck_assert((rejections[1] == PEERS_REMOVED) == (!is_foreign && is_removed));
+    wait_until(has_request[0] || (row->member_1 & REQUESTS) == 0, talk(1, 100));
+    wait_until(has_request[1] || (row->member_2 & REQUESTS) == 0, talk(1, 100));
+    assert_outcome(row->name, 1, row->member_1);
+    assert_outcome(row->name, 2, row->member_2);
+}
+
+TEST(F6_member_accepts_no_message_and_no_rejection_from_another_cluster,
+     .runs = ARRAY_LENGTH(pairs))
+{
+    peer_ports[1].config.cluster_id++;
+    start_pair(pairs[_i].setup);
+    talk(3, 100);
+    assert_outcome(pairs[_i].name, 1, NOTHING);
+    assert_outcome(pairs[_i].name, 2, NOTHING);
 }
 
 /* Let the servers run without messages, in steps of 100 ms. */
