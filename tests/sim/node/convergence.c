@@ -97,22 +97,59 @@ static bool is_still_there(const struct cluster *c, const struct process *p,
            strcmp(known->peer_urls[0], c->machines[q->slot].peer_urls[0]) == 0;
 }
 
-bool convergence_is_cut_off(const struct cluster *c, const struct process *p)
+/* True if the list has members, but none of them is still at its address. */
+static bool are_all_gone(const struct cluster *c, const struct process *p,
+                         const struct members *known)
 {
-    const struct seen_config *now = config_now(c);
-    const struct members *known;
-
-    if (seen_config_names(now, p->id) || !process_is_up(p)) {
-        return false;
-    }
-    known = applier_member_set(p->applier);
-    known = known->n > 0 ? known : &p->start->joined.members;
     for (size_t i = 0; i < known->n; i++) {
-        if (is_still_there(c, p, &known->list[i], now)) {
+        if (is_still_there(c, p, &known->list[i], config_now(c))) {
             return false;
         }
     }
     return known->n > 0;
+}
+
+/*
+ * True if no member of the newest configuration in the log of p is still at its
+ * address.
+ */
+static bool are_logged_members_gone(const struct cluster *c,
+                                    const struct process *p)
+{
+    const struct raft_configuration *newest =
+        raft_configuration_now(node_raft(p->node));
+    struct members logged = {0};
+    struct arena arena;
+    bool are_gone;
+
+    arena_init(&arena);
+    members_update(&logged, newest, members_decode(newest, &arena));
+    are_gone = are_all_gone(c, p, &logged);
+    members_release(&logged);
+    arena_release(&arena);
+    return are_gone;
+}
+
+/*
+ * A member takes the addresses of the others from its state machine. Without a
+ * usable state, it uses those in the response to its join or, after a restart,
+ * those in its log. The oracle does not look at the member's connections,
+ * because that would excuse a member that fails to open one.
+ */
+bool convergence_is_cut_off(const struct cluster *c, const struct process *p)
+{
+    const struct members *applied, *joined;
+
+    if (seen_config_names(config_now(c), p->id) || !process_is_up(p)) {
+        return false;
+    }
+    applied = applier_member_set(p->applier);
+    joined = &p->start->joined.members;
+    if (applied->n > 0 && !raft_needs_snapshot(node_raft(p->node))) {
+        return are_all_gone(c, p, applied);
+    }
+    return joined->n > 0 ? are_all_gone(c, p, joined)
+                         : are_logged_members_gone(c, p);
 }
 
 /*
