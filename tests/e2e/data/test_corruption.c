@@ -19,6 +19,7 @@
 #include "tests/e2e/lib/steps.h"
 
 #define N_KEYS 300
+#define REMOVED_STATUS 3
 /*
  * SQL for the index of the row that holds entry i. A row may hold several
  * entries.
@@ -269,7 +270,7 @@ TEST(A15_corrupt_member_that_was_removed_exits_without_a_repair)
     ck_assert_msg(a.code == GRPC_OK, "%s", a.text);
     answer_release(&a);
     cluster_start(c, 1);
-    ck_assert_int_eq(cluster_wait_exit(c, 1), 3);
+    ck_assert_int_eq(cluster_wait_exit(c, 1), REMOVED_STATUS);
     ck_assert(cluster_log_has(c, 1, "; repairing the file"));
     ck_assert(!cluster_log_has(c, 1, "raft.db was repaired"));
     cluster_free(c);
@@ -610,6 +611,37 @@ TEST(F2_corrupt_entries_that_peers_compacted_come_in_a_snapshot,
     assert_holds(c, 1010);
     cluster_kill(c, cluster_leader(c) == 0 ? 0 : 2);
     put_keys(c, 1010, 5);
+    cluster_free(c);
+}
+
+/*
+ * C11: the others soon stop connecting to a removed member, and its member list
+ * is part of the lost state. So it must find their addresses in its log.
+ */
+TEST(C11_removed_member_that_has_lost_its_state_stops)
+{
+    static const char *const flags[] = {"--snapshot-catchup-entries", "20",
+                                        "--log-level", "debug", NULL};
+    struct cluster *c = cluster_up(&(struct cluster_config){
+        .n = 3, .heartbeat_ms = "30", .election_ms = "250", .flags = flags});
+    uint64_t id = member_id(c, 2);
+
+    /* With a complete log, the member would replay the member list. */
+    wait_until(cluster_log_has(c, 2, "compacting the Raft log"),
+               put_keys(c, 0, N_KEYS));
+    cluster_settle(c);
+    cluster_stop(c, 2); /* a graceful stop writes the compaction to raft.db */
+    sql(c, 2, "state.db", "DELETE FROM state");
+    member_remove(c, 0, id);
+    members_wait(c, 1, 2);
+    /* After a restart, the others no longer try to inform the member. */
+    for (size_t i = 0; i < 2; i++) {
+        cluster_stop(c, i);
+        cluster_start(c, i);
+    }
+    cluster_start(c, 2);
+    ck_assert_int_eq(cluster_wait_exit(c, 2), REMOVED_STATUS);
+    ck_assert(cluster_log_has(c, 2, "state.db is missing or too old"));
     cluster_free(c);
 }
 
