@@ -5,7 +5,7 @@
 name: pawl
 
 x-member: &member
-  image: pawl:1.1.2
+  image: pawl:1.1.3
   pull_policy: never
   restart: unless-stopped
   read_only: true

@@ -135,7 +135,7 @@ spec:
               app.kubernetes.io/component: voter
       containers:
         - name: pawld
-          image: pawl:1.1.2
+          image: pawl:1.1.3
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
