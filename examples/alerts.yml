@@ -64,19 +64,30 @@ groups:
         annotations:
           summary: "The link from {{ $labels.instance }} to member {{ $labels.To }} is slow"
           description: "Writes and linearizable reads wait for round trips between members. Check the network and the load on both machines."
+      # The limit is 30 days, or a quarter of the certificate's lifetime if that is less. A member
+      # before 1.1.3 does not report lifetimes, so it is judged by the shortest one of the others.
       - alert: PawlCertificateExpiresSoon
-        expr: pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() < 30 * 86400
+        expr: >-
+          pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() < 30 * 86400
+          unless pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() >= pawl_tls_certificate_lifetime_seconds{job="pawl"} / 4
+          unless (pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} unless pawl_tls_certificate_lifetime_seconds{job="pawl"}) - time()
+          >= on (job, port) group_left min by (job, port) (pawl_tls_certificate_lifetime_seconds{job="pawl"}) / 4
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 30 days"
-          description: "Renew the certificate with `pawlctl cert renew`, and deploy the new file. No restart is needed."
+          summary: "{{ $labels.file }} on {{ $labels.instance }} expires soon"
+          description: "Renew the certificate with `pawlctl cert renew`, and deploy the new file. No restart is needed. If it is a CA that is no longer in use, remove it from the file."
+      # The same for 3 days, or a tenth of the lifetime.
       - alert: PawlCertificateExpiresNow
-        expr: pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() < 3 * 86400
+        expr: >-
+          pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() < 3 * 86400
+          unless pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() >= pawl_tls_certificate_lifetime_seconds{job="pawl"} / 10
+          unless (pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} unless pawl_tls_certificate_lifetime_seconds{job="pawl"}) - time()
+          >= on (job, port) group_left min by (job, port) (pawl_tls_certificate_lifetime_seconds{job="pawl"}) / 10
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.file }} on {{ $labels.instance }} expires within 3 days, or has expired"
+          summary: "{{ $labels.file }} on {{ $labels.instance }} is about to expire, or has expired"
           description: "New connections fail once the certificate has expired. Renew it with `pawlctl cert renew`, and deploy the new file."
       - alert: PawlSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl"}[5m])) > 0.5

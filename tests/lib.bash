@@ -265,6 +265,20 @@ sign() {
             -extfile <(printf 'extendedKeyUsage=%s\nsubjectAltName=%s\n' "$4" "$5")
 } 2>>"$dir/certificates.log"
 
+# set_validity NAME CA BEGIN END issues NAME.crt again with another validity period. CA is NAME for
+# a self-signed certificate. BEGIN and END are dates for `date -d`, such as "-9 days".
+set_validity() {
+    local format=+%Y%m%d%H%M%SZ
+    : >"$dir/issued"
+    printf '%s\n' '[ca]' default_ca=test '[test]' "database=$dir/issued" "new_certs_dir=$dir" \
+        rand_serial=yes policy=any copy_extensions=copyall '[any]' >"$dir/ca.conf"
+    openssl x509 -x509toreq -copy_extensions copyall -in "$1.crt" -signkey "$1.key" -out "$dir/request" &&
+        openssl ca -batch -notext -preserveDN -md sha256 -config "$dir/ca.conf" \
+            -cert "$2.crt" -keyfile "$2.key" -in "$dir/request" -out "$1.crt.new" \
+            -startdate "$(date -u -d "$3" $format)" -enddate "$(date -u -d "$4" $format)" &&
+        mv "$1.crt.new" "$1.crt"
+} 2>>"$dir/certificates.log"
+
 # ---- faults ----------------------------------------------------------------------------
 
 # preload LIBRARY... creates the program $dir/member for cluster_up. It runs pawld, or

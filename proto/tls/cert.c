@@ -17,6 +17,7 @@
 
 #include "proto/base/base.h"
 #include "proto/base/url.h"
+#include "proto/tls/internal.h"
 
 #define NAME_BYTES_MAX 64 /* the longest common name; RFC 5280, appendix A */
 #define HOST_BYTES_MAX 253
@@ -692,13 +693,6 @@ static char *key_hash_text(const X509 *x)
     return text_of(bio);
 }
 
-static int64_t seconds_of(const ASN1_TIME *time)
-{
-    struct tm tm;
-
-    return ASN1_TIME_to_tm(time, &tm) == 1 ? (int64_t)timegm(&tm) : 0;
-}
-
 static unsigned uses_of(X509 *x)
 {
     /* A certificate without this extension allows all purposes. */
@@ -725,8 +719,8 @@ bool cert_read(const char *certificate, struct cert_info *out, char **error)
     out->serial = serial_text(x);
     out->key_hash = key_hash_text(x);
     out->uses = uses_of(x);
-    out->begins = seconds_of(X509_get0_notBefore(x));
-    out->ends = seconds_of(X509_get0_notAfter(x));
+    out->begins = tls_seconds_of(X509_get0_notBefore(x));
+    out->ends = tls_seconds_of(X509_get0_notAfter(x));
     X509_digest(x, EVP_sha256(), out->fingerprint, NULL);
     X509_free(x);
     ERR_clear_error();

@@ -2,6 +2,7 @@
  * context.c - certificates, keys and rules, as OpenSSL's SSL_CTX; and their
  * replacement when files change.
  */
+#include "proto/base/array.h"
 #include "proto/base/text.h"
 #include "proto/tls/internal.h"
 
@@ -15,16 +16,22 @@
 
 /* ---- certificates and keys ----------------------------------------------- */
 
-static void record_expiry(int64_t *expires, const X509 *cert)
+int64_t tls_seconds_of(const ASN1_TIME *time)
 {
     struct tm tm = {0};
-    int64_t ends = ASN1_TIME_to_tm(X509_get0_notAfter(cert), &tm) == 1
-                       ? (int64_t)timegm(&tm)
-                       : 0;
 
-    if (*expires == 0 || ends < *expires) {
-        *expires = ends;
-    }
+    return ASN1_TIME_to_tm(time, &tm) == 1 ? (int64_t)timegm(&tm) : 0;
+}
+
+/* Adds cert to the list, and returns its expiry. */
+static int64_t record_expiry(struct file_certificates *found, const X509 *cert)
+{
+    struct tls_validity v = {.expires =
+                                 tls_seconds_of(X509_get0_notAfter(cert))};
+
+    v.lifetime_s = v.expires - tls_seconds_of(X509_get0_notBefore(cert));
+    ARRAY_APPEND(found->list, found->n, v);
+    return v.expires;
 }
 
 unsigned long tls_last_error_code(void)
@@ -75,24 +82,25 @@ static BIO *open_pem(const char *file, const char *text, char **error)
     return bio;
 }
 
-static bool use_certificate(SSL_CTX *ctx, BIO *pem, int64_t *expires)
+static bool use_certificate(SSL_CTX *ctx, BIO *pem,
+                            struct file_certificates *found)
 {
     X509 *cert = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL);
     bool ok = cert != NULL && SSL_CTX_use_certificate(ctx, cert) == 1;
 
     if (ok) {
-        record_expiry(expires, cert);
+        record_expiry(found, cert);
     }
     X509_free(cert);
     while (ok &&
            (cert = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL)) != NULL) {
-        record_expiry(expires, cert);
+        record_expiry(found, cert);
         ok = SSL_CTX_add0_chain_cert(ctx, cert) == 1;
     }
     return ok && ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
 }
 
-static bool use_key(SSL_CTX *ctx, BIO *pem, int64_t *expires)
+static bool use_key(SSL_CTX *ctx, BIO *pem, struct file_certificates *found)
 {
     EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, NULL, no_passphrase, NULL);
     const X509 *cert = SSL_CTX_get0_certificate(ctx);
@@ -104,33 +112,53 @@ static bool use_key(SSL_CTX *ctx, BIO *pem, int64_t *expires)
               (cert == NULL || X509_check_private_key(cert, key) == 1) &&
               SSL_CTX_use_PrivateKey(ctx, key) == 1;
 
-    (void)expires;
+    (void)found;
     EVP_PKEY_free(key);
     return ok;
 }
 
-static bool use_authorities(SSL_CTX *ctx, BIO *pem, int64_t *expires)
+/* Returns the last certificate of this side's chain, or NULL if it has none. */
+static X509 *end_of_own_chain(SSL_CTX *ctx)
+{
+    STACK_OF(X509) *chain = NULL;
+
+    SSL_CTX_get0_chain_certs(ctx, &chain);
+    return sk_X509_num(chain) > 0 ? sk_X509_value(chain, sk_X509_num(chain) - 1)
+                                  : SSL_CTX_get0_certificate(ctx);
+}
+
+static bool use_authorities(SSL_CTX *ctx, BIO *pem,
+                            struct file_certificates *found)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(ctx);
-    X509 *ca;
+    X509 *ca, *own = end_of_own_chain(ctx);
+    /* The latest expiry of any CA, and of one that has issued `own`. */
+    int64_t any_until = 0, issuer_until = 0;
     size_t n = 0;
 
     while ((ca = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL)) != NULL) {
+        int64_t expires = record_expiry(found, ca);
+
         n += X509_STORE_add_cert(store, ca) == 1;
-        record_expiry(expires, ca);
+        any_until = MAX(any_until, expires);
+        if (own != NULL && X509_check_issued(ca, own) == X509_V_OK) {
+            issuer_until = MAX(issuer_until, expires);
+        }
         X509_free(ca);
     }
+    found->usable_until = issuer_until != 0 ? issuer_until : any_until;
     return n > 0 &&
            ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
 }
 
-static bool use_revocations(SSL_CTX *ctx, BIO *in, int64_t *expires)
+static bool use_revocations(SSL_CTX *ctx, BIO *in,
+                            struct file_certificates *found)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(ctx);
     X509_CRL *list;
     size_t n = 0;
 
-    (void)expires;
+    (void)found;
     while ((list = PEM_read_bio_X509_CRL(in, NULL, no_passphrase, NULL)) !=
                NULL ||
            /* Try DER too, the only format that etcd reads. */
@@ -145,8 +173,9 @@ static bool use_revocations(SSL_CTX *ctx, BIO *in, int64_t *expires)
 
 /* Load a file or text with use(). Returns false with *error set. */
 static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
-                    bool (*use)(SSL_CTX *ctx, BIO *pem, int64_t *expires),
-                    int64_t *expires, char **error)
+                    bool (*use)(SSL_CTX *ctx, BIO *pem,
+                                struct file_certificates *found),
+                    struct file_certificates *found, char **error)
 {
     BIO *pem;
     bool ok;
@@ -159,7 +188,7 @@ static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
         return false;
     }
     ERR_clear_error();
-    ok = use(ctx, pem, expires);
+    ok = use(ctx, pem, found);
     if (!ok) {
         *error =
             mem_printf("%s: %s", file != NULL ? file : "in-memory PEM data",
@@ -394,11 +423,11 @@ static void use_system_authorities(SSL_CTX *ctx)
 }
 
 /*
- * cert and key are indexes into t->files; expires has N_FILES items. Returns
+ * cert and key are indexes into t->files; found has N_FILES items. Returns
  * NULL with *error set on failure.
  */
-static SSL_CTX *load(const struct tls *t, int cert, int key, int64_t *expires,
-                     char **error)
+static SSL_CTX *load(const struct tls *t, int cert, int key,
+                     struct file_certificates *found, char **error)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     const char *const *files = (const char *const *)t->files;
@@ -414,13 +443,13 @@ static SSL_CTX *load(const struct tls *t, int cert, int key, int64_t *expires,
     SSL_CTX_set_min_proto_version(ctx, t->min_version);
     SSL_CTX_set_max_proto_version(ctx, t->max_version);
     if (!use_suites(ctx, t->cipher_suites, error) ||
-        !use_pem(ctx, files[cert], t->cert, use_certificate, &expires[cert],
+        !use_pem(ctx, files[cert], t->cert, use_certificate, &found[cert],
                  error) ||
-        !use_pem(ctx, files[key], t->key, use_key, &expires[key], error) ||
-        !use_pem(ctx, files[CA_FILE], t->ca, use_authorities, &expires[CA_FILE],
+        !use_pem(ctx, files[key], t->key, use_key, &found[key], error) ||
+        !use_pem(ctx, files[CA_FILE], t->ca, use_authorities, &found[CA_FILE],
                  error) ||
-        !use_pem(ctx, files[CRL_FILE], NULL, use_revocations,
-                 &expires[CRL_FILE], error)) {
+        !use_pem(ctx, files[CRL_FILE], NULL, use_revocations, &found[CRL_FILE],
+                 error)) {
         SSL_CTX_free(ctx);
         return NULL;
     }
@@ -434,6 +463,9 @@ static void release_contents(struct contents *c)
 {
     SSL_CTX_free(c->ctx);
     SSL_CTX_free(c->client_ctx);
+    for (size_t i = 0; i < N_FILES; i++) {
+        free(c->certificates[i].list);
+    }
     *c = (struct contents){0};
 }
 
@@ -443,11 +475,11 @@ static bool load_all(const struct tls *t, struct contents *c, char **error)
     bool ok;
 
     ASSERT(c->ctx == NULL);
-    c->ctx = load(t, CERT_FILE, KEY_FILE, c->expires, error);
+    c->ctx = load(t, CERT_FILE, KEY_FILE, c->certificates, error);
     ok = c->ctx != NULL;
     if (ok && t->files[CLIENT_CERT_FILE] != NULL) {
         c->client_ctx =
-            load(t, CLIENT_CERT_FILE, CLIENT_KEY_FILE, c->expires, error);
+            load(t, CLIENT_CERT_FILE, CLIENT_KEY_FILE, c->certificates, error);
         ok = c->client_ctx != NULL;
     }
     if (!ok) {
@@ -631,11 +663,14 @@ bool tls_refresh(struct tls *t)
     return is_new;
 }
 
+/* ---- expiry ----------------------------------------------------------------
+ */
+
 /* Returns true if an earlier item of t->files names the same file as item i. */
 static bool is_repeated(const struct tls *t, size_t i)
 {
     for (size_t k = 0; k < i; k++) {
-        if (t->files[k] != NULL && t->used.expires[k] != 0 &&
+        if (t->files[k] != NULL && t->used.certificates[k].n > 0 &&
             strcmp(t->files[k], t->files[i]) == 0) {
             return true;
         }
@@ -643,15 +678,42 @@ static bool is_repeated(const struct tls *t, size_t i)
     return false;
 }
 
-void tls_each_expiry(const struct tls *t,
+/* Returns the certificate that expires first, apart from retired CAs, or NULL
+ * if the file has none. */
+static const struct tls_validity *
+first_to_expire(const struct file_certificates *c, int64_t now_s)
+{
+    int64_t retired_before = MIN(now_s, c->usable_until);
+    const struct tls_validity *first = NULL;
+
+    for (size_t i = 0; i < c->n; i++) {
+        if (c->list[i].expires >= retired_before &&
+            (first == NULL || c->list[i].expires < first->expires)) {
+            first = &c->list[i];
+        }
+    }
+    return first;
+}
+
+void tls_each_expiry(const struct tls *t, int64_t now_s,
                      void (*each)(void *context, const char *file,
-                                  int64_t expires),
+                                  struct tls_validity validity),
                      void *context)
 {
     for (size_t i = 0; i < N_FILES; i++) {
-        if (t->files[i] != NULL && t->used.expires[i] != 0 &&
-            !is_repeated(t, i)) {
-            each(context, t->files[i], t->used.expires[i]);
+        const struct tls_validity *first =
+            first_to_expire(&t->used.certificates[i], now_s);
+
+        if (t->files[i] != NULL && first != NULL && !is_repeated(t, i)) {
+            each(context, t->files[i], *first);
         }
     }
+}
+
+bool tls_needs_renewal(struct tls_validity validity, int64_t now_s)
+{
+    const int64_t notice_s_max = INT64_C(30) * 24 * 3600;
+
+    return validity.expires - now_s <
+           MIN(notice_s_max, validity.lifetime_s / 4);
 }

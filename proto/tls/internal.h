@@ -29,12 +29,22 @@ enum {
     N_FILES
 };
 
+/* The certificates in one file. */
+struct file_certificates {
+    struct tls_validity *list; /* from malloc */
+    size_t n;
+    /*
+     * Until this time, in seconds since 1970, the file is usable even if some
+     * of its certificates have expired. It is 0 except for a file of CAs.
+     */
+    int64_t usable_until;
+};
+
 /* The loaded contents of the files. */
 struct contents {
     SSL_CTX *ctx;
     SSL_CTX *client_ctx; /* like ctx, but with CLIENT_CERT_FILE; or NULL */
-    /* The earliest expiry of each file's certificates; 0: no certificate. */
-    int64_t expires[N_FILES];
+    struct file_certificates certificates[N_FILES];
 };
 
 struct tls {
@@ -78,6 +88,8 @@ const char *tls_expected_host(const SSL *ssl);
 
 /* ---- context.c ----------------------------------------------------------- */
 
+/* Returns seconds since 1970, or 0 if the time is malformed. */
+int64_t tls_seconds_of(const ASN1_TIME *time);
 /* Call this before each new session. */
 void tls_reload_changed_files(struct tls *t);
 /* The text of OpenSSL's last error, such as "no start line". */

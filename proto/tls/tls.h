@@ -134,14 +134,32 @@ bool tls_refresh(struct tls *t);
 /* Would a client accept this side's certificate at that URL? Also true if the
  * URL has no host, or if the certificate is not from a file. */
 bool tls_is_for_url(const struct tls *t, const char *url);
+
+/* The validity period of a certificate. */
+struct tls_validity {
+    int64_t expires;    /* notAfter, in seconds since 1970 */
+    int64_t lifetime_s; /* the time from notBefore to notAfter */
+};
+
 /*
- * Call each() for every file with certificates in use, with the earliest expiry
- * in that file, in seconds since 1970.
+ * Call each() for every file with certificates in use, with the certificate
+ * that expires first. now_s is in seconds since 1970.
+ *
+ * A bundle often keeps retired CAs. So an expired CA is ignored while the file
+ * has a valid one. If the file has the issuer of this side's own certificate,
+ * that issuer must be the valid one.
  */
-void tls_each_expiry(const struct tls *t,
+void tls_each_expiry(const struct tls *t, int64_t now_s,
                      void (*each)(void *context, const char *file,
-                                  int64_t expires),
+                                  struct tls_validity validity),
                      void *context);
+/*
+ * Returns true if a certificate has expired, or if its renewal is overdue: less
+ * than 30 days remain, and less than a quarter of its lifetime. Automatic
+ * renewal usually happens when a third remains. examples/alerts.yml has the
+ * same limits.
+ */
+bool tls_needs_renewal(struct tls_validity validity, int64_t now_s);
 
 struct tls_session *tls_accept(struct tls *t);
 /* host: a name or an IP address, which the server's certificate must contain.

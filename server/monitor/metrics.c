@@ -737,39 +737,69 @@ static void print_process(struct buffer *out, int64_t start_time)
           (double)files.rlim_cur);
 }
 
-struct expiry_context {
+/* ---- certificates ----------------------------------------------------------
+ */
+
+struct certificate_series {
     struct buffer *out;
     const char *port;
 };
 
-static void print_expiry(void *context, const char *file, int64_t expires)
+static void print_certificate(const struct certificate_series *series,
+                              const char *name, const char *file, int64_t value)
 {
-    const struct expiry_context *e = context;
-
-    text_printf(
-        e->out,
-        "pawl_tls_certificate_expiry_timestamp_seconds{port=\"%s\",file=\"",
-        e->port);
+    text_printf(series->out, "%s{port=\"%s\",file=\"", name, series->port);
     for (const char *c = file; *c != '\0'; c++) {
-        text_printf(e->out, *c == '"' || *c == '\\' ? "\\%c" : "%c", *c);
+        text_printf(series->out, *c == '"' || *c == '\\' ? "\\%c" : "%c", *c);
     }
-    text_printf(e->out, "\"} %" PRId64 "\n", expires);
+    text_printf(series->out, "\"} %" PRId64 "\n", value);
+}
+
+static void print_expiry(void *series, const char *file,
+                         struct tls_validity validity)
+{
+    print_certificate(series, "pawl_tls_certificate_expiry_timestamp_seconds",
+                      file, validity.expires);
+}
+
+static void print_lifetime(void *series, const char *file,
+                           struct tls_validity validity)
+{
+    print_certificate(series, "pawl_tls_certificate_lifetime_seconds", file,
+                      validity.lifetime_s);
+}
+
+/* Either port may be without TLS. */
+static void print_each_file(struct buffer *out, const struct tls *clients,
+                            const struct tls *members, int64_t now_s,
+                            void (*print)(void *series, const char *file,
+                                          struct tls_validity validity))
+{
+    if (clients != NULL) {
+        tls_each_expiry(clients, now_s, print,
+                        &(struct certificate_series){out, "client"});
+    }
+    if (members != NULL) {
+        tls_each_expiry(members, now_s, print,
+                        &(struct certificate_series){out, "peer"});
+    }
 }
 
 static void print_certificates(struct buffer *out, const struct tls *clients,
                                const struct tls *members)
 {
+    int64_t now_s = clock_wall_ms() / 1000;
+
     describe(out, "pawl_tls_certificate_expiry_timestamp_seconds", "gauge",
              "Earliest expiry of the certificates in the file, as a Unix time. "
+             "Retired CAs in a bundle are ignored once they have expired. "
              "Labels: port, file.");
-    if (clients != NULL) {
-        tls_each_expiry(clients, print_expiry,
-                        &(struct expiry_context){out, "client"});
-    }
-    if (members != NULL) {
-        tls_each_expiry(members, print_expiry,
-                        &(struct expiry_context){out, "peer"});
-    }
+    print_each_file(out, clients, members, now_s, print_expiry);
+    describe(out, "pawl_tls_certificate_lifetime_seconds", "gauge",
+             "Total validity period, in seconds, of the certificate in the "
+             "file that expires first. "
+             "Labels: port, file.");
+    print_each_file(out, clients, members, now_s, print_lifetime);
 }
 
 void metrics_print(struct buffer *out, const struct metrics_sources *from)

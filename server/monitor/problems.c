@@ -9,6 +9,7 @@
 #include <string.h>
 
 #include "proto/base/array.h"
+#include "proto/tls/tls.h"
 #include "server/monitor/parts.h"
 #include "server/node/reports/memory.h"
 #include "server/node/reports/space.h"
@@ -24,7 +25,6 @@
 #define WRITE_MS_MAX 250
 #define FREE_BYTES_MIN 200000000
 #define QUOTA_PERCENT_MAX 90
-#define CERTIFICATE_DAYS_MIN 30
 #define CLOCK_MS_MAX 1000
 /* Two hours more than a day, because a daily backup may be late. */
 #define BACKUP_AGE_S_MAX (26 * HOUR_S)
@@ -476,15 +476,23 @@ static void check_limits(struct health_check *c, raft_id id,
 
 /* ---- security ------------------------------------------------------------ */
 
-static void check_certificates(struct health_check *c, raft_id id,
-                               const stats *reported)
+static void check_expiry(struct health_check *c, raft_id id,
+                         const stats *reported)
 {
     int64_t expires = reported->certificate_expires;
+    /* A member before 1.1.3 does not report the lifetime. Its certificate may
+     * be a short-lived one that is renewed in time, so it gets only a note. */
+    bool is_certain = reported->certificate_lifetime_s != 0;
+    struct tls_validity validity = {
+        expires, is_certain ? reported->certificate_lifetime_s : INT64_MAX};
+    bool is_over = expires < c->now_s;
 
-    if (expires > 0 && expires < c->now_s + CERTIFICATE_DAYS_MIN * DAY_S) {
-        bool is_over = expires < c->now_s;
-
-        add(c, is_over ? SEVERITY(ERROR) : SEVERITY(WARNING), "certificate", id,
+    if (expires > 0 && tls_needs_renewal(validity, c->now_s)) {
+        add(c,
+            is_over      ? SEVERITY(ERROR)
+            : is_certain ? SEVERITY(WARNING)
+                         : SEVERITY(NOTE),
+            "certificate", id,
             TEXT(is_over ? "The certificate %s on %s expired %s ago"
                          : "The certificate %s on %s expires in %s",
                  reported->certificate_file, name_of(c, id),
@@ -492,8 +500,14 @@ static void check_certificates(struct health_check *c, raft_id id,
             "New connections fail once the certificate has expired. Run "
             "'pawlctl cert renew FILE' in the CA's directory for both server "
             "and client certificates, and deploy the renewed files. No restart "
-            "is needed.");
+            "is needed. If it is a CA that is no longer in use, remove it from "
+            "the file.");
     }
+}
+
+static void check_certificates(struct health_check *c, raft_id id,
+                               const stats *reported)
+{
     if (reported->uncertified_url[0] != '\0') {
         add(c, SEVERITY(WARNING), "certificate", id,
             TEXT("The certificate of %s is not valid for its advertised URL %s",
@@ -650,6 +664,7 @@ void problems_find(const struct service *s, struct backup_times times,
             check_disk(&c, c.members[i].id, reported);
             check_scrub(&c, c.members[i].id, reported);
             check_lag(&c, c.members[i].id, reported);
+            check_expiry(&c, c.members[i].id, reported);
             check_certificates(&c, c.members[i].id, reported);
         }
     }

@@ -256,22 +256,30 @@ static void add_clocks(const struct member_stats *stats,
     }
 }
 
-static void keep_first_expiry(void *context, const char *file, int64_t expires)
+/* A short-lived certificate always expires first, but must not hide one that
+ * needs renewal. */
+static void keep_most_urgent(void *context, const char *file,
+                             struct tls_validity validity)
 {
     Pawl__V1__StatsResponse *response = context;
+    struct tls_validity kept = {response->certificate_expires,
+                                response->certificate_lifetime_s};
+    bool is_due = tls_needs_renewal(validity, response->time_ms / 1000);
+    bool kept_is_due = tls_needs_renewal(kept, response->time_ms / 1000);
 
-    if (response->certificate_expires == 0 ||
-        expires < response->certificate_expires) {
-        response->certificate_expires = expires;
+    if (kept.expires == 0 ||
+        (is_due != kept_is_due ? is_due : validity.expires < kept.expires)) {
+        response->certificate_expires = validity.expires;
+        response->certificate_lifetime_s = validity.lifetime_s;
         /* The string is not modified. */
         response->certificate_file = (char *)(uintptr_t)file;
     }
 }
 
 /*
- * Adds the earliest expiry of the certificates, and a URL that they do not
+ * Adds the most urgent expiry of the certificates, and a URL that they do not
  * cover. tls may be NULL. If always is true, TLS is used also for URLs with
- * http://.
+ * http://. response->time_ms must be set.
  */
 static void add_certificates(const struct tls *tls, bool always,
                              char *const *urls, size_t n,
@@ -280,7 +288,7 @@ static void add_certificates(const struct tls *tls, bool always,
     if (tls == NULL) {
         return;
     }
-    tls_each_expiry(tls, keep_first_expiry, response);
+    tls_each_expiry(tls, response->time_ms / 1000, keep_most_urgent, response);
     for (size_t i = 0; i < n; i++) {
         if ((always || url_uses_tls(urls[i])) &&
             !tls_is_for_url(tls, urls[i])) {

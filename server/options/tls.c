@@ -5,7 +5,6 @@
 
 #include <stdlib.h>
 #include <string.h>
-#include <time.h>
 
 #include "proto/base/net.h"
 #include "proto/base/text.h"
@@ -17,7 +16,6 @@
 
 #define YEAR_S (INT64_C(365) * 24 * 3600)
 #define DAY_S 86400
-#define WARN_DAYS 30
 #define WARN_INTERVAL_MS (UINT64_C(24) * 3600 * 1000)
 
 static bool is_on(const char *value)
@@ -283,13 +281,24 @@ struct tls *tlsoptions_load(const struct options *o)
     return tls;
 }
 
-static void warn_of(void *context, const char *file, int64_t ends)
+struct expiry_check {
+    int64_t now_s;
+    bool may_log;
+    bool needs_renewal; /* the result, for all files together */
+};
+
+static void warn_of(void *context, const char *file,
+                    struct tls_validity validity)
 {
-    int64_t left_s = ends - (int64_t)time(NULL);
+    struct expiry_check *check = context;
+    int64_t left_s = validity.expires - check->now_s;
     long long days = (left_s < 0 ? -left_s : left_s) / DAY_S;
 
-    (void)context;
-    if (left_s < 0 || days <= WARN_DAYS) {
+    if (!tls_needs_renewal(validity, check->now_s)) {
+        return;
+    }
+    check->needs_renewal = true;
+    if (check->may_log) {
         log_line(LOG_WARN, "%s: the certificate %s %s%lld day%s%s", file,
                  left_s < 0 ? "expired" : "expires in",
                  days == 0 ? "less than " : "", days == 0 ? 1 : days,
@@ -300,11 +309,17 @@ static void warn_of(void *context, const char *file, int64_t ends)
 void tlsoptions_warn(const struct tls *tls, uint64_t *warned_ms)
 {
     uint64_t now = clock_ms();
+    struct expiry_check check = {
+        .now_s = clock_wall_ms() / 1000,
+        .may_log = *warned_ms == 0 || now - *warned_ms >= WARN_INTERVAL_MS};
 
-    if (tls != NULL &&
-        (*warned_ms == 0 || now - *warned_ms >= WARN_INTERVAL_MS)) {
+    if (tls != NULL) {
+        tls_each_expiry(tls, check.now_s, warn_of, &check);
+    }
+    if (!check.needs_renewal) {
+        *warned_ms = 0;
+    } else if (check.may_log) {
         *warned_ms = now;
-        tls_each_expiry(tls, warn_of, NULL);
     }
 }
 

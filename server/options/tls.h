@@ -19,9 +19,10 @@ bool options_check_tls(const struct options *o);
 struct tls *tlsoptions_load(const struct options *o);
 
 /*
- * Logs a warning once a day for each file whose certificate expires within 30
- * days. Call it from time to time. *warned_ms keeps the time of the last check,
- * and starts at 0.
+ * Logs a warning for each file whose certificate needs renewal, and repeats it
+ * once a day. Call it often, because a certificate may last only for minutes.
+ * *warned_ms is the time of the last warning, or 0 while there is no reason for
+ * one.
  */
 void tlsoptions_warn(const struct tls *tls, uint64_t *warned_ms);
 /*

@@ -142,8 +142,8 @@ check_equal "alert rules" SUCCESS "$(promtool test rules tests/e2e/monitoring/al
 for server in "${servers[@]}"; do # only the leader has some
     request /metrics
 done | grep -o '^[a-z_]*' | sort -u >"$dir/names"
-# Without TLS, this one is only declared.
-request /metrics | grep -o 'pawl_tls_certificate_expiry_timestamp_seconds' | sort -uo "$dir/names" - "$dir/names"
+# Without TLS, these are only declared.
+request /metrics | grep -o 'pawl_tls_certificate_[a-z_]*' | sort -uo "$dir/names" - "$dir/names"
 check_equal "alert rules and dashboard use existing metrics" "" \
     "$(cat examples/alerts.yml examples/grafana.json |
         grep -oE '\b(etcd|pawl|grpc_server|process)_[a-z_]+' | sort -u |

@@ -94,9 +94,12 @@ tests:
             exp_annotations:
               summary: "The link from a to member b2 is slow"
               description: "Writes and linearizable reads wait for round trips between members. Check the network and the load on both machines."
-  # Two certificates that cross their limits after ten minutes: 30 days and 3 days.
+  # Two certificates for a year that cross their limits after ten minutes: 30 days and 3 days.
   - interval: 1m
     input_series:
+      - series: 'pawl_tls_certificate_lifetime_seconds{job="pawl", instance="a", port="client", file="server.crt"}'
+        values: '31536000x20'
+      # The lifetime of peer.crt is unknown, as it is if all members are older than 1.1.3.
       - series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="a", port="client", file="server.crt"}'
         values: '2592600x20'
       - series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="a", port="peer", file="peer.crt"}'
@@ -111,19 +114,56 @@ tests:
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, port: client, file: server.crt, severity: warning}
             exp_annotations:
-              summary: "server.crt on a expires within 30 days"
-              description: "Renew the certificate with `pawlctl cert renew`, and deploy the new file. No restart is needed."
+              summary: "server.crt on a expires soon"
+              description: "Renew the certificate with `pawlctl cert renew`, and deploy the new file. No restart is needed. If it is a CA that is no longer in use, remove it from the file."
           - exp_labels: {job: pawl, instance: a, port: peer, file: peer.crt, severity: warning}
             exp_annotations:
-              summary: "peer.crt on a expires within 30 days"
-              description: "Renew the certificate with `pawlctl cert renew`, and deploy the new file. No restart is needed."
+              summary: "peer.crt on a expires soon"
+              description: "Renew the certificate with `pawlctl cert renew`, and deploy the new file. No restart is needed. If it is a CA that is no longer in use, remove it from the file."
       - eval_time: 15m
         alertname: PawlCertificateExpiresNow
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, port: peer, file: peer.crt, severity: critical}
             exp_annotations:
-              summary: "peer.crt on a expires within 3 days, or has expired"
+              summary: "peer.crt on a is about to expire, or has expired"
               description: "New connections fail once the certificate has expired. Renew it with `pawlctl cert renew`, and deploy the new file."
+  # Certificates for a day are not renewed. The member `old` does not report their lifetime.
+  - interval: 1m
+    input_series:
+      - {series: 'pawl_tls_certificate_lifetime_seconds{job="pawl", instance="a", port="client", file="a.crt"}', values: '86400x1500'}
+      - {series: 'pawl_tls_certificate_lifetime_seconds{job="pawl", instance="a", port="client", file="ca.crt"}', values: '315360000x1500'}
+      - {series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="a", port="client", file="a.crt"}', values: '86400x1500'}
+      - {series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="old", port="client", file="old.crt"}', values: '86400x1500'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
+        eval_time: 18h
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
+        eval_time: 18h1m
+        exp_samples: &overdue
+          - {labels: '{alertname="PawlCertificateExpiresSoon"}', value: 2}
+      - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
+        eval_time: 21h36m
+        exp_samples: *overdue
+      - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
+        eval_time: 21h37m
+        exp_samples: &critical
+          - {labels: '{alertname="PawlCertificateExpiresSoon"}', value: 2}
+          - {labels: '{alertname="PawlCertificateExpiresNow"}', value: 2}
+      - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
+        eval_time: 25h
+        exp_samples: *critical
+  # The certificate of a lasts a year, so the shorter lifetime of b's does not delay its warning.
+  - interval: 1m
+    input_series:
+      - {series: 'pawl_tls_certificate_lifetime_seconds{job="pawl", instance="a", port="client", file="a.crt"}', values: '31536000x5'}
+      - {series: 'pawl_tls_certificate_lifetime_seconds{job="pawl", instance="b", port="client", file="b.crt"}', values: '86400x5'}
+      - {series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="a", port="client", file="a.crt"}', values: '864000x5'}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
+        eval_time: 1m
+        exp_samples:
+          - {labels: '{alertname="PawlCertificateExpiresSoon"}', value: 1}
   # a is near its memory quota, b near the limit of state.db. Only b gets this alert.
   - interval: 1m
     input_series:

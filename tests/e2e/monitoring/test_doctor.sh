@@ -219,7 +219,7 @@ unset ETCDCTL_USER
 # ---- TLS, with users; a member in a partition ----------------------------------
 rm -r "$dir"/n?.{data,first}
 cluster_use_tls "$dir"
-(cd "$PAWL_CERTS" && pawlctl cert renew --days 10 server.crt) >>"$dir/put.log"
+set_validity "$PAWL_CERTS/server" "$PAWL_CERTS/ca" "-355 days" "10 days"
 cluster_up "$dir/member" n1 n2 n3
 use_endpoints n1
 cluster_enable_auth || exit

@@ -3,39 +3,13 @@
 # rules on the series that real members export.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
+. tests/e2e/lib/alerts.bash
 test_begin
 
 call() { quietly post "$@" -f; }
 put_large() { quietly ctl put "$1" <"$dir/large"; }
 id_of() { ctl member list | awk -F ', ' -v name="$1" '$3 == name { print $1 }'; }
 lead() { until_true quietly at "$(<"$dir/endpoints")" pawlctl move-leader "$1"; }
-
-# scrape NAME... prints the series of these members, as Prometheus would label them.
-scrape() {
-    local name
-    for name; do
-        { at "$name" http /metrics -f && echo 'up 1' || echo 'up 0'; } |
-            sed -E "/^#/d; s/^(\w+) /\1{} /; s/\{/{job=\"pawl\",instance=\"$name\",/"
-    done
-}
-
-# alerts_are ALERT...: exactly these alerts fire if the metrics keep their current values.
-alerts_are() {
-    local alert
-    cat >"$dir/alerts_test.yml" <<END
-rule_files: [$sources/examples/alerts.yml]
-tests:
-  - interval: 1m
-    input_series:
-$(scrape n1 n2 n3 replica | sed -E "/^grpc/d; s/(.*) (.*)/      - {series: '\1', values: '\2+0x15'}/")
-    promql_expr_test:
-      - expr: group by (alertname) (ALERTS{alertstate="firing"})
-        eval_time: 15m
-        exp_samples:
-$(for alert; do echo "          - {labels: '{alertname=\"$alert\"}', value: 1}"; done)
-END
-    capture promtool test rules "$dir/alerts_test.yml"
-}
 
 # Prints each metric or label that a rule uses, but that the series in FILE do not have.
 unknown_names() { # FILE
@@ -140,6 +114,7 @@ scheme=http
 member_flags=(--election-timeout 5000)
 cluster_up pawld n1 n2 n3
 until_true replica_start "$dir" pawld pawlctl replica 2>>"$dir/client.log"
+all="n1 n2 n3 replica"
 n1=$(id_of n1) n2=$(id_of n2) n3=$(id_of n3)
 lead n2
 use_endpoints n1
@@ -160,7 +135,7 @@ check_metric "etcd_network_peer_received_bytes_total{From=\"$n2\"}" 'v > 0 && v 
 at n2 check_metric "etcd_network_peer_received_bytes_total{From=\"$n1\"}" 'v > 1000000 && v < 2000000'
 check_metric "etcd_network_peer_round_trip_time_seconds_sum{To=\"$n2\"}" "v > 0 && v <= $SECONDS"
 check_metric "etcd_network_active_peers{Local=\"$n1\",Remote=\"$n3\"}" 'v == 1'
-check "no alert fires in a healthy cluster" until_true alerts_are
+check "no alert fires in a healthy cluster" until_true alerts_are "$all"
 scrape n1 >>"$dir/series"
 check "the alerts use only metrics and labels that exist" prints_exactly '' unknown_names "$dir/series"
 
@@ -187,12 +162,12 @@ check_metric "pawl_member_lag_entries{member=\"$n3\"}" 'v == 3'
 check_metric "pawl_member_lag_seconds{member=\"$n3\"}" 'v >= 1 && v < 120'
 check_metric "etcd_network_active_peers{Local=\"$n1\",Remote=\"$n3\"}" 'v == 0'
 check_metric "etcd_network_peer_sent_failures_total{To=\"$n3\"}" "v > $failures_before"
-check "two alerts report a voter that is down" until_true alerts_are PawlMemberDown PawlQuorumAtRisk
+check "two alerts report a voter that is down" until_true alerts_are "$all" PawlMemberDown PawlQuorumAtRisk
 restart n3 --quota-backend-bytes 900000
-check "an alert reports a full voter" until_true alerts_are PawlDatabaseNearlyFull
+check "an alert reports a full voter" until_true alerts_are "$all" PawlDatabaseNearlyFull
 
 member_stop "$dir" n2
 member_stop "$dir" n3
 restart n1
 check_metric etcd_server_has_leader 'v == 0'
-check "an alert reports the lost leader" until_true alerts_are PawlMemberDown PawlQuorumAtRisk PawlNoLeader
+check "an alert reports the lost leader" until_true alerts_are "$all" PawlMemberDown PawlQuorumAtRisk PawlNoLeader

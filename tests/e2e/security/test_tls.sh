@@ -9,7 +9,7 @@ cluster_use_tls "$dir" || exit
 cd "$PAWL_CERTS" || exit
 mkdir other-ca
 (pawlctl cert client alice && pawlctl cert server 127.0.0.1 --out peer &&
-    pawlctl cert renew --days 30 server.crt && pawlctl cert renew --days 9 peer.crt &&
+    set_validity server ca "-335 days" "30 days" && set_validity peer ca "-356 days" "9 days" &&
     cd other-ca && pawlctl cert all 127.0.0.1 && pawlctl cert client alice) \
     >"$dir/created.log" || exit
 ETCDCTL_CERT=alice.crt ETCDCTL_KEY=alice.key

@@ -478,6 +478,109 @@ TEST(new_connections_use_changed_files_once_they_are_complete)
     cert_release(&new);
 }
 
+/* ---- expiry -------------------------------------------------------------- */
+
+#define DAY_S INT64_C(86400)
+
+static const struct {
+    const char *why;
+    int64_t lifetime_s, left_s;
+    bool needs_renewal;
+} renewals[] = {
+    {"30 days of a year", 365 * DAY_S, 30 * DAY_S, false},
+    {"less than 30 days of a year", 365 * DAY_S, 30 * DAY_S - 1, true},
+    {"a third of 90 days, and a late renewal", 90 * DAY_S, 29 * DAY_S, false},
+    {"a quarter of a day", DAY_S, DAY_S / 4, false},
+    {"less than a quarter of a day", DAY_S, DAY_S / 4 - 1, true},
+    {"it has expired", 0, -1, true},
+};
+
+TEST(renewal_is_overdue_in_the_last_30_days_and_the_last_quarter,
+     .runs = ARRAY_LENGTH(renewals))
+{
+    struct tls_validity v = {1800000000, renewals[_i].lifetime_s};
+
+    ck_assert_msg(tls_needs_renewal(v, v.expires - renewals[_i].left_s) ==
+                      renewals[_i].needs_renewal,
+                  "%s", renewals[_i].why);
+}
+
+static struct cert new_ca_for(const char *name, int64_t days)
+{
+    const struct cert_request request = {
+        .uses = CERT_CA, .common_name = name, .valid_s = days * DAY_S};
+    struct cert c;
+    char *error = NULL;
+
+    ck_assert_msg(cert_create(&request, NULL, &c, &error), "%s", error);
+    return c;
+}
+
+static void keep_validity(void *context, const char *file,
+                          struct tls_validity validity)
+{
+    (void)file;
+    *(struct tls_validity *)context = validity;
+}
+
+/* The bundle has CAs that last 10, 20 and 30 days. */
+static const struct {
+    const char *why;
+    int issuer; /* of the own certificate; 3: a CA that is not in the bundle */
+    bool is_renewed;  /* the bundle also has the issuer with 40 days */
+    bool has_chain;   /* the issuer follows the own certificate */
+    int64_t day;      /* of the question */
+    int64_t reported; /* the lifetime of the reported CA, in days */
+} bundles[] = {
+    {"no CA has expired", 2, false, false, 5, 10},
+    {"a CA expires after the file was loaded", 2, false, false, 15, 20},
+    {"only the issuer is left", 2, false, false, 25, 30},
+    {"the issuer has expired", 1, false, false, 25, 20},
+    {"the issuer of a chain has expired", 1, false, true, 25, 20},
+    {"the issuer has expired, but was renewed", 1, true, false, 25, 30},
+    {"the CAs are only for clients", 3, false, false, 25, 30},
+    {"all CAs have expired", 3, false, false, 35, 30},
+};
+
+TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
+     .runs = ARRAY_LENGTH(bundles))
+{
+    struct cert cas[] = {new_ca_for("a", 10), new_ca_for("b", 20),
+                         new_ca_for("c", 30), new_ca_for("d", 50)};
+    const struct cert *issuer = &cas[bundles[_i].issuer];
+    struct cert own = new_client(issuer, "member", "localhost");
+    char *error = NULL;
+    char *renewed = bundles[_i].is_renewed
+                        ? cert_add_hosts(issuer->certificate, issuer,
+                                         40 * DAY_S, NULL, 0, &error)
+                        : mem_strdup("");
+    char *chain = mem_printf("%s%s", own.certificate,
+                             bundles[_i].has_chain ? issuer->certificate : "");
+    char *text = mem_printf("%s%s%s%s", renewed, cas[2].certificate,
+                            cas[0].certificate, cas[1].certificate);
+    char *file = write_file(text);
+    struct tls *t = new_tls(&(struct tls_config){
+        .check = TLS_CHECK_CA, .cert = chain, .key = own.key, .ca_file = file});
+    struct tls_validity v = {0};
+
+    ck_assert_pstr_eq(error, NULL);
+    tls_each_expiry(t, clock_wall_ms() / 1000 + bundles[_i].day * DAY_S,
+                    keep_validity, &v);
+    ck_assert_msg(v.lifetime_s / DAY_S == bundles[_i].reported, "%s: %d days",
+                  bundles[_i].why, (int)(v.lifetime_s / DAY_S));
+    tls_context_free(t);
+    remove_file(file);
+    free(text);
+    free(chain);
+    free(renewed);
+    cert_release(&own);
+    for (size_t i = 0; i < ARRAY_LENGTH(cas); i++) {
+        cert_release(&cas[i]);
+    }
+}
+
+/* ---- unusable files ------------------------------------------------------ */
+
 TEST(unusable_files_are_an_error)
 {
     struct cert a = new_identity("a"), b = new_identity("b");

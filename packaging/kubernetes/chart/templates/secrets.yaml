@@ -47,7 +47,7 @@ spec:
   {{- end }}
   usages: [digital signature, {{ if .hosts }}server auth{{ else }}client auth{{ end }}]
   privateKey: {algorithm: ECDSA}
-  # The alert PawlCertificateExpiresSoon fires 30 days before expiry.
+  # The alert PawlCertificateExpiresSoon fires when a quarter of the duration remains.
   duration: 2160h
   renewBefore: 1080h
 {{- end }}

@@ -1,0 +1,73 @@
+#!/usr/bin/env bash
+# test_certificates.sh - doctor, the alerts and the log agree on the certificates of a member: they
+# are quiet about those that are renewed in time, and report the others.
+cd "$(dirname "$0")/../../.." || exit
+. tests/lib.bash
+. tests/e2e/lib/alerts.bash
+test_begin
+
+cluster_use_tls "$dir" || exit
+cd "$PAWL_CERTS" || exit
+
+# doctor_says PATTERN: the findings of the check `certificate`, as "SEVERITY: TITLE", match.
+doctor_says() {
+    ctl doctor -w json >"$dir/doctor.log"
+    capture jq -r '[.problems[] | select(.check == "certificate") | "\(.severity): \(.title)"] | join("; ")' \
+        "$dir/doctor.log" && [[ $printed =~ ^$1$ ]]
+}
+
+# reports SITUATION PATTERN ALERT...: doctor says that, and exactly these alerts fire.
+reports() {
+    check "$1: doctor" until_true doctor_says "$2"
+    check "$1: the alerts" until_true alerts_are one "${@:3}"
+}
+
+# Waits until the member uses the certificate that expires at that time.
+uses() { # FILE CERTIFICATE
+    local ends
+    ends=$(date +%s -d "$(openssl x509 -enddate -noout -in "$2" | cut -d = -f 2)")
+    check_metric "pawl_tls_certificate_expiry_timestamp_seconds{port=\"client\",file=\"$PWD/$1\"}" "v == $ends"
+}
+
+issue() { set_validity server ca "$1" "$2" && uses server.crt server.crt; } # BEGIN END
+trust() { cat "$@" >new && mv new bundle.crt; }                            # CA_FILE...
+n_warnings() { grep -c 'server.crt: the certificate expires' "$dir/one.log"; }
+
+mkdir other && (cd other && pawlctl cert ca >>"$dir/certificates.log") || exit
+set_validity server ca now "1 day" && trust ca.crt || exit
+member_flags+=(--trusted-ca-file "$PWD/bundle.crt")
+cluster_up pawld one
+
+# ---- a certificate that lasts a day, and one that lasts a year -------------------
+
+reports "a new certificate for a day" ''
+issue "-16 hours" "8 hours"
+check_metric "pawl_tls_certificate_lifetime_seconds{port=\"client\",file=\"$PWD/server.crt\"}" \
+    'v >= 86400 && v < 86400 + 600'
+reports "two thirds of the day have passed" ''
+check_equal "the log has no warning" 0 "$(n_warnings)"
+issue "-19 hours" "5 hours"
+reports "its renewal is overdue" 'warning: .*server.crt on one expires in [45] hours' PawlCertificateExpiresSoon
+issue "-22 hours" "2 hours"
+reports "it is about to expire" 'warning: .*server.crt on one expires in .*' \
+    PawlCertificateExpires{Soon,Now}
+check_equal "the log has one warning" 1 "$(n_warnings)"
+issue "-334 days" "31 days"
+reports "31 days of a year remain" ''
+issue "-336 days" "29 days"
+reports "29 days remain" 'warning: .*server.crt on one expires in 2[89] days' PawlCertificateExpiresSoon
+check_equal "the log warns again, although no day has passed" 2 "$(n_warnings)"
+
+# ---- a bundle of CAs -------------------------------------------------------------
+
+set_validity other/ca other/ca "-1000 days" "-270 days" && trust ca.crt other/ca.crt
+issue "-356 days" "9 days"
+reports "a retired CA hides no other certificate" 'warning: .*server.crt on one expires in [89] days' \
+    PawlCertificateExpiresSoon
+issue now "1 day"
+reports "a retired CA is not an error" ''
+set_validity other/ca other/ca "-1000 days" "13 days" && trust ca.crt other/ca.crt
+reports "a short-lived certificate hides no CA" 'warning: .*bundle.crt on one expires in 1[23] days' \
+    PawlCertificateExpiresSoon
+trust ca.crt
+reports "the CA was removed" ''
