@@ -89,6 +89,14 @@ groups:
         annotations:
           summary: "{{ $labels.file }} on {{ $labels.instance }} is about to expire, or has expired"
           description: "New connections fail once the certificate has expired. Renew it with `pawlctl cert renew`, and deploy the new file."
+      - alert: PawlCertificateReloadFailed
+        expr: pawl_tls_reload_failed{job="pawl"} == 1
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot reload its certificates"
+          description: "The member is still using the previous certificates, but it would fail to start. Run `pawlctl doctor` to find the file and the error."
       - alert: PawlSlowDisk
         expr: histogram_quantile(0.99, rate(etcd_disk_wal_fsync_duration_seconds_bucket{job="pawl"}[5m])) > 0.5
         for: 10m

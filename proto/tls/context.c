@@ -491,20 +491,22 @@ static bool load_all(const struct tls *t, struct contents *c, char **error)
 
 /* ---- changed files ------------------------------------------------------- */
 
-static struct file_state file_state_of(const char *file)
+static void get_file_state(const char *file, struct file_state *s)
 {
-    struct file_state s;
     struct stat st;
 
-    /* Zero the padding too, because states are compared with memcmp(). */
-    memset(&s, 0, sizeof(s));
+    /* Zero the padding too, because states are compared with memcmp(). For the
+     * same reason, a state is never passed by value. */
+    memset(s, 0, sizeof(*s));
     if (file != NULL && stat(file, &st) == 0) {
-        s.device = st.st_dev;
-        s.inode = st.st_ino;
-        s.size = st.st_size;
-        s.modified = st.st_mtim;
+        s->device = st.st_dev;
+        s->inode = st.st_ino;
+        s->size = st.st_size;
+        s->modified = st.st_mtim;
+        s->mode = st.st_mode;
+        s->owner = st.st_uid;
+        s->group = st.st_gid;
     }
-    return s;
 }
 
 /* The states are read before the files. So a change in between is noticed the
@@ -512,7 +514,7 @@ static struct file_state file_state_of(const char *file)
 static void get_file_states(const struct tls *t, struct file_state *states)
 {
     for (size_t i = 0; i < N_FILES; i++) {
-        states[i] = file_state_of(t->files[i]);
+        get_file_state(t->files[i], &states[i]);
     }
 }
 
@@ -649,6 +651,7 @@ void tls_context_free(struct tls *t)
     free(t->unknown_ca_error);
     mem_free_secret(t->key);
     free(t->error);
+    free(t->reload_error);
     free(t->cipher_suites);
     free(t);
 }
@@ -658,9 +661,16 @@ bool tls_refresh(struct tls *t)
     bool is_new;
 
     use_next(t);
+    free(t->reload_error);
+    t->reload_error = copy(t->error);
     is_new = t->is_new;
     t->is_new = false;
     return is_new;
+}
+
+const char *tls_reload_error(const struct tls *t)
+{
+    return t != NULL ? t->reload_error : NULL;
 }
 
 /* ---- expiry ----------------------------------------------------------------

@@ -17,6 +17,10 @@ struct file_state {
     ino_t inode;
     off_t size;
     struct timespec modified;
+    /* A change of these can make the file unreadable. */
+    mode_t mode;
+    uid_t owner;
+    gid_t group;
 };
 
 enum {
@@ -68,6 +72,8 @@ struct tls {
     struct contents used;
     bool is_new;      /* `used` was replaced since the last tls_refresh() */
     bool owner_reads; /* see tls_leave_reading_to_owner() */
+    /* The owner's copy of `error`, which another thread may be writing. */
+    char *reload_error;
 
     /* tls_read_files() writes only the following fields. */
     /* What was read, but is not in use yet; next.ctx is NULL if nothing is. */

@@ -131,6 +131,12 @@ void tls_read_files(struct tls *t);
  * use have changed since the last call, or if this is the first call.
  */
 bool tls_refresh(struct tls *t);
+/*
+ * Returns why the files could not be loaded, as of the last tls_refresh(), or
+ * NULL if they could. t may be NULL. The string is valid until the next
+ * tls_refresh().
+ */
+const char *tls_reload_error(const struct tls *t);
 /* Would a client accept this side's certificate at that URL? Also true if the
  * URL has no host, or if the certificate is not from a file. */
 bool tls_is_for_url(const struct tls *t, const char *url);

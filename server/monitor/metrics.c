@@ -800,6 +800,11 @@ static void print_certificates(struct buffer *out, const struct tls *clients,
              "file that expires first. "
              "Labels: port, file.");
     print_each_file(out, clients, members, now_s, print_lifetime);
+    gauge(out, "pawl_tls_reload_failed",
+          "Whether the certificate, key, CA or revocation files of either port "
+          "cannot be loaded (1 or 0).",
+          tls_reload_error(clients) != NULL ||
+              tls_reload_error(members) != NULL);
 }
 
 void metrics_print(struct buffer *out, const struct metrics_sources *from)

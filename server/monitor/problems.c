@@ -508,6 +508,14 @@ static void check_expiry(struct health_check *c, raft_id id,
 static void check_certificates(struct health_check *c, raft_id id,
                                const stats *reported)
 {
+    if (reported->certificate_error[0] != '\0') {
+        add(c, SEVERITY(WARNING), "certificate", id,
+            TEXT("%s cannot reload its certificates: %s", name_of(c, id),
+                 reported->certificate_error),
+            "The member is still using the previous certificates, but it would "
+            "fail to start. Correct the file or its permissions before you "
+            "restart the member. It then loads the files automatically.");
+    }
     if (reported->uncertified_url[0] != '\0') {
         add(c, SEVERITY(WARNING), "certificate", id,
             TEXT("The certificate of %s is not valid for its advertised URL %s",

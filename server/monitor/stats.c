@@ -277,18 +277,22 @@ static void keep_most_urgent(void *context, const char *file,
 }
 
 /*
- * Adds the most urgent expiry of the certificates, and a URL that they do not
- * cover. tls may be NULL. If always is true, TLS is used also for URLs with
- * http://. response->time_ms must be set.
+ * Adds the most urgent expiry of the certificates, a failure to reload them,
+ * and a URL that they do not cover. tls may be NULL. If always is true, TLS is
+ * used also for URLs with http://. response->time_ms must be set.
  */
 static void add_certificates(const struct tls *tls, bool always,
-                             char *const *urls, size_t n,
+                             char *const *urls, size_t n, struct arena *arena,
                              Pawl__V1__StatsResponse *response)
 {
     if (tls == NULL) {
         return;
     }
     tls_each_expiry(tls, response->time_ms / 1000, keep_most_urgent, response);
+    if (tls_reload_error(tls) != NULL) {
+        response->certificate_error =
+            arena_printf(arena, "%s", tls_reload_error(tls));
+    }
     for (size_t i = 0; i < n; i++) {
         if ((always || url_uses_tls(urls[i])) &&
             !tls_is_for_url(tls, urls[i])) {
@@ -375,10 +379,10 @@ static void add_condition(const struct member_stats *stats, struct arena *arena,
     if (s->parts->peers != NULL) {
         add_links(stats, arena, response);
         add_certificates(ports->client_tls, false, self->client_urls,
-                         self->n_client_urls, response);
+                         self->n_client_urls, arena, response);
         /* Members use TLS with each other, even with http:// URLs. */
         add_certificates(peers_tls(s->parts->peers), true, self->peer_urls,
-                         self->n_peer_urls, response);
+                         self->n_peer_urls, arena, response);
     }
 }
 

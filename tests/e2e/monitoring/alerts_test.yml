@@ -188,6 +188,7 @@ tests:
       - {series: 'etcd_server_has_leader{job="pawl", instance="a"}', values: '1x18 0 1 0x10'}
       - {series: 'etcd_server_leader_changes_seen_total{job="pawl", instance="a"}', values: '1x9 3x10 4+1x20'}
       - {series: 'pawl_member_lag_entries{job="pawl", instance="a", member="b2"}', values: '9000x20 11000x10'}
+      - {series: 'pawl_tls_reload_failed{job="pawl", instance="a"}', values: '0x15 1 1 1 1 0 1x10'}
       - {series: 'pawl_cluster_id_mismatch{job="pawl", instance="a"}', values: '0x20 1x10'}
       - {series: 'pawl_data_memory_bytes{job="pawl", instance="a"}', values: '89x20 91x10'}
       - {series: 'pawl_data_memory_quota_bytes{job="pawl", instance="a"}', values: '100x31'}
@@ -234,6 +235,15 @@ tests:
             exp_annotations:
               summary: "Member b2 lags by 11k entries"
               description: "The member is down, or cannot keep up with the leader."
+      - eval_time: 19m
+        alertname: PawlCertificateReloadFailed
+      - eval_time: 30m
+        alertname: PawlCertificateReloadFailed
+        exp_alerts:
+          - exp_labels: {job: pawl, instance: a, severity: warning}
+            exp_annotations:
+              summary: "a cannot reload its certificates"
+              description: "The member is still using the previous certificates, but it would fail to start. Run `pawlctl doctor` to find the file and the error."
       - eval_time: 19m
         alertname: PawlClusterIDMismatch
       - eval_time: 30m

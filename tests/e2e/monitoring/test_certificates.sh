@@ -35,7 +35,9 @@ n_warnings() { grep -c 'server.crt: the certificate expires' "$dir/one.log"; }
 
 mkdir other && (cd other && pawlctl cert ca >>"$dir/certificates.log") || exit
 set_validity server ca now "1 day" && trust ca.crt || exit
-member_flags+=(--trusted-ca-file "$PWD/bundle.crt")
+pawlctl cert server 127.0.0.1 --out peer >>"$dir/certificates.log" || exit
+member_flags+=(--trusted-ca-file "$PWD/bundle.crt" --peer-trusted-ca-file "$PWD/ca.crt"
+    --peer-cert-file "$PWD/peer.crt" --peer-key-file "$PWD/peer.key")
 cluster_up pawld one
 
 # ---- a certificate that lasts a day, and one that lasts a year -------------------
@@ -71,3 +73,14 @@ reports "a short-lived certificate hides no CA" 'warning: .*bundle.crt on one ex
     PawlCertificateExpiresSoon
 trust ca.crt
 reports "the CA was removed" ''
+
+# ---- files that cannot be loaded -------------------------------------------------
+
+for name in server peer; do
+    mv $name.key right.key && cp app.key $name.key
+    reports "$name.key does not match" "warning: one cannot reload .*/$name.key: the private key does not match .*" \
+        PawlCertificateReloadFailed
+    check_metric pawl_tls_reload_failed 'v == 1'
+    mv right.key $name.key
+    reports "$name.key is right again" ''
+done

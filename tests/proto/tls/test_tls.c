@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "proto/tls/cert.h"
@@ -476,6 +477,31 @@ TEST(new_connections_use_changed_files_once_they_are_complete)
     remove_file(key);
     cert_release(&old);
     cert_release(&new);
+}
+
+/* A file that has become unreadable would otherwise go unnoticed until the next
+ * start. Root can read any file, so the test observes the attempt. */
+TEST(files_are_read_again_when_their_permissions_change, .runs = 3)
+{
+    struct cert a = new_identity("a");
+    char *cert = write_file(a.certificate), *key = write_file(a.key);
+    struct tls *t =
+        new_tls(&(struct tls_config){.cert_file = cert, .key_file = key});
+    int change = geteuid() == 0 ? _i : 0; /* only root may give a file away */
+
+    ck_assert(tls_refresh(t));
+    tls_read_files(t);
+    ck_assert(!tls_refresh(t));
+    ck_assert_int_eq(change == 0   ? chmod(key, 0400)
+                     : change == 1 ? chown(key, 1, (gid_t)-1)
+                                   : chown(key, (uid_t)-1, 1),
+                     0);
+    tls_read_files(t);
+    ck_assert(tls_refresh(t));
+    tls_context_free(t);
+    remove_file(cert);
+    remove_file(key);
+    cert_release(&a);
 }
 
 /* ---- expiry -------------------------------------------------------------- */
