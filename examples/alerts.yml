@@ -39,8 +39,11 @@ groups:
         annotations:
           summary: "The cluster cannot tolerate another failure"
           description: "At most a bare majority of the members is running. Start or replace the others."
+      # A rolling restart may change the leader once for each member, which does not count.
       - alert: PawlLeaderChanges
-        expr: increase(etcd_server_leader_changes_seen_total{job="pawl"}[15m]) > 4
+        expr: >-
+          increase(etcd_server_leader_changes_seen_total{job="pawl"}[15m])
+          > on (job) group_left 4 + sum by (job) (changes(process_start_time_seconds{job="pawl"}[15m]) > bool 0)
         labels:
           severity: warning
         annotations:
@@ -146,9 +149,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has reached its client connection limit"
           description: "Check for clients that leak connections, or raise --client-memory-bytes and the open file limit."
-      # The metric is 0 after a restart, so this looks at all values of a day.
+      # The metric is 0 after a restart, so this looks at all values of a day. If there is no backup
+      # among them, the age counts from the earliest start, so a new cluster has a day for its first one.
       - alert: PawlBackupIsOld
-        expr: time() - max by (job) (max_over_time(pawl_last_backup_timestamp_seconds{job="pawl"}[1d])) > 24 * 3600
+        expr: >-
+          time() - (max by (job) (max_over_time(pawl_last_backup_timestamp_seconds{job="pawl"}[1d])) > 0
+          or min by (job) (min_over_time(process_start_time_seconds{job="pawl"}[1d]))) > 24 * 3600
         for: 2h
         labels:
           severity: warning

@@ -47,6 +47,8 @@ tests:
     input_series:
       - series: 'pawl_last_backup_timestamp_seconds{job="pawl", instance="a"}'
         values: '0x11 3600x3 0x320'
+      - series: 'process_start_time_seconds{job="pawl", instance="a"}'
+        values: '0x15 4800x320'
     alert_rule_test:
       - eval_time: 26h30m
         alertname: PawlBackupIsOld
@@ -57,6 +59,33 @@ tests:
             exp_annotations:
               summary: "No backup has been saved for more than a day"
               description: "Check the job that runs `pawlctl snapshot save` for errors."
+  # A cluster starts after ten hours, and is restarted twice a day. It never saves a backup.
+  - interval: 5m
+    input_series:
+      - series: 'pawl_last_backup_timestamp_seconds{job="pawl", instance="a"}'
+        values: '_x120 0x431'
+      - series: 'process_start_time_seconds{job="pawl", instance="a"}'
+        values: '_x120 36000x143 79200x143 122400x143'
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PawlBackupIsOld", alertstate="firing"})
+        eval_time: 35h50m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="PawlBackupIsOld", alertstate="firing"})
+        eval_time: 36h10m
+        exp_samples: [{value: 1}]
+  # Whichever member leads keeps crashing. Only one restart of each member is excused.
+  - interval: 1m
+    input_series:
+      - {series: 'etcd_server_leader_changes_seen_total{job="pawl", instance="a"}', values: '1x20 2+1x10'}
+      - {series: 'process_start_time_seconds{job="pawl", instance="a"}', values: '0x31'}
+      - {series: 'process_start_time_seconds{job="pawl", instance="b"}', values: '0x20 1260+60x10'}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="PawlLeaderChanges"})
+        eval_time: 24m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="PawlLeaderChanges"})
+        eval_time: 26m
+        exp_samples: [{value: 1}]
   # a has lost its links to b, which runs, and to c, which does not. Later its round
   # trips to b are slow.
   - interval: 1m
@@ -187,6 +216,7 @@ tests:
       - {series: 'up{job="pawl", instance="a"}', values: '1x17 0 0 1 0x10'}
       - {series: 'etcd_server_has_leader{job="pawl", instance="a"}', values: '1x18 0 1 0x10'}
       - {series: 'etcd_server_leader_changes_seen_total{job="pawl", instance="a"}', values: '1x9 3x10 4+1x20'}
+      - {series: 'process_start_time_seconds{job="pawl", instance="a"}', values: '0x40'}
       - {series: 'pawl_member_lag_entries{job="pawl", instance="a", member="b2"}', values: '9000x20 11000x10'}
       - {series: 'pawl_tls_reload_failed{job="pawl", instance="a"}', values: '0x15 1 1 1 1 0 1x10'}
       - {series: 'pawl_cluster_id_mismatch{job="pawl", instance="a"}', values: '0x20 1x10'}
