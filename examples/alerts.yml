@@ -108,14 +108,24 @@ groups:
         annotations:
           summary: "The disk on {{ $labels.instance }} is slow"
           description: "The 99th percentile of the fsync latency is {{ $value | humanizeDuration }}. This disk delays writes and elections whenever the member is needed for a quorum."
+      # An fsync that never ends adds nothing to the histogram above.
+      - alert: PawlDiskStalled
+        expr: pawl_disk_stalled{job="pawl"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} cannot use its disk"
+          description: "A disk operation is not completing, or the data files were deleted or moved. Run `pawlctl doctor` before you restart this member."
+      # The leader reports this, so it also covers a member that is no longer a target.
       - alert: PawlMemberLags
-        expr: pawl_member_lag_entries{job="pawl"} > 10000
+        expr: pawl_member_lag_seconds{job="pawl"} > 5
         for: 5m
         labels:
           severity: warning
         annotations:
-          summary: "Member {{ $labels.member }} lags by {{ $value | humanize }} entries"
-          description: "The member is down, or cannot keep up with the leader."
+          summary: "Member {{ $labels.member }} lags by {{ $value | humanizeDuration }}"
+          description: "The member is down, has a stalled disk, or cannot keep up with the leader. It may be unable to help form a quorum. Run `pawlctl doctor`."
       - alert: PawlClusterIDMismatch
         expr: pawl_cluster_id_mismatch{job="pawl"} == 1
         for: 1m

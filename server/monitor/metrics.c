@@ -307,8 +307,9 @@ static void print_store(struct buffer *out, const struct service *s)
           "Free space on the data directory's file system, in bytes.",
           (double)space_free_bytes(s->parts->space));
     gauge(out, "pawl_disk_stalled",
-          "Whether a disk operation is stalled (1 or 0).",
-          node_disk_is_stalled(s->node));
+          "Whether a disk operation is stalled, or the data files were deleted "
+          "or moved (1 or 0).",
+          node_disk_fault(s->node) != NULL);
 }
 
 struct served {

@@ -1,6 +1,7 @@
 /*
  * problems.c - the checks of a cluster. docs/doctor.md lists them, with their
- * limits; examples/alerts.yml has the same limits for Prometheus.
+ * limits, and names the rules of examples/alerts.yml that report the same
+ * faults.
  */
 #include "server/monitor/problems.h"
 

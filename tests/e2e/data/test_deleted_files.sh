@@ -2,6 +2,7 @@
 # test_deleted_files.sh - the files of running members are deleted, moved or replaced.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
+. tests/e2e/lib/alerts.bash
 test_begin
 
 member_flags+=(--heartbeat-interval 30 --election-timeout 250)
@@ -23,6 +24,7 @@ check "a write is rejected" fails_with "deleted or moved" pawlctl put refused 1 
 check "a read works" value_is first 1
 check "the log names the file and the command" logged one "one.data/member/raft.db was .*snapshot save"
 check "doctor reports it" fails_with "files of one were deleted" ctl doctor
+check "so does an alert" until_true alert_fires one PawlDiskStalled
 check "a backup works" backup_has one "1 key"
 check "it creates no data directory" test ! -e "$dir/one.data"
 member_stop "$dir" one

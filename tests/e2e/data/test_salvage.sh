@@ -2,6 +2,7 @@
 # test_salvage.sh - corruption that no member can repair (F2): what the operator sees and does.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
+. tests/e2e/lib/alerts.bash
 test_begin
 
 restore() { "$build/pawld" --name one --data-dir "$dir/$1" --restore-from "${@:2}"; }
@@ -34,6 +35,7 @@ for i in 1 2 3; do
     member_restart "$dir" "n$i"
 done
 check "doctor names the command" until_true prints pawl-salvage ctl doctor --command-timeout 1s
+check "an alert fires" until_true alert_fires "n1 n2 n3" PawlNoLeader
 check "a call without a source prints the usage" fails_with --output salvage out
 check "a running member is rejected" prints 'another pawld' salvage out "$dir/n1.data"
 cluster_stop "$dir"

@@ -18,9 +18,13 @@ write_rules() { # TIME
 
 # alerts_are TARGETS ALERT...: exactly these alerts fire if the metrics keep their current values for
 # 15 minutes. TARGETS has the names of the members that Prometheus scrapes, separated by spaces.
-alerts_are() {
+alerts_are() { matching_alerts_are '.*' "$@"; }
+# alert_fires TARGETS ALERT: the same, but other alerts may fire too.
+alert_fires() { matching_alerts_are "$2" "$@"; }
+
+matching_alerts_are() { # PATTERN TARGETS ALERT...
     local alert targets
-    read -ra targets <<<"$1"
+    read -ra targets <<<"$2"
     write_rules "$EPOCHSECONDS"
     cat >"$dir/alerts_test.yml" <<END
 rule_files: [alerts.yml]
@@ -29,10 +33,10 @@ tests:
     input_series:
 $(scrape "${targets[@]}" | sed -E "/^grpc/d; s/(.*) (.*)/      - {series: '\1', values: '\2+0x15'}/")
     promql_expr_test:
-      - expr: group by (alertname) (ALERTS{alertstate="firing"})
+      - expr: group by (alertname) (ALERTS{alertstate="firing", alertname=~"$1"})
         eval_time: 15m
         exp_samples:
-$(for alert in "${@:2}"; do echo "          - {labels: '{alertname=\"$alert\"}', value: 1}"; done)
+$(for alert in "${@:3}"; do echo "          - {labels: '{alertname=\"$alert\"}', value: 1}"; done)
 END
     capture promtool test rules "$dir/alerts_test.yml"
 }

@@ -217,7 +217,8 @@ tests:
       - {series: 'etcd_server_has_leader{job="pawl", instance="a"}', values: '1x18 0 1 0x10'}
       - {series: 'etcd_server_leader_changes_seen_total{job="pawl", instance="a"}', values: '1x9 3x10 4+1x20'}
       - {series: 'process_start_time_seconds{job="pawl", instance="a"}', values: '0x40'}
-      - {series: 'pawl_member_lag_entries{job="pawl", instance="a", member="b2"}', values: '9000x20 11000x10'}
+      - {series: 'pawl_member_lag_seconds{job="pawl", instance="a", member="b2"}', values: '5x14 60+60x4 0 6x10'}
+      - {series: 'pawl_disk_stalled{job="pawl", instance="a"}', values: '0x18 1 0 1x10'}
       - {series: 'pawl_tls_reload_failed{job="pawl", instance="a"}', values: '0x15 1 1 1 1 0 1x10'}
       - {series: 'pawl_cluster_id_mismatch{job="pawl", instance="a"}', values: '0x20 1x10'}
       - {series: 'pawl_data_memory_bytes{job="pawl", instance="a"}', values: '89x20 91x10'}
@@ -257,14 +258,23 @@ tests:
               summary: "a saw 15 leader changes in 15 minutes"
               description: "The members log the reason for each election. See 'The leader has changed' in docs/monitoring.md."
       - eval_time: 19m
+        alertname: PawlDiskStalled
+      - eval_time: 30m
+        alertname: PawlDiskStalled
+        exp_alerts:
+          - exp_labels: {job: pawl, instance: a, severity: critical}
+            exp_annotations:
+              summary: "a cannot use its disk"
+              description: "A disk operation is not completing, or the data files were deleted or moved. Run `pawlctl doctor` before you restart this member."
+      - eval_time: 19m
         alertname: PawlMemberLags
       - eval_time: 30m
         alertname: PawlMemberLags
         exp_alerts:
           - exp_labels: {job: pawl, instance: a, member: b2, severity: warning}
             exp_annotations:
-              summary: "Member b2 lags by 11k entries"
-              description: "The member is down, or cannot keep up with the leader."
+              summary: "Member b2 lags by 6s"
+              description: "The member is down, has a stalled disk, or cannot keep up with the leader. It may be unable to help form a quorum. Run `pawlctl doctor`."
       - eval_time: 19m
         alertname: PawlCertificateReloadFailed
       - eval_time: 30m

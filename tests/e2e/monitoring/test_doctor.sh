@@ -6,6 +6,7 @@
 # ETCD says which etcd to run.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
+. tests/e2e/lib/alerts.bash
 test_begin
 
 # reports STATUS FILTER [FLAG...]: doctor exits with STATUS ("*": any), and jq's
@@ -23,6 +24,9 @@ finds() {
         "any(.problems[]; .severity == \"$1\" and .check == \"$2\" and
             (.title | test(\"$3\")) and .advice != \"\")" "${@:4}"
 }
+
+# raises ALERT [TARGETS]: the fault that doctor has just found also raises this alert.
+raises() { check "it raises $1" until_true alert_fires "${2:-n1 n2 n3}" "$1"; }
 
 finds_only() { # STATUS CHECKS [FLAG...]
     check "exit code $1 with only: $2" until_true reports "$1" \
@@ -129,6 +133,8 @@ stall_syncs n2 1
 delay_syncs n2 0
 writes=yes finds error disk 'n2 is stalled'
 writes=yes finds warning lag 'n2 lags by'
+raises PawlDiskStalled
+raises PawlMemberLags
 stall_syncs n2 0
 writes=yes fixes 'a working disk' 'disk|lag'
 
@@ -142,6 +148,7 @@ finds warning memory 'nearly reached --quota-memory-bytes on n3'
 restart_only_with n3 --quota-backend-bytes=900000 --quota-memory-bytes=900000
 finds error space 'n3 is out of space'
 finds error memory 'has reached --quota-memory-bytes on n3'
+raises PawlMemoryNearlyFull
 restart_only_with n3 --quota-backend-bytes=2000000 --quota-memory-bytes=2000000
 fixes 'raising the quotas' 'space|memory'
 restart_only_with n3 --quota-backend-bytes=900000 --quota-memory-bytes=900000
@@ -243,6 +250,8 @@ restart_only_with n2
 head -c 32 /dev/urandom | base64 >"$dir/secret"
 restart_only_with n1 "--cluster-secret-file=$dir/secret" # now the others reject it
 finds_only 9 'redundancy secret quorum backup'
+raises PawlMemberLags
+raises PawlNoLeader
 restart_only_with n2 "--cluster-secret-file=$dir/secret"
 restart_only_with n3 "--cluster-secret-file=$dir/secret" "--listen-peer-urls=http://0.0.0.0:$(sed 's/.*://' "$dir/members")"
 fixes 'one secret for all' 'secret|ports'
@@ -302,6 +311,7 @@ END
     finds warning space 'small is nearly full'
     cat /dev/zero >>"$disk/other" 2>/dev/null
     finds error space 'small is out of space'
+    raises PawlDatabaseNearlyFull small
     rm "$disk/other"
     fixes 'freeing space' space
     touch "$disk"/other{1..200} 2>/dev/null

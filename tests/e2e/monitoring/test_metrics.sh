@@ -78,6 +78,7 @@ delay_syncs one 0
 stall_syncs one 1
 call kv/put '{"key":"YQ=="}' &
 check_metric pawl_disk_stalled 'v == 1'
+check "an alert reports the stalled disk of a single member" until_true alert_fires one PawlDiskStalled
 stall_syncs one 0
 check_metric pawl_disk_stalled 'v == 0'
 
@@ -145,6 +146,10 @@ at n2 check_metric pawl_fenced_writes_rejected_total 'v == 1'
 until_true is_healthy # n1 has applied the entry too
 check_metric pawl_fenced_writes_rejected_total 'v == 0'
 
+member_stop "$dir" n3
+check "an alert reports a dead voter that is not a target, although nothing is written" \
+    until_true alerts_are "n1 n2 replica" PawlMemberLags
+restart n3
 check_metric "pawl_member_lag_entries{member=\"$n3\"}" 'v == 0'
 check_metric "pawl_member_lag_seconds{member=\"$n3\"}" 'v == 0'
 # The lag of a member that is down is based on its last periodic report.
@@ -162,7 +167,8 @@ check_metric "pawl_member_lag_entries{member=\"$n3\"}" 'v == 3'
 check_metric "pawl_member_lag_seconds{member=\"$n3\"}" 'v >= 1 && v < 120'
 check_metric "etcd_network_active_peers{Local=\"$n1\",Remote=\"$n3\"}" 'v == 0'
 check_metric "etcd_network_peer_sent_failures_total{To=\"$n3\"}" "v > $failures_before"
-check "two alerts report a voter that is down" until_true alerts_are "$all" PawlMemberDown PawlQuorumAtRisk
+check "three alerts report a voter that is down" \
+    until_true alerts_are "$all" PawlMemberDown PawlQuorumAtRisk PawlMemberLags
 restart n3 --quota-backend-bytes 900000
 check "an alert reports a full voter" until_true alerts_are "$all" PawlDatabaseNearlyFull
 
