@@ -7,8 +7,6 @@
 #include <string.h>
 
 #include "proto/rpc/server.h"
-#include "proto/tls/cert.h"
-#include "proto/tls/tls.h"
 #include "server/state/access.h"
 #include "tests/server/fixture/users.h"
 #include "tests/suite.h"
@@ -416,70 +414,8 @@ TEST(everything_is_permitted_while_authentication_is_off,
     ck_assert_str_eq(x.text, "");
 }
 
-/* The server and its client present the same certificate, that of anna, which
- * is its own CA. */
-static struct tls *new_tls_of_anna(void)
-{
-    static const char *const host = "127.0.0.1";
-    const struct cert_request request = {
-        .uses = CERT_SERVER | CERT_CLIENT,
-        .common_name = "anna",
-        .hosts = &host,
-        .n_hosts = 1,
-        .valid_s = 3600,
-    };
-    char ca_file[300];
-    struct tls_config config = {.check = TLS_CHECK_CA, .ca_file = ca_file};
-    struct tls *new;
-    FILE *f;
-    struct cert c;
-    char *error = NULL;
-
-    ck_assert_msg(cert_create(&request, NULL, &c, &error), "%s", error);
-    snprintf(ca_file, sizeof(ca_file), "%s/ca.crt", suite_directory());
-    f = fopen(ca_file, "w");
-    ck_assert_ptr_nonnull(f);
-    ck_assert_int_ge(fputs(c.certificate, f), 0);
-    ck_assert_int_eq(fclose(f), 0);
-    config.cert = c.certificate;
-    config.key = c.key;
-    new = tls_context_new(&config, &error);
-    ck_assert_msg(new != NULL, "%s", error);
-    cert_release(&c);
-    return new;
-}
-
-static struct tls *tls;
-
-/* The client uses another port, with TLS. */
-static void setup_with_tls(void)
-{
-    struct rpc_channel_config channel = {
-        .connect_timeout_ms = 5000,
-        .address = one_node.address,
-    };
-    int port;
-
-    users_setup();
-    tls = new_tls_of_anna();
-    channel.tls = tls;
-    rpc_limits_defaults(&channel.limits);
-    rpc_server_use_tls(one_node.server, tls);
-    ck_assert_int_eq(rpc_server_listen(one_node.server, "127.0.0.1:0", &port),
-                     0);
-    snprintf(one_node.address, sizeof(one_node.address), "127.0.0.1:%d", port);
-    rpc_channel_free(one_node.channel);
-    one_node.channel = rpc_channel_new(one_node.loop, &channel);
-}
-
-static void teardown_with_tls(void)
-{
-    one_node_teardown();
-    tls_context_free(tls);
-}
-
 TEST(certificate_names_the_user_of_a_request_without_token,
-     .setup = setup_with_tls, .teardown = teardown_with_tls)
+     .setup = users_setup_with_tls, .teardown = users_teardown_with_tls)
 {
     static const struct row with_certificate[] = {
         {KV "Put", NULL, "{\"key\":<a/1>}", NULL},
