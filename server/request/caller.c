@@ -62,12 +62,34 @@ const char *caller_certificate_user(const struct service *s,
     return rpc_call_tls_name(c);
 }
 
+/*
+ * A certificate does not depend on its user's password, so an open call that it
+ * has identified follows the auth revision. The call keeps its old revision,
+ * and thus becomes invalid, if the user was deleted and created again. This
+ * member may never have seen the user missing, for example if a snapshot has
+ * brought both changes.
+ */
+static void refresh_certificate_user(struct caller *caller,
+                                     const struct auth *a)
+{
+    const struct auth_user *u;
+
+    if (caller->metadata.has_token || caller->who.user == NULL) {
+        return;
+    }
+    u = auth_find_user(a, caller->who.user);
+    if (u != NULL && u->created <= caller->who.revision) {
+        caller->who.revision = auth_revision(a);
+    }
+}
+
 /* A token takes precedence over the client's certificate (AUT3). */
 struct caller *caller_identify(struct rpc_call *c)
 {
     struct caller *caller = caller_of(c);
     const char *name;
 
+    refresh_certificate_user(caller, service_auth(c));
     if (caller->is_identified || !auth_is_enabled(service_auth(c))) {
         return caller;
     }
@@ -129,7 +151,10 @@ enum status caller_may_read(struct rpc_call *c, struct slice key,
 
 bool caller_has_old_login(struct rpc_call *c)
 {
-    return auth_check_user(service_auth(c), caller_of(c)->who) ==
+    struct caller *caller = caller_of(c);
+
+    refresh_certificate_user(caller, service_auth(c));
+    return auth_check_user(service_auth(c), caller->who) ==
            ST_AUTH_OLD_REVISION;
 }
 

@@ -18,7 +18,8 @@ struct caller {
      * authentication is on; otherwise credentials are ignored.
      */
     bool is_identified;
-    /* The user, and the auth revision of the credentials. */
+    /* The user, and the auth revision of the credentials. For a certificate,
+     * the functions below keep the revision up to date. */
     struct auth_subject who;
     enum status identity; /* why the token is invalid; or ST_OK */
     /* The token was found invalid, and the state's signing key at that time. */
@@ -49,8 +50,9 @@ enum status caller_permits(struct rpc_call *c);
 /* Checks whether the user may read these keys, as auth_check() does. */
 enum status caller_may_read(struct rpc_call *c, struct slice key,
                             struct slice range_end);
-/* Returns true if the password of the call's user has been set since the user
- * logged in. It is false for a call without a user. */
+/* Returns true if the call's user was created after the call was identified, or
+ * if the call has a token that is older than the user's password. It is false
+ * for a call without a user. */
 bool caller_has_old_login(struct rpc_call *c);
 /* Checks whether the token of the call is still valid. The call keeps its user
  * in either case. */
