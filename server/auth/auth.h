@@ -40,9 +40,9 @@ struct auth_subject {
     const char *user; /* borrowed */
     /*
      * The auth revision at which the user was identified: auth_revision() when
-     * the password was checked; for a client certificate, the current revision.
-     * A later change of the password, or a user who was deleted and created
-     * again, makes the subject invalid.
+     * the password was checked; for a client certificate, the current revision,
+     * or UINT64_MAX in a command. A later change of the password, or a user who
+     * was deleted and created again, makes the subject invalid.
      */
     uint64_t revision;
 };

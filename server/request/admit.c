@@ -125,7 +125,12 @@ static bool add_metadata(struct rpc_call *c, Pawl__Command__V1__Command *cmd)
     }
     if (who.user != NULL) {
         cmd->user = (char *)(uintptr_t)who.user; /* never modified */
-        cmd->auth_revision = who.revision;
+        /*
+         * A new password may precede the command in the log, and must not
+         * reject a certificate. The command therefore counts as a request that
+         * arrives when it is applied, and needs the permissions of that moment.
+         */
+        cmd->auth_revision = md->has_token ? who.revision : UINT64_MAX;
     }
     return true;
 }

@@ -4,6 +4,7 @@
  */
 #include <string.h>
 
+#include "server/node/internal.h"
 #include "server/state/lock.h"
 #include "tests/server/fixture/users.h"
 #include "tests/suite.h"
@@ -14,6 +15,7 @@
 #define WATCH "/etcdserverpb.Watch/Watch"
 #define WATCH_A "{\"create_request\":{\"key\":<a/>,\"range_end\":<a0>}}"
 #define KEEP_ALIVE "/etcdserverpb.Lease/LeaseKeepAlive"
+#define PUT "/etcdserverpb.KV/Put"
 #define ACQUIRE "/pawl.v1.Lock/Acquire"
 
 #define SET_PASSWORD                                                           \
@@ -186,6 +188,54 @@ TEST(user_that_is_created_again_between_two_checks_inherits_no_call)
     users_apply("{\"auth\":{\"enable\":{\"token_key\":<key>}}}");
     expect_cut_off(OLD_REVISION);
     expect_ended_with(&subscription, OLD_REVISION);
+}
+
+/* ---- commands ------------------------------------------------------------ */
+
+static const struct {
+    const char *change, *user, *method, *request, *error;
+} in_flight[] = {
+    {SET_PASSWORD, NULL, PUT, "{\"key\":<a/1>}", ""},
+    {SET_PASSWORD, NULL, ACQUIRE, "{\"name\":<a/lock>,\"lease\":11}", ""},
+    {SET_PASSWORD, "anna", PUT, "{\"key\":<a/1>}", OLD_REVISION},
+    {DELETE_USER, NULL, PUT, "{\"key\":<a/1>}", DENIED},
+    {REVOKE_ROLE, NULL, PUT, "{\"key\":<a/1>}", DENIED},
+};
+
+/* The request is authorized before the change is applied, and follows it in the
+ * log. */
+TEST(command_of_a_certificate_needs_permissions_but_no_password,
+     .runs = ARRAY_LENGTH(in_flight))
+{
+    static struct call x;
+    struct fake_write change;
+
+    one_node.disk_hangs = true;
+    users_propose(&change, in_flight[_i].change);
+    users_start(&x, in_flight[_i].method, in_flight[_i].user,
+                in_flight[_i].request);
+    one_node_until(node_pending_proposals(one_node.node) == 2);
+    one_node.disk_hangs = false;
+    expect_ended_with(&x, in_flight[_i].error);
+    ck_assert((x.code == GRPC_OK) == (in_flight[_i].error[0] == '\0'));
+}
+
+/* The state machine accepts the command for the new user. */
+TEST(lock_request_in_flight_does_not_wait_for_a_user_that_is_created_again)
+{
+    struct fake_write deletion, creation, grant;
+
+    users_apply("{\"lock_acquire\":{\"name\":<a/lock>,\"lease\":12}}");
+    one_node.disk_hangs = true;
+    users_propose(&deletion, DELETE_USER);
+    users_propose(&creation, ADD_USER);
+    users_propose(&grant, GRANT_ROLE);
+    users_start(&waiter, ACQUIRE, NULL, "{\"name\":<a/lock>,\"lease\":11}");
+    one_node_until(node_pending_proposals(one_node.node) == 4);
+    one_node.disk_hangs = false;
+    expect_ended_with(&waiter, DENIED);
+    one_node_until(node_pending_proposals(one_node.node) == 0);
+    ck_assert_uint_eq(count_queued(), 1);
 }
 
 int main(void)
