@@ -226,9 +226,9 @@ static void ping_idle_calls(struct api *api)
 
 void api_flush_warnings(struct api *api, uint64_t now_ms)
 {
-    slowlog_flush(&api->authorizer.invalid_tokens, now_ms);
-    slowlog_flush(&api->authorizer.ignored_certificates, now_ms);
-    slowlog_flush(&api->logins.wrong_passwords, now_ms);
+    warnlimit_flush(&api->authorizer.invalid_tokens, now_ms);
+    warnlimit_flush(&api->authorizer.ignored_certificates, now_ms);
+    warnlimit_flush(&api->logins.wrong_passwords, now_ms);
 }
 
 void api_tick(struct api *api)

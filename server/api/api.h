@@ -73,7 +73,7 @@ void api_serve(struct api *api, struct rpc_server *server);
 bool api_iteration(struct api *api);
 /* Call this after each node_tick(). */
 void api_tick(struct api *api);
-/* Calls slowlog_flush() for the warnings about wrong credentials. */
+/* Calls warnlimit_flush() for the warnings about wrong credentials. */
 void api_flush_warnings(struct api *api, uint64_t now_ms);
 
 #endif

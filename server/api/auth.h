@@ -24,7 +24,7 @@ struct logins {
     uint64_t renewal_due_ms;
     struct service *service;
     struct passwords *passwords;
-    struct slowlog wrong_passwords;
+    struct warnlimit wrong_passwords;
 };
 
 extern const struct method_table auth_service;

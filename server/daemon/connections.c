@@ -219,14 +219,14 @@ void connections_warn(struct rejections *r, const char *subject,
     struct rejection *line = find_rejection(r, subject, now_ms);
 
     if (line != NULL) {
-        slowlog_add(&line->log, now_ms, 0, "%s", text);
+        warnlimit_add(&line->log, now_ms, 0, "%s", text);
     }
 }
 
 void connections_flush(struct rejections *r, uint64_t now_ms)
 {
     for (size_t i = 0; i < REJECTIONS_MAX; i++) {
-        slowlog_flush(&r->lines[i].log, now_ms);
+        warnlimit_flush(&r->lines[i].log, now_ms);
     }
 }
 

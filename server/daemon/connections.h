@@ -7,7 +7,7 @@
 #define PAWL_CONNECTIONS_H
 
 #include "proto/rpc/rpc.h"
-#include "server/base/slowlog.h"
+#include "server/base/warnlimit.h"
 
 /*
  * Set limits->connections_max. Each port gets a share of the open file limit,
@@ -62,7 +62,7 @@ bool connections_report_streams(struct connections_report *r,
 struct rejections {
     struct rejection {
         char subject[160];
-        struct slowlog log;
+        struct warnlimit log;
     } lines[REJECTIONS_MAX];
 };
 
@@ -70,7 +70,7 @@ struct rejections {
  * REJECTIONS_MAX subjects. */
 void connections_warn(struct rejections *r, const char *subject,
                       uint64_t now_ms, const char *text);
-/* Calls slowlog_flush() for each subject. */
+/* Calls warnlimit_flush() for each subject. */
 void connections_flush(struct rejections *r, uint64_t now_ms);
 
 /* The callback for rpc_server_on_rejected(), whose context is a struct

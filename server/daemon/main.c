@@ -29,9 +29,9 @@
 #include "server/base/notifier.h"
 #include "server/base/owner.h"
 #include "server/base/ram.h"
-#include "server/base/slowlog.h"
 #include "server/base/sqlitehooks.h"
 #include "server/base/version.h"
+#include "server/base/warnlimit.h"
 #include "server/base/worker.h"
 #include "server/daemon/connections.h"
 #include "server/daemon/crash.h"
@@ -127,7 +127,7 @@ struct pawld {
      * The recent log lines about clients that have used up their memory share.
      */
     struct rejections memory_reports;
-    struct slowlog slow_requests;
+    struct warnlimit slow_requests;
     struct ram_plan bounds;
     /* The mode of Unix sockets: what the inherited umask allows. */
     mode_t socket_mode;
@@ -302,7 +302,7 @@ static void warn_if_container_is_unreachable(const struct options *o)
 static void on_over_share(void *context, const char *client, const char *text)
 {
     struct pawld *p = context;
-    char line[SLOWLOG_TEXT_BYTES];
+    char line[WARNLIMIT_TEXT_BYTES];
 
     snprintf(line, sizeof(line),
              "rejecting requests from %s, which has exceeded its per-client "
@@ -318,7 +318,7 @@ static void on_slow(void *context, const struct rpc_call *c,
 {
     struct pawld *p = context;
 
-    slowlog_add(
+    warnlimit_add(
         &p->slow_requests, clock_ms(), took_ms,
         "slow request: %s from %s (%zu bytes) took %" PRIu64
         " ms and returned %s; --warning-unary-request-duration is %" PRIu64
@@ -803,7 +803,7 @@ static void flush_warnings(struct pawld *p, uint64_t now_ms)
     api_flush_warnings(p->daemon->api, now_ms);
     logthread_flush_warnings(p->daemon->logthread, now_ms);
     statethread_flush_warnings(p->daemon->statethread, now_ms);
-    slowlog_flush(&p->slow_requests, now_ms);
+    warnlimit_flush(&p->slow_requests, now_ms);
     connections_flush(&p->rejected, now_ms);
     connections_flush(&p->memory_reports, now_ms);
 }
@@ -854,7 +854,7 @@ static void run(struct pawld *p)
         }
         event_base_loop(p->base, EVLOOP_ONCE | (more ? EVLOOP_NONBLOCK : 0));
     }
-    flush_warnings(p, SLOWLOG_AT_EXIT);
+    flush_warnings(p, WARNLIMIT_AT_EXIT);
     looptimer_free(tick);
     looptimer_free(scrub);
     looptimer_free(certificates);

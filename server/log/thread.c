@@ -13,7 +13,7 @@
 #include "proto/base/array.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
-#include "server/base/slowlog.h"
+#include "server/base/warnlimit.h"
 #include "server/base/worker.h"
 
 /*
@@ -60,7 +60,7 @@ struct logthread {
     uint64_t rate_bytes, rate_since_ms; /* entries written since that time */
     bool is_busy; /* the last rate was at least BUSY_BYTES_PER_MS */
     struct histogram write_times;
-    struct slowlog slow_writes;
+    struct warnlimit slow_writes;
     raft_index compact_to; /* 0: nothing to compact */
     struct raft_configuration compact_configuration;
 };
@@ -220,7 +220,7 @@ static void write_batches(struct logthread *t, size_t n, size_t bytes)
     save_metadata(t, n);
     record_growth(t, bytes);
     histogram_add(&t->write_times, clock_us() - start_us);
-    slowlog_check_sync(&t->slow_writes, "raft.db", start_us);
+    warnlimit_check_sync(&t->slow_writes, "raft.db", start_us);
 }
 
 static size_t bytes_of_entries(const struct raft_store_batch *b)
@@ -363,7 +363,7 @@ static bool run_background(void *context)
     uint64_t start_us = clock_us();
     bool more = background_step(t);
 
-    slowlog_check_sync(&t->slow_writes, "raft.db", start_us);
+    warnlimit_check_sync(&t->slow_writes, "raft.db", start_us);
     return more;
 }
 
@@ -491,5 +491,5 @@ void logthread_free(struct logthread *t)
 
 void logthread_flush_warnings(struct logthread *t, uint64_t now_ms)
 {
-    slowlog_flush(&t->slow_writes, now_ms);
+    warnlimit_flush(&t->slow_writes, now_ms);
 }

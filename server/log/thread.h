@@ -28,7 +28,7 @@
 
 struct logthread;
 
-/* Calls slowlog_flush() for the warnings about slow writes. Main thread. */
+/* Calls warnlimit_flush() for the warnings about slow writes. Main thread. */
 void logthread_flush_warnings(struct logthread *t, uint64_t now_ms);
 
 /*

@@ -25,7 +25,7 @@ struct authorizer {
     raft_index change_index;
     raft_term change_term;
     bool has_permissions; /* see has_permissions(); once true, it stays true */
-    struct slowlog invalid_tokens, ignored_certificates;
+    struct warnlimit invalid_tokens, ignored_certificates;
 };
 
 /* Intercepts all requests of s->server from now on. */

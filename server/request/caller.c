@@ -189,10 +189,10 @@ struct tokens_time caller_clock_for_tokens(const struct service *s)
     };
 }
 
-void caller_log_rejection(struct slowlog *l, const struct rpc_call *c,
+void caller_log_rejection(struct warnlimit *l, const struct rpc_call *c,
                           const char *reason)
 {
     l->interval_ms = REJECTED_LOG_MS;
-    slowlog_add(l, clock_ms(), 0, "client %s was rejected: %s",
-                rpc_call_peer(c), reason);
+    warnlimit_add(l, clock_ms(), 0, "client %s was rejected: %s",
+                  rpc_call_peer(c), reason);
 }

@@ -5,7 +5,7 @@
 #ifndef PAWL_CALLER_H
 #define PAWL_CALLER_H
 
-#include "server/base/slowlog.h"
+#include "server/base/warnlimit.h"
 #include "server/login/tokens.h"
 #include "server/node/read.h"
 #include "server/request/metadata.h"
@@ -64,7 +64,7 @@ void caller_keep_token_alive(struct rpc_call *c);
 struct tokens_time caller_clock_for_tokens(const struct service *s);
 
 /* Warns of wrong credentials, in at most one line a minute for each l. */
-void caller_log_rejection(struct slowlog *l, const struct rpc_call *c,
+void caller_log_rejection(struct warnlimit *l, const struct rpc_call *c,
                           const char *reason);
 
 #endif

@@ -11,8 +11,8 @@
 #include "proto/base/array.h"
 #include "server/base/lockwait.h"
 #include "server/base/logger.h"
-#include "server/base/slowlog.h"
 #include "server/base/stall.h"
+#include "server/base/warnlimit.h"
 #include "server/base/worker.h"
 #include "server/state/changeset.h"
 
@@ -25,7 +25,7 @@ struct statethread {
     raft_index persisted_index; /* the last index passed to on_persisted() */
     struct space *space;
     struct histogram write_times;
-    struct slowlog slow_writes;
+    struct warnlimit slow_writes;
     void (*on_corruption)(void *context); /* may be NULL */
     void *corruption_context;
     pthread_mutex_t mutex; /* guards stopping */
@@ -152,7 +152,7 @@ static void write_batch(struct statethread *t, size_t n)
     st = statedb_write(t->db, t->changes, n);
     check(t, st);
     histogram_add(&t->write_times, clock_us() - start_us);
-    slowlog_check_sync(&t->slow_writes, "state.db", start_us);
+    warnlimit_check_sync(&t->slow_writes, "state.db", start_us);
     if (is_transient(st) && !write_with_retries(t, n, st)) {
         log_line(LOG_WARN,
                  "%s; these changes will be replayed from the Raft log at the "
@@ -349,5 +349,5 @@ void statethread_free(struct statethread *t)
 
 void statethread_flush_warnings(struct statethread *t, uint64_t now_ms)
 {
-    slowlog_flush(&t->slow_writes, now_ms);
+    warnlimit_flush(&t->slow_writes, now_ms);
 }

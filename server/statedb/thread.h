@@ -16,7 +16,7 @@
 
 struct statethread;
 
-/* Calls slowlog_flush() for the warnings about slow writes. Main thread. */
+/* Calls warnlimit_flush() for the warnings about slow writes. Main thread. */
 void statethread_flush_warnings(struct statethread *t, uint64_t now_ms);
 
 /* The durations of the writes to state.db, each including its sync. */

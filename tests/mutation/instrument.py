@@ -17,7 +17,7 @@ MOVED_BOUNDARIES = {"<": "<=", "<=": "<", ">": ">=", ">=": ">"}
 # Calls such as waiter_free() are not in this list, because they also unlink or cancel things.
 IGNORED_CALLS = [
     r"ASSERT\w*|_Static_assert|abort|check_all(?=\(r\))",  # the last is that of raft/check.c
-    r"log_line|log_bad_credentials|caller_log_\w+|slowlog_\w+",
+    r"log_line|log_bad_credentials|caller_log_\w+|warnlimit_\w+",
     r"rpc_call_set_detail|arena_printf|histogram_add",
     r"__builtin_prefetch|va_\w+",
     r"free|raft_mem_free|mem_free_secret|url_list_free|\w+_free_unpacked",

@@ -7,12 +7,12 @@
 #include <inttypes.h>
 #include <stdio.h>
 
-#include "server/base/slowlog.h"
+#include "server/base/warnlimit.h"
 #include "server/node/internal.h"
 #include "server/node/lease.h"
 
 struct node_slow {
-    struct slowlog applies, pauses, lost_locks;
+    struct warnlimit applies, pauses, lost_locks;
     raft_index old_index; /* the end of the log when this process started */
     /* As of the last node_check_pause(). checked_ms is 0 before the first. */
     uint64_t checked_ms, cpu_ms;
@@ -36,11 +36,12 @@ void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
 
     if (n->config.slow_apply_ms > 0 && took_ms > n->config.slow_apply_ms) {
         n->stats.slow_applies++;
-        slowlog_add(&n->slow->applies, now_ms, took_ms,
-                    "slow apply: %s %" PRIu64 " took %" PRIu64
-                    " ms (--warning-apply-duration is %" PRIu64
-                    " ms); the request is large, or the machine is overloaded",
-                    what, number, took_ms, n->config.slow_apply_ms);
+        warnlimit_add(
+            &n->slow->applies, now_ms, took_ms,
+            "slow apply: %s %" PRIu64 " took %" PRIu64
+            " ms (--warning-apply-duration is %" PRIu64
+            " ms); the request is large, or the machine is overloaded",
+            what, number, took_ms, n->config.slow_apply_ms);
     }
 }
 
@@ -67,7 +68,7 @@ void node_check_pause(struct node *n)
 
     if (s->checked_ms != 0 && gap_ms > pause_limit_ms(n)) {
         n->stats.late_heartbeats += s->n_followers;
-        slowlog_add(
+        warnlimit_add(
             &s->pauses, node_now_ms(n), gap_ms,
             "slow %s: its event loop was delayed for %" PRIu64
             " ms, and used %" PRIu64 " ms of CPU time: %s",
@@ -95,11 +96,12 @@ static void log_lost_lock(struct node *n, const struct lock_loss *l)
     if (l->reason != NULL) {
         snprintf(cause, sizeof(cause), "it was \"%s\"", l->reason);
     }
-    slowlog_add(&n->slow->lost_locks, node_now_ms(n), 0,
-                "lock \"%s\" was lost by its holder (token %" PRId64
-                ", owner \"%s\", lease %" PRIx64 ", TTL %" PRId64 " s, %s): %s",
-                l->name, l->token, l->owner, (uint64_t)l->lease, l->ttl_s,
-                renewal, cause);
+    warnlimit_add(&n->slow->lost_locks, node_now_ms(n), 0,
+                  "lock \"%s\" was lost by its holder (token %" PRId64
+                  ", owner \"%s\", lease %" PRIx64 ", TTL %" PRId64
+                  " s, %s): %s",
+                  l->name, l->token, l->owner, (uint64_t)l->lease, l->ttl_s,
+                  renewal, cause);
 }
 
 /*
@@ -120,7 +122,7 @@ void node_log_lost_locks(struct node *n, raft_index index,
 
 void node_flush_warnings(struct node *n, uint64_t now_ms)
 {
-    slowlog_flush(&n->slow->applies, now_ms);
-    slowlog_flush(&n->slow->pauses, now_ms);
-    slowlog_flush(&n->slow->lost_locks, now_ms);
+    warnlimit_flush(&n->slow->applies, now_ms);
+    warnlimit_flush(&n->slow->pauses, now_ms);
+    warnlimit_flush(&n->slow->lost_locks, now_ms);
 }

@@ -14,7 +14,7 @@
  */
 void node_check_apply_time(struct node *n, uint64_t start_ms, const char *what,
                            uint64_t number);
-/* Calls slowlog_flush() for the node's warnings. */
+/* Calls warnlimit_flush() for the node's warnings. */
 void node_flush_warnings(struct node *n, uint64_t now_ms);
 
 /* ---- for the other parts of the node ------------------------------------- */

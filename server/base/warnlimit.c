@@ -1,7 +1,7 @@
 /*
- * slowlog.c - see slowlog.h.
+ * warnlimit.c - see warnlimit.h.
  */
-#include "server/base/slowlog.h"
+#include "server/base/warnlimit.h"
 
 #include <inttypes.h>
 #include <pthread.h>
@@ -11,20 +11,20 @@
 #include "proto/base/base.h"
 #include "server/base/logger.h"
 
-/* It guards every struct slowlog, because the main thread flushes those of the
- * threads that write to the disk. Such a thread may be idle, or may hang. */
+/* This guards every struct warnlimit, because the main thread flushes those of
+ * the threads that write to the disk, which may be idle or may hang. */
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 
-static void begin_interval(struct slowlog *l, uint64_t now_ms)
+static void begin_interval(struct warnlimit *l, uint64_t now_ms)
 {
     l->end_ms =
-        now_ms + (l->interval_ms != 0 ? l->interval_ms : SLOWLOG_INTERVAL_MS);
+        now_ms + (l->interval_ms != 0 ? l->interval_ms : WARNLIMIT_INTERVAL_MS);
     l->n_warnings = l->n_suppressed = 0;
 }
 
 /* The count is the first line of a new interval, so a constant flood causes no
  * more lines than the limit. */
-static void flush(struct slowlog *l, uint64_t now_ms)
+static void flush(struct warnlimit *l, uint64_t now_ms)
 {
     if (l->n_suppressed > 0 && now_ms >= l->end_ms) {
         log_line(LOG_WARN,
@@ -35,10 +35,10 @@ static void flush(struct slowlog *l, uint64_t now_ms)
     }
 }
 
-void slowlog_add(struct slowlog *l, uint64_t now_ms, uint64_t took_ms,
-                 const char *format, ...)
+void warnlimit_add(struct warnlimit *l, uint64_t now_ms, uint64_t took_ms,
+                   const char *format, ...)
 {
-    char text[SLOWLOG_TEXT_BYTES];
+    char text[WARNLIMIT_TEXT_BYTES];
     va_list arguments;
 
     va_start(arguments, format);
@@ -58,19 +58,20 @@ void slowlog_add(struct slowlog *l, uint64_t now_ms, uint64_t took_ms,
     va_end(arguments);
 }
 
-void slowlog_flush(struct slowlog *l, uint64_t now_ms)
+void warnlimit_flush(struct warnlimit *l, uint64_t now_ms)
 {
     pthread_mutex_lock(&mutex);
     flush(l, now_ms);
     pthread_mutex_unlock(&mutex);
 }
 
-void slowlog_check_sync(struct slowlog *l, const char *file, uint64_t start_us)
+void warnlimit_check_sync(struct warnlimit *l, const char *file,
+                          uint64_t start_us)
 {
     uint64_t now_us = clock_us(), took_ms = (now_us - start_us) / 1000;
 
-    if (took_ms > SLOWLOG_SYNC_MS) {
-        slowlog_add(
+    if (took_ms > WARNLIMIT_SYNC_MS) {
+        warnlimit_add(
             l, now_us / 1000, took_ms,
             "slow disk: writing and syncing %s took %" PRIu64
             " ms; check for other load on this disk, or use a faster one",

@@ -1,5 +1,5 @@
 /*
- * test_slowlog.c - the limit on the rate of warnings about slow operations.
+ * test_warnlimit.c - the limit on the rate of warnings.
  */
 #include <inttypes.h>
 #include <stdio.h>
@@ -7,7 +7,7 @@
 
 #include "proto/base/base.h"
 #include "server/base/logger.h"
-#include "server/base/slowlog.h"
+#include "server/base/warnlimit.h"
 #include "tests/suite.h"
 
 static char last_line[512];
@@ -34,33 +34,33 @@ static void setup(void)
 
 TEST(count_and_slowest_warning_are_logged_when_the_interval_ends)
 {
-    struct slowlog l = {0};
+    struct warnlimit l = {0};
 
-    slowlog_add(&l, 0, 400, "first");
+    warnlimit_add(&l, 0, 400, "first");
     ck_assert_str_eq(last_line, "first");
-    slowlog_add(&l, 1, 500, "second");
-    slowlog_add(&l, 2, 900, "third");
-    slowlog_add(&l, 3, 600, "fourth");
-    slowlog_flush(&l, SLOWLOG_INTERVAL_MS - 1);
+    warnlimit_add(&l, 1, 500, "second");
+    warnlimit_add(&l, 2, 900, "third");
+    warnlimit_add(&l, 3, 600, "fourth");
+    warnlimit_flush(&l, WARNLIMIT_INTERVAL_MS - 1);
     ck_assert_uint_eq(n_lines, 1);
-    slowlog_flush(&l, SLOWLOG_INTERVAL_MS);
+    warnlimit_flush(&l, WARNLIMIT_INTERVAL_MS);
     ck_assert_str_eq(last_line, COUNT(3) "third");
-    slowlog_flush(&l, (uint64_t)2 * SLOWLOG_INTERVAL_MS);
+    warnlimit_flush(&l, (uint64_t)2 * WARNLIMIT_INTERVAL_MS);
     ck_assert_uint_eq(n_lines, 2);
-    slowlog_add(&l, (uint64_t)2 * SLOWLOG_INTERVAL_MS, 400, "fifth");
+    warnlimit_add(&l, (uint64_t)2 * WARNLIMIT_INTERVAL_MS, 400, "fifth");
     ck_assert_str_eq(last_line, "fifth");
 }
 
 TEST(constant_flood_causes_one_line_in_each_interval)
 {
-    struct slowlog l = {.interval_ms = 100};
+    struct warnlimit l = {.interval_ms = 100};
 
     for (uint64_t ms = 0; ms < 1000; ms++) {
-        slowlog_add(&l, ms, 0, "at %" PRIu64, ms);
+        warnlimit_add(&l, ms, 0, "at %" PRIu64, ms);
     }
     ck_assert_uint_eq(n_lines, 10);
     ck_assert_str_eq(last_line, COUNT(100) "at 800");
-    slowlog_flush(&l, SLOWLOG_AT_EXIT);
+    warnlimit_flush(&l, WARNLIMIT_AT_EXIT);
     ck_assert_str_eq(last_line, COUNT(100) "at 900");
 }
 
