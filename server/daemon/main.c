@@ -42,7 +42,7 @@
 #include "server/daemon/startupserver.h"
 #include "server/gateway/gateway.h"
 #include "server/node/level.h"
-#include "server/node/reports/slow.h"
+#include "server/node/node.h"
 #include "server/node/transfer.h"
 #include "server/options/images.h"
 #include "server/options/options.h"

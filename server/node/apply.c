@@ -14,6 +14,7 @@
 #include "server/node/proposal.h"
 #include "server/node/recovery.h"
 #include "server/node/reports/digests.h"
+#include "server/node/reports/lostlocks.h"
 #include "server/node/reports/slow.h"
 #include "server/node/state.h"
 #include "server/state/previous.h"

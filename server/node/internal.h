@@ -33,21 +33,22 @@ struct node {
     struct tasks tasks;
     struct node_stats stats;
 
-    struct node_loop *loop;           /* node.c */
-    struct node_apply *apply;         /* apply.c */
-    struct node_proposals *proposals; /* proposal.c */
-    struct node_reads *reads;         /* read.c */
-    struct node_leases *leases;       /* lease.c */
-    struct node_appender *appender;   /* append.c */
-    struct node_barrier *barrier;     /* member.c */
-    struct node_state *state;         /* state.c */
-    struct node_recovery *recovery;   /* recovery.c */
-    struct node_transfers *transfers; /* transfer.c */
-    struct digests *digests;          /* reports/digests.c */
-    struct node_space *space;         /* reports/space.c */
-    struct node_reports *reports;     /* reports/table.c */
-    struct node_lags *lags;           /* reports/lag.c */
-    struct node_slow *slow;           /* reports/slow.c */
+    struct node_loop *loop;             /* node.c */
+    struct node_apply *apply;           /* apply.c */
+    struct node_proposals *proposals;   /* proposal.c */
+    struct node_reads *reads;           /* read.c */
+    struct node_leases *leases;         /* lease.c */
+    struct node_appender *appender;     /* append.c */
+    struct node_barrier *barrier;       /* member.c */
+    struct node_state *state;           /* state.c */
+    struct node_recovery *recovery;     /* recovery.c */
+    struct node_transfers *transfers;   /* transfer.c */
+    struct digests *digests;            /* reports/digests.c */
+    struct node_space *space;           /* reports/space.c */
+    struct node_reports *reports;       /* reports/table.c */
+    struct node_lags *lags;             /* reports/lag.c */
+    struct node_slow *slow;             /* reports/slow.c */
+    struct node_lost_locks *lost_locks; /* reports/lostlocks.c */
 };
 
 bool node_leads(const struct node *n);

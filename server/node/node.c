@@ -23,6 +23,7 @@
 #include "server/node/reports/digests.h"
 #include "server/node/reports/lag.h"
 #include "server/node/reports/leader.h"
+#include "server/node/reports/lostlocks.h"
 #include "server/node/reports/memory.h"
 #include "server/node/reports/slow.h"
 #include "server/node/reports/space.h"
@@ -161,7 +162,8 @@ static void create_parts(struct node *n)
     n->space = node_space_new();
     n->reports = node_reports_new();
     n->lags = node_lags_new();
-    n->slow = node_slow_new(n);
+    n->slow = node_slow_new();
+    n->lost_locks = node_lost_locks_new(n);
 }
 
 struct node *node_new(const struct node_config *config,
@@ -216,7 +218,14 @@ void node_free(struct node *n)
     free(n->space);
     free(n->digests);
     free(n->slow);
+    free(n->lost_locks);
     free(n);
+}
+
+void node_flush_warnings(struct node *n, uint64_t now_ms)
+{
+    node_slow_flush(n, now_ms);
+    node_lost_locks_flush(n, now_ms);
 }
 
 /* ---- role ---------------------------------------------------------------- */

@@ -42,6 +42,8 @@ struct node *node_new(const struct node_config *config,
                       const struct raft_start *start, struct applier *applier);
 /* Requests that are still in progress end with an error. */
 void node_free(struct node *n);
+/* Calls warnlimit_flush() for the node's warnings. */
+void node_flush_warnings(struct node *n, uint64_t now_ms);
 
 /*
  * Do the node's work of one event loop iteration. Call it after all inputs. Its

@@ -10,7 +10,6 @@
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
 #include "server/node/internal.h"
-#include "server/node/reports/slow.h"
 #include "server/node/transfer.h"
 #include "server/state/members.h"
 #include "tests/server/fixture/three_nodes.h"
