@@ -77,12 +77,12 @@ void node_check_disk(struct node *n, struct stall longest)
     if (begins && job_hangs) {
         log_line(LOG_ERROR,
                  "the disk is stalled: the %s thread has made no progress for "
-                 "%" PRIu64 " ms; " STALL_ADVICE,
+                 "at least %" PRIu64 " ms; " STALL_ADVICE,
                  longest.thread_name, limit_ms);
     } else if (begins) {
         log_line(LOG_ERROR,
                  "the disk is stalled: a Raft log write has been pending for "
-                 "%" PRIu64 " ms; " STALL_ADVICE,
+                 "at least %" PRIu64 " ms; " STALL_ADVICE,
                  limit_ms);
     } else if (!is_stalled && n->recovery->is_disk_stalled) {
         log_line(LOG_INFO, "the disk is responding again");

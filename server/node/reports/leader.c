@@ -18,6 +18,8 @@ static const char *label(const struct node *n, struct arena *a, raft_id id)
                         members_label(applier_member_set(n->applier), id).text);
 }
 
+/* The Raft core reports only that a voter has exceeded the election timeout,
+ * and not by how much. */
 static const char *explain_no_quorum(const struct node *n, struct arena *a,
                                      const struct raft_leader_loss *loss)
 {
@@ -26,11 +28,12 @@ static const char *explain_no_quorum(const struct node *n, struct arena *a,
     for (size_t i = 0; i < loss->n_inactive; i++) {
         const struct raft_inactive_voter *v = &loss->inactive[i];
 
-        text = arena_printf(a, "%s; %s %s", text, label(n, a, v->id),
-                            v->responds
-                                ? "responds, but log entries do not reach it"
-                                : arena_printf(a, "has not responded for %u ms",
-                                               n->config.election_ms));
+        text = arena_printf(
+            a, "%s; %s %s", text, label(n, a, v->id),
+            v->responds
+                ? "responds, but log entries do not reach it"
+                : arena_printf(a, "has not responded for at least %u ms",
+                               n->config.election_ms));
     }
     return text;
 }

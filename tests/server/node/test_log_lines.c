@@ -10,6 +10,7 @@
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
 #include "server/node/internal.h"
+#include "server/node/recovery.h"
 #include "server/node/transfer.h"
 #include "server/state/members.h"
 #include "tests/server/fixture/three_nodes.h"
@@ -196,9 +197,22 @@ TEST(isolated_leader_names_the_voters_that_do_not_respond)
     three_nodes_isolate(w, leader, true);
     three_nodes_pass_ms(w, 1500);
     assert_count(1, ": this member has lost its quorum; ");
-    assert_count(1, "; %s has not responded for 1000 ms", label(follower));
-    assert_count(1, "; %s has not responded for 1000 ms", label(third));
+    assert_count(1, "; %s has not responded for at least 1000 ms",
+                 label(follower));
+    assert_count(1, "; %s has not responded for at least 1000 ms",
+                 label(third));
     assert_count(2, "has not responded");
+}
+
+/* The leader knows only that the timeout has passed. */
+TEST(idle_time_of_a_voter_that_failed_long_ago_is_given_as_a_lower_bound)
+{
+    three_nodes_isolate(w, follower, true);
+    three_nodes_pass_ms(w, 10000);
+    three_nodes_isolate(w, third, true);
+    three_nodes_pass_ms(w, 1500);
+    assert_count(1, "; %s has not responded for at least 1000 ms",
+                 label(follower));
 }
 
 TEST(leader_without_a_quorum_does_not_blame_a_learner)
@@ -206,8 +220,24 @@ TEST(leader_without_a_quorum_does_not_blame_a_learner)
     three_nodes_make_learner(w, third);
     three_nodes_isolate(w, leader, true);
     three_nodes_pass_ms(w, 1500);
-    assert_count(1, "quorum; %s has not responded for 1000 ms\n",
+    assert_count(1, "quorum; %s has not responded for at least 1000 ms\n",
                  label(follower));
+}
+
+/* ---- disks --------------------------------------------------------------- */
+
+TEST(duration_of_a_disk_stall_is_given_as_a_lower_bound)
+{
+    struct fake_write put;
+
+    node_check_disk(node_of(follower), (struct stall){1000, "state"});
+    assert_count(1, "state thread has made no progress for at least 5000 ms");
+
+    w->members[third - 1].disk_hangs = true;
+    three_nodes_start_put(w, leader, &put, "k", "v");
+    three_nodes_pass_ms(w, 20000);
+    node_check_disk(node_of(third), (struct stall){0});
+    assert_count(1, "log write has been pending for at least 5000 ms");
 }
 
 /* ---- pauses -------------------------------------------------------------- */
