@@ -11,7 +11,9 @@
 #include "server/node/lease.h"
 
 struct node_lost_locks {
-    struct warnlimit warnings;
+    /* One crashed machine can cause many expiries. They must not hide that an
+     * operator has broken a lock, so each cause has its own limit. */
+    struct warnlimit expiries, breaks;
     raft_index old_index; /* the end of the Raft log at startup */
 };
 
@@ -19,13 +21,14 @@ struct node_lost_locks *node_lost_locks_new(const struct node *n)
 {
     struct node_lost_locks *s = mem_alloc(1, sizeof(*s));
 
-    s->warnings.n_extra_lines = 4;
+    s->expiries.n_extra_lines = s->breaks.n_extra_lines = 4;
     s->old_index = raft_last_index(n->raft);
     return s;
 }
 
 static void log_lost_lock(struct node *n, const struct lock_loss *l)
 {
+    struct warnlimit *limit = &n->lost_locks->expiries;
     char renewal[64] = "last renewal unknown";
     char cause[320] = "the lease has expired";
 
@@ -34,9 +37,10 @@ static void log_lost_lock(struct node *n, const struct lock_loss *l)
                  node_lease_now_ms(n) - l->renewed_ms);
     }
     if (l->reason != NULL) {
+        limit = &n->lost_locks->breaks;
         snprintf(cause, sizeof(cause), "it was \"%s\"", l->reason);
     }
-    warnlimit_add(&n->lost_locks->warnings, node_now_ms(n), 0,
+    warnlimit_add(limit, node_now_ms(n), 0,
                   "lock \"%s\" was lost by its holder (token %" PRId64
                   ", owner \"%s\", lease %" PRIx64 ", TTL %" PRId64
                   " s, %s): %s",
@@ -62,5 +66,6 @@ void node_log_lost_locks(struct node *n, raft_index index,
 
 void node_lost_locks_flush(struct node *n, uint64_t now_ms)
 {
-    warnlimit_flush(&n->lost_locks->warnings, now_ms);
+    warnlimit_flush(&n->lost_locks->expiries, now_ms);
+    warnlimit_flush(&n->lost_locks->breaks, now_ms);
 }

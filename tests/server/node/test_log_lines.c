@@ -455,6 +455,28 @@ TEST(five_thousand_lost_locks_give_five_lines_and_a_count)
     assert_count(1, "suppressed 4995 similar warning(s), such as: lock \"job");
 }
 
+static void break_lock(const char *name, int64_t lease)
+{
+    release(arena_printf(&arena, "%s/%" PRIx64, name, lease),
+            enqueue(name, lease, 3600, ""), "pawl-lock: broken by root");
+}
+
+TEST(expiries_and_breaks_have_separate_rate_limits)
+{
+    for (int i = 1; i <= 7; i++) {
+        enqueue(arena_printf(&arena, "job%d", i), i, 2, "");
+    }
+    three_nodes_pass_ms(w, 3000);
+    for (int i = 11; i <= 16; i++) {
+        break_lock(arena_printf(&arena, "job%d", i), i);
+    }
+    assert_count(5, "the lease has expired");
+    assert_count(5, "broken by root");
+    node_flush_warnings(node_of(leader), w->now_ms + 10000);
+    assert_count(1, "suppressed 2 similar warning(s), such as: lock \"job");
+    assert_count(1, "suppressed 1 similar warning(s), such as: lock \"job16");
+}
+
 int main(void)
 {
     return suite_run(setup, teardown);
