@@ -238,3 +238,25 @@ void connections_log_rejected(void *rejections, const char *client,
     snprintf(text, sizeof(text), "client %s was rejected: %s", client, reason);
     connections_warn(rejections, reason, clock_ms(), text);
 }
+
+void connections_log_rejected_peer(void *rejections, const char *address,
+                                   const char *reason)
+{
+    char text[512];
+
+    snprintf(text, sizeof(text),
+             "a connection from %s to the peer port was rejected: %s", address,
+             reason);
+    connections_warn(rejections, reason, clock_ms(), text);
+}
+
+void connections_log_peer_over_share(void *rejections, const char *address,
+                                     const char *reason)
+{
+    char text[512];
+
+    snprintf(text, sizeof(text),
+             "rejecting requests from %s on the peer port: %s", address,
+             reason);
+    connections_warn(rejections, address, clock_ms(), text);
+}

@@ -77,5 +77,12 @@ void connections_flush(struct rejections *r, uint64_t now_ms);
  * rejections. The reason is the subject of the warning. */
 void connections_log_rejected(void *rejections, const char *client,
                               const char *reason);
+/* The same for the peer port, whose callers are usually members. */
+void connections_log_rejected_peer(void *rejections, const char *address,
+                                   const char *reason);
+/* The peer port's callback for rpc_server_on_over_share(), whose context is a
+ * struct rejections. The address is the subject of the warning. */
+void connections_log_peer_over_share(void *rejections, const char *address,
+                                     const char *reason);
 
 #endif

@@ -120,8 +120,9 @@ struct pawld {
      */
     struct connections_report reported_streams, reported_members;
     uint64_t connections_checked_ms;
-    /* The recent log lines about failed TLS handshakes. */
-    struct rejections rejected;
+    /* The recent log lines about failed TLS handshakes. Those of the peer port
+     * have their own limit, so that clients cannot hide a rejected member. */
+    struct rejections rejected, rejected_peers;
     struct budget memory; /* for clients: --client-memory-bytes */
     /*
      * The recent log lines about clients that have used up their memory share.
@@ -485,8 +486,10 @@ static void listen_to_members(struct pawld *p)
     limits.handshake_ms =
         deadline_scaled_ms(limits.handshake_ms, p->options.election_ms);
     p->members = rpc_server_new(p->loop, &limits);
-    rpc_server_on_over_share(p->members, on_over_share, p);
-    rpc_server_on_rejected(p->members, connections_log_rejected, &p->rejected);
+    rpc_server_on_over_share(p->members, connections_log_peer_over_share,
+                             &p->memory_reports);
+    rpc_server_on_rejected(p->members, connections_log_rejected_peer,
+                           &p->rejected_peers);
     listen_on(p, p->members, p->options.listen_peer_urls, "listen-peer-urls");
 }
 
@@ -805,6 +808,7 @@ static void flush_warnings(struct pawld *p, uint64_t now_ms)
     statethread_flush_warnings(p->daemon->statethread, now_ms);
     warnlimit_flush(&p->slow_requests, now_ms);
     connections_flush(&p->rejected, now_ms);
+    connections_flush(&p->rejected_peers, now_ms);
     connections_flush(&p->memory_reports, now_ms);
 }
 

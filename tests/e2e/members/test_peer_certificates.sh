@@ -28,10 +28,10 @@ check "members with certificates form a cluster" all_write
 # ---- attacks ---------------------------------------------------------------------------
 rejected() { # REASON [CERTIFICATE]
     openssl s_client -connect "127.0.0.1:$port" -quiet ${2:+-cert "$2.crt" -key "$2.key"} \
-        </dev/null 2>&1 | grep -aq alert && until_true logged n1 "rejected: .*$1"
+        </dev/null 2>&1 | grep -aq alert && until_true logged n1 "peer port was rejected: .*$1"
 }
 broken() { # REASON BYTES
-    printf %b "$2" >"/dev/tcp/127.0.0.1/$port" && until_true logged n1 "rejected: .*$1"
+    printf %b "$2" >"/dev/tcp/127.0.0.1/$port" && until_true logged n1 "peer port was rejected: .*$1"
 }
 check "no certificate" rejected "did not send a certificate"
 check "a certificate of another CA" rejected "unknown CA" other-ca/server
@@ -42,13 +42,14 @@ check "a truncated handshake" broken "during the TLS handshake" '\x16\x03\x01\x0
 check "a handshake that is too large" broken "excessive message size" \
     '\x16\x03\x01\x00\x04\x01\xff\xff\xff'
 check "the members still work" all_write
+check "the log calls no address on the peer port a client" fails logged n1 'client [0-9]'
 
 # ---- renewal ---------------------------------------------------------------------------
 cluster_stop "$dir"
 member_restart "$dir" n1
 member_restart "$dir" n2
 restart n3 --peer-cert-file expired.crt --peer-key-file expired.key
-check "a member with an expired certificate is rejected" until_true logged n2 "rejected: .*has expired"
+check "a member with an expired certificate is rejected" until_true logged n2 "peer port was rejected: .*has expired"
 pawlctl cert renew expired.crt >>created.log
 check "it is back after the renewal" all_write
 

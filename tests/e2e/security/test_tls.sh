@@ -58,6 +58,9 @@ check "the other port is in clear text" prints '"health":"true"' curl -sS "$clea
 rejection=$(bare_ctl --cacert ca.crt get k 2>&1)
 check "without a certificate" prints "requires a client certificate" echo "$rejection"
 check "its log line" until_true logged server "the client did not send a certificate"
+openssl s_client -connect "$(sed 's|.*//||' "$dir/members")" -quiet </dev/null &>/dev/null
+check "the peer port has its own line, and its own rate limit" until_true logged server \
+    "a connection from [0-9.:]+ to the peer port was rejected: .* did not send a certificate"
 check "it names the flags" prints "Set --cert and --key" echo "$rejection"
 check "with the key of another certificate" prints "alice.key: the private key does not match" \
     bare_ctl --cert alice.crt --key other-ca/alice.key get k

@@ -175,6 +175,20 @@ TEST(rejected_client_is_logged_with_its_address_and_the_reason)
     ck_assert_str_eq(logged, "client 10.0.0.7:1 was rejected: a");
 }
 
+TEST(caller_on_the_peer_port_is_not_called_a_client)
+{
+    struct rejections r = {0};
+
+    logger_set_sink(&(struct log_sink){.write = keep_line});
+    connections_log_rejected_peer(&r, "10.0.0.7:1", "a");
+    ck_assert_str_eq(
+        logged,
+        "a connection from 10.0.0.7:1 to the peer port was rejected: a");
+    connections_log_peer_over_share(&r, "10.0.0.7", "b");
+    ck_assert_str_eq(logged,
+                     "rejecting requests from 10.0.0.7 on the peer port: b");
+}
+
 int main(void)
 {
     return suite_run(NULL, NULL);
