@@ -165,8 +165,8 @@ static void print_delays(struct buffer *out, const struct service *s,
             "leader changed.",
             stats.failed_read_indexes);
     counter(out, "etcd_server_heartbeat_send_failures_total",
-            "Total number of heartbeats sent late (more than two heartbeat "
-            "intervals after the previous one).",
+            "Total number of leader pauses of more than two heartbeat "
+            "intervals, counted once for each follower.",
             stats.late_heartbeats);
     counter(out, "etcd_server_health_success",
             "Total number of successful /health requests.", health.successes);

@@ -170,7 +170,8 @@ struct node_stats {
     uint64_t fenced_writes; /* own proposals that ended with ST_FENCED */
     uint64_t slow_applies;  /* see node_check_apply_time() */
 
-    /* Heartbeats sent after more than two intervals. */
+    /* Each pause of this leader that lasted more than two heartbeat intervals
+     * counts once for each follower. See node_check_pause(). */
     uint64_t late_heartbeats;
 
     /* A read index is slow if it had to be requested again, or if its reads

@@ -70,12 +70,14 @@ struct lease {
      * leader. If false, its expiry time is checkpointed sooner.
      */
     bool was_renewed;
-    /* Its TTL was last started by an earlier leader. Only the log shows this.
+    /*
+     * Its TTL was last started by an earlier leader, so the time of its last
+     * renewal is unknown. This affects only the warning about a lost lock.
      */
     bool is_inherited;
     /*
-     * The log has a checkpoint of its expiry time, which may not be applied
-     * yet.
+     * The Raft log has a checkpoint of its expiry time, which may not be
+     * applied yet.
      */
     bool has_checkpoint;
     /* The lease is in leases.checkpoint_queue. */

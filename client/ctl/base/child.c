@@ -238,7 +238,9 @@ void ctl_child_print_loss(struct ctl *ctl, const struct pawl_hold *hold,
     pawl_keepalive_error(hold->keepalive, why, sizeof(why));
     ctl_error(ctl, "%s: %s", what,
               why[0] != '\0' ? why : "the lease could not be renewed");
-    /* A renewal may notice a revoke before the deletion is reported. */
+    /* The library reports the cause only as text, which it takes from these
+     * two constants. A renewal may notice a revoke before the deletion is
+     * reported. */
     if (strcmp(why, KEY_DELETED_ERROR) == 0 ||
         strcmp(why, status_text(ST_LEASE_NOT_FOUND)) == 0) {
         fputs("To see when its key was deleted, and by which user, run "
