@@ -4,8 +4,11 @@
 #include "client/ctl/base/connect.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
+#include "proto/base/net.h"
+#include "proto/base/url.h"
 #include <errno.h>
 #include <inttypes.h>
+#include <stdlib.h>
 
 #define RESPONSE_TIMEOUT_MS 1000 /* for the status of each member */
 /* A member that is unresponsive for this long counts as down. */
@@ -68,6 +71,54 @@ static void print_environment(const struct ctl *ctl, const char *name,
     fprintf(out, "%s_INITIAL_CLUSTER_STATE=\"existing\"\n", prefix);
 }
 
+/*
+ * Returns true if the first peer URL of m, to which the other members connect,
+ * leads each machine to itself. A host name other than localhost may mean
+ * something else where pawlctl runs, so it counts only if resolves_names is
+ * set.
+ */
+static bool has_local_url(const Etcdserverpb__Member *m, bool resolves_names)
+{
+    char *address = m->n_peerurls > 0 ? url_address(m->peerurls[0]) : NULL;
+    char *host;
+    bool is_local;
+
+    if (address == NULL) {
+        return false;
+    }
+    host = url_host(address);
+    is_local = strcmp(host, "localhost") == 0 || strcmp(host, "0.0.0.0") == 0 ||
+               strcmp(host, "::") == 0 ||
+               ((resolves_names || url_is_ip_address(host)) &&
+                net_is_loopback(address));
+    free(host);
+    free(address);
+    return is_local;
+}
+
+/* A single member often has the default peer URL, which is a loopback address.
+ * A new member on another machine would wait for it forever. */
+static void warn_of_local_urls(const struct ctl *ctl,
+                               const Etcdserverpb__Member *added,
+                               struct ctl_field members)
+{
+    Etcdserverpb__Member *const *all = members.items;
+
+    for (size_t i = 0; i < members.n; i++) {
+        if (has_local_url(all[i], false) && !has_local_url(added, true)) {
+            fprintf(ctl->err,
+                    "Warning: other machines cannot reach member %" PRIx64
+                    " at its peer URL %s, which is a loopback or wildcard "
+                    "address. Run 'pawlctl member update %" PRIx64
+                    " --peer-urls=URL' with a reachable URL, restart that "
+                    "member with the URL in --listen-peer-urls and "
+                    "--initial-advertise-peer-urls, and use it in the new "
+                    "member's --initial-cluster.\n",
+                    all[i]->id, all[i]->peerurls[0], all[i]->id);
+        }
+    }
+}
+
 /* ---- the subcommands ----------------------------------------------------- */
 
 /* Sends a membership change, and prints it; as JSON, it prints the new member
@@ -78,17 +129,18 @@ static int change(struct ctl *ctl, const char *method, const void *request,
 {
     ProtobufCMessage *r;
     enum pawl_status st = ctl_call(ctl->pawl, method, request, &r);
+    const Etcdserverpb__Member *added;
 
     if (st != PAWL_OK) {
         return ctl_fail(ctl, st);
     }
+    added = ctl_field_of(r, "member").items;
     if (!ctl_is_human_readable(&ctl->options)) {
         ctl_print(ctl->out, &ctl->options, ctl_members_result,
                   &(struct ctl_members){r, NULL});
     } else {
         const Etcdserverpb__ResponseHeader *header =
             ctl_field_of(r, "header").items;
-        const Etcdserverpb__Member *added = ctl_field_of(r, "member").items;
 
         fprintf(ctl->out, "Member %16" PRIx64 " %s cluster %16" PRIx64 "\n",
                 added != NULL ? added->id : (uint64_t)ctl->number, what,
@@ -96,6 +148,9 @@ static int change(struct ctl *ctl, const char *method, const void *request,
         if (name != NULL && added != NULL) {
             print_environment(ctl, name, added, ctl_field_of(r, "members"));
         }
+    }
+    if (added != NULL) {
+        warn_of_local_urls(ctl, added, ctl_field_of(r, "members"));
     }
     pawl_free(r);
     return CTL_OK;
