@@ -68,13 +68,14 @@ groups:
           summary: "The link from {{ $labels.instance }} to member {{ $labels.To }} is slow"
           description: "Writes and linearizable reads wait for round trips between members. Check the network and the load on both machines."
       # The limit is 30 days, or a quarter of the certificate's lifetime if that is less. A member
-      # before 1.1.3 does not report lifetimes, so it is judged by the shortest one of the others.
+      # before 1.1.3 does not report lifetimes, so it is judged by the shortest one of the others,
+      # even while they are down.
       - alert: PawlCertificateExpiresSoon
         expr: >-
           pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() < 30 * 86400
           unless pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() >= pawl_tls_certificate_lifetime_seconds{job="pawl"} / 4
           unless (pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} unless pawl_tls_certificate_lifetime_seconds{job="pawl"}) - time()
-          >= on (job, port) group_left min by (job, port) (pawl_tls_certificate_lifetime_seconds{job="pawl"}) / 4
+          >= on (job, port) group_left min by (job, port) (last_over_time(pawl_tls_certificate_lifetime_seconds{job="pawl"}[1d])) / 4
         labels:
           severity: warning
         annotations:
@@ -86,7 +87,7 @@ groups:
           pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() < 3 * 86400
           unless pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() >= pawl_tls_certificate_lifetime_seconds{job="pawl"} / 10
           unless (pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} unless pawl_tls_certificate_lifetime_seconds{job="pawl"}) - time()
-          >= on (job, port) group_left min by (job, port) (pawl_tls_certificate_lifetime_seconds{job="pawl"}) / 10
+          >= on (job, port) group_left min by (job, port) (last_over_time(pawl_tls_certificate_lifetime_seconds{job="pawl"}[1d])) / 10
         labels:
           severity: critical
         annotations:

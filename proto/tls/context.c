@@ -133,7 +133,7 @@ static bool use_authorities(SSL_CTX *ctx, BIO *pem,
     X509_STORE *store = SSL_CTX_get_cert_store(ctx);
     X509 *ca, *own = end_of_own_chain(ctx);
     /* The latest expiry of any CA, and of one that has issued `own`. */
-    int64_t any_until = 0, issuer_until = 0;
+    int64_t any_until = 0, issuer_until = 0, until;
     size_t n = 0;
 
     while ((ca = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL)) != NULL) {
@@ -146,7 +146,12 @@ static bool use_authorities(SSL_CTX *ctx, BIO *pem,
         }
         X509_free(ca);
     }
-    found->usable_until = issuer_until != 0 ? issuer_until : any_until;
+    until = issuer_until != 0 ? issuer_until : any_until;
+    /* The file is loaded again for a separate client certificate, and both
+     * certificates need their issuers. */
+    if (found->usable_until == 0 || until < found->usable_until) {
+        found->usable_until = until;
+    }
     return n > 0 &&
            ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
 }

@@ -477,23 +477,34 @@ static void check_limits(struct health_check *c, raft_id id,
 
 /* ---- security ------------------------------------------------------------ */
 
+/* A member before 1.1.3 does not report the lifetime of its certificate. As in
+ * the alerts, the shortest one of the other members is used instead. */
+static int64_t lifetime_of(const struct health_check *c, const stats *reported)
+{
+    int64_t shortest_s = INT64_MAX;
+
+    if (reported->certificate_lifetime_s != 0) {
+        return reported->certificate_lifetime_s;
+    }
+    for (size_t i = 0; i < c->n; i++) {
+        const stats *other = c->reports[i]->stats;
+
+        if (other != NULL && other->certificate_lifetime_s > 0) {
+            shortest_s = MIN(shortest_s, other->certificate_lifetime_s);
+        }
+    }
+    return shortest_s;
+}
+
 static void check_expiry(struct health_check *c, raft_id id,
                          const stats *reported)
 {
     int64_t expires = reported->certificate_expires;
-    /* A member before 1.1.3 does not report the lifetime. Its certificate may
-     * be a short-lived one that is renewed in time, so it gets only a note. */
-    bool is_certain = reported->certificate_lifetime_s != 0;
-    struct tls_validity validity = {
-        expires, is_certain ? reported->certificate_lifetime_s : INT64_MAX};
+    struct tls_validity validity = {expires, lifetime_of(c, reported)};
     bool is_over = expires < c->now_s;
 
     if (expires > 0 && tls_needs_renewal(validity, c->now_s)) {
-        add(c,
-            is_over      ? SEVERITY(ERROR)
-            : is_certain ? SEVERITY(WARNING)
-                         : SEVERITY(NOTE),
-            "certificate", id,
+        add(c, is_over ? SEVERITY(ERROR) : SEVERITY(WARNING), "certificate", id,
             TEXT(is_over ? "The certificate %s on %s expired %s ago"
                          : "The certificate %s on %s expires in %s",
                  reported->certificate_file, name_of(c, id),

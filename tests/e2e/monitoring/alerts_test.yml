@@ -182,6 +182,15 @@ tests:
       - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
         eval_time: 25h
         exp_samples: *critical
+  # The only member that reports a lifetime is restarted.
+  - interval: 1m
+    input_series:
+      - {series: 'pawl_tls_certificate_lifetime_seconds{job="pawl", instance="a", port="client", file="a.crt"}', values: '86400x2 stale'}
+      - {series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="old", port="client", file="old.crt"}', values: '86400x9'}
+    promql_expr_test:
+      - expr: count(ALERTS{alertname=~"PawlCertificate.*"})
+        eval_time: 9m
+        exp_samples: []
   # The certificate of a lasts a year, so the shorter lifetime of b's does not delay its warning.
   - interval: 1m
     input_series:

@@ -542,11 +542,16 @@ static struct cert new_ca_for(const char *name, int64_t days)
     return c;
 }
 
-static void keep_validity(void *context, const char *file,
-                          struct tls_validity validity)
+/* In these tests, the file of the CAs has the longest lifetime. */
+static void keep_longest(void *context, const char *file,
+                         struct tls_validity validity)
 {
+    struct tls_validity *kept = context;
+
     (void)file;
-    *(struct tls_validity *)context = validity;
+    if (validity.lifetime_s > kept->lifetime_s) {
+        *kept = validity;
+    }
 }
 
 /* The bundle has CAs that last 10, 20 and 30 days. */
@@ -591,7 +596,7 @@ TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
 
     ck_assert_pstr_eq(error, NULL);
     tls_each_expiry(t, clock_wall_ms() / 1000 + bundles[_i].day * DAY_S,
-                    keep_validity, &v);
+                    keep_longest, &v);
     ck_assert_msg(v.lifetime_s / DAY_S == bundles[_i].reported, "%s: %d days",
                   bundles[_i].why, (int)(v.lifetime_s / DAY_S));
     tls_context_free(t);
@@ -603,6 +608,36 @@ TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
     for (size_t i = 0; i < ARRAY_LENGTH(cas); i++) {
         cert_release(&cas[i]);
     }
+}
+
+TEST(expired_issuer_of_either_own_certificate_is_reported, .runs = 2)
+{
+    struct cert cas[] = {new_ca_for("a", 10), new_ca_for("b", 20)};
+    struct cert server = new_client(&cas[_i], "member", "localhost"),
+                client = new_client(&cas[1 - _i], "member", "localhost");
+    char *text = mem_printf("%s%s", cas[0].certificate, cas[1].certificate);
+    char *files[] = {write_file(text), write_file(server.certificate),
+                     write_file(server.key), write_file(client.certificate),
+                     write_file(client.key)};
+    struct tls *t = new_tls(&(struct tls_config){.check = TLS_CHECK_CA,
+                                                 .ca_file = files[0],
+                                                 .cert_file = files[1],
+                                                 .key_file = files[2],
+                                                 .client_cert_file = files[3],
+                                                 .client_key_file = files[4]});
+    struct tls_validity v = {0};
+
+    tls_each_expiry(t, clock_wall_ms() / 1000 + 15 * DAY_S, keep_longest, &v);
+    ck_assert_int_eq(v.lifetime_s / DAY_S, 10);
+    tls_context_free(t);
+    for (size_t i = 0; i < ARRAY_LENGTH(files); i++) {
+        remove_file(files[i]);
+    }
+    free(text);
+    cert_release(&server);
+    cert_release(&client);
+    cert_release(&cas[0]);
+    cert_release(&cas[1]);
 }
 
 /* ---- unusable files ------------------------------------------------------ */
