@@ -2,11 +2,14 @@
 
 import {certificateUser} from './flags.js';
 
+// A request fails if nothing arrives for this time. A large response may take longer in total.
 const TIMEOUT_MS = 4000;
 
 // The URL of the member that gets the requests. '' is the member that served this page.
 export let member = '';
-export const useMember = url => { member = url; };
+let clientUrls = [];
+export const setClientUrls = urls => { clientUrls = urls.filter(url => /^http/i.test(url)); };
+const otherMembers = () => [...new Set(['', ...clientUrls])].filter(url => url !== member);
 
 // The page is loaded from the member that gets the requests now, because the first one may be
 // down.
@@ -28,27 +31,44 @@ export class Failure extends Error {
   }
 }
 
-async function send(url, options, signal) {
-  const headers = {...options.headers, ...token && {Authorization: token}};
-  let response;
+// A proxy in front of this page may need the header Authorization for its own password. Another
+// origin accepts only that header.
+const tokenHeader = url => url.origin === location.origin ? 'Grpc-Metadata-Token' : 'Authorization';
+
+async function send(at, path, message) {
+  const url = new URL(`${at || '..'}/v3/${path}`, location), timeout = new AbortController();
+  let timer, response, text = '';
+  const restartTimer = () => {
+    clearTimeout(timer);
+    timer = setTimeout(() => timeout.abort(), TIMEOUT_MS);
+  };
   try {
-    response = await fetch(url, {...options, headers, signal, cache: 'no-store'});
-  } catch (error) {
-    throw new Failure(error.name === 'TimeoutError' ? 'request timed out' : 'cannot connect');
+    restartTimer();
+    response = await fetch(url, {method: 'POST', body: JSON.stringify(message), cache: 'no-store',
+                                 headers: {...token && {[tokenHeader(url)]: token}}, signal: timeout.signal});
+    await response.body.pipeThrough(new TextDecoderStream()).pipeTo(new WritableStream({write(part) {
+      restartTimer();
+      text += part;
+    }}));
+  } catch {
+    throw new Failure(timeout.signal.aborted ? 'request timed out' : 'cannot connect');
+  } finally {
+    clearTimeout(timer);
   }
   if (!response.ok) {
-    const {code = 2, message = response.statusText, detail, name} = await response.json().catch(() => ({}));
+    const {code = 2, message = response.statusText, detail, name} = await new Response(text).json().catch(() => ({}));
     const outcome = response.headers.get('grpc-metadata-pawl-outcome');
     throw new Failure(detail ? `${message}: ${detail}` : message, {code, name, outcome});
   }
-  return response;
+  return JSON.parse(text);
 }
 
-// If the token has expired, the request is retried once after a new login.
-async function request(url, options, makeSignal) {
+// Returns the response to one request, as in call('kv/range', {...}). If the token has expired, the
+// request is retried once after a new login.
+export async function call(path, message = {}, at = member) {
   const used = token;
   try {
-    return await send(url, options, makeSignal());
+    return await send(at, path, message);
   } catch (failure) {
     if (!failure.needsUser) {
       throw failure;
@@ -57,16 +77,31 @@ async function request(url, options, makeSignal) {
       renewal ??= logIn().finally(() => { renewal = undefined; });
       await renewal;
     }
-    return send(url, options, makeSignal());
+    return send(at, path, message);
   }
 }
 
-const post = message => ({method: 'POST', body: JSON.stringify(message)});
-const timeoutSignal = () => AbortSignal.timeout(TIMEOUT_MS);
+// A wrong password is wrong on every member.
+const isFinal = failure => failure.name === 'AUTH_FAILED';
 
-// Returns the response to one request, as in call('kv/range', {...}).
-export async function call(path, message = {}, at = member) {
-  return (await request(`${at || '..'}/v3/${path}`, post(message), timeoutSignal)).json();
+// Calls request(url) for the current member, and for all others if that fails. The first member that
+// succeeds gets all further requests. If none does, this throws the failure of the current member.
+export async function withFailover(request) {
+  const failed = member, others = otherMembers();
+  try {
+    return await request(failed);
+  } catch (failure) {
+    if (isFinal(failure)) {
+      throw failure;
+    }
+    const [url, response] = await Promise.any(others.map(async url => [url, await request(url)]))
+      .catch(({errors}) => { throw errors.find(isFinal) ?? failure; });
+    if (member === failed) { // otherwise another request has chosen a member meanwhile
+      member = url;
+      refresh();
+    }
+    return response;
+  }
 }
 
 // ---- the user --------------------------------------------------------------
@@ -81,9 +116,7 @@ let askForUser; // resolves after signIn()
 export const onUserNeeded = callback => { askForUser = callback; };
 
 export async function signIn(name, secret) {
-  const response = await send(`${member || '..'}/v3/auth/authenticate`,
-                              post({name, password: secret}), timeoutSignal());
-  ({token} = await response.json());
+  ({token} = await withFailover(url => send(url, 'auth/authenticate', {name, password: secret})));
   [user, password] = [name, secret];
 }
 
@@ -141,6 +174,7 @@ export async function range(key, end, options = {}) {
     key: btoa(key), range_end: end === undefined ? undefined : btoa(end), ...options});
   return {
     revision: response.header.revision,
+    clusterId: response.header.cluster_id, // a restore changes it
     count: Number(response.count ?? 0),
     more: response.more ?? false,
     pairs: (response.kvs ?? []).map(pairOf),
@@ -170,48 +204,16 @@ export const pairOf = kv => ({
   lease: kv.lease ?? '0',
 });
 
-// Reads a page of the changes of a key before a revision, or from the newest one with 0. The
+// Reads up to `limit` changes of a key before a revision, or from the newest one with 0. The
 // newest change is first. Each has its time and user, and is a pair or has `deleted`.
-export async function changes(key, before) {
-  const response = await call('pawl/history/changes', {key: btoa(key), before, limit: 25});
+export async function changes(key, before, limit) {
+  const response = await call('pawl/history/changes', {key: btoa(key), before, limit});
   return {
-    revision: Number(response.header.revision),
     compacted: Number(response.compact_revision ?? 0),
     more: response.more ?? false,
     list: (response.changes ?? []).map(({revision, kv, deleted, time, user: by}) =>
       ({...kv && pairOf(kv), revision: Number(revision), deleted, time: Number(time ?? 0), user: by})),
   };
-}
-
-// Yields the responses of one watch, until the signal aborts it or the connection ends.
-export async function* watch(key, end, revision, signal) {
-  const message = {create_request: {
-    key: btoa(key), range_end: end === undefined ? undefined : btoa(end),
-    start_revision: revision}};
-  const headers = {'pawl-progress-ms': '20000'}; // a proxy would close an idle stream
-  const response = await request(`${member || '..'}/v3/watch`, {...post(message), headers}, () => signal);
-  const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
-  let parts = [];
-  try {
-    for (;;) {
-      const {done, value} = await reader.read();
-      if (done) {
-        return;
-      }
-      const ends = value.split('\n');
-      parts.push(ends.shift());
-      for (const rest of ends) {
-        const message = JSON.parse(parts.join(''));
-        parts = [rest];
-        if (message.error) {
-          throw new Failure(message.error.message, message.error);
-        }
-        yield message.result;
-      }
-    }
-  } finally {
-    reader.cancel().catch(() => {}); // the connection may be closed already
-  }
 }
 
 const PARALLEL = 4;
@@ -226,17 +228,29 @@ export function readEach(items, read) {
   }));
 }
 
+// ---- polling ---------------------------------------------------------------
+
 // With this polling period, a change is shown within a second.
 const PERIOD_MS = 700;
+
+const refreshes = new EventTarget();
+
+// Makes every repeat() do its work now, or as soon as the work in progress has ended.
+export const refresh = () => refreshes.dispatchEvent(new Event('refresh'));
+document.addEventListener('visibilitychange', refresh);
 
 // Repeats work() until the signal aborts it, but not while the page is hidden. Slow work is
 // done less often, so that the web UI does not keep a member busy.
 export async function repeat(signal, work, periodMs = PERIOD_MS) {
   while (!signal.aborted) {
     const start = performance.now();
+    let wake;
+    const woken = new Promise(resolve => { wake = resolve; });
+    refreshes.addEventListener('refresh', wake);
     await work();
     const took = performance.now() - start;
-    await sleep(Math.min(Math.max(periodMs - took, 2 * took), 5000));
+    await Promise.race([woken, sleep(Math.max(periodMs - took, Math.min(2 * took, 5000)))]);
+    refreshes.removeEventListener('refresh', wake);
     while (document.hidden && !signal.aborted) {
       await new Promise(resolve =>
         document.addEventListener('visibilitychange', resolve, {once: true}));

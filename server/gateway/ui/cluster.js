@@ -1,6 +1,6 @@
 // cluster.js - polls the members, and shows them.
 
-import {call, loadPageAgain, loginTime, member as server, repeat, useMember} from './api.js';
+import {call, loadPageAgain, loginTime, repeat, setClientUrls, withFailover} from './api.js';
 import {h, setClock, timeAgo} from './dom.js';
 import {drawLinks} from './links.js';
 import {drawRow, drawTable} from './table.js';
@@ -11,6 +11,8 @@ const READS_KEPT = 60;
 export const cluster = {
   members: [], // from the API, plus the fields that readStats() adds
   problems: [], // from the API
+  reporter: undefined, // the ID of the member that has reported the problems
+  isOutdated: false, // the page was hidden, and has not read the stats since
   readsMs: [], // the durations of the last linearizable reads
   failure: undefined, // the error of the last linearizable read
 };
@@ -19,6 +21,10 @@ export const cluster = {
 // response.
 export function readCluster(changed) {
   const forever = new AbortController().signal;
+  document.addEventListener('visibilitychange', () => {
+    cluster.isOutdated = true;
+    changed();
+  });
   for (const read of [readMembers, readStats]) { // separately, because readMembers() waits for a quorum
     repeat(forever, async () => {
       await read();
@@ -27,12 +33,13 @@ export function readCluster(changed) {
   }
 }
 
-// The list comes from a linearizable read, so it also measures the quorum.
+// The list comes from a linearizable read, so it also measures the quorum, and makes the web UI leave
+// a member that is cut off from the others.
 async function readMembers() {
   const start = performance.now();
   let list;
   try {
-    list = await call('cluster/member/list', {linearizable: true});
+    list = await withFailover(url => call('cluster/member/list', {linearizable: true}, url));
     cluster.failure = undefined;
     if (cluster.members.length > 0 && loginTime < start) { // leave out reads that had to connect or log in
       cluster.readsMs = [...cluster.readsMs, performance.now() - start].slice(-READS_KEPT);
@@ -46,12 +53,17 @@ async function readMembers() {
   }
 }
 
+let allowedUrls; // the Content-Security-Policy allows only the addresses known at page load
+
 function setMembers(list) {
-  const addresses = members => members.flatMap(m => m.clientURLs ?? []);
-  const known = addresses(cluster.members);
-  if (known.length > 0 && addresses(list).some(url => !known.includes(url))) {
-    loadPageAgain(); // the Content-Security-Policy allows only the addresses known at page load
+  const urls = list.flatMap(m => m.clientURLs ?? []);
+  allowedUrls ??= urls;
+  // An open dialog may have an unsaved edit, so the reload waits for it.
+  if (urls.some(url => !allowedUrls.includes(url)) && !document.querySelector('dialog')) {
+    allowedUrls = urls;
+    loadPageAgain();
   }
+  setClientUrls(urls.filter(url => allowedUrls.includes(url)));
   cluster.members = list.map(m => // the API omits false fields
     Object.assign(cluster.members.find(({ID}) => ID === m.ID) ?? {}, {isLearner: false}, m),
   ).sort((a, b) => (a.name ?? '').localeCompare(b.name ?? '', 'en', {numeric: true}));
@@ -60,23 +72,19 @@ function setMembers(list) {
 
 let reports = []; // the result of the last readStats()
 
-// Each member has the stats of all. If the current member does not respond, the web UI
-// switches to another one.
+// Each member has the stats of all, and reports them even without a quorum.
 async function readStats() {
-  const urls = cluster.members.flatMap(m => m.clientURLs ?? []).filter(url => /^http/i.test(url));
-  for (const url of new Set([server, '', ...urls])) {
-    try {
-      const response = await call('pawl/maintenance/clusterstats', {}, url);
-      reports = response.members ?? [];
-      cluster.problems = response.problems ?? [];
-      setClock(Number(reports.find(({id}) => id === response.header.member_id)?.stats?.time_ms ?? Date.now()));
-      useMember(url);
-      break;
-    } catch (failure) {
-      reports = cluster.members.map(({ID}) => ({id: ID, failure: failure.message}));
-      cluster.problems = [];
-    }
+  try {
+    const response = await withFailover(url => call('pawl/maintenance/clusterstats', {}, url));
+    reports = response.members ?? [];
+    cluster.problems = response.problems ?? [];
+    cluster.reporter = response.header.member_id;
+    setClock(Number(reports.find(({id}) => id === cluster.reporter)?.stats?.time_ms ?? Date.now()));
+  } catch (failure) {
+    reports = cluster.members.map(({ID}) => ({id: ID, failure: failure.message}));
+    cluster.problems = [];
   }
+  cluster.isOutdated = false;
   applyReports();
 }
 

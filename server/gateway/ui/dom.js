@@ -29,7 +29,8 @@ const flatten = children =>
 // may be wrong.
 let clockAheadMs = 0;
 export const setClock = memberMs => { clockAheadMs = memberMs - Date.now(); };
-const ageOf = date => ago((Date.now() + clockAheadMs - date) / 1000);
+export const now = () => (Date.now() + clockAheadMs) / 1000; // in seconds since 1970
+const ageOf = date => ago(now() - date / 1000);
 
 // Returns an element that shows a time, given in seconds since 1970, as in "3 min ago". Its
 // tooltip has the date.

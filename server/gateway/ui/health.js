@@ -10,7 +10,8 @@ import {count} from './text.js';
 function findProblems() {
   const {members, problems, failure} = cluster;
   const found = problems.filter(({severity}) => severity === 'ERROR' || severity === 'WARNING')
-    .map(({title, advice, severity}) => ({title, advice, serious: severity === 'ERROR'}));
+    .map(({check, title, advice, severity}) =>
+      ({title, advice, serious: severity === 'ERROR', ...lacksQuorum() && asOneView(check, title)}));
 
   if (failure?.code === 12) {
     return [{serious: true, title: 'This address serves only health checks and metrics',
@@ -30,6 +31,21 @@ function findProblems() {
 
 const lacksQuorum = () => cluster.problems.some(({check}) => check === 'quorum');
 
+const reporterName = () => cluster.members.find(({ID}) => ID === cluster.reporter)?.name ?? 'this member';
+
+// A member without a quorum cannot tell whether the others are down, or are working without it. Its
+// advice mentions disaster recovery, which would split a working cluster, so these texts replace it.
+function asOneView(check, title) {
+  const name = reporterName();
+  return {
+    quorum: {advice: `This is only the view of ${name}. The other members may still have a quorum and accept ` +
+      'writes, even if this browser cannot use them. Before you change anything, run \'pawlctl doctor\' with the ' +
+      'endpoints of all members.'},
+    member: {title: `As seen from ${name}, ${title}`,
+             advice: `Start the member if it is down. If it is running, check the network between it and ${name}.`},
+  }[check];
+}
+
 // Returns {level, word, title, problems}. `level` is a class of style.css, and `word` is the
 // short form of `title`.
 export function findHealth() {
@@ -37,9 +53,9 @@ export function findHealth() {
   const warnings = count(problems.length, 'warning');
   const [level, word, title] =
     failure && !members.some(isUp) ? ['bad', 'Unreachable', 'The cluster is unreachable']
-      : lacksQuorum() ? ['bad', 'No quorum', 'No quorum is available']
+      : lacksQuorum() ? ['bad', 'Member has no quorum', `There is no quorum on ${reporterName()}`]
         : problems.some(({serious}) => serious) ? ['bad', 'Needs attention', 'The cluster needs attention']
-          : !members.some(isUp) ? ['unknown', 'Connecting…', 'Connecting…']
+          : cluster.isOutdated || !members.some(isUp) ? ['unknown', 'Connecting…', 'Connecting…']
             : !leader() ? ['warn', 'No leader', 'The cluster has no leader']
               : problems.length > 0 ? ['warn', warnings, `The cluster is available, with ${warnings}`]
                 : ['good', 'Healthy', 'The cluster is healthy'];
@@ -52,7 +68,7 @@ function describeMembers(isHealthy) {
   const {members} = cluster, voters = members.filter(m => !m.isLearner);
   const spare = voters.filter(isUp).length - (Math.floor(voters.length / 2) + 1);
   return members.length === 1 ? `${members[0].name} is the only member.` : [
-    `${members.filter(isUp).length} of ${members.length} members are responding.`,
+    `${members.filter(isUp).length} of ${members.length} members are responding${lacksQuorum() ? ` to ${reporterName()}` : ''}.`,
     leader() && `${leader().name} is the leader.`,
     isHealthy && spare > 0 && `The cluster can tolerate the failure of ${count(spare, 'voting member')}.`,
   ].filter(Boolean).join(' ');

@@ -1,84 +1,88 @@
 // history.js - shows the value of a key and its changes, and follows them while the view is
 // open.
 
-import {changes, sleep, watch} from './api.js';
+import {changes, range, refresh, repeat} from './api.js';
 import {drawDifference, drawValue, exists} from './diff.js';
 import {h, perFrame, timeAgo, update} from './dom.js';
 import {changeButtons, revertButton} from './edit.js';
 import {count, idOf, size, textOf} from './text.js';
 
-const PAGE_VERSIONS = 500;
+// One page of the history ends at the first of these limits, but has at least two versions.
+const PAGE_VERSIONS = 500, PAGE_BYTES = 1e6;
 
-// Shows at most the last `max` changes.
-export function showHistory(element, key, viewSignal, max = PAGE_VERSIONS) {
-  const versions = []; // the newest first: pairs (api.js), or deleted
-  const stop = new AbortController(), signal = AbortSignal.any([viewSignal, stop.signal]);
-  const state = {versions, base: 'before', open: new Set(), isComplete: true};
-  state.showMore = () => {
-    stop.abort();
-    showHistory(element, key, viewSignal, max + PAGE_VERSIONS);
+export function showHistory(element, key, signal) {
+  const state = {
+    current: undefined, // the newest version: a pair (api.js), or deleted
+    versions: [], // the newest first, without a gap; they are read after `current`
+    more: false, // the store has older versions
+    pages: 1, pagesRead: 0,
+    clusterId: undefined, first: undefined, // where `versions` come from, and the compacted revision
+    base: 'before', open: new Set(), failure: undefined,
   };
   const draw = perFrame(() => signal.aborted || update(element, describe(key, state, draw)));
 
-  follow(key, signal, state, max, draw);
   draw();
+  repeat(signal, async () => {
+    state.failure = await readKey(key, state, draw).catch(failure => failure);
+    draw();
+  });
 }
 
-// Adds the changes that are newer than state.versions. Returns the revision of the store.
-async function readNewChanges(key, state, max) {
-  const {versions} = state, known = versions[0]?.revision ?? 0;
-  let page = await changes(key, 0);
-  const {revision, list} = page;
-  while (page.more && list.at(-1).revision > known && list.length < max) {
-    page = await changes(key, list.at(-1).revision);
-    list.push(...page.list);
+// The value may be large, so it is read only if the key has changed.
+async function readKey(key, state, draw) {
+  const {pairs: [pair], clusterId} = await range(key, undefined, {keys_only: true});
+  if (clusterId !== state.clusterId) { // after a restore, a revision may mean another change
+    Object.assign(state, {clusterId, versions: []});
   }
-  if (known === 0 && list.length > 0 && list[0].version !== 1) {
-    state.open.add(list[0].revision); // the last change is shown immediately
+  if (pair !== undefined && pair.revision === state.versions[0]?.revision && state.pagesRead === state.pages) {
+    return;
   }
-  versions.unshift(...list.filter(version => version.revision > known));
-  if (versions.length > max || page.more && list.at(-1).revision > known) {
-    versions.length = Math.min(versions.length, max);
-    state.isComplete = false;
-  }
-  Object.assign(state, {first: page.compacted, known: revision, failure: undefined});
-  return revision;
+  const {list, more, compacted} = await changes(key, 0, 1);
+  Object.assign(state, {current: list[0], first: compacted, failure: undefined});
+  draw();
+  await readVersions(key, state, list, more);
 }
 
-// Events have no time and no user, so the watch only shows when to read again.
-async function follow(key, signal, state, max, draw) {
-  while (!signal.aborted) {
-    try {
-      let revision = await readNewChanges(key, state, max);
-      draw();
-      for await (const response of watch(key, undefined, revision + 1, signal)) {
-        if (response.canceled) {
-          break; // the next read reports the error
-        }
-        if (response.events?.at(-1).kv.mod_revision > revision) {
-          revision = await readNewChanges(key, state, max);
-          draw();
-        }
-      }
-    } catch (failure) {
-      state.failure = failure;
-      draw();
+// Replaces state.versions with the history that begins with `batch`. The old versions are reused only
+// after the new ones have reached one of them, because a compaction may have left a gap.
+async function readVersions(key, state, batch, more) {
+  const {versions: old, pages} = state, versions = [];
+  let bytes = 0;
+  const isFull = () => versions.length >= pages * PAGE_VERSIONS || versions.length >= 2 * pages && bytes >= pages * PAGE_BYTES;
+  for (;;) {
+    while (batch.length > 0 && !isFull()) {
+      bytes += batch[0].value?.length ?? 0;
+      versions.push(batch.shift());
     }
-    await sleep(1000);
+    if (isFull() || !more) {
+      break;
+    }
+    const last = versions.at(-1).revision, next = old.findIndex(({revision}) => revision === last) + 1;
+    // The requests grow gradually, because the size of the older values is unknown.
+    ({list: batch, more} = next > 0 && next < old.length ? {list: old.slice(next), more: state.more}
+      : await changes(key, last, versions.length));
   }
+  if (old.length === 0 && versions.length > 0 && versions[0].version !== 1) {
+    state.open.add(versions[0].revision); // the last change is shown immediately
+  }
+  Object.assign(state, {versions, more: more || batch.length > 0, pagesRead: pages});
 }
 
 // ---- the view --------------------------------------------------------------
 
 function describe(key, state, draw) {
-  const {versions, failure, first} = state, current = versions[0];
+  const {current, versions, failure, first} = state;
+  const showMore = () => {
+    state.pages++;
+    refresh();
+  };
   return [
     h('a', {key: 'back', href: '#/keys', class: 'back'}, '← All keys'),
     h('div', {key: 'value', class: 'card'},
       h('h2', {tabindex: -1}, textOf(key)),
-      failure && h('p', {class: 'failure'}, failure.message),
+      failure && h('p', {class: 'failure'}, failure.message, first !== undefined && '. What is shown below may be out of date.'),
       exists(current) ? [drawMetadata(current), drawValue(current), changeButtons(current)]
-        : state.known && h('p', {class: 'hint'}, current ? `Deleted at revision ${current.revision}.` : 'Key not found.')),
+        : first !== undefined && h('p', {class: 'hint'}, current ? `Deleted at revision ${current.revision}.` : 'Key not found.')),
     versions.length > 0 && h('div', {key: 'history', class: 'card'},
       h('div', {class: 'choice'},
         h('h3', {}, 'History'),
@@ -87,7 +91,7 @@ function describe(key, state, draw) {
           h('option', {value: 'now'}, 'Compare with current'),
           h('option', {value: 'none'}, 'Full value'))),
       h('ol', {class: 'history'}, versions.map((version, i) => drawVersion(state, version, i, draw))),
-      !state.isComplete ? h('button', {onclick: state.showMore}, 'Show older changes')
+      state.more ? h('button', {onclick: showMore}, 'Show older changes')
         : first > 0 && h('p', {class: 'hint'}, `Revisions before ${first} were compacted.`)),
   ];
 }

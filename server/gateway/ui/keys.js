@@ -1,18 +1,21 @@
 // keys.js - the tree of all keys, and the search. Only the open folders of the tree are read.
 
-import {intersect, keysOf, range, readableRanges, sleep, watch} from './api.js';
-import {h, update} from './dom.js';
+import {intersect, keysOf, range, readableRanges, readEach, repeat, sleep, user} from './api.js';
+import {h, now, timeAgo, update} from './dom.js';
 import {createButton} from './edit.js';
 import {showHistory} from './history.js';
 import {count, endOf, keyOf, number, pathOf, textOf} from './text.js';
 
 const PAGE_KEYS = 500, CHILDREN = 200, MATCHES_MAX = 100, SEARCH_PAGE_KEYS = 5000;
+const SEARCH_PERIOD_MS = 60000; // a search reads all keys
 
-// The open folders and the search text stay when another key is selected.
-const folders = new Map([['', {children: CHILDREN}]]); // those that are open
-let searched = '';
+// The open folders and the search text stay when another key is selected, but not for another user.
+let folders, searched, owner;
 
 export function showKeys(view, path, signal) {
+  if (folders === undefined || owner !== user) {
+    [folders, searched, owner] = [new Map([['', {children: CHILDREN}]]), '', user];
+  }
   const selected = path === '' ? undefined : keyOf(path);
   const tree = h('div', {class: 'tree'}), results = h('div');
   const search = h('input', {type: 'search', id: 'search', autocomplete: 'off', spellcheck: 'false',
@@ -26,14 +29,15 @@ export function showKeys(view, path, signal) {
     searching = new AbortController();
     searched = search.value;
     tree.hidden = searched !== '';
-    searchKeys(results, searched, selected, AbortSignal.any([signal, searching.signal]));
+    const stop = AbortSignal.any([signal, searching.signal]);
+    repeat(stop, () => searchKeys(results, search.value, selected, stop), SEARCH_PERIOD_MS);
   };
   search.oninput();
   view.replaceChildren(h('div', {class: selected === undefined ? 'keys' : 'keys selected'},
     h('section', {class: 'card browse', 'aria-label': 'All keys'},
       h('div', {class: 'tools'}, search, createButton()), results, tree),
     detail));
-  showTree(tree, selected, signal);
+  showTree(tree, folders, selected, signal);
   if (selected === undefined) {
     detail.append(h('p', {class: 'card empty'}, 'Select a key to see its value and its history.'));
   } else {
@@ -107,39 +111,28 @@ async function list(prefix, children, readable) {
   return {entries, revision, more};
 }
 
-// Resolves when a key has changed after the revision. The watch ends with the first change,
-// because otherwise a busy cluster would send all its writes to this page.
-async function nextChange([from, end], revision, signal) {
-  const one = new AbortController();
-  try {
-    for await (const response of watch(from, end, Number(revision) + 1,
-                                       AbortSignal.any([signal, one.signal]))) {
-      if (response.canceled || response.events) {
-        return;
-      }
-    }
-  } finally {
-    one.abort();
-  }
+// Returns the ranges that the user may read, and a text that changes whenever the tree may have changed.
+async function readStore() {
+  const readable = await readableRanges();
+  const {clusterId, revision} = readable.length === 0 ? {} : await range(...readable[0], {count_only: true});
+  return {readable, version: JSON.stringify([clusterId, revision, readable])};
 }
 
-async function showTree(element, selected = '', signal) {
+function showTree(element, folders, selected = '', signal) {
   for (let at = selected.indexOf('/'); at >= 0; at = selected.indexOf('/', at + 1)) {
     const folder = selected.slice(0, at + 1);
     folders.set(folder, folders.get(folder) ?? {children: CHILDREN});
   }
 
-  let readable = [];
+  let store, storeFailure; // the outcome of the last readStore()
   const load = async prefix => {
     const folder = folders.get(prefix);
-    try {
-      if (prefix === '') {
-        readable = await readableRanges();
-      }
-      Object.assign(folder, {failure: undefined}, await list(prefix, folder.children, readable));
-    } catch (failure) {
-      folder.failure = failure;
+    if (store === undefined || folder === undefined) {
+      return; // the next poll reads the folder, unless it was closed
     }
+    const {readable, version} = store;
+    Object.assign(folder, await list(prefix, folder.children, readable).then(
+      listed => ({...listed, version, failure: undefined}), failure => ({version: undefined, failure})));
   };
   const draw = () => signal.aborted || update(element, drawFolder(''));
   const toggle = async (prefix, open) => {
@@ -153,12 +146,12 @@ async function showTree(element, selected = '', signal) {
   };
   const nameOf = (path, prefix) => textOf(path.slice(prefix.length)) || '(empty)';
   const drawFolder = prefix => {
-    const {entries = [], failure, more, revision} = folders.get(prefix) ?? {};
+    const {entries = [], failure = storeFailure, more, revision} = folders.get(prefix) ?? {};
     if (failure) {
       return h('p', {class: 'failure'}, failure.message);
     }
     return [
-      entries.length === 0 && h('p', {class: 'hint'}, readable.length === 0
+      entries.length === 0 && h('p', {class: 'hint'}, store?.readable.length === 0
         ? 'You do not have permission to read any keys.' : revision && 'There are no keys.'),
       h('ul', {}, entries.map(entry => h('li', {key: entry.folder ?? `=${entry.key}`}, entry.folder
         ? h('details', {open: folders.has(entry.folder), ontoggle: event => toggle(entry.folder, event.target.open)},
@@ -175,19 +168,13 @@ async function showTree(element, selected = '', signal) {
   };
 
   draw();
-  while (!signal.aborted) {
-    const start = performance.now();
-    await load(''); // this also reads the user's permissions
-    await Promise.all([...folders.keys()].filter(Boolean).map(load));
-    draw();
-    const {revision, failure} = folders.get('');
-    const delay = sleep(failure ? 2000 : Math.max(300, 2 * (performance.now() - start)));
-    if (!failure) { // several ranges are polled, because a browser has few connections
-      await (readable.length === 1 ? nextChange(readable[0], revision, signal).catch(() => sleep(1000))
-        : sleep(1000));
+  repeat(signal, async () => {
+    [store, storeFailure] = await readStore().then(value => [value], failure => [undefined, failure]);
+    if (!signal.aborted) {
+      await readEach([...folders.keys()].filter(prefix => folders.get(prefix).version !== store?.version), load);
     }
-    await delay;
-  }
+    draw();
+  });
 }
 
 // ---- the search ------------------------------------------------------------
@@ -202,6 +189,7 @@ async function searchKeys(element, text, selected, signal) {
     update(element);
     return;
   }
+  const start = now();
   try {
     for await (const {pairs} of keysOf(await readableRanges(), SEARCH_PAGE_KEYS)) {
       found.push(...pairs.filter(({key}) => textOf(key).toLowerCase().includes(wanted)));
@@ -222,5 +210,6 @@ async function searchKeys(element, text, selected, signal) {
     h('p', {role: 'status', class: failure ? 'failure' : 'hint'}, failure ? failure.message
       : isComplete ? `${count(found.length, 'match', 'matches')} in ${count(total, 'key')}`
         : `The first ${number(shown.length)} matches:`),
+    !failure && h('p', {class: 'hint'}, 'Searched ', timeAgo(start)),
     h('ul', {}, shown.map(({key}) => h('li', {key}, link(key, textOf(key), selected)))));
 }
