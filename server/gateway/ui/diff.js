@@ -8,7 +8,11 @@ const TEXT_MAX = 100000, CONTEXT_LINES = 3;
 // A version of a key is a pair (api.js), or has `deleted`. It is undefined if there is none.
 export const exists = version => version !== undefined && !version.deleted;
 
-const textOfVersion = version => exists(version) ? lines(textOf(version.value.slice(0, TEXT_MAX))) : undefined;
+// A cut inside a UTF-8 character would make the whole text invalid, so that character is left out.
+const truncate = value => value.length <= TEXT_MAX ? value
+  : value.slice(0, TEXT_MAX).replace(/[\xc0-\xff][\x80-\xbf]{0,2}$/, '');
+
+const textOfVersion = version => exists(version) ? lines(textOf(truncate(version.value))) : undefined;
 
 const drawLimit = (...versions) => versions.some(version => exists(version) && version.value.length > TEXT_MAX) &&
   h('p', {class: 'hint'}, `Only the first ${size(TEXT_MAX)} of the value are shown.`);

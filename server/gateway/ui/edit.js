@@ -25,6 +25,14 @@ export const revertButton = (name, now, target) =>
 export const breakButton = (name, lockKey) => mayWrite &&
   h('button', {class: 'danger small', onclick: () => breakLock(name, lockKey)}, 'Break');
 
+// INVALID_ARGUMENT, NOT_FOUND, PERMISSION_DENIED, RESOURCE_EXHAUSTED and FAILED_PRECONDITION.
+const REJECTION_CODES = [3, 5, 7, 8, 9];
+
+// A browser hides the outcome if the response comes from another origin, as it does after a failover.
+// The code then decides; see docs/reference/errors.md.
+const isNotApplied = ({outcome, code, name}) => outcome ? outcome === 'not-applied'
+  : REJECTION_CODES.includes(code) && name !== 'RESPONSE_DROPPED';
+
 // The write is applied only if the key still has the revision that the user saw. The revision
 // 0 means that the key did not exist.
 async function write({key, revision}, operation, fields) {
@@ -32,8 +40,7 @@ async function write({key, revision}, operation, fields) {
     compare: [{key: btoa(key), target: 'MOD', result: 'EQUAL', mod_revision: String(revision)}],
     success: [{[operation]: {key: btoa(key), ...fields}}],
   }).catch(failure => {
-    const isUnknown = failure.outcome !== 'not-applied'; // Without a response there is no outcome.
-    throw isUnknown ? new Error(`The write may have been applied: ${failure.message}`) : failure;
+    throw isNotApplied(failure) ? failure : new Error(`The write may have been applied: ${failure.message}`);
   });
   if (!succeeded) {
     throw new Error(revision === 0 ? 'Nothing was written: this key already exists.'
@@ -42,11 +49,13 @@ async function write({key, revision}, operation, fields) {
 }
 
 const DANGEROUS = ['Delete', 'Break'];
+// The button of a new dialog may appear under the pointer, so it is disabled for this time.
+const DOUBLE_CLICK_MS = 500;
 
 // After an error the dialog stays open, with what was typed.
 function ask(title, content, action, submit) {
   const error = h('p', {class: 'failure', role: 'alert'});
-  const button = h('button', {class: DANGEROUS.includes(action) ? 'primary danger' : 'primary'}, action);
+  const button = h('button', {class: DANGEROUS.includes(action) ? 'primary danger' : 'primary', disabled: true}, action);
   const onsubmit = async event => {
     event.preventDefault();
     button.disabled = true;
@@ -58,12 +67,26 @@ function ask(title, content, action, submit) {
       button.disabled = false;
     }
   };
-  const dialog = h('dialog', {'aria-label': title, onclose: () => dialog.remove()},
+  const dialog = h('dialog', {'aria-label': title, onclose: () => dialog.hidden || dialog.remove()},
     h('form', {onsubmit}, h('h2', {}, title), content, error,
       h('p', {class: 'actions'},
         h('button', {type: 'button', onclick: () => dialog.close()}, 'Cancel'), button)));
   document.body.append(dialog);
   dialog.showModal();
+  setTimeout(() => { button.disabled = false; }, DOUBLE_CLICK_MS);
+}
+
+// These two functions keep the open dialog, if there is one, and what was typed in it during a login.
+export function hideDialog() {
+  const dialog = document.querySelector('dialog[open]');
+  dialog?.toggleAttribute('hidden', true);
+  dialog?.close();
+}
+
+export function restoreDialog() {
+  const dialog = document.querySelector('dialog[hidden]');
+  dialog?.toggleAttribute('hidden', false);
+  dialog?.showModal();
 }
 
 const valueField = text => h('textarea', {rows: 10, spellcheck: 'false'}, text);

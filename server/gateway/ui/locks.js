@@ -103,30 +103,37 @@ export const showLocks = (view, path, signal) => showList(view, path, signal, {
 
 // ---- leases ----------------------------------------------------------------
 
-// Returns a Map from the ID of each lease to its keys. It searches the keys that the user may
-// read.
+// Returns `found`, a Map from the ID of each lease to its keys, and whether it is complete. It searches the
+// keys that the user may read.
 async function findLeases(readable) {
   const found = new Map();
   let searched = 0;
   for await (const {pairs} of keysOf(readable, SEARCH_PAGE_KEYS)) {
+    if (searched >= SEARCHED_MAX) {
+      return {found, isComplete: false};
+    }
     for (const {key, lease} of pairs.filter(pair => pair.lease !== '0')) {
-      found.set(lease, [...found.get(lease) ?? [], key]);
+      found.set(lease, found.get(lease) ?? []).get(lease).push(key);
     }
     searched += pairs.length;
-    if (searched >= SEARCHED_MAX) {
-      break;
-    }
   }
-  return found;
+  return {found, isComplete: true};
+}
+
+async function listLeases() {
+  const {leases = []} = await call('lease/leases');
+  return {found: new Map(leases.map(({ID}) => [ID])), isComplete: true};
 }
 
 // Only root may list all leases. For other users, the leases are found through their keys.
-async function readLeases() {
+async function readLeases({filter}) {
   const readable = await readableRanges(), isAll = readable === ALL_KEYS;
-  const found = isAll ? new Map(((await call('lease/leases')).leases ?? []).map(({ID}) => [ID]))
-    : await findLeases(readable);
+  const {found, isComplete} = await (isAll ? listLeases() : findLeases(readable));
+  // A link from a key puts the ID of its lease into the filter, so matching leases are read first.
+  const wanted = filter.trim().toLowerCase(), matches = ([id]) => idOf(id).includes(wanted);
+  const ordered = [...[...found].filter(matches), ...[...found].filter(lease => !matches(lease))];
   const leases = [];
-  await readEach([...found].slice(0, LEASES_MAX), async ([id, known]) => {
+  await readEach(ordered.slice(0, LEASES_MAX), async ([id, known]) => {
     const {TTL = '0', grantedTTL = '0', keys = []} =
       await call('lease/timetolive', {ID: id, keys: isAll});
     if (Number(TTL) >= 0) { // -1: it expired meanwhile
@@ -138,8 +145,8 @@ async function readLeases() {
   return {
     items: leases.sort((a, b) => a.id < b.id ? -1 : 1),
     note: [
-      found.size > LEASES_MAX && `Only ${number(LEASES_MAX)} of ${count(found.size, 'lease')} are shown.`,
-      !isAll && 'Only leases attached to keys that you can read are shown.',
+      found.size > LEASES_MAX && `Only ${number(LEASES_MAX)} of ${count(found.size, 'lease')} are shown. Filter by ID to find others.`,
+      !isAll && `Only leases attached to ${isComplete ? '' : `the first ${number(SEARCHED_MAX)} `}keys that you can read are shown.`,
     ].filter(Boolean).join(' '),
     empty: 'There are no leases.',
   };

@@ -4,6 +4,7 @@ import {showGuards, showUsers} from './access.js';
 import {hasPassword, onUserNeeded, signIn, user} from './api.js';
 import {clusterView, readCluster} from './cluster.js';
 import {perFrame, update, updateTimes} from './dom.js';
+import {hideDialog, restoreDialog} from './edit.js';
 import {drawHealth, findHealth} from './health.js';
 import {showKeys} from './keys.js';
 import {showLeases, showLocks} from './locks.js';
@@ -80,7 +81,8 @@ function showForm(isShown) {
 }
 
 const askForUser = () => new Promise(resolve => {
-  document.querySelector('dialog')?.close(); // it would block the form
+  const previous = user;
+  hideDialog(); // it would block the form
   showForm(true);
   form.elements.name.focus();
   form.onsubmit = async event => {
@@ -95,15 +97,24 @@ const askForUser = () => new Promise(resolve => {
     }
     form.elements.password.value = '';
     showForm(false);
+    if (user !== previous) {
+      route(); // the view depends on the user's permissions
+    }
+    restoreDialog();
     resolve();
   };
 });
 onUserNeeded(askForUser);
 // The user of a certificate cannot sign out, but can sign in with a password, which has
 // precedence.
-signOut.onclick = () => hasPassword() ? location.reload() : askForUser().then(route);
+signOut.onclick = () => hasPassword() ? location.reload() : askForUser();
 showForm(false);
 
+// The target of this link is not a view, so it must not get into the URL.
+document.querySelector('.skip').onclick = event => {
+  event.preventDefault();
+  view.focus();
+};
 window.addEventListener('hashchange', route);
 route();
 readCluster(perFrame(drawCluster));
