@@ -60,12 +60,23 @@ async function logIn(name, password) {
 
 const put = (key, value, lease) => call('kv/put', {key: encode(key), value: encode(value), lease});
 
-const killMember = name => process.kill(Number(fs.readFileSync(`${directory}/${name}.pid`, 'utf8')), 'SIGKILL');
+const killMember = (name, signal = 'SIGKILL') =>
+  process.kill(Number(fs.readFileSync(`${directory}/${name}.pid`, 'utf8')), signal);
 
 const texts = locator => locator.allInnerTexts();
 const goTo = (page, hash) => page.evaluate(to => { location.hash = to; }, hash);
 
-// run(openPage) runs the tests. openPage(options) has those of a browser's context.
+async function signIn(page, name, password) {
+  await page.fill('[name=name]', name);
+  await page.fill('[name=password]', password);
+  await page.keyboard.press('Enter');
+}
+
+const allowedHosts = new Set(addresses);
+const allowHost = host => allowedHosts.add(host);
+
+// run(openPage, openWindow) runs the tests. openPage(options) has those of a browser's context.
+// openWindow() returns a function that opens tabs, which share their connections.
 // At the end, no page may have failed, or may have asked anybody but members.
 async function runTests(run) {
   const browser = await chromium.launch({executablePath: '/usr/bin/chromium', args: [
@@ -73,8 +84,7 @@ async function runTests(run) {
     '--disable-background-networking', '--disable-component-update', '--disable-sync']});
   const errors = [], otherHosts = new Set();
 
-  await run(async options => {
-    const page = await browser.newPage(options);
+  const observe = page => {
     page.setDefaultTimeout(WAIT_TIMEOUT_MS);
     page.on('pageerror', error => errors.push(error.message));
     page.on('console', message => {
@@ -84,11 +94,15 @@ async function runTests(run) {
     });
     page.on('request', request => {
       const {host} = new URL(request.url());
-      if (!addresses.includes(host)) {
+      if (!allowedHosts.has(host)) {
         otherHosts.add(host);
       }
     });
     return page;
+  };
+  await run(options => browser.newPage(options).then(observe), async () => {
+    const context = await browser.newContext();
+    return () => context.newPage().then(observe);
   });
   await test('no script failed', () => equal(errors, []));
   await test('all requests went to members', () => equal([...otherHosts], []));
@@ -97,4 +111,5 @@ async function runTests(run) {
 }
 
 module.exports = {
-  addresses, call, check, directory, encode, equal, goTo, killMember, logIn, put, runTests, sleep, test, texts, untilTrue};
+  addresses, allowHost, call, check, directory, encode, equal, goTo, killMember, logIn, put, runTests, signIn, sleep,
+  test, texts, untilTrue};

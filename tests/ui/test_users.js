@@ -3,7 +3,7 @@
 // CLUSTER and PAWL_CERTS are directories of scripts/cluster.bash; pawlctl is root.
 'use strict';
 const {execFileSync} = require('child_process');
-const {addresses, check, equal, goTo, runTests, test, texts, untilTrue} = require('./suite.js');
+const {addresses, check, equal, goTo, runTests, signIn, test, texts, untilTrue} = require('./suite.js');
 
 const certificates = process.env.PAWL_CERTS;
 
@@ -21,12 +21,6 @@ const withCertificateOf = name => ({
 });
 
 const cells = async page => (await texts(page.locator('tbody th, tbody td'))).map(text => text.trim());
-
-async function signIn(page, name, password) {
-  await page.fill('[name=name]', name);
-  await page.fill('[name=password]', password);
-  await page.keyboard.press('Enter');
-}
 
 async function testLogin(page) {
   await test('without a user, the web UI shows a login and nothing else', async () => {

@@ -1,0 +1,426 @@
+// test_faults.js - what the web UI shows is current, or it says that it is not: with many tabs, over a
+// slow link, and after a hang, a partition, a compaction, a restore or a new login.
+//
+// CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3, which run with --ui-write.
+'use strict';
+const {execFileSync} = require('child_process');
+const fs = require('fs');
+const http = require('http');
+const {addresses, allowHost, call, check, directory, encode, equal, goTo, killMember, put, runTests, signIn, test,
+       texts, untilTrue} = require('./suite.js');
+
+const ALL = ['n1', 'n2', 'n3'];
+const urlOf = (view, address = addresses[0]) => `http://${address}/ui/#/${view}`;
+
+const ctl = (words, input) => execFileSync(process.env.PAWLCTL,
+  ['--endpoints', addresses.toReversed().join(), '--command-timeout', '100s', ...words.split(' ')],
+  {encoding: 'utf8', input, stdio: 'pipe'});
+
+// Calls a function of scripts/cluster.bash for each of the members.
+const forMembers = (name, members) => members.forEach(member =>
+  execFileSync('bash', ['-c', '. scripts/cluster.bash; "$@"', '-', name, directory, member], {stdio: 'inherit'}));
+
+const commandOf = member => fs.readFileSync(`${directory}/${member}.command`, 'utf8');
+
+// Starts a member once with a further flag.
+function startWith(member, flag) {
+  const file = `${directory}/${member}.command`, command = commandOf(member);
+  fs.appendFileSync(file, `${flag}\n`);
+  forMembers('member_restart', [member]);
+  fs.writeFileSync(file, command);
+}
+
+const untilAllServe = () => untilTrue('all members serve reads', () =>
+  Promise.all(addresses.map(address => call('kv/range', {key: encode('a')}, address))).catch(() => false));
+
+const shows = (page, value) => page.waitForSelector(`.detail .card > .value:text-is("${value}")`);
+const revisions = async page => (await texts(page.locator('.history summary strong'))).map(text => text.split(' ')[1]);
+
+// The driver keeps all pages visible, so this imitates a change of the tab.
+const setHidden = (page, isHidden) => page.evaluate(hidden => {
+  Object.defineProperty(document, 'hidden', {value: hidden, configurable: true});
+  document.dispatchEvent(new Event('visibilitychange'));
+}, isHidden);
+
+// ---- every view after each fault -------------------------------------------
+
+// Replaces the objects of all views with new ones, whose names contain `mark`. Returns, for each view,
+// the selector of the new object. n1 may be unusable.
+let undo = async () => {};
+async function markAllViews(mark) {
+  const at = (method, request) => call(method, request, addresses[1]);
+  ctl(`put config ${mark}`); // this waits for a leader
+  await undo();
+  const {ID: lease} = await at('lease/grant', {TTL: '3600'});
+  await at('kv/put', {key: encode(`lock-${mark}/${BigInt(lease).toString(16)}`), lease});
+  await at('pawl/guard/add', {prefix: encode(`guard-${mark}/`), lock: encode('writer')});
+  await at('auth/user/add', {name: `user-${mark}`, options: {no_password: true}});
+  undo = async () => {
+    await at('lease/revoke', {ID: lease});
+    await at('pawl/guard/remove', {prefix: encode(`guard-${mark}/`)});
+    await at('auth/user/delete', {name: `user-${mark}`});
+  };
+  return selectorsOf(mark);
+}
+
+const onlyRow = text => `tbody tr:only-child:has-text("${text}")`;
+const selectorsOf = mark => ({
+  'keys/config': `.detail .card > .value:text-is("${mark}")`,
+  keys: `.tree summary:has-text("lock-${mark}/")`,
+  locks: onlyRow(`lock-${mark}`),
+  leases: onlyRow(`lock-${mark}`),
+  guards: onlyRow(`guard-${mark}`),
+  users: onlyRow(`user-${mark}`),
+});
+
+// Opens a tab for each view on n1, and calls run(allShow, tabs). allShow(selectors) waits for all tabs.
+async function withAllViews(openTab, mark, run) {
+  const tabs = {};
+  const allShow = selectors => Promise.all(Object.entries(tabs).map(([view, tab]) => tab.waitForSelector(selectors[view])));
+  const selectors = await markAllViews(mark);
+  try {
+    for (const view of Object.keys(selectors)) {
+      tabs[view] = await openTab();
+      await tabs[view].goto(urlOf(view));
+    }
+    await run(allShow, Object.values(tabs));
+  } finally {
+    await Promise.all(Object.values(tabs).map(tab => tab.close()));
+  }
+}
+
+// A tab can fail over only after it has read the member list.
+const areHealthy = tabs => Promise.all(tabs.map(tab => tab.waitForSelector('#summary:text-is("Healthy")')));
+
+async function testAllViews(openTab) {
+  await test('every view leaves a member that hangs', () => withAllViews(openTab, 'a', async (allShow, tabs) => {
+    await allShow(selectorsOf('a'));
+    await areHealthy(tabs);
+    killMember('n1', 'SIGSTOP');
+    await markAllViews('b').then(allShow).finally(() => killMember('n1', 'SIGCONT'));
+  }));
+  await untilAllServe();
+  await test('a hidden tab sends nothing, and is current when it is shown again', () =>
+    withAllViews(openTab, 'c', async (allShow, tabs) => {
+      await allShow(selectorsOf('c'));
+      await Promise.all(tabs.map(tab => setHidden(tab, true)));
+      let last = Date.now();
+      tabs.forEach(tab => tab.on('request', () => { last = Date.now(); }));
+      await untilTrue('no request for two polling periods', () => Date.now() - last > 1500);
+      const selectors = await markAllViews('d');
+      // With its timers stopped, a tab can be current only if it reads as soon as it is shown.
+      await Promise.all(tabs.map(tab => tab.evaluate(() => { window.setTimeout = () => 0; })));
+      await Promise.all(tabs.map(tab => setHidden(tab, false)));
+      await allShow(selectors);
+    }));
+  await test('every view shows the data of a restored backup', () => withAllViews(openTab, 'e', async allShow => {
+    const undoBackup = undo;
+    ctl(`snapshot save ${directory}/backup.db`);
+    await allShow(await markAllViews('f'));
+    forMembers('member_stop', ALL);
+    for (const member of ALL) {
+      const [pawld, ...flags] = commandOf(member).trim().split('\n');
+      fs.rmSync(`${directory}/${member}.data`, {recursive: true});
+      execFileSync(pawld, [...flags, `--restore-from=${directory}/backup.db`], {stdio: 'pipe'});
+    }
+    forMembers('member_restart', ALL);
+    undo = undoBackup;
+    await allShow(selectorsOf('e'));
+  }));
+  await untilAllServe();
+}
+
+// With a secret that the others do not have, n1 is cut off from them, but not from the browser.
+async function testPartition(openTab) {
+  fs.writeFileSync(`${directory}/secret`, `${encode('x'.repeat(32))}\n`, {mode: 0o600});
+  const cutOff = async stopped => {
+    forMembers('member_stop', stopped);
+    startWith('n1', `--cluster-secret-file=${directory}/secret`);
+    await untilTrue('n1 responds', () => call('cluster/member/list', {}).catch(() => false));
+  };
+
+  await cutOff(['n1']);
+  await test('every view leaves a member that is cut off', () => withAllViews(openTab, 'g', async (allShow, tabs) => {
+    await allShow(selectorsOf('g'));
+    await tabs[0].waitForSelector('#summary:text-is("Needs attention")');
+  }));
+  await cutOff(['n1', 'n3']); // n1 reports a wrong secret for n2, and no response for n3
+  await test('if the browser reaches only that member, the page claims only what the member knows', async () => {
+    const page = await openTab();
+    await page.route(url => url.host !== addresses[0], route => route.abort());
+    await page.goto(urlOf('cluster'));
+    await page.waitForSelector('.verdict.bad:has-text("no quorum on n1"):has-text("responding to n1")');
+    await page.waitForSelector('.problem:has-text("may still have a quorum")');
+    await page.waitForSelector('.problem:has-text("As seen from n1")');
+    equal(await page.locator('.problem:has-text("recovery")').count(), 0);
+    await page.close();
+  });
+  forMembers('member_stop', ['n1']);
+  forMembers('member_restart', ['n1', 'n3']);
+  await untilAllServe();
+}
+
+// ---- the keys --------------------------------------------------------------
+
+async function testTabs(openTab) {
+  await test('ten tabs follow their keys, although they share six connections', async () => {
+    const tabs = [];
+    for (let i = 0; i < 10; i++) {
+      await put(`tab${i}`, 'old');
+      tabs.push(await openTab());
+      await tabs[i].goto(urlOf(`keys/tab${i}`));
+      await shows(tabs[i], 'old');
+    }
+    for (const [i, tab] of tabs.entries()) {
+      await put(`tab${i}`, 'new');
+      await shows(tab, 'new');
+      await areHealthy([tab]);
+      await tab.close();
+    }
+  });
+}
+
+// Calls run() while the requests of the page to one method of the API wait, if holds(request) is true.
+async function withHeld(page, method, holds, run) {
+  let release;
+  const released = new Promise(resolve => { release = resolve; });
+  await page.route(`**/v3/${method}`, async route => {
+    await (holds(route.request().postDataJSON()) && released);
+    await route.continue().catch(() => {}); // the request may have timed out
+  });
+  await run().finally(release);
+  await page.unrouteAll({behavior: 'wait'});
+}
+
+async function testKeys(page) {
+  const write = async (key, value) => (await put(key, value)).header.revision;
+  const whileOffline = async change => {
+    await page.context().setOffline(true);
+    await page.waitForSelector('.detail .failure:has-text("may be out of date")');
+    await change();
+    await call('kv/compaction', {revision: await write('other', '')});
+    await page.context().setOffline(false);
+  };
+  await test('after a compaction, the history has no hidden gap', async () => {
+    let third;
+    await write('gap', 'v1');
+    await page.goto(urlOf('keys/gap'));
+    await page.waitForSelector('.history li');
+    await whileOffline(async () => {
+      await write('gap', 'v2');
+      third = await write('gap', 'v3');
+    });
+    const fourth = await write('gap', 'v4');
+    await untilTrue('the last change', async () => (await revisions(page))[0] === fourth);
+    equal(await revisions(page), [fourth, third]);
+  });
+  await test('a key is gone if its deletion was compacted while the browser was offline', async () => {
+    await whileOffline(() => call('kv/deleterange', {key: encode('gap')}));
+    await page.waitForSelector('.detail :text("Key not found")');
+    await page.waitForSelector('.history', {state: 'detached'});
+  });
+  await test('a search says how old it is, and is repeated when its tab is shown', async () => {
+    await page.fill('#search', 'needle');
+    await page.waitForSelector('.browse :text("Searched") time');
+    await setHidden(page, true);
+    await put('needle', '');
+    await setHidden(page, false);
+    await page.waitForSelector('.browse a:text-is("needle"):visible', {timeout: 50000}); // before the next period
+    await page.fill('#search', '');
+  });
+  await test('a tab that is shown again is not called healthy before it has read the stats', async () => {
+    await areHealthy([page]);
+    await withHeld(page, 'pawl/maintenance/clusterstats', () => true, async () => {
+      await page.waitForRequest('**/clusterstats');
+      await setHidden(page, false);
+      await page.waitForSelector('#summary:text-is("Connecting…")');
+    });
+    await areHealthy([page]);
+  });
+  await test('the value is shown before its history, and is not read again until it changes', async () => {
+    for (let i = 0; i < 12; i++) {
+      await put('large', `${i}`.padEnd(200000, '\n'));
+    }
+    await withHeld(page, 'pawl/history/changes', ({before}) => before > 0, async () => {
+      await goTo(page, '#/keys/large');
+      await shows(page, '11');
+    });
+    await untilTrue('a megabyte of history', async () => (await revisions(page)).length === 5);
+    await page.click('text=Show older changes');
+    await untilTrue('another megabyte', async () => (await revisions(page)).length === 10);
+    const paths = [], note = request => paths.push(request.url().split('/v3/')[1]);
+    page.on('request', note);
+    await untilTrue('three polls', () => paths.filter(path => path === 'kv/range').length >= 6);
+    page.off('request', note);
+    equal(paths.filter(path => path === 'pawl/history/changes'), []);
+  });
+  await test('a response that takes longer than the timeout is read while it makes progress', async () => {
+    const session = await page.context().newCDPSession(page);
+    const limitTo = downloadThroughput => session.send('Network.emulateNetworkConditions',
+      {offline: false, latency: 0, downloadThroughput, uploadThroughput: -1});
+    await put('slow', 'slow'.padEnd(900000, '\n'));
+    await limitTo(200000);
+    await goTo(page, '#/keys/slow');
+    await shows(page, 'slow').finally(() => limitTo(-1));
+  });
+  await test('a long text is cut between two characters', async () => {
+    await put('russian', `a${'я'.repeat(60000)}`);
+    await goTo(page, '#/keys/russian');
+    await page.waitForSelector('.detail h2:text-is("russian") ~ .value');
+    const text = await page.textContent('.detail .card > .value');
+    check(text.slice(0, 20), text === `a${'я'.repeat(49999)}`, 'Cyrillic');
+  });
+  await test('the link from a key leads to its lease among more than the view loads', async () => {
+    const ids = Array.from({length: 1100}, (_, i) => String(0x10000 + i));
+    for (const ID of ids) {
+      await call('lease/grant', {ID, TTL: '3600'});
+    }
+    const {leases} = await call('lease/leases', {});
+    await put('leased', '', leases.findLast(({ID}) => ids.includes(ID)).ID);
+    await goTo(page, '#/keys/leased');
+    await page.click('.detail a[href^="#/leases/"]');
+    await page.waitForSelector('.note:has-text("Only 1,000 of")');
+    equal(await texts(page.locator('tbody a')), ['leased']);
+  });
+  await test('"Skip to content" stays in the view', async () => {
+    await goTo(page, '#/locks');
+    await page.waitForSelector('nav [aria-current][href="#/locks"]');
+    await page.focus('.skip');
+    await page.keyboard.press('Enter');
+    equal(await page.evaluate(() => [location.hash, document.activeElement.id]), ['#/locks', 'view']);
+  });
+}
+
+// ---- dialogs and logins ----------------------------------------------------
+
+async function beginEdit(page, key, draft) {
+  await goTo(page, `#/keys/${key}`);
+  await page.click(`.detail h2:text-is("${key}") ~ .actions button:text-is("Edit")`);
+  await page.fill('dialog textarea', draft);
+}
+
+const save = page => page.click('dialog button:text-is("Save")');
+
+async function testDialogs(page) {
+  await test('the second click of a double click does not confirm a deletion', async () => {
+    await put('app/config', 'kept');
+    await goTo(page, '#/keys/app/config');
+    await shows(page, 'kept');
+    const wasSubmitted = await page.evaluate(() => {
+      let isSubmitted = false;
+      document.querySelector('main button.danger').click();
+      document.querySelector('dialog form').addEventListener('submit', () => { isSubmitted = true; });
+      document.querySelector('dialog button.danger').click();
+      return isSubmitted;
+    });
+    await page.keyboard.press('Escape');
+    equal(wasSubmitted, false);
+  });
+  await test('an edit survives a new member, and the page reloads afterwards', async () => {
+    await beginEdit(page, 'app/config', 'draft');
+    await page.route('**/member/list', async route => {
+      const json = await call('cluster/member/list', {});
+      json.members[2].clientURLs.push('http://127.0.0.1:1');
+      await route.fulfill({json}).catch(() => {}); // the page may have reloaded
+    });
+    for (let i = 0; i < 3; i++) {
+      await page.waitForResponse('**/member/list');
+    }
+    equal(await page.inputValue('dialog textarea', {timeout: 5000}), 'draft');
+    await Promise.all([page.waitForEvent('load'), save(page)]);
+    await page.unrouteAll({behavior: 'wait'});
+    await page.reload();
+    await shows(page, 'draft');
+  });
+  await test('after a failover, only a write with an unknown outcome may have been applied', async () => {
+    await put('guarded/key', 'old');
+    await call('pawl/guard/add', {prefix: encode('guarded/'), lock: encode('writer')});
+    await beginEdit(page, 'guarded/key', 'new');
+    await areHealthy([page]);
+    await page.route(url => url.host === addresses[0], route => route.abort());
+    await page.waitForResponse(response => response.url().endsWith('/kv/range') && !response.url().includes(addresses[0]));
+    await save(page);
+    await page.waitForSelector('dialog .failure:text-matches("^pawl: .*guarded")');
+    await page.route('**/kv/txn', route => route.abort());
+    await save(page);
+    await page.waitForSelector('dialog .failure:has-text("may have been applied")');
+  });
+  await page.unrouteAll({behavior: 'wait'});
+}
+
+// Returns a proxy for n1 that requires the password ann:secret, and passes all headers on.
+async function startProxy() {
+  const proxy = http.createServer((request, response) => {
+    if (request.headers.authorization !== `Basic ${encode('ann:secret')}`) {
+      response.writeHead(401, {'WWW-Authenticate': 'Basic realm="internal"'}).end();
+      return;
+    }
+    const {method, headers, url} = request;
+    request.pipe(http.request(`http://${addresses[0]}${url}`, {method, headers}, answer =>
+      answer.pipe(response.writeHead(answer.statusCode, answer.headers))).on('error', () => response.destroy()));
+  });
+  await new Promise(resolve => proxy.listen(0, '127.0.0.1', resolve));
+  allowHost(`127.0.0.1:${proxy.address().port}`);
+  return proxy;
+}
+
+// Records each error that the view shows, however briefly, in window.failures.
+const recordFailures = page => page.evaluate(() => {
+  window.failures = [];
+  const view = document.getElementById('view');
+  new MutationObserver(() => window.failures.push(...[...view.querySelectorAll('.failure')].map(p => p.textContent)))
+    .observe(view, {childList: true, subtree: true});
+});
+
+async function testLogins(openPage) {
+  const page = await openPage();
+  await test('an edit survives a login', async () => {
+    await page.goto(urlOf('keys'));
+    await beginEdit(page, 'app/config', 'typed');
+    ['user add root:root', 'user add app:app', 'role add app', 'role grant-permission app read --prefix app/',
+     'user grant-role app app', 'auth enable'].forEach(words => ctl(words));
+    await signIn(page, 'root', 'root');
+    await save(page);
+    await shows(page, 'typed');
+  });
+  await test('another user sees nothing of the previous one, and no error', async () => {
+    await page.waitForSelector('.tree >> text="other"');
+    ctl('--user root:root user passwd root', 'new\nnew\n');
+    await page.waitForSelector('#sign-in:visible');
+    await recordFailures(page);
+    await signIn(page, 'app', 'app');
+    await page.waitForSelector('#view:visible');
+    equal(await page.locator('.tree >> text="other"').count(), 0);
+    await page.waitForSelector('.tree summary:has-text("app/")');
+    equal(await page.evaluate(() => window.failures), []);
+  });
+  await test('the web UI works behind a proxy that asks for a password', async () => {
+    const proxy = await startProxy(), behind = await openPage({httpCredentials: {username: 'ann', password: 'secret'}});
+    await behind.goto(urlOf('keys/app/config', `127.0.0.1:${proxy.address().port}`));
+    await signIn(behind, 'app', 'app');
+    await shows(behind, 'typed');
+    await behind.close();
+  });
+  await test('a tab logs in again on another member if its own has failed', async () => {
+    await setHidden(page, true);
+    killMember('n1');
+    ctl('--user root:new user passwd app', 'changed\nchanged\n');
+    ctl('--user root:new put app/config later');
+    await setHidden(page, false);
+    await signIn(page, 'app', 'changed');
+    await shows(page, 'later');
+  });
+}
+
+runTests(async (openPage, openWindow) => {
+  await untilAllServe();
+  const openTab = await openWindow();
+  await testTabs(openTab);
+  await testAllViews(openTab);
+  await testPartition(openTab);
+  const page = await openTab();
+  await testKeys(page);
+  await testDialogs(page);
+  await page.close();
+  await testLogins(openPage);
+});
