@@ -95,8 +95,8 @@ check "a wrong password stops publish" fails_with 'invalid username/password' pu
 check "it has created no release" test ! -e "$release"
 require "publish succeeds" capture publish secret
 check "it can be repeated" capture publish secret
-check "the release page has the version's notes" prints \
-    "$(packaging/release-notes https://127.0.0.1/team/pawl "$version" <NEWS.md)" cat "$dir/gh-arguments"
+check "the page of the first release begins with what pawl is" \
+    prints '--notes pawl is a strongly consistent key-value store' cat "$dir/gh-arguments"
 check "the checksums cover all files" prints_exactly \
     "$(cd build/artefacts && sha256sum -- * | grep -v SHA256SUMS)" cat "$release/SHA256SUMS"
 check "the digest for the provenance is that of the image's tag" \
@@ -108,6 +108,14 @@ for wheel in build/artefacts/*.whl; do
         grep -q '^Project-URL: Documentation, https://127.0.0.1/site/' "$dir/$wheel"/*/METADATA
 done
 require "it uploads them" capture twine upload --repository-url "$index" -u a -p b build/artefacts/*.whl
+
+# The guide's commands must create the same two tags, here in a repository that has none.
+git init -q --bare "$dir/first.git" && git clone -q --no-tags . "$dir/first" &&
+    git -C "$dir/first" remote set-url origin "$dir/first.git" || exit
+require "the guide's commands tag the release" \
+    capture env -C "$dir/first" bash -c "$(sed -n '/^ *tag=v/,/git push/p' packaging/README.md)"
+check "they push both tags" prints_exactly "$(git tag --points-at HEAD)" \
+    git -C "$dir/first.git" tag --points-at "$(git rev-parse HEAD)"
 
 # ---- downloading ----------------------------------------------------------------
 download() { # DOCUMENT [N]: prints the commands of its Nth download
@@ -160,6 +168,8 @@ done
 # ---- the next release -----------------------------------------------------------
 git fetch -q --tags && git tag v0 && echo >>client/go/README.md && tag_release
 check "unchanged libraries may keep their versions" capture publish secret
+check "the release page has the version's notes" prints \
+    "--notes $(packaging/release-notes https://127.0.0.1/team/pawl "$version" <NEWS.md)" cat "$dir/gh-arguments"
 echo | tee -a client/go/go.mod >>client/python/src/pawl/testing.py && tag_release
 check "a changed Go library may not" fails_with 'Go library has changed' publish secret
 sed -i 's/@v[0-9.]*/&1/' client/go/README.md && tag_release
