@@ -531,14 +531,15 @@ TEST(renewal_is_overdue_in_the_last_30_days_and_the_last_quarter,
                   "%s", renewals[_i].why);
 }
 
-static struct cert new_ca_for(const char *name, int64_t days)
+static struct cert new_ca_for(const char *name, const struct cert *issuer,
+                              int64_t days)
 {
     const struct cert_request request = {
         .uses = CERT_CA, .common_name = name, .valid_s = days * DAY_S};
     struct cert c;
     char *error = NULL;
 
-    ck_assert_msg(cert_create(&request, NULL, &c, &error), "%s", error);
+    ck_assert_msg(cert_create(&request, issuer, &c, &error), "%s", error);
     return c;
 }
 
@@ -559,7 +560,7 @@ static const struct {
     const char *why;
     int issuer; /* of the own certificate; 3: a CA that is not in the bundle */
     bool is_renewed;  /* the bundle also has the issuer with 40 days */
-    bool has_chain;   /* the issuer follows the own certificate */
+    bool has_chain;   /* an intermediate CA is in between */
     int64_t day;      /* of the question */
     int64_t reported; /* the lifetime of the reported CA, in days */
 } bundles[] = {
@@ -576,17 +577,19 @@ static const struct {
 TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
      .runs = ARRAY_LENGTH(bundles))
 {
-    struct cert cas[] = {new_ca_for("a", 10), new_ca_for("b", 20),
-                         new_ca_for("c", 30), new_ca_for("d", 50)};
+    struct cert cas[] = {new_ca_for("a", NULL, 10), new_ca_for("b", NULL, 20),
+                         new_ca_for("c", NULL, 30), new_ca_for("d", NULL, 50)};
     const struct cert *issuer = &cas[bundles[_i].issuer];
-    struct cert own = new_client(issuer, "member", "localhost");
+    struct cert middle = new_ca_for("intermediate", issuer, 50);
+    struct cert own = new_client(bundles[_i].has_chain ? &middle : issuer,
+                                 "member", "localhost");
     char *error = NULL;
     char *renewed = bundles[_i].is_renewed
                         ? cert_add_hosts(issuer->certificate, issuer,
                                          40 * DAY_S, NULL, 0, &error)
                         : mem_strdup("");
     char *chain = mem_printf("%s%s", own.certificate,
-                             bundles[_i].has_chain ? issuer->certificate : "");
+                             bundles[_i].has_chain ? middle.certificate : "");
     char *text = mem_printf("%s%s%s%s", renewed, cas[2].certificate,
                             cas[0].certificate, cas[1].certificate);
     char *file = write_file(text);
@@ -604,6 +607,7 @@ TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
     free(text);
     free(chain);
     free(renewed);
+    cert_release(&middle);
     cert_release(&own);
     for (size_t i = 0; i < ARRAY_LENGTH(cas); i++) {
         cert_release(&cas[i]);
@@ -612,7 +616,7 @@ TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
 
 TEST(expired_issuer_of_either_own_certificate_is_reported, .runs = 2)
 {
-    struct cert cas[] = {new_ca_for("a", 10), new_ca_for("b", 20)};
+    struct cert cas[] = {new_ca_for("a", NULL, 10), new_ca_for("b", NULL, 20)};
     struct cert server = new_client(&cas[_i], "member", "localhost"),
                 client = new_client(&cas[1 - _i], "member", "localhost");
     char *text = mem_printf("%s%s", cas[0].certificate, cas[1].certificate);

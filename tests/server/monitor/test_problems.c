@@ -103,7 +103,7 @@ TEST(unknown_lifetime_of_a_certificate_is_taken_from_other_members,
         .members = (Pawl__V1__MemberStats *[]){&members[0], &members[1]}};
     bool is_found = false;
 
-    members[0].stats = &stats[0];
+    members[0].stats = expiries[_i].own_lifetime_s != 0 ? &stats[0] : NULL;
     members[1].stats = &stats[1];
     stats[0].certificate_lifetime_s = expiries[_i].own_lifetime_s;
     stats[1].certificate_lifetime_s = expiries[_i].lifetime_s;
