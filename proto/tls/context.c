@@ -146,6 +146,7 @@ static bool use_authorities(SSL_CTX *ctx, BIO *pem,
         }
         X509_free(ca);
     }
+    found->loaded = clock_wall_ms() / 1000;
     until = issuer_until != 0 ? issuer_until : any_until;
     /* The file is loaded again for a separate client certificate, and both
      * certificates need their issuers. */
@@ -698,7 +699,9 @@ static bool is_repeated(const struct tls *t, size_t i)
 static const struct tls_validity *
 first_to_expire(const struct file_certificates *c, int64_t now_s)
 {
-    int64_t retired_before = MIN(now_s, c->usable_until);
+    const int64_t grace_s = INT64_C(3) * 24 * 3600;
+    int64_t retired_before =
+        MIN(MAX(c->loaded, now_s - grace_s), c->usable_until);
     const struct tls_validity *first = NULL;
 
     for (size_t i = 0; i < c->n; i++) {

@@ -42,6 +42,7 @@ struct file_certificates {
      * of its certificates have expired. It is 0 except for a file of CAs.
      */
     int64_t usable_until;
+    int64_t loaded; /* when a file of CAs was read, in seconds since 1970 */
 };
 
 /* The loaded contents of the files. */

@@ -153,7 +153,8 @@ struct tls_validity {
  *
  * A bundle often keeps retired CAs. So an expired CA is ignored while the file
  * has a valid one. If the file has the issuer of this side's own certificate,
- * that issuer must be the valid one.
+ * that issuer must be the valid one. A CA that has expired since the file was
+ * loaded may still have clients, so it is ignored only after three days.
  */
 void tls_each_expiry(const struct tls *t, int64_t now_s,
                      void (*each)(void *context, const char *file,

@@ -493,7 +493,9 @@ static int64_t lifetime_of(const struct health_check *c, const stats *reported)
             shortest_s = MIN(shortest_s, other->certificate_lifetime_s);
         }
     }
-    return shortest_s;
+    /* A certificate with more time left than that is of another kind. */
+    return reported->certificate_expires - c->now_s > shortest_s ? INT64_MAX
+                                                                 : shortest_s;
 }
 
 static void check_expiry(struct health_check *c, raft_id id,

@@ -62,7 +62,7 @@ check_equal "the log warns again, although no day has passed" 2 "$(n_warnings)"
 
 # ---- a bundle of CAs -------------------------------------------------------------
 
-set_validity other/ca other/ca "-1000 days" "-270 days" && trust ca.crt other/ca.crt
+set_validity other/ca other/ca "-1000 days" "-1 hour" && trust ca.crt other/ca.crt
 issue "-356 days" "9 days"
 reports "a retired CA hides no other certificate" 'warning: .*server.crt on one expires in [89] days' \
     PawlCertificateExpiresSoon

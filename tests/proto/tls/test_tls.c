@@ -565,7 +565,8 @@ static const struct {
     int64_t reported; /* the lifetime of the reported CA, in days */
 } bundles[] = {
     {"no CA has expired", 2, false, false, 5, 10},
-    {"a CA expires after the file was loaded", 2, false, false, 15, 20},
+    {"a CA has just expired, and may have clients", 2, false, false, 12, 10},
+    {"it expired more than three days ago", 2, false, false, 14, 20},
     {"only the issuer is left", 2, false, false, 25, 30},
     {"the issuer has expired", 1, false, false, 25, 20},
     {"the issuer of a chain has expired", 1, false, true, 25, 20},

@@ -85,6 +85,7 @@ static const struct {
     {"that certificate is not renewed", DAY_S, 0, DAY_S / 5, true},
     {"an old member among certificates for a year", 365 * DAY_S, 0, 29 * DAY_S,
      true},
+    {"it has more than their lifetime left", DAY_S, 0, 10 * DAY_S, true},
     {"no member reports a lifetime", 0, 0, 29 * DAY_S, true},
     {"a member reports its own lifetime", DAY_S, 365 * DAY_S, 29 * DAY_S, true},
 };
