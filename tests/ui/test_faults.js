@@ -219,13 +219,18 @@ async function testKeys(page) {
     await page.waitForSelector('.detail :text("Key not found")');
     await page.waitForSelector('.history', {state: 'detached'});
   });
-  await test('a search says how old it is, and is repeated when its tab is shown', async () => {
+  await test('a search says how old it is, and is repeated when its tab is shown or after a failure', async () => {
     await page.fill('#search', 'needle');
     await page.waitForSelector('.browse :text("Searched") time');
     await setHidden(page, true);
     await put('needle', '');
     await setHidden(page, false);
     await page.waitForSelector('.browse a:text-is("needle"):visible', {timeout: 50000}); // before the next period
+    await page.context().setOffline(true);
+    await page.fill('#search', 'needl');
+    await page.waitForSelector('.browse [role=status].failure');
+    await page.context().setOffline(false);
+    await page.waitForSelector('.browse a:text-is("needle"):visible', {timeout: 50000});
     await page.fill('#search', '');
   });
   await test('a tab that is shown again is not called healthy before it has read the stats', async () => {
@@ -237,14 +242,18 @@ async function testKeys(page) {
     });
     await areHealthy([page]);
   });
-  await test('the value is shown before its history, and is not read again until it changes', async () => {
+  await test('the value never waits for its history, and is not read again until it changes', async () => {
     for (let i = 0; i < 12; i++) {
       await put('large', `${i}`.padEnd(200000, '\n'));
     }
     await withHeld(page, 'pawl/history/changes', ({before}) => before > 0, async () => {
       await goTo(page, '#/keys/large');
       await shows(page, '11');
+      await put('large', '12'.padEnd(200000, '\n'));
+      await shows(page, '12');
     });
+    await untilTrue('the history has the new value', async () =>
+      (await revisions(page))[0] === (await call('kv/range', {key: encode('large'), keys_only: true})).kvs[0].mod_revision);
     await untilTrue('a megabyte of history', async () => (await revisions(page)).length === 5);
     await page.click('text=Show older changes');
     await untilTrue('another megabyte', async () => (await revisions(page)).length === 10);
@@ -385,12 +394,13 @@ async function testLogins(openPage) {
   });
   await test('another user sees nothing of the previous one, and no error', async () => {
     await page.waitForSelector('.tree >> text="other"');
+    await beginEdit(page, 'app/config', 'private');
     ctl('--user root:root user passwd root', 'new\nnew\n');
     await page.waitForSelector('#sign-in:visible');
     await recordFailures(page);
     await signIn(page, 'app', 'app');
     await page.waitForSelector('#view:visible');
-    equal(await page.locator('.tree >> text="other"').count(), 0);
+    equal(await page.locator('dialog, .tree a:text-is("other")').count(), 0);
     await page.waitForSelector('.tree summary:has-text("app/")');
     equal(await page.evaluate(() => window.failures), []);
   });
@@ -400,6 +410,14 @@ async function testLogins(openPage) {
     await signIn(behind, 'app', 'app');
     await shows(behind, 'typed');
     await behind.close();
+  });
+  await test('a page that was loaded from a member without a quorum logs in on another one', async () => {
+    const fresh = await openPage();
+    await fresh.route(`http://${addresses[0]}/v3/auth/authenticate`, () => {}); // the login times out
+    await fresh.goto(urlOf('keys/app/config'));
+    await signIn(fresh, 'app', 'app');
+    await shows(fresh, 'typed');
+    await fresh.close();
   });
   await test('a tab logs in again on another member if its own has failed', async () => {
     await setHidden(page, true);

@@ -7,9 +7,17 @@ const TIMEOUT_MS = 4000;
 
 // The URL of the member that gets the requests. '' is the member that served this page.
 export let member = '';
-let clientUrls = [];
-export const setClientUrls = urls => { clientUrls = urls.filter(url => /^http/i.test(url)); };
-const otherMembers = () => [...new Set(['', ...clientUrls])].filter(url => url !== member);
+let clientUrls;
+export const setClientUrls = urls => { clientUrls = urls.filter(url => /^http/i.test(url) && url !== location.origin); };
+const membersExcept = failed => ['', ...clientUrls ?? []].filter(url => url !== failed);
+
+// The member list may need a login, and a login needs a quorum. Until the list has been read, the
+// addresses in the Content-Security-Policy are used instead.
+fetch('flags.js').then(({headers}) => {
+  if (clientUrls === undefined) {
+    setClientUrls(headers.get('content-security-policy')?.match(/https?:\/\/[^\s;,]+/g) ?? []);
+  }
+}, () => {}); // if the member has failed already, the polls report that
 
 // The page is loaded from the member that gets the requests now, because the first one may be
 // down.
@@ -87,14 +95,14 @@ const isFinal = failure => failure.name === 'AUTH_FAILED';
 // Calls request(url) for the current member, and for all others if that fails. The first member that
 // succeeds gets all further requests. If none does, this throws the failure of the current member.
 export async function withFailover(request) {
-  const failed = member, others = otherMembers();
+  const failed = member;
   try {
     return await request(failed);
   } catch (failure) {
     if (isFinal(failure)) {
       throw failure;
     }
-    const [url, response] = await Promise.any(others.map(async url => [url, await request(url)]))
+    const [url, response] = await Promise.any(membersExcept(failed).map(async url => [url, await request(url)]))
       .catch(({errors}) => { throw errors.find(isFinal) ?? failure; });
     if (member === failed) { // otherwise another request has chosen a member meanwhile
       member = url;
@@ -240,16 +248,17 @@ export const refresh = () => refreshes.dispatchEvent(new Event('refresh'));
 document.addEventListener('visibilitychange', refresh);
 
 // Repeats work() until the signal aborts it, but not while the page is hidden. Slow work is
-// done less often, so that the web UI does not keep a member busy.
+// done less often, so that the web UI does not keep a member busy. work() may return the period until its
+// next call.
 export async function repeat(signal, work, periodMs = PERIOD_MS) {
   while (!signal.aborted) {
     const start = performance.now();
     let wake;
     const woken = new Promise(resolve => { wake = resolve; });
     refreshes.addEventListener('refresh', wake);
-    await work();
+    const waitMs = await work() ?? periodMs;
     const took = performance.now() - start;
-    await Promise.race([woken, sleep(Math.max(periodMs - took, Math.min(2 * took, 5000)))]);
+    await Promise.race([woken, sleep(Math.max(waitMs - took, Math.min(2 * took, 5000)))]);
     refreshes.removeEventListener('refresh', wake);
     while (document.hidden && !signal.aborted) {
       await new Promise(resolve =>

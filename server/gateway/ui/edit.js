@@ -83,10 +83,14 @@ export function hideDialog() {
   dialog?.close();
 }
 
-export function restoreDialog() {
+export function restoreDialog(isKept) {
   const dialog = document.querySelector('dialog[hidden]');
-  dialog?.toggleAttribute('hidden', false);
-  dialog?.showModal();
+  if (dialog && isKept) {
+    dialog.hidden = false;
+    dialog.showModal();
+  } else {
+    dialog?.remove();
+  }
 }
 
 const valueField = text => h('textarea', {rows: 10, spellcheck: 'false'}, text);

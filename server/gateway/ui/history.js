@@ -16,37 +16,42 @@ export function showHistory(element, key, signal) {
     versions: [], // the newest first, without a gap; they are read after `current`
     more: false, // the store has older versions
     pages: 1, pagesRead: 0,
-    clusterId: undefined, first: undefined, // where `versions` come from, and the compacted revision
-    base: 'before', open: new Set(), failure: undefined,
+    clusterId: undefined, first: undefined, // where the versions come from, and the compacted revision
+    base: 'before', open: new Set(), failure: undefined, historyFailure: undefined,
   };
   const draw = perFrame(() => signal.aborted || update(element, describe(key, state, draw)));
+  let reading; // the history is read in the background, so that it never delays a new value
 
   draw();
   repeat(signal, async () => {
-    state.failure = await readKey(key, state, draw).catch(failure => failure);
+    state.failure = await readCurrent(key, state).catch(failure => failure);
+    if (!state.failure && (state.versions[0]?.revision !== state.current?.revision || state.pagesRead < state.pages)) {
+      reading ??= readVersions(key, state).catch(failure => failure).then(failure => {
+        [reading, state.historyFailure] = [undefined, failure];
+        draw();
+      });
+    }
     draw();
   });
 }
 
 // The value may be large, so it is read only if the key has changed.
-async function readKey(key, state, draw) {
+async function readCurrent(key, state) {
   const {pairs: [pair], clusterId} = await range(key, undefined, {keys_only: true});
   if (clusterId !== state.clusterId) { // after a restore, a revision may mean another change
-    Object.assign(state, {clusterId, versions: []});
+    Object.assign(state, {clusterId, current: undefined, versions: [], first: undefined, pagesRead: 0});
   }
-  if (pair !== undefined && pair.revision === state.versions[0]?.revision && state.pagesRead === state.pages) {
-    return;
+  if (pair === undefined || pair.revision !== state.current?.revision) {
+    const {list, compacted} = await changes(key, 0, 1);
+    Object.assign(state, {current: list[0], first: compacted});
   }
-  const {list, more, compacted} = await changes(key, 0, 1);
-  Object.assign(state, {current: list[0], first: compacted, failure: undefined});
-  draw();
-  await readVersions(key, state, list, more);
 }
 
-// Replaces state.versions with the history that begins with `batch`. The old versions are reused only
+// Replaces state.versions with the history that begins with state.current. The old versions are reused only
 // after the new ones have reached one of them, because a compaction may have left a gap.
-async function readVersions(key, state, batch, more) {
-  const {versions: old, pages} = state, versions = [];
+async function readVersions(key, state) {
+  const {current, versions: old, pages, clusterId} = state, versions = [];
+  let batch = current ? [current] : [], more = current !== undefined;
   let bytes = 0;
   const isFull = () => versions.length >= pages * PAGE_VERSIONS || versions.length >= 2 * pages && bytes >= pages * PAGE_BYTES;
   for (;;) {
@@ -62,6 +67,9 @@ async function readVersions(key, state, batch, more) {
     ({list: batch, more} = next > 0 && next < old.length ? {list: old.slice(next), more: state.more}
       : await changes(key, last, versions.length));
   }
+  if (clusterId !== state.clusterId) {
+    return;
+  }
   if (old.length === 0 && versions.length > 0 && versions[0].version !== 1) {
     state.open.add(versions[0].revision); // the last change is shown immediately
   }
@@ -71,7 +79,7 @@ async function readVersions(key, state, batch, more) {
 // ---- the view --------------------------------------------------------------
 
 function describe(key, state, draw) {
-  const {current, versions, failure, first} = state;
+  const {current, versions, failure = state.historyFailure, first} = state;
   const showMore = () => {
     state.pages++;
     refresh();

@@ -7,7 +7,7 @@ import {showHistory} from './history.js';
 import {count, endOf, keyOf, number, pathOf, textOf} from './text.js';
 
 const PAGE_KEYS = 500, CHILDREN = 200, MATCHES_MAX = 100, SEARCH_PAGE_KEYS = 5000;
-const SEARCH_PERIOD_MS = 60000; // a search reads all keys
+const SEARCH_PERIOD_MS = 60000, SEARCH_RETRY_MS = 2000; // a search reads all keys
 
 // The open folders and the search text stay when another key is selected, but not for another user.
 let folders, searched, owner;
@@ -212,4 +212,5 @@ async function searchKeys(element, text, selected, signal) {
         : `The first ${number(shown.length)} matches:`),
     !failure && h('p', {class: 'hint'}, 'Searched ', timeAgo(start)),
     h('ul', {}, shown.map(({key}) => h('li', {key}, link(key, textOf(key), selected)))));
+  return failure && SEARCH_RETRY_MS;
 }

@@ -100,7 +100,7 @@ const askForUser = () => new Promise(resolve => {
     if (user !== previous) {
       route(); // the view depends on the user's permissions
     }
-    restoreDialog();
+    restoreDialog(previous === undefined || user === previous); // it may show what only that user may read
     resolve();
   };
 });
