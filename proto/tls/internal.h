@@ -17,10 +17,9 @@ struct file_state {
     ino_t inode;
     off_t size;
     struct timespec modified;
-    /* A change of these can make the file unreadable. */
-    mode_t mode;
-    uid_t owner;
-    gid_t group;
+    /* A change of these can make the file unreadable. They are wide enough to
+     * leave no padding, because states are compared with memcmp(). */
+    uint64_t mode, owner, group;
 };
 
 enum {
