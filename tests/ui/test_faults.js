@@ -257,6 +257,10 @@ async function testKeys(page) {
     await untilTrue('a megabyte of history', async () => (await revisions(page)).length === 5);
     await page.click('text=Show older changes');
     await untilTrue('another megabyte', async () => (await revisions(page)).length === 10);
+    const oldest = (await revisions(page)).at(-1);
+    await call('kv/compaction', {revision: oldest});
+    await page.click('text=Show older changes');
+    await page.waitForSelector(`text=Revisions before ${oldest} were compacted`);
     const paths = [], note = request => paths.push(request.url().split('/v3/')[1]);
     page.on('request', note);
     await untilTrue('three polls', () => paths.filter(path => path === 'kv/range').length >= 6);
@@ -392,10 +396,17 @@ async function testLogins(openPage) {
     await save(page);
     await shows(page, 'typed');
   });
-  await test('another user sees nothing of the previous one, and no error', async () => {
+  await test('another user sees no error, and inherits neither keys nor a write from the previous one', async () => {
     await page.waitForSelector('.tree >> text="other"');
     await beginEdit(page, 'app/config', 'private');
-    ctl('--user root:root user passwd root', 'new\nnew\n');
+    let writes = 0;
+    await page.route('**/kv/txn', route => { // the password changes while the draft is on its way
+      if (++writes === 1) {
+        ctl('--user root:root user passwd root', 'new\nnew\n');
+      }
+      return route.continue();
+    });
+    await save(page);
     await page.waitForSelector('#sign-in:visible');
     await recordFailures(page);
     await signIn(page, 'app', 'app');
@@ -403,6 +414,7 @@ async function testLogins(openPage) {
     equal(await page.locator('dialog, .tree a:text-is("other")').count(), 0);
     await page.waitForSelector('.tree summary:has-text("app/")');
     equal(await page.evaluate(() => window.failures), []);
+    equal(writes, 1);
   });
   await test('the web UI works behind a proxy that asks for a password', async () => {
     const proxy = await startProxy(), behind = await openPage({httpCredentials: {username: 'ann', password: 'secret'}});

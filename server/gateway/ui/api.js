@@ -15,7 +15,8 @@ const membersExcept = failed => ['', ...clientUrls ?? []].filter(url => url !== 
 // addresses in the Content-Security-Policy are used instead.
 fetch('flags.js').then(({headers}) => {
   if (clientUrls === undefined) {
-    setClientUrls(headers.get('content-security-policy')?.match(/https?:\/\/[^\s;,]+/g) ?? []);
+    const sources = headers.get('content-security-policy')?.match(/connect-src [^;,]*/)?.[0] ?? '';
+    setClientUrls(sources.split(' ').filter(source => source.includes('://')));
   }
 }, () => {}); // if the member has failed already, the polls report that
 
@@ -71,10 +72,13 @@ async function send(at, path, message) {
   return JSON.parse(text);
 }
 
+// A write is never retried in the name of another user than the one who made it.
+const WRITES = ['kv/txn', 'pawl/lock/break'];
+
 // Returns the response to one request, as in call('kv/range', {...}). If the token has expired, the
 // request is retried once after a new login.
 export async function call(path, message = {}, at = member) {
-  const used = token;
+  const used = token, sender = user;
   try {
     return await send(at, path, message);
   } catch (failure) {
@@ -84,6 +88,9 @@ export async function call(path, message = {}, at = member) {
     if (token === used) { // one login serves all requests that failed
       renewal ??= logIn().finally(() => { renewal = undefined; });
       await renewal;
+    }
+    if (WRITES.includes(path) && sender !== undefined && sender !== user) {
+      throw failure;
     }
     return send(at, path, message);
   }

@@ -51,7 +51,7 @@ async function readCurrent(key, state) {
 // after the new ones have reached one of them, because a compaction may have left a gap.
 async function readVersions(key, state) {
   const {current, versions: old, pages, clusterId} = state, versions = [];
-  let batch = current ? [current] : [], more = current !== undefined;
+  let batch = current ? [current] : [], more = current !== undefined, compacted = 0;
   let bytes = 0;
   const isFull = () => versions.length >= pages * PAGE_VERSIONS || versions.length >= 2 * pages && bytes >= pages * PAGE_BYTES;
   for (;;) {
@@ -64,7 +64,7 @@ async function readVersions(key, state) {
     }
     const last = versions.at(-1).revision, next = old.findIndex(({revision}) => revision === last) + 1;
     // The requests grow gradually, because the size of the older values is unknown.
-    ({list: batch, more} = next > 0 && next < old.length ? {list: old.slice(next), more: state.more}
+    ({list: batch, more, compacted = compacted} = next > 0 && next < old.length ? {list: old.slice(next), more: state.more}
       : await changes(key, last, versions.length));
   }
   if (clusterId !== state.clusterId) {
@@ -73,7 +73,7 @@ async function readVersions(key, state) {
   if (old.length === 0 && versions.length > 0 && versions[0].version !== 1) {
     state.open.add(versions[0].revision); // the last change is shown immediately
   }
-  Object.assign(state, {versions, more: more || batch.length > 0, pagesRead: pages});
+  Object.assign(state, {versions, more: more || batch.length > 0, pagesRead: pages, first: Math.max(state.first, compacted)});
 }
 
 // ---- the view --------------------------------------------------------------
