@@ -793,7 +793,8 @@ static void print_certificates(struct buffer *out, const struct tls *clients,
 
     describe(out, "pawl_tls_certificate_expiry_timestamp_seconds", "gauge",
              "Earliest expiry of the certificates in the file, as a Unix time. "
-             "Retired CAs in a bundle are ignored once they have expired. "
+             "An expired CA is ignored after at most three days, unless the "
+             "bundle depends on it. "
              "Labels: port, file.");
     print_each_file(out, clients, members, now_s, print_expiry);
     describe(out, "pawl_tls_certificate_lifetime_seconds", "gauge",
