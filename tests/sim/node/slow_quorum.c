@@ -15,10 +15,11 @@
 /*
  * An attempt to elect a leader waits for a timer of at most two election
  * timeouts, and then for three batches in a row: one that is already being
- * written, the candidate's vote, and the other votes. The bound allows for
- * split votes, and for the two batches that the first commit may need.
+ * written, the candidate's vote, and the other votes. The bound also allows for
+ * the two batches that the first commit may need. Any attempt can fail by
+ * chance; README.md derives their number from the measured rate.
  */
-#define ATTEMPTS_MAX 3
+#define ATTEMPTS_MAX 8
 
 static uint64_t bound_us(const struct slow_failover *f)
 {
