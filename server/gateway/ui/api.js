@@ -44,6 +44,10 @@ export class Failure extends Error {
 // origin accepts only that header.
 const tokenHeader = url => url.origin === location.origin ? 'Grpc-Metadata-Token' : 'Authorization';
 
+// An advertised URL such as localhost may lead the browser to another program. With this header, the browser
+// sends a password to another origin only after that has accepted a CORS preflight request.
+const JSON_TYPE = {'Content-Type': 'application/json'};
+
 async function send(at, path, message) {
   const url = new URL(`${at || '..'}/v3/${path}`, location), timeout = new AbortController();
   let timer, response, text = '';
@@ -54,7 +58,7 @@ async function send(at, path, message) {
   try {
     restartTimer();
     response = await fetch(url, {method: 'POST', body: JSON.stringify(message), cache: 'no-store',
-                                 headers: {...token && {[tokenHeader(url)]: token}}, signal: timeout.signal});
+                                 headers: {...JSON_TYPE, ...token && {[tokenHeader(url)]: token}}, signal: timeout.signal});
     await response.body.pipeThrough(new TextDecoderStream()).pipeTo(new WritableStream({write(part) {
       restartTimer();
       text += part;
