@@ -1,6 +1,6 @@
 // edit.js - with --ui-write: dialogs that create, edit, revert and delete a key, or break a lock.
 
-import {call} from './api.js';
+import {call, refresh} from './api.js';
 import {drawDifference, exists} from './diff.js';
 import {h} from './dom.js';
 import {mayWrite} from './flags.js';
@@ -61,6 +61,7 @@ function ask(title, content, action, submit) {
     button.disabled = true;
     try {
       await submit();
+      refresh();
       dialog.close();
     } catch (failure) {
       error.textContent = failure.message;
