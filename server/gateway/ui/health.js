@@ -46,19 +46,22 @@ function asOneView(check, title) {
   }[check];
 }
 
+const CONNECTING = ['unknown', 'Connecting…', 'Connecting…'];
+
 // Returns {level, word, title, problems}. `level` is a class of style.css, and `word` is the
 // short form of `title`.
 export function findHealth() {
   const {members, failure} = cluster, problems = findProblems();
   const warnings = count(problems.length, 'warning');
   const [level, word, title] =
-    failure && !members.some(isUp) ? ['bad', 'Unreachable', 'The cluster is unreachable']
-      : lacksQuorum() ? ['bad', 'Member has no quorum', `There is no quorum on ${reporterName()}`]
-        : problems.some(({serious}) => serious) ? ['bad', 'Needs attention', 'The cluster needs attention']
-          : cluster.isOutdated || !members.some(isUp) ? ['unknown', 'Connecting…', 'Connecting…']
-            : !leader() ? ['warn', 'No leader', 'The cluster has no leader']
-              : problems.length > 0 ? ['warn', warnings, `The cluster is available, with ${warnings}`]
-                : ['good', 'Healthy', 'The cluster is healthy'];
+    cluster.isOutdated ? CONNECTING
+      : failure && !members.some(isUp) ? ['bad', 'Unreachable', 'The cluster is unreachable']
+        : lacksQuorum() ? ['bad', 'Member has no quorum', `There is no quorum on ${reporterName()}`]
+          : problems.some(({serious}) => serious) ? ['bad', 'Needs attention', 'The cluster needs attention']
+            : !members.some(isUp) ? CONNECTING
+              : !leader() ? ['warn', 'No leader', 'The cluster has no leader']
+                : problems.length > 0 ? ['warn', warnings, `The cluster is available, with ${warnings}`]
+                  : ['good', 'Healthy', 'The cluster is healthy'];
   return {level, word, title, problems};
 }
 
