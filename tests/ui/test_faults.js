@@ -42,6 +42,18 @@ const setHidden = (page, isHidden) => page.evaluate(hidden => {
   document.dispatchEvent(new Event('visibilitychange'));
 }, isHidden);
 
+function untilQuiet(tabs) {
+  let last = Date.now();
+  tabs.forEach(tab => tab.on('request', () => { last = Date.now(); }));
+  return untilTrue('no request for two polling periods', () => Date.now() - last > 1500);
+}
+
+// Ends the polling of the tabs, so that they read only after an event.
+async function stopTimers(tabs) {
+  await Promise.all(tabs.map(tab => tab.evaluate(() => { window.setTimeout = () => 0; })));
+  await untilQuiet(tabs);
+}
+
 // ---- every view after each fault -------------------------------------------
 
 // Replaces the objects of all views with new ones, whose names contain `mark`. Returns, for each view,
@@ -104,12 +116,10 @@ async function testAllViews(openTab) {
     withAllViews(openTab, 'c', async (allShow, tabs) => {
       await allShow(selectorsOf('c'));
       await Promise.all(tabs.map(tab => setHidden(tab, true)));
-      let last = Date.now();
-      tabs.forEach(tab => tab.on('request', () => { last = Date.now(); }));
-      await untilTrue('no request for two polling periods', () => Date.now() - last > 1500);
+      await untilQuiet(tabs);
       const selectors = await markAllViews('d');
       // With its timers stopped, a tab can be current only if it reads as soon as it is shown.
-      await Promise.all(tabs.map(tab => tab.evaluate(() => { window.setTimeout = () => 0; })));
+      await stopTimers(tabs);
       await Promise.all(tabs.map(tab => setHidden(tab, false)));
       await allShow(selectors);
     }));
@@ -144,6 +154,12 @@ async function testPartition(openTab) {
     await allShow(selectorsOf('g'));
     await tabs[0].waitForSelector('#summary:text-is("Needs attention")');
   }));
+  await test('a tab that is shown again does not repeat an old verdict on a fault', async () => {
+    const page = await openTab();
+    await page.goto(urlOf('cluster', addresses[1]));
+    await page.waitForSelector('#summary:text-is("Needs attention")');
+    await isConnectingWhenShown(page).finally(() => page.close());
+  });
   await cutOff(['n1', 'n3']); // n1 reports a wrong secret for n2, and no response for n3
   await test('if the browser reaches only that member, the page claims only what the member knows', async () => {
     const page = await openTab();
@@ -192,6 +208,14 @@ async function withHeld(page, method, holds, run) {
   await page.unrouteAll({behavior: 'wait'});
 }
 
+// The page also says "Connecting…" once the held request has timed out, so this looks at the next frame.
+const isConnectingWhenShown = page => withHeld(page, 'pawl/maintenance/clusterstats', () => true, async () => {
+  await page.waitForRequest('**/clusterstats');
+  await setHidden(page, false);
+  await page.evaluate(() => new Promise(requestAnimationFrame));
+  equal(await page.textContent('#summary'), 'Connecting…');
+});
+
 async function testKeys(page) {
   const write = async (key, value) => (await put(key, value)).header.revision;
   const whileOffline = async change => {
@@ -235,11 +259,7 @@ async function testKeys(page) {
   });
   await test('a tab that is shown again is not called healthy before it has read the stats', async () => {
     await areHealthy([page]);
-    await withHeld(page, 'pawl/maintenance/clusterstats', () => true, async () => {
-      await page.waitForRequest('**/clusterstats');
-      await setHidden(page, false);
-      await page.waitForSelector('#summary:text-is("Connecting…")');
-    });
+    await isConnectingWhenShown(page);
     await areHealthy([page]);
   });
   await test('the value never waits for its history, and is not read again until it changes', async () => {
@@ -314,6 +334,19 @@ async function beginEdit(page, key, draft) {
 
 const save = page => page.click('dialog button:text-is("Save")');
 
+async function testOwnWrite(openTab) {
+  await test('a saved value is shown without waiting for the next poll', async () => {
+    const page = await openTab();
+    await put('own', 'old');
+    await page.goto(urlOf('keys'));
+    await beginEdit(page, 'own', 'new');
+    await page.waitForSelector('dialog button:text-is("Save"):enabled');
+    await stopTimers([page]);
+    await save(page);
+    await shows(page, 'new').finally(() => page.close());
+  });
+}
+
 async function testDialogs(page) {
   await test('the second click of a double click does not confirm a deletion', async () => {
     await put('app/config', 'kept');
@@ -361,9 +394,16 @@ async function testDialogs(page) {
   await page.unrouteAll({behavior: 'wait'});
 }
 
-// Returns a proxy for n1 that requires the password ann:secret, and passes all headers on.
-async function startProxy() {
-  const proxy = http.createServer((request, response) => {
+async function listen(server) {
+  await new Promise(resolve => server.listen(0, '127.0.0.1', resolve));
+  const address = `127.0.0.1:${server.address().port}`;
+  allowHost(address);
+  return address;
+}
+
+// Returns the address of a proxy for n1 that requires the password ann:secret, and passes all headers on.
+function startProxy() {
+  return listen(http.createServer((request, response) => {
     if (request.headers.authorization !== `Basic ${encode('ann:secret')}`) {
       response.writeHead(401, {'WWW-Authenticate': 'Basic realm="internal"'}).end();
       return;
@@ -371,10 +411,7 @@ async function startProxy() {
     const {method, headers, url} = request;
     request.pipe(http.request(`http://${addresses[0]}${url}`, {method, headers}, answer =>
       answer.pipe(response.writeHead(answer.statusCode, answer.headers))).on('error', () => response.destroy()));
-  });
-  await new Promise(resolve => proxy.listen(0, '127.0.0.1', resolve));
-  allowHost(`127.0.0.1:${proxy.address().port}`);
-  return proxy;
+  }));
 }
 
 // Records each error that the view shows, however briefly, in window.failures.
@@ -418,7 +455,7 @@ async function testLogins(openPage) {
   });
   await test('the web UI works behind a proxy that asks for a password', async () => {
     const proxy = await startProxy(), behind = await openPage({httpCredentials: {username: 'ann', password: 'secret'}});
-    await behind.goto(urlOf('keys/app/config', `127.0.0.1:${proxy.address().port}`));
+    await behind.goto(urlOf('keys/app/config', proxy));
     await signIn(behind, 'app', 'app');
     await shows(behind, 'typed');
     await behind.close();
@@ -440,12 +477,31 @@ async function testLogins(openPage) {
     await signIn(page, 'app', 'changed');
     await shows(page, 'later');
   });
+  await page.close();
+  await test('a login does not send the password to another program at an advertised URL', async () => {
+    const methods = new Set(), fresh = await openPage();
+    const other = await listen(http.createServer((request, response) => {
+      methods.add(request.method);
+      response.writeHead(404).end();
+    }));
+    startWith('n1', `--advertise-client-urls=http://${addresses[0]},http://${other}`);
+    await untilTrue('n1 advertises the URL', () => fetch(`http://${addresses[0]}/ui/`).then(
+      ({headers}) => headers.get('content-security-policy')?.includes(other), () => false));
+    await fresh.goto(urlOf('keys/app/config'));
+    await fresh.waitForSelector('#sign-in:visible');
+    killMember('n1');
+    await signIn(fresh, 'app', 'changed');
+    await shows(fresh, 'later');
+    await untilTrue('the page has tried that URL', () => methods.size > 0);
+    equal([...methods], ['OPTIONS']);
+  });
 }
 
 runTests(async (openPage, openWindow) => {
   await untilAllServe();
   const openTab = await openWindow();
   await testTabs(openTab);
+  await testOwnWrite(openTab);
   await testAllViews(openTab);
   await testPartition(openTab);
   const page = await openTab();
