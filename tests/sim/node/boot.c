@@ -442,6 +442,17 @@ static void end_as_removed(struct process *p)
     process_end_permanently(p, "it was removed");
 }
 
+/*
+ * A member whose newest configuration has a single server does not start with
+ * a corrupt state.db. That server may be another one, if the member has been
+ * removed. Such a member would have to stop anyway.
+ */
+static bool may_be_beyond_repair(const struct process *p)
+{
+    return p->corruption.state &&
+           members_is_removed(applier_member_set(p->cluster->reference), p->id);
+}
+
 /* Check the result of the start. */
 static void check_start_status(struct process *p, enum start_status status)
 {
@@ -468,6 +479,8 @@ static void check_start_status(struct process *p, enum start_status status)
     default:
         if (boot_is_asking(p)) {
             give_up(p, start_error(p->start));
+        } else if (status == START_BEYOND_REPAIR && may_be_beyond_repair(p)) {
+            process_end_permanently(p, "it was removed, and is beyond repair");
         } else {
             fail(p, disk_errors(p->disk) > p->boot_errors ||
                         volumes_allow_failed_start(p));
