@@ -167,6 +167,22 @@ static bool takes_part_in_election(const struct raft_message *m)
                            m->type == RAFT_REQUEST_VOTE_RESPONSE));
 }
 
+/*
+ * The term of the last committed entry on the member's disk. After a crash
+ * during the installation of a snapshot, that entry is only in state.db until
+ * the log has been replaced.
+ */
+static raft_term last_committed_term(const struct process *p)
+{
+    const struct oracle *o = &p->cluster->oracle;
+    raft_index i = committed_part(o, &p->durable);
+
+    if (p->saved > i && p->saved <= o->committed.last) {
+        i = p->saved;
+    }
+    return o->committed.entries[i].term;
+}
+
 void boot_check_message(struct process *p, const struct raft_message *m)
 {
     struct cluster *c = p->cluster;
@@ -178,8 +194,7 @@ void boot_check_message(struct process *p, const struct raft_message *m)
         p->corruption.sent_term = raft_current_term(node_raft(p->node));
     }
     if (takes_part_in_election(m) &&
-        p->durable.entries[committed_part(o, &p->durable)].term <
-            p->corruption.abstain_term) {
+        last_committed_term(p) < p->corruption.abstain_term) {
         oracle_fail(&c->oracle,
                     "O4: n%" PRIu64 " takes part in an election, but has no "
                     "committed entry of term %" PRIu64 " or later",
