@@ -459,12 +459,14 @@ static void end_as_removed(struct process *p)
 
 /*
  * A member whose newest configuration has a single server does not start with
- * a corrupt state.db. That server may be another one, if the member has been
- * removed. Such a member would have to stop anyway.
+ * a corrupt state.db, even if that server is another one. This is a known
+ * limitation (docs/recovery.md). It is accepted only for a removed member,
+ * which would have to stop anyway.
  */
 static bool may_be_beyond_repair(const struct process *p)
 {
     return p->corruption.state &&
+           strstr(start_error(p->start), "no other member to repair") != NULL &&
            members_is_removed(applier_member_set(p->cluster->reference), p->id);
 }
 
