@@ -30,8 +30,8 @@ void boot_step(struct process *p);
 const struct history *boot_counts(const struct process *p, raft_index index,
                                   const struct history_entry *at);
 /*
- * True if the member's log lost its tail, and its disk does not show yet that
- * it may vote again.
+ * True if the member's log lost its tail, and does not show yet that the member
+ * may vote again. An installed snapshot counts once it has replaced the log.
  */
 bool boot_must_abstain(const struct process *p);
 /*
