@@ -206,7 +206,12 @@ void boot_check_message(struct process *p, const struct raft_message *m)
     while (i > 1 && o->commit_terms[i] >= m->term) {
         i--;
     }
+    /*
+     * A vote may wait for a slow disk. If the candidate has lost the tail of
+     * its own log in the meantime, it is in a later term, and ignores the vote.
+     */
     if (candidate != NULL && process_is_up(candidate) &&
+        candidate->corruption.abstain_term <= m->term &&
         !history_holds(&candidate->submitted, i, &o->committed.entries[i])) {
         oracle_fail(&c->oracle,
                     "O4: n%" PRIu64 " votes for n%" PRIu64 " in term %" PRIu64
