@@ -97,7 +97,7 @@ check "a fenced write is not sent without its token" fails_with "nothing was wri
     --endpoints "$(cat "$dir/proxy/endpoints")" put k v --fenced
 
 own_watches=$(count_watches main) # by which the proxy notices the loss of the leader
-# The proxy does not move a group of five watchers, so ten could remain two groups.
+# The proxy does not coalesce a group of five or more watchers, so ten could remain two groups.
 for i in {1..9}; do
     ETCDCTL_API=3 etcdctl --endpoints "$(cat "$dir/proxy/endpoints")" watch watched \
         >"$dir/watch-$i.txt" &
