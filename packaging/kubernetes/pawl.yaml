@@ -135,7 +135,7 @@ spec:
               app.kubernetes.io/component: voter
       containers:
         - name: pawld
-          image: pawl:1.1.3
+          image: pawl:1.2.0
           imagePullPolicy: IfNotPresent
           terminationMessagePolicy: FallbackToLogsOnError
           securityContext:
