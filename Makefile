@@ -189,7 +189,7 @@ $(MKDOCS)/installed: docs/site/requirements.txt
 format: ## format the changed sources with clang-format; ALL=1 takes all
 	@scripts/format
 
-lint: ## run clang-tidy, cppcheck, shellcheck and actionlint on the changed files; ALL=1 takes all (half an hour)
+lint: ## run the linters on the changed files; ALL=1 takes all (half an hour)
 	@B=$(B) scripts/lint
 
 lines: ## count the lines of code in each folder

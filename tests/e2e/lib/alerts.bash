@@ -1,5 +1,6 @@
 # alerts.bash - evaluates the alert rules with the metrics of real members. Source it after
 # tests/lib.bash.
+# shellcheck disable=SC2154 # tests/lib.bash sets sources and dir
 
 # scrape NAME... prints the series of these members, as Prometheus would label them.
 scrape() {
