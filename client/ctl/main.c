@@ -9,6 +9,7 @@
 #include "client/ctl/abbreviations.h"
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/fence.h"
 #include "client/ctl/base/period.h"
 #include "client/ctl/base/zone.h"
 #include "client/ctl/completion.h"
@@ -362,6 +363,9 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
     }
     if (code == CTL_OK && sub->names_member) {
         code = ctl_find_member(ctl);
+    }
+    if (code == CTL_OK) {
+        code = ctl_confirm_fence(ctl);
     }
     if (code == CTL_OK) {
         code = sub->run != NULL ? sub->run(ctl) : ctl_run_method(ctl);

@@ -37,7 +37,7 @@ overtake() {
 
 # ---- without each part of the fence, and before there is a guard -----------------
 store=$dir/unfenced
-program=$(changed "$examples/publish.sh" 's/ --fenced//')
+program=$(changed "$examples/publish.sh" 's/ --fenced/&=false/')
 check "without the fenced put, the old holder publishes" overtake pawlctl put older
 # shellcheck disable=SC2016 # it is the text of the script
 program=$(changed "$examples/publish.sh" 's/=\$PAWL_FENCING_TOKEN/=1000/')

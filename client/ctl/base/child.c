@@ -26,6 +26,7 @@
 
 #include "client/c/internal.h"
 #include "client/ctl/base/child.h"
+#include "client/ctl/base/fence.h"
 #include "client/ctl/base/supervisor.h"
 #include "proto/base/base.h"
 
@@ -463,6 +464,7 @@ static void export_lock(struct ctl *ctl, const struct pawl_lock_result *lock)
     setenv("PAWL_LOCK_KEY", lock->key.data, 1);
     export_number(ctl, "PAWL_FENCING_TOKEN", lock->token);
     export_number(ctl, "PAWL_HOLDER_TOKEN", lock->holder_token);
+    ctl_export_fence(ctl, lock);
     if (ctl->options.as_etcdctl) {
         /* etcdctl exports the revision at which it acquired the lock. That of a
          * waiter is higher than its token. */

@@ -492,6 +492,11 @@ int ctl_fail(struct ctl *ctl, enum pawl_status status)
         status == PAWL_MAYBE_APPLIED) {
         ctl_explain_failure(ctl, ctl->pawl);
     }
+    if (status == PAWL_FENCED && ctl->fence_cluster_id != 0) {
+        fputs("Writes under 'pawlctl lock' or 'elect' carry that lock's "
+              "token. To write without it, add --fenced=false.\n",
+              ctl->err);
+    }
     return ctl_exit_of(status);
 }
 

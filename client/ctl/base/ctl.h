@@ -52,6 +52,8 @@ struct ctl {
     struct pawl_txn *txn;
     struct ctl_import *import; /* the keys that `pawlctl import` has read */
     struct pawl_fence fence;   /* its token is 0 for an unfenced write */
+    /* The cluster of that lock, if no flag has chosen the fence; else 0. */
+    uint64_t fence_cluster_id;
     /* ctl_open() sets these fields. */
     char *user, *password; /* NULL: none */
     struct pawl *pawl;

@@ -132,7 +132,7 @@ bool ctl_parse_history_point(const char *text, struct ctl_history_point *point)
 
 /* The type of a flag's value, which determines the type of its field. */
 struct ctl_kind {
-    enum { SWITCH, TEXT, NUMBER, ID, MS, SECONDS, HISTORY_POINT, WORD } type;
+    enum { SWITCH, CHOICE, TEXT, NUMBER, ID, MS, SECONDS, HISTORY_POINT, WORD } type;
     const char *expected; /* for the error: "'x' is not ..." */
     int64_t min, max;
     struct {
@@ -168,6 +168,9 @@ static bool parse_value(const struct ctl_kind *k, const char *text, void *field)
     case SWITCH:
         *(bool *)field = is_spelling(text, "true", '1');
         return *(bool *)field || is_spelling(text, "false", '0');
+    case CHOICE:
+        *(int *)field = is_spelling(text, "true", '1') ? CTL_YES : CTL_NO;
+        return *(int *)field == CTL_YES || is_spelling(text, "false", '0');
     case TEXT:
         *(const char **)field = text;
         return true;
@@ -189,6 +192,7 @@ static bool parse_value(const struct ctl_kind *k, const char *text, void *field)
 }
 
 static const struct ctl_kind a_switch = {SWITCH, .expected = "true or false"};
+static const struct ctl_kind a_choice = {CHOICE, .expected = "true or false"};
 static const struct ctl_kind a_text = {.type = TEXT};
 static const struct ctl_kind a_number = {NUMBER, "a number", .max = INT64_MAX};
 static const struct ctl_kind a_revision = {NUMBER, "a revision",
@@ -351,8 +355,8 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "write only while the lock with this key is held"},
     {"fence-token", "N", &a_token, CTL_FLAG(fence_token),
      .help = "fencing token for --fence-key"},
-    {"fenced", NULL, &a_switch, CTL_FLAG(fenced),
-     .help = "use the key and token set by 'pawlctl lock'"},
+    {"fenced", NULL, &a_choice, CTL_FLAG(fenced),
+     .help = "require the token of 'pawlctl lock'; false: omit it"},
     {"ttl", "TIME", &a_ttl, CTL_FLAG(ttl_s),
      .help = "TTL of the lease for the lock or key (10s)"},
     {"timeout", "TIME", &a_wait, CTL_FLAG(wait_ms),

@@ -14,6 +14,9 @@
 
 enum ctl_format { CTL_SIMPLE, CTL_JSON, CTL_TABLE, CTL_FIELD_LINES };
 
+/* The value of a switch whose default depends on the circumstances. */
+enum ctl_choice { CTL_NOT_GIVEN, CTL_YES, CTL_NO };
+
 /* The input format of an import, named after the program that writes it. */
 enum ctl_source {
     CTL_FROM_UNKNOWN,
@@ -70,7 +73,7 @@ struct ctl_options {
     /* watch */
     bool no_puts, no_deletes, progress_notify;
     /* fenced writes */
-    bool fenced;
+    enum ctl_choice fenced;
     const char *fence_key; /* NULL: not given */
     int64_t fence_token;   /* 0: not given */
     /* lock, lease */

@@ -5,6 +5,7 @@
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/diff.h"
+#include "client/ctl/base/fence.h"
 #include "client/ctl/subcommands/kv.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/array.h"

@@ -7,52 +7,13 @@
 #include <unistd.h>
 
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/fence.h"
 #include "client/ctl/subcommands/kv.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
 /* This limit for a value is higher than the limit of any server. */
 #define STDIN_BYTES_MAX ((size_t)64 << 20)
-
-/* ---- fenced writes ------------------------------------------------------ */
-
-int ctl_prepare_fence(struct ctl *ctl)
-{
-    const char *key = ctl->options.fence_key;
-    int64_t token = ctl->options.fence_token;
-
-    if (ctl->options.fenced) {
-        const char *text = getenv("PAWL_FENCING_TOKEN");
-
-        if (key != NULL || token != 0) {
-            return ctl_usage(
-                ctl, ctl->subcommand,
-                "--fenced cannot be used with --fence-key or --fence-token");
-        }
-        key = getenv("PAWL_LOCK_KEY");
-        if (key == NULL || text == NULL ||
-            !ctl_parse_int(text, 1, INT64_MAX, &token)) {
-            return ctl_usage(
-                ctl, ctl->subcommand,
-                "--fenced requires PAWL_LOCK_KEY and PAWL_FENCING_TOKEN, which "
-                "are set by 'pawlctl lock NAME -- COMMAND'");
-        }
-    }
-    if ((key != NULL) != (token != 0)) {
-        return ctl_usage(
-            ctl, ctl->subcommand,
-            "--fence-key and --fence-token must be given together");
-    }
-    if (key != NULL) {
-        ctl->fence = (struct pawl_fence){.key = pawl_text(key), .token = token};
-    }
-    return CTL_OK;
-}
-
-const struct pawl_fence *ctl_fence(const struct ctl *ctl)
-{
-    return ctl->fence.token != 0 ? &ctl->fence : NULL;
-}
 
 /* ---- put ----------------------------------------------------------------- */
 

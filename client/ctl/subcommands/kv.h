@@ -12,10 +12,6 @@
 int ctl_check_range(struct ctl *ctl);
 struct pawl_bytes ctl_range_end(const struct ctl *ctl); /* empty: none */
 
-/* Sets ctl->fence from the flags. */
-int ctl_prepare_fence(struct ctl *ctl);
-const struct pawl_fence *ctl_fence(const struct ctl *ctl); /* NULL: none */
-
 /* Reads all of in into ctl->input. name is the name of the input in an
  * error. */
 int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,

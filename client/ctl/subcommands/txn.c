@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/fence.h"
 #include "client/ctl/subcommands/kv.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "client/ctl/subcommands/txn.h"
@@ -278,7 +279,7 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
     if (ctl_parse(&line, false, n, words) != CTL_OK) {
         return false;
     }
-    if (line.options.fenced || line.options.fence_key != NULL ||
+    if (line.options.fenced != CTL_NOT_GIVEN || line.options.fence_key != NULL ||
         line.options.fence_token != 0) {
         return reject(ctl, "operations in a transaction cannot be fenced "
                            "individually; use 'pawlctl txn --fenced'");
@@ -287,6 +288,7 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
         return reject(ctl,
                       "--at must be a revision, not a time, in a transaction");
     }
+    line.options.fenced = CTL_NO; /* the fence belongs to the transaction */
     return add_operation(&line, t);
 }
 

@@ -252,7 +252,7 @@ TEST(fence_is_read_from_flags_or_the_environment)
     setenv("PAWL_LOCK_KEY", "env/1", 1);
     setenv("PAWL_FENCING_TOKEN", "9", 1);
     ck_assert_int_eq(RUN(W("put"), W("k"), W("v")), CTL_OK);
-    ck_assert_str_eq(fake.fence_key, ""); /* not by itself */
+    ck_assert_str_eq(fake.fence_key, ""); /* that needs PAWLCTL_FENCE */
     ck_assert_int_eq(RUN(W("put"), W("k"), W("v"), W("--fenced")), CTL_OK);
     ck_assert_str_eq(fake.fence_key, "env/1");
     ck_assert_str_eq(fake.fence_token, "9");

@@ -1,0 +1,81 @@
+#!/usr/bin/env bash
+# test_default_fence.sh - which writes under `pawlctl lock` are fenced without a flag.
+# shellcheck disable=SC2016 # the commands in quotes run under the lock
+cd "$(dirname "$0")/../../.." || exit
+. tests/lib.bash
+test_begin
+
+member_flags=(--bcrypt-cost 4)
+for name in other etcd; do
+    mkdir "$dir/$name"
+    cluster_start "$dir/$name" "${name/other/pawld}" n1
+    require "$name starts" until_true quietly at "$name" ctl put name "$name"
+done
+cluster_up pawld n1
+require "users are set up" cluster_enable_auth
+ln -s "$build/pawlctl" "$dir/etcdctl"
+export PAWLCTL_COMMAND_TIMEOUT=100s
+cd "$dir" || exit
+lock=(bounded pawlctl lock -q --ttl 1h)
+
+# Runs the command with the environment of a job whose lock has been released.
+late() { # SUBCOMMAND... -- COMMAND...
+    local holder=()
+    while [ "$1" != -- ]; do
+        holder+=("$1")
+        shift
+    done
+    bounded pawlctl "${holder[@]}" -- bash -c 'export -p >variables' &&
+        bash -c '. ./variables && exec "$@"' - "${@:2}"
+}
+is_fenced() { exits_with 7 '*--fenced=false' late "$@"; }
+is_applied() { exits_with 0 '' late "$@"; }
+
+# ---- a holder's writes -----------------------------------------------------------------
+
+for holder in 'lock job' 'lock job --shared' 'lock job --permits 2' 'lock job --leave-daemons' 'elect job'; do
+    # shellcheck disable=SC2086 # word splitting is intended
+    check "a put under '$holder' is applied" exits_with 0 OK bounded pawlctl $holder -- pawlctl put /app/k 1
+done
+require "a guard is added" quietly ctl guard add /guarded/ job
+check "a holder writes guarded keys without a flag" exits_with 0 OK "${lock[@]}" job -- pawlctl put /guarded/k 1
+check "a job may delete in a transaction" exits_with 0 SUCCESS "${lock[@]}" job -- pawlctl txn <<<$'\ndel /app/x\n\n'
+
+# ---- late writes -----------------------------------------------------------------------
+
+revision=$(revision)
+ctl put /app/k 2 >/dev/null
+echo '[{"key": "/app/k", "value": "imported"}]' >keys.json
+check "a late put is rejected" is_fenced lock job -- pawlctl put /app/k late
+check "and a late del" is_fenced lock job -- pawlctl del /app/k
+check "and a late txn" is_fenced lock job -- pawlctl txn <<<$'\nput /app/k late\n\n'
+check "and a late import" is_fenced lock job -- pawlctl import keys.json
+check "and a late revert" is_fenced lock job -- pawlctl revert /app/k --to "$revision"
+check "and the late put of a leader" is_fenced elect job -- pawlctl put /app/k late
+check "and of a semaphore's holder" is_fenced lock job --permits 2 -- pawlctl put /app/k late
+check "and under a lock whose name has colons" is_fenced lock a:1:b -- pawlctl put /app/k late
+check "and by another user who may read the lock" is_fenced lock /app/job -- pawlctl --user app:app put /app/k late
+check "and at another address of the cluster" \
+    is_fenced lock job -- pawlctl --endpoints "localhost:${PAWLCTL_ENDPOINTS##*:}" put /app/k late
+check "and under a shared lock within the lost one" \
+    is_fenced lock job -- pawlctl lock inner --shared -- pawlctl put /app/k late
+check "none of them has changed the key" value_is /app/k 2
+check "an explicit fence gets no advice" late lock job -- bash -c '! pawlctl put /app/k late --fenced 2>&1 | grep =false'
+
+# ---- writes that the lock does not cover -----------------------------------------------
+
+check "--fenced=false opts out" is_applied lock job -- pawlctl put /app/k 3 --fenced=false
+check "a write to another cluster is not fenced" is_applied lock job -- pawlctl --endpoints "$(endpoint other)" put k v
+check "nor one to etcd" is_applied lock job -- pawlctl --endpoints "$(endpoint etcd)" put k v
+check "nor one by a user who may not read the lock" is_applied lock job -- pawlctl --user app:app put /app/k 4
+check "nor one by a daemon that was left behind" is_applied lock job --leave-daemons -- pawlctl put /app/k 5
+check "nor one under the name etcdctl" is_applied lock job -- ./etcdctl put /app/k 6
+check "a read is not fenced" is_applied lock job -- pawlctl get /app/k
+
+# ---- if pawlctl cannot decide, it does not write ----------------------------------------
+
+check "a wrong password is an error" exits_with 1 'authentication failed' late lock job -- pawlctl --user app:x put /app/k 7
+for value in 1 1:2 x:2:job/1 1:x:job/1; do
+    PAWLCTL_FENCE=$value check "PAWLCTL_FENCE=$value is rejected" exits_with 2 'unset it' pawlctl put /app/k 7
+done
+PAWLCTL_FENCE='' check "an empty variable counts as unset" exits_with 0 OK pawlctl put /app/k 8
