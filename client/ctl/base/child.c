@@ -419,6 +419,24 @@ static void receive_signals(struct child *c, sigset_t *before)
     sigprocmask(SIG_BLOCK, &set, before);
 }
 
+/* If pawlctl exited, a loop that restarts it would start a second copy of the
+ * command beside these processes. */
+static void await_survivors(struct child *c, pid_t survivor, int why)
+{
+    if (survivor == CTL_SUPERVISOR_UNSEEN) {
+        ctl_error(c->ctl, "cannot find the remaining processes of the command; "
+                          "they keep running without the lock, and pawlctl "
+                          "waits for them");
+    } else {
+        ctl_error(c->ctl,
+                  "cannot kill process %d of the command: %s; it keeps running "
+                  "without the lock, and pawlctl waits for it",
+                  (int)survivor, strerror(why));
+    }
+    fflush(c->ctl->err);
+    ctl_supervisor_await_survivors(&c->supervisor);
+}
+
 static int run(struct child *c, const struct ctl_command *command)
 {
     sigset_t before;
@@ -435,14 +453,8 @@ static int run(struct child *c, const struct ctl_command *command)
         }
         survivor =
             ctl_supervisor_stop(&c->supervisor, is_done, c->keepalive, &why);
-        if (survivor == CTL_SUPERVISOR_UNSEEN) {
-            ctl_error(c->ctl, "cannot find the remaining processes of the "
-                              "command; they keep running without the lock");
-        } else if (survivor != 0) {
-            ctl_error(c->ctl,
-                      "cannot kill process %d of the command: %s; it keeps "
-                      "running without the lock",
-                      (int)survivor, strerror(why));
+        if (survivor != 0) {
+            await_survivors(c, survivor, why);
         }
     } else {
         c->code = errno == ENOENT ? 127 : 126;

@@ -75,6 +75,7 @@
  * tree with more than TREE_MAX processes is truncated. */
 struct ctl_tree {
     size_t n, n_children; /* the first n_children are children of the root */
+    int stop_fd; /* the search gives up when this is readable; -1: never */
     pid_t pids[TREE_MAX];
 };
 
@@ -157,6 +158,13 @@ static void add_if_child(const struct search *s, int proc, const char *process)
     }
 }
 
+static bool must_stop(const struct ctl_tree *t)
+{
+    struct pollfd stop = {.fd = t->stop_fd, .events = POLLIN};
+
+    return t->stop_fd >= 0 && poll(&stop, 1, 0) > 0;
+}
+
 /* Calls visit for each entry of the directory whose name is a number. */
 static void each_pid(const char *path, const struct search *s,
                      void (*visit)(const struct search *, int, const char *))
@@ -168,7 +176,8 @@ static void each_pid(const char *path, const struct search *s,
     if (fd < 0) {
         return; /* the process has exited */
     }
-    while ((size = syscall(SYS_getdents64, fd, entries, sizeof(entries))) > 0) {
+    while (!must_stop(s->tree) &&
+           (size = syscall(SYS_getdents64, fd, entries, sizeof(entries))) > 0) {
         for (long at = 0; at < size;) {
             const struct dirent64 *e = (const void *)((char *)entries + at);
 
@@ -237,9 +246,10 @@ static bool has_own_proc(void)
  * may be NULL. A process that is forked during the search, or whose parent
  * exits, may be missing. */
 static void find_tree(struct ctl_tree *t, pid_t root,
-                      const struct ctl_tree *except)
+                      const struct ctl_tree *except, int stop_fd)
 {
     t->n = 0;
+    t->stop_fd = stop_fd;
     if (has_own_proc()) {
         add_children(t, root, except);
     }
@@ -284,7 +294,7 @@ static pid_t kill_tree(const struct ctl_tree *except, int *why)
     pid_t survivor;
 
     do {
-        find_tree(&t, getpid(), except);
+        find_tree(&t, getpid(), except, -1);
         for (size_t i = 0; i < t.n; i++) {
             kill(t.pids[i], SIGKILL); /* the next loop checks the result */
         }
@@ -395,7 +405,8 @@ static void signal_all(const struct supervision *s, int signal, pid_t except)
     bool has_group = false;
     struct ctl_tree t;
 
-    find_tree(&t, getpid(), NULL);
+    /* A scan of /proc must not delay the kill after the loss of the lock. */
+    find_tree(&t, getpid(), NULL, signal != SIGKILL ? s->lock_lost_fd : -1);
     if (signal != SIGKILL) { /* urgent, and kill_tree() follows it */
         add_moved(&t);
     }
@@ -416,11 +427,11 @@ static void signal_all(const struct supervision *s, int signal, pid_t except)
     }
 }
 
-static void signal_orphans(int signal)
+static void signal_orphans(const struct supervision *s, int signal)
 {
     struct ctl_tree t;
 
-    find_tree(&t, getpid(), NULL);
+    find_tree(&t, getpid(), NULL, s->lock_lost_fd);
     for (size_t i = 0; i < t.n_children; i++) {
         kill(t.pids[i], signal);
     }
@@ -438,7 +449,7 @@ static void deliver(struct supervision *s, int message)
         s->was_sent_reload |= signal == SIGHUP;
         kill(s->command, signal);
     } else {
-        signal_orphans(signal);
+        signal_orphans(s, signal);
     }
 }
 
@@ -518,6 +529,10 @@ static void kill_all(const struct supervision *s)
 {
     int why;
 
+    if (s->is_running) {            /* first, because a search may take long */
+        kill(-s->command, SIGKILL); /* fails unless it is a group leader */
+        kill(s->command, SIGKILL);
+    }
     signal_all(s, SIGKILL, NO_GROUP);
     (void)kill_tree(NULL, &why);
 }
@@ -582,7 +597,7 @@ static void warn_unless_killable(const struct ctl_command *c, pid_t command)
     struct ctl_tree t;
 
     errno = ESRCH; /* if no call fails, /proc belongs to another namespace */
-    find_tree(&t, getpid(), NULL);
+    find_tree(&t, getpid(), NULL, -1);
     if (!contains(&t, command)) {
         warn(c, "find processes in /proc");
     } else if (kill(command, 0) != 0) {
@@ -672,7 +687,7 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
             warn(command, "make pawlctl a subreaper");
         }
         s->earlier = mem_alloc(1, sizeof(*s->earlier));
-        find_tree(s->earlier, getpid(), NULL);
+        find_tree(s->earlier, getpid(), NULL, -1);
         s->earlier->n = s->earlier->n_children; /* other pids may be reused */
     }
     fflush(NULL); /* Flush the buffers, or the child would write them too. */
@@ -727,7 +742,7 @@ pid_t ctl_supervisor_any_pid(const struct ctl_supervisor *s)
 {
     struct ctl_tree t;
 
-    find_tree(&t, s->pid, NULL);
+    find_tree(&t, s->pid, NULL, -1);
     return t.n > 0 ? t.pids[0] : 0;
 }
 
@@ -771,8 +786,20 @@ pid_t ctl_supervisor_stop(struct ctl_supervisor *s, bool is_done,
             break;
         }
     }
-    free(s->earlier);
+    if (survivor == 0) {
+        free(s->earlier);
+    }
     return survivor;
+}
+
+void ctl_supervisor_await_survivors(struct ctl_supervisor *s)
+{
+    int why;
+
+    while (kill_inherited(s, &why) != 0) {
+        (void)poll(NULL, 0, CTL_RECHECK_MS);
+    }
+    free(s->earlier);
 }
 
 int ctl_exit_code_of(int wait_status)

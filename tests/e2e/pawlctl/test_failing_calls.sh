@@ -59,6 +59,8 @@ break_lock() { quietly ctl lock-break "$lock" --reason test; }
 job_ends_with_its_lock() { # FAULT
     start "$1" lock -q --ttl 3600 -- sh ../job || return
     has_exited || break_lock
+    until_true eval "has_exited || said '*pawlctl waits for*'" || return
+    has_exited || rm stay
     until_true has_exited && [ "$(<status)" != 0 ] && said '*[Ee]rror*' &&
         { worker_is_gone || said 'Warning: cannot*started*' || said '*Error: cannot @(kill|find)*'; }
 }
@@ -128,10 +130,14 @@ check_equal "SIGTERM is forwarded although getpgid fails" 143 "$(<status)"
 # ---- processes that cannot be killed, such as those of sudo ----------------------------
 
 start kill:error=EPERM lock -q --ttl 3600 -- sh ../job
-break_lock && until_true has_exited
+break_lock
 check "after a loss, pawlctl names a process that it cannot kill" \
-    said "*Error: cannot kill process * of the command: Operation not permitted*"
-check_equal "and exits with 8" 8 "$(<status)"
+    until_true said "*Error: cannot kill process * of the command: Operation not permitted*"
+sleep 2 # pawlctl tries again each second
+check "it waits for that process, so that a loop does not start a second copy" fails has_exited
+rm stay
+until_true has_exited
+check_equal "and then exits with 8" 8 "$(<status)"
 
 start kill:error=EPERM lock --ttl 3600 --leave-daemons -- sh ../job 3
 until_true said '*waiting for the processes*'
@@ -171,8 +177,10 @@ inject kill:delay_enter=20ms:when=1..3 && kill_supervisor && until_true has_exit
 check "a job that keeps forking is killed although SIGCHLD was ignored" is_gone "$(tail -n 1 chain)"
 
 start 'getdents64:error=ENOMEM:when=1+' lock -q --ttl 3600 -- sh ../job
-break_lock && until_true has_exited
-check "after a loss, pawlctl reports processes that it cannot find" said "*Error: cannot find the remaining*"
+break_lock
+check "after a loss, pawlctl reports processes that it cannot find" until_true said "*Error: cannot find the remaining*"
+rm stay
+check "and exits when they have ended" until_true has_exited
 
 start '' lock -q --ttl 3600 -- sh ../job
 inject read:error=EIO && kill -USR1 "$(<pid)"
@@ -196,3 +204,15 @@ start '' lock -q --ttl 3600 -- sh ../job
 break_lock && until_true has_exited
 check "and a daemon is killed with the lock" worker_was_killed
 check "without a warning" said 'started?Error: the command was killed: the lock was lost*'
+
+# strace stretches each scan of /proc to minutes, as if the machine had very many processes. The loss
+# of the lock must interrupt the scans for SIGTERM, and the kill must not wait for a scan of its own.
+start '' lock -q --ttl 3600 -- sh -c 'trap "" TERM; echo $$ >worker; while [ -e stay ]; do sleep 0.05; done'
+supervisor=$(pgrep -x -P "$(<pid)" reaper)
+strace -qq -o scans -p "$supervisor" -e trace=getdents64,openat -e inject=getdents64:delay_exit=20s:when=2+ &
+tracer=$!
+until_true grep -qE 'TracerPid:\s+[1-9]' "/proc/$supervisor/status"
+kill "$(<pid)"
+until_true grep -qs getdents64 scans && break_lock
+check "a slow scan of /proc does not delay the kill" until_true worker_was_killed
+kill "$tracer"
