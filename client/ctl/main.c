@@ -5,11 +5,13 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 
 #include "client/ctl/abbreviations.h"
 #include "client/ctl/base/child.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/fence.h"
+#include "client/ctl/base/password.h"
 #include "client/ctl/base/period.h"
 #include "client/ctl/base/zone.h"
 #include "client/ctl/completion.h"
@@ -17,6 +19,7 @@
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 #include "proto/base/site.h"
+#include "proto/base/url.h"
 
 /* The tables of subcommands in the order of --help, where everyday commands
  * come first. A table without a heading continues the group before it. */
@@ -66,6 +69,8 @@ static const struct {
 };
 
 #define SUBCOMMANDS_MAX 128
+/* The leader's clock, which history shows, may be ahead by this much. */
+#define CLOCK_SKEW_MAX_S 60
 
 /* Returns subcommand n of all tables, or NULL after the last subcommand. */
 const struct ctl_subcommand *ctl_subcommand_at(size_t n)
@@ -319,6 +324,27 @@ out:
     return code;
 }
 
+/* A time in the future would select the latest revision, although it is most
+ * likely mistyped, or meant in another time zone. */
+static int check_time(struct ctl *ctl, const struct ctl_history_point *point)
+{
+    char text[CTL_TIME_BYTES], now[CTL_TIME_BYTES];
+
+    if (point->is_ambiguous) {
+        return ctl_usage(ctl, ctl->subcommand,
+                         "this local time occurs twice; add its offset from "
+                         "UTC, as in %s",
+                         ctl_time_text(text, point->time_s, true));
+    }
+    if (point->time_s > time(NULL) + CLOCK_SKEW_MAX_S) {
+        return ctl_usage(ctl, ctl->subcommand,
+                         "%s is in the future; the local time is %s",
+                         ctl_time_text(text, point->time_s, true),
+                         ctl_time_text(now, time(NULL), true));
+    }
+    return CTL_OK;
+}
+
 /* argv[0] is the last word of the subcommand. */
 static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
                           int argc, char **argv)
@@ -351,6 +377,12 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
         (ctl->options.at.is_local || ctl->options.to.is_local ||
          ctl_period_is_local(ctl->options.period_s))) {
         code = ctl_zone_check(ctl);
+    }
+    if (code == CTL_OK) {
+        code = check_time(ctl, &ctl->options.at);
+    }
+    if (code == CTL_OK) {
+        code = check_time(ctl, &ctl->options.to);
     }
     if (code == CTL_OK && !sub->is_local) {
         code = ctl_open(ctl);
@@ -453,19 +485,20 @@ static int dispatch(struct ctl *ctl, int argc, char **argv)
 int ctl_main(struct ctl *ctl, int argc, char **argv)
 {
     struct ctl_options *o = &ctl->options;
+    char **words = ctl_hide_passwords(argc, argv);
     int code;
 
     *ctl = (struct ctl){.out = ctl->out, .err = ctl->err, .argv = argv};
     ctl_child_init();
     ctl_options_init(o);
     ctl_etcdctl_check_name(o, argv[0]);
-    if (!o->as_etcdctl) {
-        return dispatch(ctl, argc, argv);
+    if (o->as_etcdctl) {
+        /* With these defaults, a lock behaves as it does in etcdctl. */
+        o->leave_daemons = o->quiet = true;
+        o->owner = "";
     }
-    /* With these defaults, a lock behaves as it does in etcdctl. */
-    o->leave_daemons = o->quiet = true;
-    o->owner = "";
-    code = dispatch(ctl, argc, argv);
+    code = dispatch(ctl, argc, words);
     free(o->joined_endpoints);
-    return ctl_etcdctl_exit(ctl, code);
+    url_list_free(words, (size_t)argc);
+    return o->as_etcdctl ? ctl_etcdctl_exit(ctl, code) : code;
 }

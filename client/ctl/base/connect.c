@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "client/c/call/thread.h"
+#include "client/ctl/base/password.h"
 #include "proto/base/base.h"
 #include "proto/base/status.h"
 #include "proto/base/text.h"
@@ -52,6 +53,7 @@ struct pawl_options ctl_pawl_options(const struct ctl *ctl,
 static bool complete_user(struct ctl *ctl)
 {
     const char *user = ctl->options.user, *password = ctl->options.password;
+    bool is_whole; /* ignored, because a stored password may be a part */
     char *colon;
 
     if (user == NULL || user[0] == '\0') {
@@ -63,17 +65,20 @@ static bool complete_user(struct ctl *ctl)
         *colon = '\0';
         password = colon + 1;
     }
-    ctl->password =
-        ctl_keep(ctl, password != NULL ? mem_strdup(password)
-                                       : ctl_read_password(ctl, "Password: "));
+    ctl->password = password != NULL
+                        ? ctl_keep(ctl, mem_strdup(password))
+                        : ctl_read_password(ctl, "Password: ", &is_whole);
     return ctl->password != NULL;
 }
 
-static int open_endpoints(struct ctl *ctl, const char *endpoints)
+static int open_endpoints(struct ctl *ctl, const char *endpoints, bool logs_in)
 {
     struct pawl_options o = ctl_pawl_options(ctl, endpoints);
     char error[PAWL_ERROR_BYTES];
 
+    if (!logs_in) {
+        o.user = o.password = NULL;
+    }
     pawl_close(ctl->pawl);
     ctl->pawl = pawl_open(&o, error);
     if (ctl->pawl == NULL) {
@@ -95,20 +100,35 @@ const char *ctl_endpoint_name(const struct ctl *ctl, size_t i)
                                         : pawl_endpoint(ctl->pawl, i);
 }
 
-/* Chooses the client URL of a member, which must have at least one. A Unix
- * socket is the last choice, since it may be on another machine. */
-static const char *url_of(const Etcdserverpb__Member *m)
+/* Ranks a client URL of a member. A Unix socket may be on another machine. */
+static int rank_of(const struct ctl *ctl, const char *url)
 {
-    for (size_t i = 0; i < m->n_clienturls; i++) {
-        if (url_socket_path(m->clienturls[i]) == NULL) {
-            return m->clienturls[i];
-        }
+    if (!ctl_may_send_password(ctl, url)) {
+        return 0;
     }
-    return m->clienturls[0];
+    if (url_socket_path(url) != NULL) {
+        return 1;
+    }
+    return ctl_was_given_tls(ctl) && !url_uses_tls(url) ? 2 : 3;
 }
 
-int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r)
+/* Chooses the client URL of a member, which must have at least one. */
+static const char *url_of(const struct ctl *ctl, const Etcdserverpb__Member *m)
 {
+    const char *best = m->clienturls[0];
+
+    for (size_t i = 1; i < m->n_clienturls; i++) {
+        if (rank_of(ctl, m->clienturls[i]) > rank_of(ctl, best)) {
+            best = m->clienturls[i];
+        }
+    }
+    return best;
+}
+
+int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
+                     bool needs_login)
+{
+    const char *unverified = NULL;
     char *text;
     size_t size;
     FILE *list = ctl_memstream(&text, &size);
@@ -116,13 +136,23 @@ int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r)
 
     for (size_t i = 0; i < r->n_members; i++) {
         if (r->members[i]->n_clienturls > 0) {
-            fprintf(list, "%s%s", ftell(list) > 0 ? "," : "",
-                    url_of(r->members[i]));
+            const char *url = url_of(ctl, r->members[i]);
+
+            fprintf(list, "%s%s", ftell(list) > 0 ? "," : "", url);
+            unverified = ctl_may_send_password(ctl, url) ? unverified : url;
         }
     }
     fclose(list);
-    if (size > 0) {
-        code = open_endpoints(ctl, text);
+    if (unverified != NULL && needs_login) {
+        code = ctl_error(ctl,
+                         "the password is not sent to the advertised URL %s, "
+                         "which cannot be verified; add it to --endpoints%s",
+                         unverified,
+                         ctl_was_given_tls(ctl) && !url_uses_tls(unverified)
+                             ? ", or let its member advertise an https URL"
+                             : ", or add --cluster");
+    } else if (size > 0) {
+        code = open_endpoints(ctl, text, unverified == NULL);
     } else {
         ctl_error(ctl, "no member has published a client URL yet; try again");
     }
@@ -186,6 +216,17 @@ static bool is_empty(const char *value)
     return value != NULL && value[0] == '\0';
 }
 
+static void keep_given_endpoints(struct ctl *ctl)
+{
+    size_t n = pawl_endpoint_count(ctl->pawl);
+
+    ctl->given_endpoints = ctl_keep(ctl, mem_alloc(n + 1, sizeof(char *)));
+    for (size_t i = 0; i < n; i++) {
+        ctl->given_endpoints[i] =
+            ctl_keep(ctl, mem_strdup(pawl_endpoint(ctl->pawl, i)));
+    }
+}
+
 int ctl_open(struct ctl *ctl)
 {
     const char *conflict = ctl_conflicting_variable(&ctl->options);
@@ -212,12 +253,16 @@ int ctl_open(struct ctl *ctl)
     }
     code = ctl->options.discovery_srv != NULL
                ? discover_endpoints(ctl)
-               : open_endpoints(ctl, ctl->options.endpoints);
-    if (code != CTL_OK || !ctl->options.cluster) {
+               : open_endpoints(ctl, ctl->options.endpoints, true);
+    if (code != CTL_OK) {
         return code;
     }
+    keep_given_endpoints(ctl);
+    if (!ctl->options.cluster) {
+        return CTL_OK;
+    }
     st = ctl_list_members(ctl->pawl, &r);
-    code = st == PAWL_OK ? ctl_open_members(ctl, r) : ctl_fail(ctl, st);
+    code = st == PAWL_OK ? ctl_open_members(ctl, r, true) : ctl_fail(ctl, st);
     if (code == CTL_OK) {
         warn_of_repeated_endpoints(ctl);
     }
@@ -287,6 +332,9 @@ static void *run_query(void *context)
     struct pawl *p;
 
     o.call_timeout_ms = (uint32_t)task->timeout_ms;
+    if (!ctl_may_send_password(task->ctl, a->endpoint)) {
+        o.user = o.password = NULL;
+    }
     p = pawl_open(&o, error);
     if (p == NULL) {
         /* The TLS files may have become unreadable since ctl_open(). */
@@ -404,13 +452,6 @@ bool ctl_record_if_no_leader(struct ctl_answer *a)
     free(a->error);
     a->error = (char *)text.data;
     return true;
-}
-
-const char *ctl_without_scheme(const char *url)
-{
-    const char *end = strstr(url, "://");
-
-    return end != NULL ? end + 3 : url;
 }
 
 const char *ctl_without_endpoint(const char *error, const char *endpoint)

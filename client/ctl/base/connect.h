@@ -12,9 +12,11 @@
  * password of --user if it is missing. */
 int ctl_open(struct ctl *ctl);
 /* Replaces ctl->pawl with a handle whose endpoints are one client URL per
- * member. Members without a client URL are skipped. */
-int ctl_open_members(struct ctl *ctl,
-                     const Etcdserverpb__MemberListResponse *r);
+ * member. Members without a client URL are skipped. If the password may not go
+ * to one of the URLs, that is an error with needs_login; otherwise the handle
+ * has no user, and ctl_query_all() logs in only where it may. */
+int ctl_open_members(struct ctl *ctl, const Etcdserverpb__MemberListResponse *r,
+                     bool needs_login);
 /* Sets ctl->number to the id of the member that the first argument names, by
  * its name or by its id in hex. */
 int ctl_find_member(struct ctl *ctl);
@@ -54,8 +56,6 @@ struct ctl_status_error {
     char alarm[16];
 };
 struct ctl_status_error ctl_parse_status_error(const char *text);
-/* Returns the URL without its scheme, such as "http://". */
-const char *ctl_without_scheme(const char *url);
 /* Returns error without "ENDPOINT: " at its start, for printing. */
 const char *ctl_without_endpoint(const char *error, const char *endpoint);
 

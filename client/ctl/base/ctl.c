@@ -1,14 +1,12 @@
 /*
  * ctl.c - the steps that all subcommands share before they connect: argument
- * parsing, usage errors and password prompts.
+ * parsing and usage errors.
  */
 #include "client/ctl/base/ctl.h"
 
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
-#include <termios.h>
-#include <unistd.h>
 
 #include "proto/base/base.h"
 
@@ -190,33 +188,4 @@ int ctl_count_arguments(struct ctl *ctl)
     return ctl->n < ctl->subcommand->min || ctl->n > ctl->subcommand->max
                ? ctl_wrong_arguments(ctl)
                : CTL_OK;
-}
-
-char *ctl_read_password(const struct ctl *ctl, const char *prompt)
-{
-    struct termios before, no_echo;
-    bool is_terminal = tcgetattr(STDIN_FILENO, &before) == 0;
-    char *line = NULL;
-    size_t capacity = 0;
-    ssize_t size;
-
-    if (is_terminal) {
-        no_echo = before;
-        no_echo.c_lflag &= ~(tcflag_t)ECHO;
-        fprintf(ctl->err, "%s", prompt);
-        fflush(ctl->err);
-        /* If this call fails, the input is still read, but with echo. */
-        (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &no_echo);
-    }
-    size = getline(&line, &capacity, stdin);
-    if (is_terminal) {
-        (void)tcsetattr(STDIN_FILENO, TCSAFLUSH, &before);
-        fputc('\n', ctl->err);
-    }
-    if (size < 0) {
-        free(line);
-        return NULL;
-    }
-    line[strcspn(line, "\r\n")] = '\0';
-    return line;
 }

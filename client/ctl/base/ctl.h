@@ -34,7 +34,7 @@ int ctl_exit_of(enum pawl_status status);
 
 struct ctl {
     FILE *out, *err; /* stdout and stderr, or a test's */
-    char **argv;     /* the whole command line; ends with NULL */
+    char **argv;     /* the command line as ps shows it; ends with NULL */
     struct ctl_options options;
     const struct ctl_subcommand *subcommand;
     char **arguments;
@@ -57,7 +57,8 @@ struct ctl {
     /* ctl_open() sets these fields. */
     char *user, *password; /* NULL: none */
     struct pawl *pawl;
-    char **typed_endpoints;        /* see ctl_endpoint_name(); may be NULL */
+    char **given_endpoints; /* the user's, not advertised; ends with NULL */
+    char **typed_endpoints; /* see ctl_endpoint_name(); may be NULL */
     struct ctl_deferred *deferred; /* see ctl_defer() */
 };
 
@@ -136,10 +137,5 @@ int ctl_wrong_arguments(struct ctl *ctl);
 int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv);
 /* Checks the number of arguments. */
 int ctl_count_arguments(struct ctl *ctl);
-
-/* Reads a line from standard input. On a terminal it prints the prompt, and
- * turns the echo off. The caller frees the line. Returns NULL at the end of the
- * input. */
-char *ctl_read_password(const struct ctl *ctl, const char *prompt);
 
 #endif

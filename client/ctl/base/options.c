@@ -78,9 +78,21 @@ bool ctl_parse_seconds(const char *text, int64_t *seconds)
     return true;
 }
 
+/* Returns true if the clocks are set back, and show the time of tm twice. */
+static bool occurs_twice(struct tm tm)
+{
+    struct tm winter = tm, summer = tm;
+
+    winter.tm_isdst = 0;
+    summer.tm_isdst = 1;
+    /* mktime() moves a time that does not exist with that tm_isdst. */
+    return mktime(&winter) != mktime(&summer) && winter.tm_isdst == 0 &&
+           summer.tm_isdst > 0;
+}
+
 /* Parses a date, which is in local time unless it has a zone. Returns -1 if
  * text is not a date. */
-static time_t parse_date(const char *text, bool *is_local)
+static time_t parse_date(const char *text, struct ctl_history_point *point)
 {
     static const char *const formats[] = {"%F %T", "%FT%T", "%F %R", "%FT%R",
                                           "%F"};
@@ -103,8 +115,13 @@ static time_t parse_date(const char *text, bool *is_local)
         rest += 1 + strspn(rest + 1, "0123456789");
     }
     if (*rest == '\0') {
-        *is_local = true;
+        point->is_local = true;
+        point->is_ambiguous = occurs_twice(tm);
         return mktime(&tm);
+    }
+    /* In 2026-01-31-14:05, the end is a time of day rather than a zone. */
+    if (*rest == '-' && memchr(text, ':', (size_t)(rest - text)) == NULL) {
+        return -1;
     }
     rest = strptime(rest, "%z", &tm);
     return rest != NULL && *rest == '\0' ? utc - tm.tm_gmtoff : -1;
@@ -125,14 +142,24 @@ bool ctl_parse_history_point(const char *text, struct ctl_history_point *point)
         clock_gettime(CLOCK_REALTIME, &now);
         point->time_s = now.tv_sec - (int64_t)(ago_ms / 1000);
     } else {
-        point->time_s = parse_date(text, &point->is_local);
+        point->time_s = parse_date(text, point);
     }
     return point->time_s > 0;
 }
 
 /* The type of a flag's value, which determines the type of its field. */
 struct ctl_kind {
-    enum { SWITCH, CHOICE, TEXT, NUMBER, ID, MS, SECONDS, HISTORY_POINT, WORD } type;
+    enum {
+        SWITCH,
+        CHOICE,
+        TEXT,
+        NUMBER,
+        ID,
+        MS,
+        SECONDS,
+        HISTORY_POINT,
+        WORD
+    } type;
     const char *expected; /* for the error: "'x' is not ..." */
     int64_t min, max;
     struct {
@@ -293,8 +320,10 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "select all keys that begin with KEY"},
     {"from-key", NULL, &a_switch, CTL_FLAG(from_key),
      .help = "select KEY and all keys after it"},
-    {"range", NULL, &a_switch, CTL_FLAG(ignored_switch),
-     .help = "ignored; accepted for compatibility with etcdctl"},
+    {"range", NULL, &a_switch, CTL_FLAG(range),
+     .help = "delete all keys from KEY up to END"},
+    {"all-keys", NULL, &a_switch, CTL_FLAG(all_keys),
+     .help = "allow an empty prefix, which selects all keys"},
     {"count-only", NULL, &a_switch, CTL_FLAG(count_only),
      .help = "print only the number of keys"},
     {"keys-only", NULL, &a_switch, CTL_FLAG(keys_only),
@@ -324,7 +353,7 @@ static const struct ctl_flag subcommand_flags[] = {
     {"format", "NAME", &a_source, CTL_FLAG(source),
      .help = "format of FILE: pawlctl, consul or etcdctl"},
     {"allow-empty", NULL, &a_switch, CTL_FLAG(allow_empty),
-     .help = "allow an empty source, which deletes all keys"},
+     .help = "allow a source without keys, or without values"},
     {"dry-run", NULL, &a_switch, CTL_FLAG(dry_run),
      .help = "print the differences without applying them"},
     {"order", "ORDER", &an_order, CTL_FLAG(order),
@@ -356,7 +385,7 @@ static const struct ctl_flag subcommand_flags[] = {
     {"fence-token", "N", &a_token, CTL_FLAG(fence_token),
      .help = "fencing token for --fence-key"},
     {"fenced", NULL, &a_choice, CTL_FLAG(fenced),
-     .help = "require the token of 'pawlctl lock'; false: omit it"},
+     .help = "require the lock's token; false: write without it"},
     {"ttl", "TIME", &a_ttl, CTL_FLAG(ttl_s),
      .help = "TTL of the lease for the lock or key (10s)"},
     {"timeout", "TIME", &a_wait, CTL_FLAG(wait_ms),
@@ -388,6 +417,8 @@ static const struct ctl_flag subcommand_flags[] = {
      .help = "print the keys that are attached to the lease"},
     {"cluster", NULL, &a_switch, CTL_FLAG(cluster),
      .help = "use all cluster members, not only --endpoints"},
+    {"cluster", NULL, &a_switch, CTL_FLAG(trusts_members),
+     .help = "send the password to unverified members too"},
     {"stale", NULL, &a_switch, CTL_FLAG(stale),
      .help = "save without a quorum; may miss recent writes"},
     {"keep", "N", &a_count, CTL_FLAG(keep),
@@ -707,6 +738,7 @@ const char *ctl_nearest(const char *word, const char *const *words, size_t n)
     return nearest;
 }
 
+/* The message leaves out a value, which may be a password. */
 static char *unknown_flag(const char *word, const struct option *options,
                           bool is_before_subcommand)
 {
@@ -722,9 +754,10 @@ static char *unknown_flag(const char *word, const struct option *options,
         nearest = ctl_nearest(name, names, n);
     }
     if (nearest != NULL) {
-        return mem_printf("unknown flag %s; did you mean --%s?", word, nearest);
+        return mem_printf("unknown flag --%s; did you mean --%s?", name,
+                          nearest);
     }
-    return mem_printf("unknown flag %s%s", word,
+    return mem_printf("unknown flag %.*s%s", (int)size + 2, word,
                       is_before_subcommand
                           ? " (command-specific flags must follow the command)"
                           : "");

@@ -29,8 +29,9 @@ enum ctl_source {
  * point was given. */
 struct ctl_history_point {
     int64_t revision;
-    int64_t time_s; /* seconds since 1970 */
-    bool is_local;  /* time_s depends on the local time zone */
+    int64_t time_s;    /* seconds since 1970 */
+    bool is_local;     /* time_s depends on the local time zone */
+    bool is_ambiguous; /* that local time occurs twice */
 };
 
 /* The values of all flags. Strings are borrowed from argv or the
@@ -56,7 +57,8 @@ struct ctl_options {
     int64_t max_request_bytes, max_recv_bytes; /* only cause a warning */
     /* get, put, del */
     bool prefix, from_key, count_only, keys_only, print_value_only, prev_kv;
-    bool ignore_value, ignore_lease;
+    bool ignore_value, ignore_lease, range;
+    bool all_keys;    /* also for import, revert and role grant-permission */
     int serializable; /* true or false */
     int64_t limit, revision, min_revision;
     int64_t min_mod_revision, max_mod_revision;
@@ -95,7 +97,8 @@ struct ctl_options {
     const char *peer_urls; /* NULL: not given */
     bool learner, auto_promote;
     const char *deployed;
-    bool cluster; /* all members instead of the endpoints */
+    bool cluster;        /* all members instead of the endpoints */
+    bool trusts_members; /* the --cluster of top, which needs no quorum */
     /* user */
     bool ask; /* prompt for a password on the terminal */
     bool no_password, if_not_exists, detail;

@@ -168,22 +168,41 @@ static struct ctl_field item_of(const struct ctl_field *list, size_t i)
     }
 }
 
-static void print_time(FILE *out, time_t time_s)
+const char *ctl_time_text(char text[CTL_TIME_BYTES], int64_t time_s,
+                          bool is_local)
 {
-    char text[32];
-    struct tm utc;
+    struct tm tm;
+    size_t n;
+    long minutes;
 
-    if (time_s != 0 && gmtime_r(&time_s, &utc) != NULL &&
-        strftime(text, sizeof(text), "%FT%TZ", &utc) > 0) {
-        fputs(text, out);
+    text[0] = '\0';
+    if (time_s == 0 ||
+        (is_local ? localtime_r : gmtime_r)(&(time_t){time_s}, &tm) == NULL) {
+        return text;
     }
+    n = strftime(text, CTL_TIME_BYTES, "%FT%T", &tm);
+    minutes = labs(tm.tm_gmtoff) / 60;
+    if (minutes == 0) {
+        snprintf(text + n, CTL_TIME_BYTES - n, "Z");
+    } else {
+        snprintf(text + n, CTL_TIME_BYTES - n, "%c%02ld:%02ld",
+                 tm.tm_gmtoff < 0 ? '-' : '+', minutes / 60, minutes % 60);
+    }
+    return text;
+}
+
+static void print_time(FILE *out, int64_t time_s, bool is_local)
+{
+    char text[CTL_TIME_BYTES];
+
+    fputs(ctl_time_text(text, time_s, is_local), out);
 }
 
 void ctl_print_history_start(FILE *out, int64_t revision, int64_t time_s)
 {
     fprintf(out, "History is available from revision %" PRId64 "%s", revision,
             time_s != 0 ? ", written at " : "");
-    print_time(out, time_s);
+    print_time(out, time_s, true);
     fputs(".\n", out);
 }
 
@@ -210,7 +229,7 @@ static void print_value(struct ctl_printer *p, const struct ctl_field *f)
         print_duration(p->out, f->number);
         break;
     case CTL_TYPE_TIME:
-        print_time(p->out, (time_t)f->number);
+        print_time(p->out, (int64_t)f->number, true);
         break;
     case CTL_TYPE_LEASE:
         fprintf(p->out, "%.*" PRIx64, f->number != 0 ? 16 : 0, f->number);
@@ -252,8 +271,8 @@ static void print_value(struct ctl_printer *p, const struct ctl_field *f)
 /* ---- JSON ---------------------------------------------------------------- */
 
 /* Prints a value for the machine-readable formats, "json" and "fields". Sizes
- * are plain numbers. Ids are decimal; with --hex they are in hex, as the
- * arguments of pawlctl are. */
+ * are plain numbers, and times are in UTC. Ids are decimal; with --hex they are
+ * in hex, as the arguments of pawlctl are. */
 static void print_for_programs(struct ctl_printer *p, const struct ctl_field *f)
 {
     bool is_id = f->type == CTL_TYPE_LEASE || f->type == CTL_TYPE_MEMBER;
@@ -264,6 +283,8 @@ static void print_for_programs(struct ctl_printer *p, const struct ctl_field *f)
         fprintf(p->out, "%" PRIu64, f->number);
     } else if (is_id || f->type == CTL_TYPE_SIZE) {
         fprintf(p->out, "%" PRId64, (int64_t)f->number);
+    } else if (f->type == CTL_TYPE_TIME) {
+        print_time(p->out, (int64_t)f->number, false);
     } else {
         print_value(p, f);
     }

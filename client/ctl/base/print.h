@@ -141,6 +141,11 @@ ctl_describe ctl_list;
 void ctl_print_escaped(FILE *out, struct pawl_bytes b);
 /* Prints b in double quotes, with the escapes of Go's %q, as etcdctl does. */
 void ctl_print_quoted(FILE *out, struct pawl_bytes b);
+/* Writes a time as in RFC 3339 to text, and returns text: in UTC, or in local
+ * time with its offset. The text is empty if time_s is 0. */
+#define CTL_TIME_BYTES 64
+const char *ctl_time_text(char text[CTL_TIME_BYTES], int64_t time_s,
+                          bool is_local);
 /* Prints a line that says how far back the history goes. time_s may be 0. */
 void ctl_print_history_start(FILE *out, int64_t revision, int64_t time_s);
 /* Returns true if b has only printable UTF-8, newlines and tabs. */

@@ -5,6 +5,7 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "proto/base/backup.h"
 #include "proto/base/base.h"
@@ -434,17 +435,42 @@ void ctl_lock_list_result(struct ctl_printer *p, const void *result)
 
 /* ---- the cluster --------------------------------------------------------- */
 
+const char *ctl_without_scheme(const char *url)
+{
+    const char *end = strstr(url, "://");
+
+    return end != NULL ? end + 3 : url;
+}
+
+bool ctl_advertises(const Etcdserverpb__Member *m, const char *endpoint)
+{
+    for (size_t i = 0; i < m->n_clienturls; i++) {
+        if (strcmp(ctl_without_scheme(m->clienturls[i]),
+                   ctl_without_scheme(endpoint)) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
 struct member {
     const Etcdserverpb__Member *message;
     const struct ctl_answers *answers; /* NULL: the member was not queried */
 };
 
+/* A server that was asked without a login may not tell its ID. */
+static bool is_response_of(const struct ctl_answer *a,
+                           const Etcdserverpb__Member *m)
+{
+    return a->status != NULL ? a->status->header->member_id == m->id
+                             : HAS_SYMPTOM(a->symptoms, SYMPTOM_NO_USER) &&
+                                   ctl_advertises(m, a->endpoint);
+}
+
 static bool responds(const struct member *m)
 {
     for (size_t i = 0; m->answers != NULL && i < m->answers->n; i++) {
-        const Etcdserverpb__StatusResponse *s = m->answers->list[i].status;
-
-        if (s != NULL && s->header->member_id == m->message->id) {
+        if (is_response_of(&m->answers->list[i], m->message)) {
             return true;
         }
     }

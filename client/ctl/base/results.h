@@ -30,6 +30,11 @@ struct ctl_answers {
     size_t n;
 };
 
+/* Returns the URL without its scheme, such as "http://". */
+const char *ctl_without_scheme(const char *url);
+/* Returns true if a client URL of m has the address of the endpoint. */
+bool ctl_advertises(const Etcdserverpb__Member *m, const char *endpoint);
+
 /* The members, and the answers to a request for their status. */
 struct ctl_members {
     const void *response;              /* any message with a field "members" */

@@ -7,6 +7,8 @@
 
 #include "client/c/range.h"
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/password.h"
+#include "client/ctl/subcommands/kv.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 
@@ -43,19 +45,26 @@ static int read_new_password(struct ctl *ctl)
 {
     const char *user = ctl->arguments[0];
     char prompt[300];
-    const char *again;
+    const char *password, *again;
+    bool is_whole;
 
     snprintf(prompt, sizeof(prompt), "Password of %s: ", user);
-    ctl->input = ctl_read_password(ctl, prompt);
-    if (ctl->input == NULL || ctl->input[0] == '\0') {
+    password = ctl_read_password(ctl, prompt, &is_whole);
+    if (password != NULL && !is_whole) {
+        return ctl_usage(ctl, NULL,
+                         "the password contains a zero byte or a carriage "
+                         "return; is the input binary, or UTF-16?");
+    }
+    if (password == NULL || password[0] == '\0') {
         return ctl_usage(ctl, NULL, "empty password");
     }
+    ctl->input = mem_strdup(password);
     if (!ctl->options.ask) {
         return CTL_OK;
     }
     snprintf(prompt, sizeof(prompt),
              "Type password of %s again for confirmation: ", user);
-    again = ctl_keep(ctl, ctl_read_password(ctl, prompt));
+    again = ctl_read_password(ctl, prompt, &is_whole);
     return again != NULL && strcmp(ctl->input, again) == 0
                ? CTL_OK
                : ctl_usage(ctl, NULL, "given passwords are different");
@@ -268,6 +277,11 @@ static int check_permission(struct ctl *ctl)
             "invalid permission type '%s': expected read, write or readwrite",
             access);
     }
+    if ((ctl->options.prefix || ctl->options.from_key) &&
+        !ctl->options.as_etcdctl &&
+        ctl_check_all_keys(ctl, ctl->arguments[2]) != CTL_OK) {
+        return CTL_USAGE;
+    }
     return check_range(ctl);
 }
 
@@ -309,16 +323,22 @@ static int run_revoke_permission(struct ctl *ctl)
 /* An argument USER[:ACCESS:PREFIX]. Omitted parts are NULL. */
 struct provision {
     char *user, *access, *prefix;
+    Authpb__Permission range; /* set if there is a prefix */
 };
 
 static struct provision parse_provision(struct ctl *ctl, const char *argument)
 {
     char *rest = ctl_keep(ctl, mem_strdup(argument));
-    struct provision p;
+    struct provision p = {0};
 
     p.user = strsep(&rest, ":");
     p.access = strsep(&rest, ":");
     p.prefix = rest; /* it may contain colons */
+    if (p.prefix != NULL) {
+        ctl->options.prefix = true; /* for range_of() */
+        p.range = range_of(ctl, (char *[]){p.prefix, NULL});
+        p.range.permtype = type_of(p.access);
+    }
     return p;
 }
 
@@ -365,22 +385,74 @@ static enum pawl_status provision(struct ctl *ctl, struct provision p)
                             (char *[]){p.user, p.user, NULL}, NULL);
     }
     if (st == PAWL_OK && p.prefix != NULL) {
-        Authpb__Permission range = range_of(ctl, (char *[]){p.prefix, NULL});
-
-        range.permtype = type_of(p.access);
-        grant.perm = &range;
+        grant.perm = &p.range;
         st = ctl_call(ctl->pawl, "Auth/RoleGrantPermission", &grant, NULL);
     }
     return st;
 }
 
+static bool is_same(ProtobufCBinaryData a, ProtobufCBinaryData b)
+{
+    return slice_compare((struct slice){a.data, a.len},
+                         (struct slice){b.data, b.len}) == 0;
+}
+
+/* Returns true if an argument gives the user access to the range. */
+static bool is_listed(struct ctl *ctl, const struct provision *all,
+                      const char *user, const Authpb__Permission *range)
+{
+    for (int i = 0; i < ctl->n; i++) {
+        if (all[i].prefix != NULL && strcmp(all[i].user, user) == 0 &&
+            is_same(all[i].range.key, range->key) &&
+            is_same(all[i].range.range_end, range->range_end)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Revokes the permissions of the user's role that no argument lists. */
+static enum pawl_status revoke_others(struct ctl *ctl,
+                                      const struct provision *all, char *user)
+{
+    Etcdserverpb__AuthRoleRevokePermissionRequest m =
+        ETCDSERVERPB__AUTH_ROLE_REVOKE_PERMISSION_REQUEST__INIT;
+    Etcdserverpb__AuthRoleGetResponse *r;
+    enum pawl_status st =
+        ctl_call_words(ctl->pawl, "Auth/RoleGet", (char *[]){user, NULL}, &r);
+
+    m.role = user;
+    for (size_t i = 0; st == PAWL_OK && i < r->n_perm; i++) {
+        if (is_listed(ctl, all, user, r->perm[i])) {
+            continue;
+        }
+        m.key = r->perm[i]->key;
+        m.range_end = r->perm[i]->range_end;
+        fprintf(ctl->err, "Revoking from role %s the permission for ", user);
+        ctl_print_quoted(ctl->err, ctl_bytes_of(m.key));
+        fputs(", which is not listed.\n", ctl->err);
+        st = ctl_call(ctl->pawl, "Auth/RoleRevokePermission", &m, NULL);
+    }
+    pawl_free(r);
+    return st;
+}
+
+/* The grants come first, so that a user whose prefix is narrowed or widened
+ * keeps its access throughout. The role root may access everything. */
 static int run_provision(struct ctl *ctl)
 {
+    struct provision *all =
+        ctl_keep(ctl, mem_alloc((size_t)ctl->n, sizeof(*all)));
     enum pawl_status st = PAWL_OK;
 
-    ctl->options.prefix = true; /* for range_of() */
     for (int i = 0; i < ctl->n && st == PAWL_OK; i++) {
-        st = provision(ctl, parse_provision(ctl, ctl->arguments[i]));
+        all[i] = parse_provision(ctl, ctl->arguments[i]);
+        st = provision(ctl, all[i]);
+    }
+    for (int i = 0; i < ctl->n && st == PAWL_OK; i++) {
+        if (strcmp(all[i].user, "root") != 0) {
+            st = revoke_others(ctl, all, all[i].user);
+        }
     }
     return ctl_finish(ctl, st);
 }
@@ -405,9 +477,9 @@ const struct ctl_subcommand ctl_auth_subcommands[] = {
     {"user", "provision", "USER[:ACCESS:PREFIX]...",
      "create users with their roles",
      "Each user gets a role of the same name, with ACCESS (read, write or\n"
-     "readwrite) to PREFIX. A new user has no password, and authenticates\n"
-     "with a client certificate. The command is idempotent, and the same\n"
-     "user may be listed several times.\n",
+     "readwrite) to PREFIX, and that role loses all other permissions. A new\n"
+     "user has no password, and authenticates with a client certificate. The\n"
+     "command is idempotent, and the same user may be listed several times.\n",
      .min = 1, .max = CTL_ANY, .expected = "at least one user",
      .prepare = check_provisions, .run = run_provision},
     {"user", "delete", "NAME", "delete a user", .min = 1, .max = 1,
@@ -437,7 +509,7 @@ const struct ctl_subcommand ctl_auth_subcommands[] = {
     {"role", "grant-permission", "ROLE ACCESS KEY [END]",
      "grant a permission to a role", .min = 3, .max = 4,
      .prepare = check_permission,
-     .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key)},
+     .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(all_keys)},
      .run = run_grant_permission, .method = "Auth/RoleGrantPermission"},
     {"role", "revoke-permission", "ROLE KEY [END]",
      "revoke a permission from a role", .min = 2, .max = 3,

@@ -10,6 +10,7 @@
 #include <string.h>
 
 #include "client/ctl/base/connect.h"
+#include "client/ctl/base/password.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/arena.h"
 #include "proto/base/array.h"
@@ -76,13 +77,8 @@ static struct ctl_answers query_all(struct doctor *d)
 
 static bool is_from(const struct ctl_answer *a, const Etcdserverpb__Member *m)
 {
-    bool is_from = a->status != NULL && a->status->header->member_id == m->id;
-
-    for (size_t i = 0; i < m->n_clienturls; i++) {
-        is_from |= strcmp(ctl_without_scheme(m->clienturls[i]),
-                          ctl_without_scheme(a->endpoint)) == 0;
-    }
-    return is_from;
+    return (a->status != NULL && a->status->header->member_id == m->id) ||
+           ctl_advertises(m, a->endpoint);
 }
 
 /* Returns the first member list that an endpoint has sent, or an empty list. */
@@ -114,7 +110,8 @@ static struct ctl_answers query_other_members(struct doctor *d)
             others.members[others.n_members++] = all.members[i];
         }
     }
-    return others.n_members > 0 && ctl_open_members(d->ctl, &others) == CTL_OK
+    return others.n_members > 0 &&
+                   ctl_open_members(d->ctl, &others, false) == CTL_OK
                ? query_all(d)
                : (struct ctl_answers){0};
 }
@@ -338,6 +335,13 @@ static void add_failure(struct doctor *d, const struct ctl_answer *a,
     if (a->status != NULL ? d->source != NULL && has(d, "quorum", 0)
                           : is_down && s == N_SYMPTOMS) {
         return;
+    }
+    if (s == SYMPTOM_NO_USER && !ctl_may_send_password(d->ctl, a->endpoint)) {
+        if (d->read_succeeded) {
+            return;
+        }
+        p.advice = (char *)"The password is not sent to an advertised URL that "
+                           "cannot be verified. Add the URL to --endpoints.";
     }
     /* A learner rejects logins, which is not a fault. */
     if (d->source != NULL &&

@@ -12,9 +12,12 @@
  */
 #include <ctype.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <fts.h>
 #include <json-c/json.h>
+#include <openssl/asn1.h>
 #include <sys/stat.h>
+#include <unistd.h>
 
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/diff.h"
@@ -201,6 +204,31 @@ static int add_file(struct ctl *ctl, const FTSENT *f, const char *relative)
     return CTL_OK;
 }
 
+/* Kubernetes updates a volume by replacing its link ..data. That link is held
+ * open while the directory is read, so its inode number is not reused. */
+static int check_version(struct ctl *ctl, FTSENT *directory)
+{
+    char *link = ctl_keep(ctl, mem_printf("%s/..data", directory->fts_path));
+    struct stat before, now;
+    bool is_same;
+
+    if (directory->fts_info == FTS_D) {
+        directory->fts_number = open(link, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+        return CTL_OK;
+    }
+    if (directory->fts_number < 0) {
+        return CTL_OK;
+    }
+    is_same = fstat((int)directory->fts_number, &before) == 0 &&
+              lstat(link, &now) == 0 && before.st_ino == now.st_ino;
+    close((int)directory->fts_number);
+    return is_same ? CTL_OK
+                   : ctl_error(ctl,
+                               "nothing was changed: %s was updated while it "
+                               "was read; try again",
+                               directory->fts_path);
+}
+
 /* Any error fails the import, because --delete would remove the keys of the
  * files that were not read. */
 static int read_directory(struct ctl *ctl)
@@ -228,7 +256,9 @@ static int read_directory(struct ctl *ctl)
         } else if (f->fts_info == FTS_SL) {
             code = check_link(ctl, f->fts_path, root);
             (void)fts_set(walk, f, FTS_FOLLOW); /* cannot fail either */
-        } else if (f->fts_info != FTS_D && f->fts_info != FTS_DP) {
+        } else if (f->fts_info == FTS_D || f->fts_info == FTS_DP) {
+            code = check_version(ctl, f);
+        } else {
             code = add_file(ctl, f, relative + (relative[0] == '/'));
         }
     }
@@ -351,6 +381,7 @@ static int read_items(struct ctl *ctl, struct json_object *root)
         is_etcdctl ? json_object_object_get(root, "kvs") : root;
     bool is_array = json_object_is_type(items, json_type_array);
     size_t n = is_array ? json_object_array_length(items) : 0;
+    bool has_value = !is_etcdctl || n == 0 || ctl->options.allow_empty;
 
     if (!is_array && !is_etcdctl) {
         return ctl_error(ctl, "nothing was changed: the input is not a "
@@ -383,7 +414,59 @@ static int read_items(struct ctl *ctl, struct json_object *root)
                              i + 1, expected);
         }
         ARRAY_PUSH(im->kvs, im->n, im->capacity, kv);
+        has_value |= kv.value.size > 0;
     }
+    if (!has_value) {
+        return ctl_error(ctl, "nothing was changed: the export has no values; "
+                              "create it again without --keys-only, or add "
+                              "--allow-empty if all values are empty");
+    }
+    return CTL_OK;
+}
+
+/* Returns the value of the escape \uXXXX at text, or 0 if there is none. */
+static unsigned long unit_at(const char *text, const char *end)
+{
+    char digits[5] = "";
+
+    if (end - text >= 6 && text[0] == '\\' && text[1] == 'u') {
+        memcpy(digits, text + 2, 4);
+    }
+    return strspn(digits, "0123456789abcdefABCDEF") == 4
+               ? strtoul(digits, NULL, 16)
+               : 0;
+}
+
+/* Replaces each escaped surrogate pair in ctl->input by its UTF-8. json-c would
+ * store U+FFFD for some valid pairs, and for half of a pair. */
+static int decode_surrogates(struct ctl *ctl)
+{
+    const char *from = ctl->input, *end = from + ctl->input_size;
+    char *to = ctl->input;
+
+    for (size_t line = 1; from < end;) {
+        unsigned long high = *from == '\\' ? unit_at(from, end) : 0;
+
+        if ((high & 0xf800) != 0xd800) {
+            line += *from == '\n';
+            if (*from == '\\' && from + 1 < end) {
+                *to++ = *from++;
+            }
+            *to++ = *from++;
+        } else if (high < 0xdc00 && unit_at(from + 6, end) >> 10 == 0x37) {
+            to += UTF8_putc((unsigned char *)to, 4,
+                            0x10000 + ((high & 0x3ff) << 10) +
+                                (unit_at(from + 6, end) & 0x3ff));
+            from += 12;
+        } else {
+            return ctl_error(ctl,
+                             "nothing was changed: line %zu: %.6s is half of "
+                             "a surrogate pair; use value_base64 for binary "
+                             "data",
+                             line, from);
+        }
+    }
+    ctl->input_size = (size_t)(to - ctl->input);
     return CTL_OK;
 }
 
@@ -405,6 +488,9 @@ static int read_export(struct ctl *ctl)
     }
     if (ctl->input_size >= 3 && memcmp(ctl->input, "\xef\xbb\xbf", 3) == 0) {
         memset(ctl->input, ' ', 3); /* the byte order mark of UTF-8 */
+    }
+    if (decode_surrogates(ctl) != CTL_OK) {
+        return CTL_FAILED;
     }
     t = json_tokener_new();
     root = json_parse_strictly(
@@ -490,7 +576,8 @@ static int prepare_import(struct ctl *ctl)
         return ctl_usage(ctl, ctl->subcommand, "--delete requires a PREFIX");
     }
     if ((ctl->options.delete_others &&
-         check_separator(ctl, prefix) != CTL_OK) ||
+         (ctl_check_all_keys(ctl, prefix) != CTL_OK ||
+          check_separator(ctl, prefix) != CTL_OK)) ||
         ctl_prepare_fence(ctl) != CTL_OK) {
         return CTL_USAGE;
     }
@@ -558,8 +645,9 @@ const struct ctl_subcommand ctl_export_subcommands[] = {
      "are not changed.\n",
      .max = 2, .expected = "a file or a directory, and a prefix",
      .prepare = prepare_import,
-     .flags = {CTL_FLAG(delete_others), CTL_FLAG(allow_empty),
-               CTL_FLAG(dry_run), CTL_FLAG(source), CTL_FENCE_FLAGS},
+     .flags = {CTL_FLAG(delete_others), CTL_FLAG(all_keys),
+               CTL_FLAG(allow_empty), CTL_FLAG(dry_run), CTL_FLAG(source),
+               CTL_FENCE_FLAGS},
      .run = run_import},
     {0},
 };

@@ -405,6 +405,10 @@ static int prepare_revert(struct ctl *ctl)
     if (ctl->options.to.revision == 0 && ctl->options.to.time_s == 0) {
         return ctl_usage(ctl, ctl->subcommand, "--to is required");
     }
+    if (ctl->options.prefix &&
+        ctl_check_all_keys(ctl, ctl->arguments[0]) != CTL_OK) {
+        return CTL_USAGE;
+    }
     return ctl_prepare_fence(ctl);
 }
 
@@ -483,7 +487,7 @@ static int run_revert(struct ctl *ctl)
 const struct ctl_subcommand ctl_history_subcommands[] = {
     {"history", NULL, "KEY", "print the change history of a key",
      "Prints the newest change first. For multi-line text, only the changed\n"
-     "lines are printed. Times are in UTC, from the leader's clock. Changes\n"
+     "lines are printed. Times are local, from the leader's clock. Changes\n"
      "are kept until they are compacted: by default for at least an hour,\n"
      "and longer while there is space.\n",
      .min = 1, .max = 1, .expected = "a key",
@@ -502,8 +506,8 @@ const struct ctl_subcommand ctl_history_subcommands[] = {
      "shows what would be undone. With --prefix, keys that have a lease, or\n"
      "had one at that revision, are not changed.\n",
      .min = 1, .max = 1, .expected = "a key", .prepare = prepare_revert,
-     .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FLAG(allow_empty),
-               CTL_FENCE_FLAGS},
+     .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FLAG(all_keys),
+               CTL_FLAG(allow_empty), CTL_FENCE_FLAGS},
      .run = run_revert},
     {0},
 };

@@ -14,6 +14,7 @@
 
 /* This limit for a value is higher than the limit of any server. */
 #define STDIN_BYTES_MAX ((size_t)64 << 20)
+#define RANGE_WARNING_S 2 /* as in etcdctl 3.7 */
 
 /* ---- put ----------------------------------------------------------------- */
 
@@ -224,9 +225,48 @@ struct pawl_delete_options ctl_delete_options(const struct ctl *ctl)
     };
 }
 
+int ctl_check_all_keys(struct ctl *ctl, const char *prefix)
+{
+    if (prefix[0] == '\0' && !ctl->options.all_keys) {
+        return ctl_usage(ctl, ctl->subcommand,
+                         "the empty prefix selects all keys; if that is "
+                         "intended, add --all-keys");
+    }
+    return CTL_OK;
+}
+
+/* As with rm, `del a b` looks as if it deleted two keys. */
+static int check_end(struct ctl *ctl)
+{
+    if (!ctl->options.as_etcdctl) {
+        return ctl_usage(ctl, ctl->subcommand,
+                         "with END, all keys from KEY up to END are deleted; "
+                         "if that is intended, add --range");
+    }
+    fputs("Warning: all keys from ", ctl->err);
+    ctl_print_quoted(ctl->err, pawl_text(ctl->arguments[0]));
+    fputs(" up to ", ctl->err);
+    ctl_print_quoted(ctl->err, pawl_text(ctl->arguments[1]));
+    fprintf(ctl->err,
+            " will be deleted in %d seconds; press Ctrl-C to cancel, or add "
+            "--range to skip the wait\n",
+            RANGE_WARNING_S);
+    sleep(RANGE_WARNING_S);
+    return CTL_OK;
+}
+
 static int prepare_del(struct ctl *ctl)
 {
-    return ctl_check_range(ctl) == CTL_OK ? ctl_prepare_fence(ctl) : CTL_USAGE;
+    const struct ctl_options *o = &ctl->options;
+    int code = ctl_check_range(ctl);
+
+    if (code == CTL_OK && (o->prefix || o->from_key) && !o->as_etcdctl) {
+        code = ctl_check_all_keys(ctl, ctl->arguments[0]);
+    }
+    if (code == CTL_OK && ctl->n == 2 && !o->range) {
+        code = check_end(ctl);
+    }
+    return code == CTL_OK ? ctl_prepare_fence(ctl) : code;
 }
 
 static int run_del(struct ctl *ctl)
@@ -272,10 +312,11 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
                CTL_FLAG(stream)},
      .run = run_get},
     {"del", NULL, "KEY [END]", "delete keys and print the count",
-     "With END, deletes all keys from KEY up to, but not including, END.\n",
+     "With END and --range, deletes all keys from KEY up to, but not\n"
+     "including, END.\n",
      .min = 1, .max = 2, .expected = CTL_RANGE_EXPECTED, .prepare = prepare_del,
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(prev_kv),
-               CTL_FLAG(ignored_switch) /* --range */, CTL_FENCE_FLAGS},
+               CTL_FLAG(range), CTL_FLAG(all_keys), CTL_FENCE_FLAGS},
      .run = run_del},
     {0},
 };

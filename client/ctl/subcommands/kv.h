@@ -11,6 +11,9 @@
 #define CTL_RANGE_EXPECTED "a key and an optional range end"
 int ctl_check_range(struct ctl *ctl);
 struct pawl_bytes ctl_range_end(const struct ctl *ctl); /* empty: none */
+/* Rejects an empty prefix without --all-keys. It is for subcommands that delete
+ * or grant, where a script's unset variable must not select every key. */
+int ctl_check_all_keys(struct ctl *ctl, const char *prefix);
 
 /* Reads all of in into ctl->input. name is the name of the input in an
  * error. */

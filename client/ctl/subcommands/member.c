@@ -375,7 +375,7 @@ static void print_members(struct ctl *ctl,
     for (size_t i = 0; i < r->n_members; i++) {
         has_urls = has_urls || r->members[i]->n_clienturls > 0;
     }
-    if (has_urls && ctl_open_members(ctl, r) == CTL_OK) {
+    if (has_urls && ctl_open_members(ctl, r, false) == CTL_OK) {
         all = ctl_query_all(ctl, ctl_scaled_ms(ctl, RESPONSE_TIMEOUT_MS),
                             ctl_query_status);
     }

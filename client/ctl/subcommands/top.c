@@ -423,7 +423,7 @@ static int find_members(struct top *t)
 
 static int next_round(struct top *t)
 {
-    int code = ctl_open_members(t->ctl, t->members);
+    int code = ctl_open_members(t->ctl, t->members, true);
 
     if (code == CTL_OK) {
         ctl_answers_release(&t->before);
@@ -510,6 +510,6 @@ const struct ctl_subcommand ctl_top_subcommands[] = {
      "Press q or Ctrl-C to quit. With --once, or if the output is not a\n"
      "terminal, it measures for a second, prints one overview, and exits.\n"
      "The exit code is then 5 if the cluster has no quorum.\n",
-     .flags = {CTL_FLAG(once)}, .run = run_top},
+     .flags = {CTL_FLAG(once), CTL_FLAG(trusts_members)}, .run = run_top},
     {0},
 };

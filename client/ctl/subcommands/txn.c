@@ -2,6 +2,7 @@
  * txn.c - the subcommand txn, which reads comparisons and commands from
  * standard input, in etcdctl's syntax.
  */
+#include <ctype.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -40,6 +41,7 @@ static char take_escaped(const char **at)
     static const char names[] = "abfnrtv\\\"'",
                       values[] = "\a\b\f\n\r\t\v\\\"'";
     const char *name = **at != '\0' ? strchr(names, **at) : NULL;
+    unsigned octal;
 
     if (name != NULL) {
         (*at)++;
@@ -49,7 +51,8 @@ static char take_escaped(const char **at)
         (*at)++;
         return (char)take_digits(at, 2, 16);
     }
-    return (char)take_digits(at, 3, 8);
+    octal = take_digits(at, 3, 8);
+    return (char)(octal <= UINT8_MAX ? octal : 0);
 }
 
 /*
@@ -240,7 +243,8 @@ static const size_t operation_flags[] = {CTL_FLAG(lease),
                                          CTL_FLAG(max_mod_revision),
                                          CTL_FLAG(min_create_revision),
                                          CTL_FLAG(max_create_revision),
-                                         CTL_FLAG(ignored_switch),
+                                         CTL_FLAG(range),
+                                         CTL_FLAG(all_keys),
                                          CTL_FENCE_FLAGS,
                                          0};
 
@@ -279,8 +283,8 @@ static bool add_command(struct ctl *ctl, struct pawl_txn *t, char *text)
     if (ctl_parse(&line, false, n, words) != CTL_OK) {
         return false;
     }
-    if (line.options.fenced != CTL_NOT_GIVEN || line.options.fence_key != NULL ||
-        line.options.fence_token != 0) {
+    if (line.options.fenced != CTL_NOT_GIVEN ||
+        line.options.fence_key != NULL || line.options.fence_token != 0) {
         return reject(ctl, "operations in a transaction cannot be fenced "
                            "individually; use 'pawlctl txn --fenced'");
     }
@@ -379,9 +383,26 @@ static bool read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t, int depth)
     return true;
 }
 
+/* An empty line too many turns the commands for success into those for failure.
+ * The only sign of it is text after the third list. */
+static bool check_end(struct ctl *ctl, FILE *in)
+{
+    int c;
+
+    if (ctl->options.as_etcdctl || isatty(fileno(in))) {
+        return true;
+    }
+    do {
+        c = getc(in);
+    } while (c != EOF && isspace(c));
+    return c == EOF ||
+           reject(ctl, "the input continues after the third list; each empty "
+                       "line ends a list, so remove any extra one");
+}
+
 bool ctl_read_txn(struct ctl *ctl, FILE *in, struct pawl_txn *t)
 {
-    return read_txn(ctl, in, t, 0);
+    return read_txn(ctl, in, t, 0) && check_end(ctl, in);
 }
 
 static int prepare_txn(struct ctl *ctl)

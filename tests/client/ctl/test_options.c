@@ -210,7 +210,7 @@ static const struct {
     {"pawlctl get --prefx=1 k", "did you mean --prefix?"},
     {"pawlctl del b --fr", "unknown flag --fr"},
     {"pawlctl get k --lim 5", "unknown flag --lim;"},
-    {"pawlctl get --lim=5 k", "unknown flag --lim=5"},
+    {"pawlctl get --lim=5 k", "unknown flag --lim;"},
     {"pawlctl --write json get k", "unknown flag --write "},
     {"pawlctl get -x k", "unknown flag -x"},
     {"pawlctl put temperature -15", "-1\nif it is an argument, put -- before"},
