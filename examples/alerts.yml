@@ -67,15 +67,11 @@ groups:
         annotations:
           summary: "The link from {{ $labels.instance }} to member {{ $labels.To }} is slow"
           description: "Writes and linearizable reads wait for round trips between members. Check the network and the load on both machines."
-      # The limit is 30 days, or a quarter of the certificate's lifetime if that is less. A member
-      # before 1.1.3 does not report lifetimes, so it is judged by the shortest one of the others,
-      # even while they are down.
+      # The limit is 30 days, or a quarter of the certificate's lifetime if that is less.
       - alert: PawlCertificateExpiresSoon
         expr: >-
           pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() < 30 * 86400
           unless pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() >= pawl_tls_certificate_lifetime_seconds{job="pawl"} / 4
-          unless (pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} unless pawl_tls_certificate_lifetime_seconds{job="pawl"}) - time()
-          >= on (job, port) group_left min by (job, port) (last_over_time(pawl_tls_certificate_lifetime_seconds{job="pawl"}[1d])) / 4
         labels:
           severity: warning
         annotations:
@@ -86,8 +82,6 @@ groups:
         expr: >-
           pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() < 3 * 86400
           unless pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} - time() >= pawl_tls_certificate_lifetime_seconds{job="pawl"} / 10
-          unless (pawl_tls_certificate_expiry_timestamp_seconds{job="pawl"} unless pawl_tls_certificate_lifetime_seconds{job="pawl"}) - time()
-          >= on (job, port) group_left min by (job, port) (last_over_time(pawl_tls_certificate_lifetime_seconds{job="pawl"}[1d])) / 10
         labels:
           severity: critical
         annotations:
@@ -160,12 +154,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has reached its client connection limit"
           description: "Check for clients that leak connections, or raise --client-memory-bytes and the open file limit."
-      # The metric is 0 after a restart, so this looks at all values of a day. If there is no backup
+      # The metric is 0 after a restart, so this looks at all values of two days. If there is no backup
       # among them, the age counts from the earliest start, so a new cluster has a day for its first one.
       - alert: PawlBackupIsOld
         expr: >-
-          time() - (max by (job) (max_over_time(pawl_last_backup_timestamp_seconds{job="pawl"}[1d])) > 0
-          or min by (job) (min_over_time(process_start_time_seconds{job="pawl"}[1d]))) > 24 * 3600
+          time() - (max by (job) (max_over_time(pawl_last_backup_timestamp_seconds{job="pawl"}[2d])) > 0
+          or min by (job) (min_over_time(process_start_time_seconds{job="pawl"}[2d]))) > 24 * 3600
         for: 2h
         labels:
           severity: warning

@@ -297,6 +297,8 @@ enum status_class {
     X(INVALID_AUTH_NAME, INVALID_ARGUMENT, REJECTED,                           \
       "pawl: a user or role name must be valid UTF-8 without control "         \
       "characters, and at most 32768 bytes long")                              \
+    X(ZERO_BYTE, INVALID_ARGUMENT, REJECTED,                                   \
+      "pawl: a name or password must not contain a zero byte")                 \
     X(AUTH_VERIFY_ONLY, UNKNOWN, REJECTED,                                     \
       "auth: token signing attempted with verify-only key")                    \
     X(CALLER_NOT_FOUND, PERMISSION_DENIED, REJECTED,                           \

@@ -3,6 +3,7 @@
  */
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 
 #include "proto/rpc/internal.h"
 
@@ -125,6 +126,11 @@ void rpc_call_set_context(struct rpc_call *c, void *context)
 size_t rpc_call_request_bytes(const struct rpc_call *c)
 {
     return c->request_bytes;
+}
+
+bool rpc_call_has_cut_string(const struct rpc_call *c)
+{
+    return c->has_cut_string;
 }
 
 struct arena *rpc_call_arena(struct rpc_call *c)
@@ -291,12 +297,13 @@ void call_set_deadline(struct rpc_call *c, uint64_t deadline_ms)
 
 /* ---- received messages --------------------------------------------------- */
 
-ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
+ProtobufCMessage *call_decode(struct rpc_call *c, struct arena *a,
                               const uint8_t *data, size_t size)
 {
     ProtobufCMessage *message;
 
-    if (!message_is_safe_to_decode(c->receives, data, size)) {
+    if (!message_is_safe_to_decode(c->receives, data, size,
+                                   &c->has_cut_string)) {
         return NULL;
     }
     if (a->allocator_left > DECODE_BYTES + DECODE_FACTOR * size) {
@@ -441,7 +448,8 @@ static bool skip_scalar(const uint8_t *data, size_t *at, size_t end,
  * function did.
  */
 bool message_is_safe_to_decode(const ProtobufCMessageDescriptor *type,
-                               const uint8_t *data, size_t size)
+                               const uint8_t *data, size_t size,
+                               bool *has_cut_string)
 {
     struct {
         const ProtobufCMessageDescriptor *type;
@@ -479,6 +487,10 @@ bool message_is_safe_to_decode(const ProtobufCMessageDescriptor *type,
         }
         f = protobuf_c_message_descriptor_get_field(stack[depth].type,
                                                     (unsigned)(tag >> 3));
+        if (f != NULL && f->type == PROTOBUF_C_TYPE_STRING &&
+            memchr(data + at, 0, length) != NULL) {
+            *has_cut_string = true;
+        }
         if (f == NULL || f->type != PROTOBUF_C_TYPE_MESSAGE) {
             at += length;
             continue;

@@ -155,6 +155,7 @@ struct rpc_call {
     /* The decoded request of a call that has only one. */
     ProtobufCMessage *request;
     size_t request_bytes; /* the size of that request as it was received */
+    bool has_cut_string;  /* see rpc_call_has_cut_string() */
     /*
      * How many periodic checks (on_sweep() in server.c) found the current
      * message incomplete.
@@ -226,7 +227,7 @@ void channel_adopt(struct rpc_channel *ch, evutil_socket_t fd);
 #define DECODE_FACTOR 4
 
 /* Decode a message of the type c->receives into the arena; NULL if invalid. */
-ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
+ProtobufCMessage *call_decode(struct rpc_call *c, struct arena *a,
                               const uint8_t *data, size_t size);
 
 /*
@@ -238,10 +239,12 @@ ProtobufCMessage *call_decode(const struct rpc_call *c, struct arena *a,
  *   overlong, but packs it with a short tag, which it then rejects. So such a
  *   message in the log could never be applied.
  *
- * Other malformed input is left to the decoder.
+ * Other malformed input is left to the decoder. *has_cut_string is set if a
+ * string has a zero byte, and is otherwise unchanged.
  */
 bool message_is_safe_to_decode(const ProtobufCMessageDescriptor *type,
-                               const uint8_t *data, size_t size);
+                               const uint8_t *data, size_t size,
+                               bool *has_cut_string);
 
 #define SLICE_LITERAL(s) ((struct slice){(const uint8_t *)(s), sizeof(s) - 1})
 /* Compare with a string literal; this compiles to a few instructions. */

@@ -638,6 +638,9 @@ void rpc_call_set_context(struct rpc_call *c, void *context);
 
 /* Server: the size of the request of a unary call, as it was received. */
 size_t rpc_call_request_bytes(const struct rpc_call *c);
+/* Returns true if a received string had a zero byte, at which its decoded form
+ * ends. */
+bool rpc_call_has_cut_string(const struct rpc_call *c);
 
 /* Server: the common name of the client's certificate, if it was verified with
  * TLS_CHECK_CA; or NULL, also if rpc_call_ignores_certificate(). Valid as long

@@ -24,7 +24,7 @@ int64_t tls_seconds_of(const ASN1_TIME *time)
 }
 
 /* Adds cert to the list, and returns its expiry. */
-static int64_t record_expiry(struct file_certificates *found, const X509 *cert)
+static int64_t record_expiry(struct tls_certificates *found, const X509 *cert)
 {
     struct tls_validity v = {.expires =
                                  tls_seconds_of(X509_get0_notAfter(cert))};
@@ -83,7 +83,7 @@ static BIO *open_pem(const char *file, const char *text, char **error)
 }
 
 static bool use_certificate(SSL_CTX *ctx, BIO *pem,
-                            struct file_certificates *found)
+                            struct tls_certificates *found)
 {
     X509 *cert = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL);
     bool ok = cert != NULL && SSL_CTX_use_certificate(ctx, cert) == 1;
@@ -100,7 +100,7 @@ static bool use_certificate(SSL_CTX *ctx, BIO *pem,
     return ok && ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
 }
 
-static bool use_key(SSL_CTX *ctx, BIO *pem, struct file_certificates *found)
+static bool use_key(SSL_CTX *ctx, BIO *pem, struct tls_certificates *found)
 {
     EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, NULL, no_passphrase, NULL);
     const X509 *cert = SSL_CTX_get0_certificate(ctx);
@@ -128,7 +128,7 @@ static X509 *end_of_own_chain(SSL_CTX *ctx)
 }
 
 static bool use_authorities(SSL_CTX *ctx, BIO *pem,
-                            struct file_certificates *found)
+                            struct tls_certificates *found)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(ctx);
     X509 *ca, *own = end_of_own_chain(ctx);
@@ -158,7 +158,7 @@ static bool use_authorities(SSL_CTX *ctx, BIO *pem,
 }
 
 static bool use_revocations(SSL_CTX *ctx, BIO *in,
-                            struct file_certificates *found)
+                            struct tls_certificates *found)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(ctx);
     X509_CRL *list;
@@ -180,8 +180,8 @@ static bool use_revocations(SSL_CTX *ctx, BIO *in,
 /* Load a file or text with use(). Returns false with *error set. */
 static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
                     bool (*use)(SSL_CTX *ctx, BIO *pem,
-                                struct file_certificates *found),
-                    struct file_certificates *found, char **error)
+                                struct tls_certificates *found),
+                    struct tls_certificates *found, char **error)
 {
     BIO *pem;
     bool ok;
@@ -433,7 +433,7 @@ static void use_system_authorities(SSL_CTX *ctx)
  * NULL with *error set on failure.
  */
 static SSL_CTX *load(const struct tls *t, int cert, int key,
-                     struct file_certificates *found, char **error)
+                     struct tls_certificates *found, char **error)
 {
     SSL_CTX *ctx = SSL_CTX_new(TLS_method());
     const char *const *files = (const char *const *)t->files;
@@ -537,6 +537,26 @@ static void report(struct tls *t, char *error)
 }
 
 /*
+ * A revocation must not wait for the other files. The new lists are added to
+ * the old ones, because they may be those of a CA that is not in use yet.
+ * OpenSSL locks the store, so the owner's thread may be reading it.
+ */
+static void add_revocations(struct tls *t, const struct file_state *state)
+{
+    struct file_state *loaded = &t->file_states[CRL_FILE];
+    char *error = NULL;
+
+    if (memcmp(state, loaded, sizeof(*state)) != 0 &&
+        use_pem(t->used.ctx, t->files[CRL_FILE], NULL, use_revocations, NULL,
+                &error)) {
+        memcpy(loaded, state, sizeof(*state));
+        t->has_more_revocations = true;
+    }
+    free(error); /* load_all() reports it once the other files are valid */
+    ERR_clear_error();
+}
+
+/*
  * While the files cannot be used, they are read every time, because a file can
  * change twice within the resolution of its modification time.
  */
@@ -553,6 +573,7 @@ void tls_read_files(struct tls *t)
     if (load_all(t, &t->next, &error)) {
         memcpy(t->file_states, states, sizeof(states));
     } else {
+        add_revocations(t, &states[CRL_FILE]);
         report(t, error);
     }
 }
@@ -560,6 +581,8 @@ void tls_read_files(struct tls *t)
 /* Begin to use what tls_read_files() has loaded, if anything. */
 static void use_next(struct tls *t)
 {
+    t->is_new |= t->has_more_revocations;
+    t->has_more_revocations = false;
     if (t->next.ctx != NULL) {
         release_contents(&t->used);
         t->used = t->next;
@@ -694,44 +717,17 @@ static bool is_repeated(const struct tls *t, size_t i)
     return false;
 }
 
-/* Returns the certificate that expires first, apart from retired CAs, or NULL
- * if the file has none. */
-static const struct tls_validity *
-first_to_expire(const struct file_certificates *c, int64_t now_s)
+const struct tls_certificates *tls_next_file(const struct tls *t,
+                                             size_t *cursor, const char **file)
 {
-    const int64_t grace_s = INT64_C(3) * 24 * 3600;
-    int64_t retired_before =
-        MIN(MAX(c->loaded, now_s - grace_s), c->usable_until);
-    const struct tls_validity *first = NULL;
+    while (*cursor < N_FILES) {
+        size_t i = (*cursor)++;
 
-    for (size_t i = 0; i < c->n; i++) {
-        if (c->list[i].expires >= retired_before &&
-            (first == NULL || c->list[i].expires < first->expires)) {
-            first = &c->list[i];
+        if (t->files[i] != NULL && t->used.certificates[i].n > 0 &&
+            !is_repeated(t, i)) {
+            *file = t->files[i];
+            return &t->used.certificates[i];
         }
     }
-    return first;
-}
-
-void tls_each_expiry(const struct tls *t, int64_t now_s,
-                     void (*each)(void *context, const char *file,
-                                  struct tls_validity validity),
-                     void *context)
-{
-    for (size_t i = 0; i < N_FILES; i++) {
-        const struct tls_validity *first =
-            first_to_expire(&t->used.certificates[i], now_s);
-
-        if (t->files[i] != NULL && first != NULL && !is_repeated(t, i)) {
-            each(context, t->files[i], *first);
-        }
-    }
-}
-
-bool tls_needs_renewal(struct tls_validity validity, int64_t now_s)
-{
-    const int64_t notice_s_max = INT64_C(30) * 24 * 3600;
-
-    return validity.expires - now_s <
-           MIN(notice_s_max, validity.lifetime_s / 4);
+    return NULL;
 }

@@ -32,23 +32,11 @@ enum {
     N_FILES
 };
 
-/* The certificates in one file. */
-struct file_certificates {
-    struct tls_validity *list; /* from malloc */
-    size_t n;
-    /*
-     * Until this time, in seconds since 1970, the file is usable even if some
-     * of its certificates have expired. It is 0 except for a file of CAs.
-     */
-    int64_t usable_until;
-    int64_t loaded; /* when a file of CAs was read, in seconds since 1970 */
-};
-
 /* The loaded contents of the files. */
 struct contents {
     SSL_CTX *ctx;
     SSL_CTX *client_ctx; /* like ctx, but with CLIENT_CERT_FILE; or NULL */
-    struct file_certificates certificates[N_FILES];
+    struct tls_certificates certificates[N_FILES];
 };
 
 struct tls {
@@ -78,6 +66,7 @@ struct tls {
     /* tls_read_files() writes only the following fields. */
     /* What was read, but is not in use yet; next.ctx is NULL if nothing is. */
     struct contents next;
+    bool has_more_revocations; /* they were added to `used` */
     /* The states of the files when they were last loaded. */
     struct file_state file_states[N_FILES];
     /* The last reported error; set while the files cannot be used. */

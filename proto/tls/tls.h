@@ -147,26 +147,24 @@ struct tls_validity {
     int64_t lifetime_s; /* the time from notBefore to notAfter */
 };
 
+/* The certificates in one file. */
+struct tls_certificates {
+    struct tls_validity *list;
+    size_t n;
+    /*
+     * Until this time, in seconds since 1970, the file is usable even if some
+     * of its certificates have expired. It is 0 except for a file of CAs.
+     */
+    int64_t usable_until;
+    int64_t loaded; /* when a file of CAs was read, in seconds since 1970 */
+};
+
 /*
- * Call each() for every file with certificates in use, with the certificate
- * that expires first. now_s is in seconds since 1970.
- *
- * A bundle often keeps retired CAs. So an expired CA is ignored while the file
- * has a valid one. If the file has the issuer of this side's own certificate,
- * that issuer must be the valid one. A CA that has expired since the file was
- * loaded may still have clients, so it is ignored only after three days.
+ * Iterates over the files with certificates in use; *cursor begins at 0.
+ * Returns NULL at the end. The results are valid until the next tls_refresh().
  */
-void tls_each_expiry(const struct tls *t, int64_t now_s,
-                     void (*each)(void *context, const char *file,
-                                  struct tls_validity validity),
-                     void *context);
-/*
- * Returns true if a certificate has expired, or if its renewal is overdue: less
- * than 30 days remain, and less than a quarter of its lifetime. Automatic
- * renewal usually happens when a third remains. examples/alerts.yml has the
- * same limits.
- */
-bool tls_needs_renewal(struct tls_validity validity, int64_t now_s);
+const struct tls_certificates *tls_next_file(const struct tls *t,
+                                             size_t *cursor, const char **file);
 
 struct tls_session *tls_accept(struct tls *t);
 /* host: a name or an IP address, which the server's certificate must contain.

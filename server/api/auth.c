@@ -12,6 +12,7 @@
 
 #include "server/base/utf8.h"
 #include "server/login/passwords.h"
+#include "server/request/read.h"
 #include "server/request/response.h"
 #include "server/request/write.h"
 
@@ -178,10 +179,11 @@ struct password_call {
      * function that proposes the request then. */
     char **hash;
     method_handler *propose;
+    /* These two are for a comparison with the user's password. */
+    const char *expected; /* its stored hash */
+    char *password;       /* a copy for a second hash, until erase_password() */
     /* The following fields are used for a login. */
     struct auth_subject who;
-    const char *expected; /* the stored hash of the user's password */
-    char *password; /* a copy for a second check, until erase_password() */
     /*
      * If this is not ST_OK, the login fails with it, whatever the password is.
      */
@@ -265,23 +267,80 @@ static void on_user_add(struct rpc_call *c, const void *m)
     }
 }
 
+static void change_password(struct rpc_call *c, char *password)
+{
+    Etcdserverpb__AuthUserChangePasswordRequest *rq =
+        (Etcdserverpb__AuthUserChangePasswordRequest *)rpc_call_request(c);
+
+    hash_new(c, password, &rq->hashedpassword, propose_user_change_password);
+}
+
+static void reply_unchanged(struct rpc_call *c)
+{
+    Etcdserverpb__AuthUserChangePasswordResponse rs =
+        ETCDSERVERPB__AUTH_USER_CHANGE_PASSWORD_RESPONSE__INIT;
+
+    rs.header = service_header_now(c);
+    rpc_call_reply(c, &rs.base);
+}
+
+static void change_unless_same(void *context, const char *hash)
+{
+    const struct password_call *p = context;
+
+    rpc_call_set_context(p->call, NULL);
+    if (strcmp(hash, p->expected) == 0) {
+        erase_password(p);
+        reply_unchanged(p->call);
+    } else {
+        change_password(p->call, p->password);
+    }
+}
+
+/*
+ * A change invalidates the user's tokens and ends its streams, and tools set
+ * the same password at each run. Such a request changes nothing, so it is a
+ * read, and takes effect at its read index.
+ */
+static void serve_change_password(struct rpc_call *c, const void *m)
+{
+    Etcdserverpb__AuthUserChangePasswordRequest *rq =
+        (Etcdserverpb__AuthUserChangePasswordRequest *)m;
+    const struct auth_user *u = auth_find_user(service_auth(c), rq->name);
+    bool may_be_same =
+        u != NULL && u->password[0] != '\0' && caller_permits(c) == ST_OK;
+    struct password_call *p = arena_alloc(rpc_call_arena(c), sizeof(*p));
+
+    if (rq->password[0] == '\0') {
+        if (may_be_same && strcmp(rq->hashedpassword, u->password) == 0) {
+            reply_unchanged(c);
+        } else {
+            propose_user_change_password(c, m);
+        }
+    } else if (may_be_same && strlen(rq->password) <= PASSWORD_BYTES_MAX) {
+        p->call = c;
+        p->expected = arena_printf(rpc_call_arena(c), "%s", u->password);
+        p->password = arena_printf(rpc_call_arena(c), "%s", rq->password);
+        start_hashing(p, NULL, rq->password, change_unless_same);
+    } else {
+        change_password(c, rq->password);
+    }
+}
+
 static void on_change_password(struct rpc_call *c, const void *m)
 {
     Etcdserverpb__AuthUserChangePasswordRequest *rq =
         (Etcdserverpb__AuthUserChangePasswordRequest *)m;
 
-    if (rq->password[0] != '\0') {
-        hash_new(c, rq->password, &rq->hashedpassword,
-                 propose_user_change_password);
-        return;
+    if (rq->password[0] == '\0') {
+        rq->hashedpassword =
+            password_decode_hash(rq->hashedpassword, rpc_call_arena(c));
     }
-    rq->hashedpassword =
-        password_decode_hash(rq->hashedpassword, rpc_call_arena(c));
     if (rq->hashedpassword == NULL) {
         rpc_call_fail(c, ST_NO_PASSWORD_USER);
         return;
     }
-    propose_user_change_password(c, m);
+    read_linearizable(c, m, serve_change_password);
 }
 
 /* ---- logins -------------------------------------------------------------- */
@@ -544,12 +603,20 @@ static void serve_role_list(struct rpc_call *c, const void *m)
     rpc_call_reply(c, &rs.base);
 }
 
+/* A login is not checked, because a stored password may be the part of a longer
+ * one before its zero byte. */
+static enum status check_change(struct rpc_call *c, const void *m)
+{
+    return rpc_call_has_cut_string(c) ? ST_ZERO_BYTE
+                                      : service_check_request_size(c, m);
+}
+
 /* Changes have the kind METHOD_VOTER rather than METHOD_WRITE, so they reject a
  * request with a fencing token or a sequence number. All reads are
  * linearizable, as in etcd. */
 #define CHANGE(name, type, handler)                                            \
     ETCD_METHOD("Auth/" name, auth_##type##_request, METHOD_VOTER,             \
-                service_check_request_size, handler)
+                check_change, handler)
 #define READ(name, type, handler)                                              \
     ETCD_METHOD("Auth/" name, type##_request, METHOD_READ, NULL, handler)
 

@@ -41,6 +41,7 @@
 #include "server/daemon/start.h"
 #include "server/daemon/startupserver.h"
 #include "server/gateway/gateway.h"
+#include "server/monitor/expiry.h"
 #include "server/node/level.h"
 #include "server/node/node.h"
 #include "server/node/transfer.h"
@@ -107,7 +108,7 @@ struct pawld {
     struct readahead *readahead;
     struct notifier *notifier;    /* NULL: no service manager */
     struct tls *tls;              /* for https:// URLs; or NULL */
-    uint64_t expiry_warned_ms[2]; /* for tlsoptions_warn(): clients, members */
+    uint64_t expiry_warned_ms[2]; /* for expiry_warn(): clients, members */
     struct worker *tls_reader;    /* rereads the TLS files after startup */
     struct job tls_job;
     bool is_reading_tls;    /* tls_reader is running tls_job */
@@ -344,8 +345,8 @@ static void check_certificates(struct pawld *p)
         tlsoptions_warn_of_urls(p->peertls.tls, "peer-cert-file", true,
                                 p->options.initial_advertise_peer_urls);
     }
-    tlsoptions_warn(p->tls, &p->expiry_warned_ms[0]);
-    tlsoptions_warn(p->peertls.tls, &p->expiry_warned_ms[1]);
+    expiry_warn(p->tls, &p->expiry_warned_ms[0]);
+    expiry_warn(p->peertls.tls, &p->expiry_warned_ms[1]);
 }
 
 /*
@@ -661,6 +662,10 @@ static void begin(struct pawld *p)
         .admits_any_peer =
             config.is_exposed && !p->peertls.requires_ca_or_secret,
     };
+    p->start->identify.has_peer_credentials = p->peertls.requires_ca_or_secret;
+    p->start->identify.serves_any_peer_as_client =
+        config.is_exposed ? config.ports.admits_any_client
+                          : ca == NULL || ca[0] == '\0';
     config.audit = p->audit;
     config.on_diverged = on_diverged;
     config.on_state_corrupt = on_state_corrupt;

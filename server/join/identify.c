@@ -131,22 +131,30 @@ static void on_changed(struct node_proposal *p, enum status st,
     end_wait((struct waiting *)p, st);
 }
 
-static void on_read(struct node_read *r, enum status st)
+/*
+ * Without a cluster secret or peer certificates, a server can show only that it
+ * has an address. That must not give it data that it could not read as a
+ * client.
+ */
+static bool trusts_addresses(const struct identify *s)
 {
-    end_wait((struct waiting *)((char *)r - offsetof(struct waiting, read)),
-             st);
+    return s->has_peer_credentials ||
+           (s->serves_any_peer_as_client &&
+            !auth_is_enabled(applier_auth(node_applier(s->node))));
 }
 
-static struct waiting *begin_wait(struct rpc_call *c, const request *rq)
+static void reject_rejoin(struct identify *s, struct waiting *w, raft_id id)
 {
-    struct waiting *w = arena_alloc(rpc_call_arena(c), sizeof(*w));
+    const char *text = arena_printf(
+        rpc_call_arena(w->call),
+        "member %" PRIx64 " has lost its data, and there is no cluster secret "
+        "to verify the server at its address; if that server is yours, run "
+        "'pawlctl member replace %" PRIx64 " --peer-urls=%s'",
+        id, id, w->request->peer_urls[0]);
 
-    *w = (struct waiting){.change.done = on_changed,
-                          .read.done = on_read,
-                          .call = c,
-                          .request = rq};
-    rpc_call_set_context(c, w);
-    return w;
+    peers_log_rejection(s->peers, w->call, NULL, ST_PERMISSION_DENIED, text);
+    rpc_call_set_context(w->call, NULL);
+    rpc_call_fail_with(w->call, ST_PERMISSION_DENIED, text);
 }
 
 static void replace(struct identify *s, struct waiting *w, raft_id id)
@@ -170,11 +178,42 @@ static void replace(struct identify *s, struct waiting *w, raft_id id)
     node_change_members(s->node, &w->change, &change, rpc_call_arena(w->call));
 }
 
+/* A rejoin is decided after the read index, because a member that lags may not
+ * know yet that authentication is enabled. */
+static void on_read(struct node_read *r, enum status st)
+{
+    struct waiting *w = CONTAINER_OF(r, struct waiting, read);
+    struct identify *s = rpc_call_service(w->call);
+    const request *rq = w->request;
+    raft_id id = find_caller(s, rq);
+
+    if (st != ST_OK || !rq->rejoin || peers_key_of(s->peers, id).size == 0 ||
+        peers_check_address(s->peers, id, w->call) != ST_OK ||
+        !membership_urls_are_valid(rq->peer_urls, rq->n_peer_urls)) {
+        end_wait(w, st);
+    } else if (trusts_addresses(s)) {
+        replace(s, w, id);
+    } else {
+        reject_rejoin(s, w, id);
+    }
+}
+
+static struct waiting *begin_wait(struct rpc_call *c, const request *rq)
+{
+    struct waiting *w = arena_alloc(rpc_call_arena(c), sizeof(*w));
+
+    *w = (struct waiting){.change.done = on_changed,
+                          .read.done = on_read,
+                          .call = c,
+                          .request = rq};
+    rpc_call_set_context(c, w);
+    return w;
+}
+
 static void serve_with_data(struct identify *s, struct rpc_call *c,
                             const request *rq)
 {
-    raft_id id = find_caller(s, rq);
-    enum status fault = peers_check_address(s->peers, id, c);
+    enum status fault = peers_check_address(s->peers, find_caller(s, rq), c);
 
     if (fault != ST_OK) {
         /* The caller's key is unknown, perhaps because the caller has just
@@ -184,10 +223,7 @@ static void serve_with_data(struct identify *s, struct rpc_call *c,
     if (rq->rejoin && fault != ST_OK) {
         peers_log_rejection(s->peers, c, NULL, fault, status_text(fault));
         rpc_call_fail(c, fault);
-    } else if (rq->rejoin && peers_key_of(s->peers, id).size > 0 &&
-               membership_urls_are_valid(rq->peer_urls, rq->n_peer_urls)) {
-        replace(s, begin_wait(c, rq), id);
-    } else if (rq->linearizable) {
+    } else if (rq->rejoin || rq->linearizable) {
         node_read(s->node, &begin_wait(c, rq)->read);
     } else {
         respond(s, c, rq);
@@ -323,6 +359,23 @@ void identify_round_free(struct identify_round *r)
 
 /* ---- the requests of a running member ------------------------------------ */
 
+/* A list gives its members access to all data. So unless addresses are trusted,
+ * it must come from a server with the key of a known member. */
+static bool may_list_members(const struct identify *s,
+                             const struct identify_call *call)
+{
+    const struct members *ms = applied_members(s);
+
+    for (size_t i = 0; i < ms->n; i++) {
+        struct slice key = member_key(&ms->list[i]);
+
+        if (key.size > 0 && trust_check_server(s->trust, key, call->channel)) {
+            return true;
+        }
+    }
+    return ms->n == 0 || trusts_addresses(s);
+}
+
 /* Use the list of the server with the highest applied index. A server that
  * lags, or was removed, may have old addresses. */
 static void use_newest_list(struct identify *s)
@@ -335,6 +388,7 @@ static void use_newest_list(struct identify *s)
 
         if (rs != NULL && rs->has_data &&
             rs->cluster == s->options->cluster_id &&
+            may_list_members(s, &s->round->calls[k]) &&
             (newest == NULL || rs->applied_index > newest->applied_index)) {
             newest = rs;
         }

@@ -28,6 +28,11 @@ struct identify {
     /* The operator has asked this server for a new cluster. The start may set
      * this at any time. */
     bool bootstrap_requested;
+    /* Peers must have the cluster secret, or a certificate of the peer CA. */
+    bool has_peer_credentials;
+    /* Whoever reaches the peer port can also use the client port, at least
+     * while authentication is off. */
+    bool serves_any_peer_as_client;
     struct node *node; /* both are set once the member runs */
     struct peers *peers;
     /* The requests of identify_tick(); NULL: none. */

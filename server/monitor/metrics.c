@@ -22,6 +22,7 @@
 #include "server/locks/waiters.h"
 #include "server/log/space.h"
 #include "server/log/thread.h"
+#include "server/monitor/expiry.h"
 #include "server/monitor/parts.h"
 #include "server/node/level.h"
 #include "server/node/proposal.h"
@@ -31,6 +32,12 @@
 #include "server/peers/peers.h"
 #include "server/snapshot/snapshot.h"
 #include "server/statedb/thread.h"
+
+/* The metrics need no login, so only doctor and the log name a user. */
+static const char *without_user(const char *client)
+{
+    return strncmp(client, "user ", 5) == 0 ? "a user" : client;
+}
 
 static void describe(struct buffer *out, const char *name, const char *type,
                      const char *help)
@@ -572,10 +579,11 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
         (double)stats->memory_bytes);
     if (bytes > 0) {
         describe(out, "pawl_top_client_memory_bytes", "gauge",
-                 "Memory used by the client (address or user) with the highest "
+                 "Memory used by the client (an address, or 'a user') with the "
+                 "highest "
                  "usage, in bytes. Label: client.");
         text_printf(out, "pawl_top_client_memory_bytes{client=\"%s\"} %zu\n",
-                    client, bytes);
+                    without_user(client), bytes);
     }
     counter(out, "pawl_client_requests_rejected_total",
             "Total number of requests and responses rejected because a client "
@@ -583,10 +591,11 @@ static void print_client_memory(struct buffer *out, const struct rpc_server *s,
             stats->over_share);
     if (stats->over_share > 0) {
         describe(out, "pawl_client_last_rejected_info", "gauge",
-                 "The client (address or user) that most recently exceeded a "
+                 "The client (an address, or 'a user') that most recently "
+                 "exceeded a "
                  "per-client limit. Always 1. Label: client.");
         text_printf(out, "pawl_client_last_rejected_info{client=\"%s\"} 1\n",
-                    stats->last_over_share);
+                    without_user(stats->last_over_share));
     }
 }
 
@@ -599,9 +608,9 @@ static void print_largest_connections(struct buffer *out,
     if (n > 0) {
         describe(out, "pawl_top_client_connections", "gauge",
                  "Highest number of open connections from a single client "
-                 "(address or user). Label: client.");
+                 "(an address, or 'a user'). Label: client.");
         text_printf(out, "pawl_top_client_connections{client=\"%s\"} %zu\n",
-                    client, n);
+                    without_user(client), n);
     }
 }
 
@@ -776,14 +785,10 @@ static void print_each_file(struct buffer *out, const struct tls *clients,
                             void (*print)(void *series, const char *file,
                                           struct tls_validity validity))
 {
-    if (clients != NULL) {
-        tls_each_expiry(clients, now_s, print,
-                        &(struct certificate_series){out, "client"});
-    }
-    if (members != NULL) {
-        tls_each_expiry(members, now_s, print,
-                        &(struct certificate_series){out, "peer"});
-    }
+    expiry_each_file(clients, now_s, print,
+                     &(struct certificate_series){out, "client"});
+    expiry_each_file(members, now_s, print,
+                     &(struct certificate_series){out, "peer"});
 }
 
 static void print_certificates(struct buffer *out, const struct tls *clients,
@@ -792,14 +797,14 @@ static void print_certificates(struct buffer *out, const struct tls *clients,
     int64_t now_s = clock_wall_ms() / 1000;
 
     describe(out, "pawl_tls_certificate_expiry_timestamp_seconds", "gauge",
-             "Earliest expiry of the certificates in the file, as a Unix time. "
+             "Expiry of the most urgent certificate in the file, as a Unix "
+             "time: one that needs renewal, or else the first to expire. "
              "An expired CA is ignored after at most three days, unless the "
              "bundle depends on it. "
              "Labels: port, file.");
     print_each_file(out, clients, members, now_s, print_expiry);
     describe(out, "pawl_tls_certificate_lifetime_seconds", "gauge",
-             "Total validity period, in seconds, of the certificate in the "
-             "file that expires first. "
+             "Total validity period, in seconds, of that certificate. "
              "Labels: port, file.");
     print_each_file(out, clients, members, now_s, print_lifetime);
     gauge(out, "pawl_tls_reload_failed",

@@ -11,6 +11,7 @@
 
 #include "proto/base/array.h"
 #include "proto/tls/tls.h"
+#include "server/monitor/expiry.h"
 #include "server/monitor/parts.h"
 #include "server/node/reports/memory.h"
 #include "server/node/reports/space.h"
@@ -477,35 +478,14 @@ static void check_limits(struct health_check *c, raft_id id,
 
 /* ---- security ------------------------------------------------------------ */
 
-/* A member before 1.1.3 does not report the lifetime of its certificate. As in
- * the alerts, the shortest one of the other members is used instead. */
-static int64_t lifetime_of(const struct health_check *c, const stats *reported)
-{
-    int64_t shortest_s = INT64_MAX;
-
-    if (reported->certificate_lifetime_s != 0) {
-        return reported->certificate_lifetime_s;
-    }
-    for (size_t i = 0; i < c->n; i++) {
-        const stats *other = c->reports[i]->stats;
-
-        if (other != NULL && other->certificate_lifetime_s > 0) {
-            shortest_s = MIN(shortest_s, other->certificate_lifetime_s);
-        }
-    }
-    /* A certificate with more time left than that is of another kind. */
-    return reported->certificate_expires - c->now_s > shortest_s ? INT64_MAX
-                                                                 : shortest_s;
-}
-
 static void check_expiry(struct health_check *c, raft_id id,
                          const stats *reported)
 {
     int64_t expires = reported->certificate_expires;
-    struct tls_validity validity = {expires, lifetime_of(c, reported)};
+    struct tls_validity validity = {expires, reported->certificate_lifetime_s};
     bool is_over = expires < c->now_s;
 
-    if (expires > 0 && tls_needs_renewal(validity, c->now_s)) {
+    if (expires > 0 && expiry_needs_renewal(validity, c->now_s)) {
         add(c, is_over ? SEVERITY(ERROR) : SEVERITY(WARNING), "certificate", id,
             TEXT(is_over ? "The certificate %s on %s expired %s ago"
                          : "The certificate %s on %s expires in %s",
@@ -578,10 +558,11 @@ static void check_ports(struct health_check *c)
         add(c, SEVERITY(NOTE), "ports", 0,
             TEXT("The peer port of %s is not protected by a cluster secret",
                  any_peer),
-            "Members verify each other's keys, but any server that takes over "
-            "a stopped member's address could join. Set --cluster-secret-file "
-            "to prevent this, which requires restarting all members together; "
-            "see docs/tls.md.");
+            "Members verify each other's keys, but a new member is identified "
+            "only by its address. Unless the data is open to all clients, a "
+            "member that loses its disk then needs 'pawlctl member replace'. "
+            "Setting --cluster-secret-file requires restarting all members "
+            "together; see docs/tls.md.");
     }
 }
 

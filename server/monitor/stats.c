@@ -19,6 +19,7 @@
 #include "server/locks/waiters.h"
 #include "server/log/space.h"
 #include "server/log/thread.h"
+#include "server/monitor/expiry.h"
 #include "server/monitor/parts.h"
 #include "server/monitor/problems.h"
 #include "server/node/level.h"
@@ -256,19 +257,15 @@ static void add_clocks(const struct member_stats *stats,
     }
 }
 
-/* A short-lived certificate always expires first, but must not hide one that
- * needs renewal. */
 static void keep_most_urgent(void *context, const char *file,
                              struct tls_validity validity)
 {
     Pawl__V1__StatsResponse *response = context;
     struct tls_validity kept = {response->certificate_expires,
                                 response->certificate_lifetime_s};
-    bool is_due = tls_needs_renewal(validity, response->time_ms / 1000);
-    bool kept_is_due = tls_needs_renewal(kept, response->time_ms / 1000);
 
     if (kept.expires == 0 ||
-        (is_due != kept_is_due ? is_due : validity.expires < kept.expires)) {
+        expiry_is_more_urgent(validity, kept, response->time_ms / 1000)) {
         response->certificate_expires = validity.expires;
         response->certificate_lifetime_s = validity.lifetime_s;
         /* The string is not modified. */
@@ -288,7 +285,7 @@ static void add_certificates(const struct tls *tls, bool always,
     if (tls == NULL) {
         return;
     }
-    tls_each_expiry(tls, response->time_ms / 1000, keep_most_urgent, response);
+    expiry_each_file(tls, response->time_ms / 1000, keep_most_urgent, response);
     if (tls_reload_error(tls) != NULL) {
         response->certificate_error =
             arena_printf(arena, "%s", tls_reload_error(tls));

@@ -110,7 +110,7 @@ static const struct etcd_flag flags[] = {
     IGNORED("discovery-key", "", NO_DISCOVERY),
     IGNORED("discovery-cacert", "", NO_DISCOVERY),
     IGNORED("discovery-user", "", NO_DISCOVERY),
-    IGNORED("discovery-password", "", NO_DISCOVERY),
+    REJECTED("discovery-password", "", NO_DISCOVERY),
     IGNORED("discovery-fallback", "exit", NO_DISCOVERY),
     IGNORED("discovery-proxy", "", NO_DISCOVERY),
 

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "proto/base/distance.h"
+#include "proto/base/text.h"
 #include "server/base/files.h"
 #include "server/base/version.h"
 #include "server/options/configfile.h"
@@ -50,6 +51,9 @@ static bool take_etcd_flag(const struct etcd_flag *f, const char *name,
     }
     if (etcd_flag_is_same(f, value)) {
         return true;
+    }
+    if (text_begins_with(name, "discovery")) {
+        value = "..."; /* it may be a token or a password */
     }
     if (f->kind == ETCD_FLAG_REJECTED) {
         return report_bad(name, value, f->instead);
@@ -96,12 +100,29 @@ static bool report_unknown_flag(const char *name)
     return false;
 }
 
+/* Returns true if value has a URL such as http://user:password@host. pawld
+ * would not use the password, but would log and publish it. */
+static bool has_password(const char *value)
+{
+    for (const char *c = value; (c = strstr(c, "://")) != NULL; c += 3) {
+        const char *at = memchr(c + 3, '@', strcspn(c + 3, "/,"));
+
+        if (at != NULL && memchr(c + 3, ':', (size_t)(at - c - 3)) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 /* Set a flag from any source; the last value counts. */
 static bool take(struct options *o, const char *name, const char *value)
 {
     const struct flag *f = flags_find(name);
     const struct etcd_flag *other = etcd_flag_find(name);
 
+    if (has_password(value)) {
+        return report_bad(name, "...", "a URL must not contain a password");
+    }
     if (f != NULL) {
         set(o, f, value);
         return true;

@@ -15,8 +15,6 @@
 #include "server/options/report.h"
 
 #define YEAR_S (INT64_C(365) * 24 * 3600)
-#define DAY_S 86400
-#define WARN_INTERVAL_MS (UINT64_C(24) * 3600 * 1000)
 
 static bool is_on(const char *value)
 {
@@ -279,48 +277,6 @@ struct tls *tlsoptions_load(const struct options *o)
     }
     cert_release(&own);
     return tls;
-}
-
-struct expiry_check {
-    int64_t now_s;
-    bool may_log;
-    bool needs_renewal; /* the result, for all files together */
-};
-
-static void warn_of(void *context, const char *file,
-                    struct tls_validity validity)
-{
-    struct expiry_check *check = context;
-    int64_t left_s = validity.expires - check->now_s;
-    long long days = (left_s < 0 ? -left_s : left_s) / DAY_S;
-
-    if (!tls_needs_renewal(validity, check->now_s)) {
-        return;
-    }
-    check->needs_renewal = true;
-    if (check->may_log) {
-        log_line(LOG_WARN, "%s: the certificate %s %s%lld day%s%s", file,
-                 left_s < 0 ? "expired" : "expires in",
-                 days == 0 ? "less than " : "", days == 0 ? 1 : days,
-                 days > 1 ? "s" : "", left_s < 0 ? " ago" : "");
-    }
-}
-
-void tlsoptions_warn(const struct tls *tls, uint64_t *warned_ms)
-{
-    uint64_t now = clock_ms();
-    struct expiry_check check = {
-        .now_s = clock_wall_ms() / 1000,
-        .may_log = *warned_ms == 0 || now - *warned_ms >= WARN_INTERVAL_MS};
-
-    if (tls != NULL) {
-        tls_each_expiry(tls, check.now_s, warn_of, &check);
-    }
-    if (!check.needs_renewal) {
-        *warned_ms = 0;
-    } else if (check.may_log) {
-        *warned_ms = now;
-    }
 }
 
 void tlsoptions_warn_of_urls(const struct tls *tls, const char *flag,

@@ -19,13 +19,6 @@ bool options_check_tls(const struct options *o);
 struct tls *tlsoptions_load(const struct options *o);
 
 /*
- * Logs a warning for each file whose certificate needs renewal, and repeats it
- * once a day. Call it often, because a certificate may last only for minutes.
- * *warned_ms is the time of the last warning, or 0 while there is no reason for
- * one.
- */
-void tlsoptions_warn(const struct tls *tls, uint64_t *warned_ms);
-/*
  * Logs a warning for each advertised URL in a list whose host the certificate
  * does not cover. flag is the flag of the certificate's file. With always,
  * http:// URLs are checked too, because the port uses TLS anyway.

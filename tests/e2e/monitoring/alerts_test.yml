@@ -73,6 +73,16 @@ tests:
       - expr: count(ALERTS{alertname="PawlBackupIsOld", alertstate="firing"})
         eval_time: 36h10m
         exp_samples: [{value: 1}]
+  # The backups stop. All members are down for ten minutes, after 30 hours and again a day later.
+  - interval: 5m
+    input_series:
+      - series: 'pawl_last_backup_timestamp_seconds{job="pawl", instance="a"}'
+        values: '1x360 stale stale 0x285 stale stale 0x600'
+      - series: 'process_start_time_seconds{job="pawl", instance="a"}'
+        values: '0x360 stale stale 108900x285 stale stale 195300x600'
+    promql_expr_test:
+      - {expr: &is_firing 'count(ALERTS{alertname="PawlBackupIsOld", alertstate="firing"})', eval_time: 55h, exp_samples: [{value: 1}]}
+      - {expr: *is_firing, eval_time: 79h, exp_samples: [{value: 1}]}
   # Whichever member leads keeps crashing. Only one restart of each member is excused.
   - interval: 1m
     input_series:
@@ -128,7 +138,7 @@ tests:
     input_series:
       - series: 'pawl_tls_certificate_lifetime_seconds{job="pawl", instance="a", port="client", file="server.crt"}'
         values: '31536000x20'
-      # The lifetime of peer.crt is unknown, as it is if all members are older than 1.1.3.
+      # The lifetime of peer.crt is unknown.
       - series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="a", port="client", file="server.crt"}'
         values: '2592600x20'
       - series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="a", port="peer", file="peer.crt"}'
@@ -156,13 +166,12 @@ tests:
             exp_annotations:
               summary: "peer.crt on a is about to expire, or has expired"
               description: "New connections fail once the certificate has expired. Renew it with `pawlctl cert renew`, and deploy the new file."
-  # Certificates for a day are not renewed. The member `old` does not report their lifetime.
+  # Certificates for a day are not renewed.
   - interval: 1m
     input_series:
       - {series: 'pawl_tls_certificate_lifetime_seconds{job="pawl", instance="a", port="client", file="a.crt"}', values: '86400x1500'}
       - {series: 'pawl_tls_certificate_lifetime_seconds{job="pawl", instance="a", port="client", file="ca.crt"}', values: '315360000x1500'}
       - {series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="a", port="client", file="a.crt"}', values: '86400x1500'}
-      - {series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="old", port="client", file="old.crt"}', values: '86400x1500'}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
         eval_time: 18h
@@ -170,27 +179,18 @@ tests:
       - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
         eval_time: 18h1m
         exp_samples: &overdue
-          - {labels: '{alertname="PawlCertificateExpiresSoon"}', value: 2}
+          - {labels: '{alertname="PawlCertificateExpiresSoon"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
         eval_time: 21h36m
         exp_samples: *overdue
       - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
         eval_time: 21h37m
         exp_samples: &critical
-          - {labels: '{alertname="PawlCertificateExpiresSoon"}', value: 2}
-          - {labels: '{alertname="PawlCertificateExpiresNow"}', value: 2}
+          - {labels: '{alertname="PawlCertificateExpiresSoon"}', value: 1}
+          - {labels: '{alertname="PawlCertificateExpiresNow"}', value: 1}
       - expr: count by (alertname) (ALERTS{alertname=~"PawlCertificate.*"})
         eval_time: 25h
         exp_samples: *critical
-  # The only member that reports a lifetime is restarted.
-  - interval: 1m
-    input_series:
-      - {series: 'pawl_tls_certificate_lifetime_seconds{job="pawl", instance="a", port="client", file="a.crt"}', values: '86400x2 stale'}
-      - {series: 'pawl_tls_certificate_expiry_timestamp_seconds{job="pawl", instance="old", port="client", file="old.crt"}', values: '86400x9'}
-    promql_expr_test:
-      - expr: count(ALERTS{alertname=~"PawlCertificate.*"})
-        eval_time: 9m
-        exp_samples: []
   # The certificate of a lasts a year, so the shorter lifetime of b's does not delay its warning.
   - interval: 1m
     input_series:

@@ -11,6 +11,7 @@
 
 #include "proto/tls/cert.h"
 #include "proto/tls/tls.h"
+#include "tests/proto/tls/files.h"
 #include "tests/suite.h"
 
 static struct cert new_identity(const char *host)
@@ -29,24 +30,6 @@ static struct cert new_identity(const char *host)
     return c;
 }
 
-/* A certificate for a client, of that CA. */
-static struct cert new_client(const struct cert *ca, const char *name,
-                              const char *host)
-{
-    const struct cert_request request = {
-        .uses = CERT_CLIENT | CERT_SERVER,
-        .common_name = name,
-        .hosts = &host,
-        .n_hosts = 1,
-        .valid_s = 3600,
-    };
-    struct cert c;
-    char *error = NULL;
-
-    ck_assert_msg(cert_create(&request, ca, &c, &error), "%s", error);
-    return c;
-}
-
 static struct cert new_ca(void)
 {
     struct cert c;
@@ -60,33 +43,6 @@ static struct cert new_ca(void)
     return c;
 }
 
-static struct tls *new_tls(const struct tls_config *config)
-{
-    char *error = NULL;
-    struct tls *t = tls_context_new(config, &error);
-
-    ck_assert_msg(t != NULL, "%s", error);
-    return t;
-}
-
-/* A file with these bytes. The caller removes and frees its name. */
-static char *write_bytes(const void *data, size_t size)
-{
-    const char *tmp = getenv("TMPDIR");
-    char *name = mem_printf("%s/test-tls-XXXXXX", tmp != NULL ? tmp : "/tmp");
-    int fd = mkstemp(name);
-
-    ck_assert_int_ge(fd, 0);
-    ck_assert_int_eq(write(fd, data, size), (ssize_t)size);
-    close(fd);
-    return name;
-}
-
-static char *write_file(const char *text)
-{
-    return write_bytes(text, strlen(text));
-}
-
 /* Replace the file by a rename, as an editor or cert-manager does. */
 static void replace_file(const char *name, const char *text)
 {
@@ -94,12 +50,6 @@ static void replace_file(const char *name, const char *text)
 
     ck_assert_int_eq(rename(new, name), 0);
     free(new);
-}
-
-static void remove_file(char *name)
-{
-    unlink(name);
-    free(name);
 }
 
 /* ---- two ends ------------------------------------------------------------ */
@@ -344,6 +294,48 @@ static char *try_client(struct tls *server, const struct cert *client)
         free(error_);                                                          \
     } while (0)
 
+/* _i: the broken file is the key, or the CAs. */
+TEST(new_list_takes_effect_although_another_file_is_broken, .runs = 2)
+{
+    struct cert ca = new_ca();
+    struct cert a = new_client(&ca, "a", "a"), b = new_client(&ca, "b", "b"),
+                c = new_client(&ca, "c", "c");
+    char *files[] = {write_file(c.key), write_file(ca.certificate),
+                     write_file("")};
+    struct tls *s;
+
+    replace_list(files[2], &ca, a.certificate, false);
+    s = new_tls(&(struct tls_config){.check = TLS_CHECK_CA,
+                                     .cert = c.certificate,
+                                     .key_file = files[0],
+                                     .ca_file = files[1],
+                                     .crl_file = files[2]});
+    tls_leave_reading_to_owner(s);
+    ck_assert(tls_refresh(s));
+    replace_file(files[_i], "half-written");
+    replace_list(files[2], &ca, b.certificate, false);
+    tls_read_files(s);
+    ck_assert(tls_refresh(s)); /* so open connections are checked again */
+    ck_assert_ptr_nonnull(tls_reload_error(s));
+    REJECTED(s, &a, "has been revoked");
+    REJECTED(s, &b, "has been revoked");
+    ACCEPTED(s, &c);
+    tls_read_files(s);
+    ck_assert(!tls_refresh(s));
+    replace_file(files[_i], _i == 0 ? c.key : ca.certificate);
+    tls_read_files(s);
+    ck_assert(tls_refresh(s));
+    ACCEPTED(s, &a);
+    tls_context_free(s);
+    for (size_t i = 0; i < ARRAY_LENGTH(files); i++) {
+        remove_file(files[i]);
+    }
+    cert_release(&a);
+    cert_release(&b);
+    cert_release(&c);
+    cert_release(&ca);
+}
+
 TEST(revoked_certificates_are_rejected_as_soon_as_the_list_has_them, .runs = 2)
 {
     bool is_der = _i == 1;
@@ -502,147 +494,6 @@ TEST(files_are_read_again_when_their_permissions_change, .runs = 3)
     remove_file(cert);
     remove_file(key);
     cert_release(&a);
-}
-
-/* ---- expiry -------------------------------------------------------------- */
-
-#define DAY_S INT64_C(86400)
-
-static const struct {
-    const char *why;
-    int64_t lifetime_s, left_s;
-    bool needs_renewal;
-} renewals[] = {
-    {"30 days of a year", 365 * DAY_S, 30 * DAY_S, false},
-    {"less than 30 days of a year", 365 * DAY_S, 30 * DAY_S - 1, true},
-    {"a third of 90 days, and a late renewal", 90 * DAY_S, 29 * DAY_S, false},
-    {"a quarter of a day", DAY_S, DAY_S / 4, false},
-    {"less than a quarter of a day", DAY_S, DAY_S / 4 - 1, true},
-    {"it has expired", 0, -1, true},
-};
-
-TEST(renewal_is_overdue_in_the_last_30_days_and_the_last_quarter,
-     .runs = ARRAY_LENGTH(renewals))
-{
-    struct tls_validity v = {1800000000, renewals[_i].lifetime_s};
-
-    ck_assert_msg(tls_needs_renewal(v, v.expires - renewals[_i].left_s) ==
-                      renewals[_i].needs_renewal,
-                  "%s", renewals[_i].why);
-}
-
-static struct cert new_ca_for(const char *name, const struct cert *issuer,
-                              int64_t days)
-{
-    const struct cert_request request = {
-        .uses = CERT_CA, .common_name = name, .valid_s = days * DAY_S};
-    struct cert c;
-    char *error = NULL;
-
-    ck_assert_msg(cert_create(&request, issuer, &c, &error), "%s", error);
-    return c;
-}
-
-/* In these tests, the file of the CAs has the longest lifetime. */
-static void keep_longest(void *context, const char *file,
-                         struct tls_validity validity)
-{
-    struct tls_validity *kept = context;
-
-    (void)file;
-    if (validity.lifetime_s > kept->lifetime_s) {
-        *kept = validity;
-    }
-}
-
-/* The bundle has CAs that last 10, 20 and 30 days. */
-static const struct {
-    const char *why;
-    int issuer; /* of the own certificate; 3: a CA that is not in the bundle */
-    bool is_renewed;  /* the bundle also has the issuer with 40 days */
-    bool has_chain;   /* an intermediate CA is in between */
-    int64_t day;      /* of the question */
-    int64_t reported; /* the lifetime of the reported CA, in days */
-} bundles[] = {
-    {"no CA has expired", 2, false, false, 5, 10},
-    {"a CA has just expired, and may have clients", 2, false, false, 12, 10},
-    {"it expired more than three days ago", 2, false, false, 14, 20},
-    {"only the issuer is left", 2, false, false, 25, 30},
-    {"the issuer has expired", 1, false, false, 25, 20},
-    {"the issuer of a chain has expired", 1, false, true, 25, 20},
-    {"the issuer has expired, but was renewed", 1, true, false, 25, 30},
-    {"the CAs are only for clients", 3, false, false, 25, 30},
-    {"all CAs have expired", 3, false, false, 35, 30},
-};
-
-TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
-     .runs = ARRAY_LENGTH(bundles))
-{
-    struct cert cas[] = {new_ca_for("a", NULL, 10), new_ca_for("b", NULL, 20),
-                         new_ca_for("c", NULL, 30), new_ca_for("d", NULL, 50)};
-    const struct cert *issuer = &cas[bundles[_i].issuer];
-    struct cert middle = new_ca_for("intermediate", issuer, 50);
-    struct cert own = new_client(bundles[_i].has_chain ? &middle : issuer,
-                                 "member", "localhost");
-    char *error = NULL;
-    char *renewed = bundles[_i].is_renewed
-                        ? cert_add_hosts(issuer->certificate, issuer,
-                                         40 * DAY_S, NULL, 0, &error)
-                        : mem_strdup("");
-    char *chain = mem_printf("%s%s", own.certificate,
-                             bundles[_i].has_chain ? middle.certificate : "");
-    char *text = mem_printf("%s%s%s%s", renewed, cas[2].certificate,
-                            cas[0].certificate, cas[1].certificate);
-    char *file = write_file(text);
-    struct tls *t = new_tls(&(struct tls_config){
-        .check = TLS_CHECK_CA, .cert = chain, .key = own.key, .ca_file = file});
-    struct tls_validity v = {0};
-
-    ck_assert_pstr_eq(error, NULL);
-    tls_each_expiry(t, clock_wall_ms() / 1000 + bundles[_i].day * DAY_S,
-                    keep_longest, &v);
-    ck_assert_msg(v.lifetime_s / DAY_S == bundles[_i].reported, "%s: %d days",
-                  bundles[_i].why, (int)(v.lifetime_s / DAY_S));
-    tls_context_free(t);
-    remove_file(file);
-    free(text);
-    free(chain);
-    free(renewed);
-    cert_release(&middle);
-    cert_release(&own);
-    for (size_t i = 0; i < ARRAY_LENGTH(cas); i++) {
-        cert_release(&cas[i]);
-    }
-}
-
-TEST(expired_issuer_of_either_own_certificate_is_reported, .runs = 2)
-{
-    struct cert cas[] = {new_ca_for("a", NULL, 10), new_ca_for("b", NULL, 20)};
-    struct cert server = new_client(&cas[_i], "member", "localhost"),
-                client = new_client(&cas[1 - _i], "member", "localhost");
-    char *text = mem_printf("%s%s", cas[0].certificate, cas[1].certificate);
-    char *files[] = {write_file(text), write_file(server.certificate),
-                     write_file(server.key), write_file(client.certificate),
-                     write_file(client.key)};
-    struct tls *t = new_tls(&(struct tls_config){.check = TLS_CHECK_CA,
-                                                 .ca_file = files[0],
-                                                 .cert_file = files[1],
-                                                 .key_file = files[2],
-                                                 .client_cert_file = files[3],
-                                                 .client_key_file = files[4]});
-    struct tls_validity v = {0};
-
-    tls_each_expiry(t, clock_wall_ms() / 1000 + 15 * DAY_S, keep_longest, &v);
-    ck_assert_int_eq(v.lifetime_s / DAY_S, 10);
-    tls_context_free(t);
-    for (size_t i = 0; i < ARRAY_LENGTH(files); i++) {
-        remove_file(files[i]);
-    }
-    free(text);
-    cert_release(&server);
-    cert_release(&client);
-    cert_release(&cas[0]);
-    cert_release(&cas[1]);
 }
 
 /* ---- unusable files ------------------------------------------------------ */

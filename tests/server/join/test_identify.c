@@ -31,7 +31,8 @@ static void setup(void)
                                       .election_ms = PEER_ELECTION_MS};
         services[i] = (struct identify){.loop = peer_loop,
                                         .trust = peer_ports[i].tls.trust,
-                                        .options = &options[i]};
+                                        .options = &options[i],
+                                        .has_peer_credentials = true};
         identify_serve(&services[i], peer_ports[i].server);
     }
     test_clock_advance(60000); /* a round is due */
@@ -242,6 +243,17 @@ static void connect_to(raft_id id)
     rpc_channel_free(c.channel);
 }
 
+/* Member 3 is the leader. */
+static void grant_read_index(void)
+{
+    peer_ports_settle();
+    peer_port_receive(
+        1, 3,
+        (struct raft_message){.type = RAFT_READ_INDEX_RESPONSE,
+                              .context = peer_ports[0].node.read_index,
+                              .log_index = 1});
+}
+
 /* _i: the caller. Member 2 had another key before it lost its data. */
 TEST(F6_only_the_server_at_its_address_can_have_a_member_replaced, .first = 2,
      .runs = 3)
@@ -261,6 +273,7 @@ TEST(F6_only_the_server_at_its_address_can_have_a_member_replaced, .first = 2,
     ck_assert(peers_needs_member_list(services[0].peers) == (_i != 2));
     rq.rejoin = true;
     peer_port_start(&c, (raft_id)_i, 1, "Identify", &rq.base);
+    grant_read_index();
     peer_ports_until(forwarded_change != NULL || c.is_closed);
     if (_i == 2) {
         const Pawl__Command__V1__MemberChange *change = forwarded_change;
@@ -298,6 +311,7 @@ TEST(F6_request_to_rejoin_ends_although_it_replaces_no_member, .runs = 3)
     rq.peer_urls = urls;
     rq.n_peer_urls = _i == 1 ? 2 : 1;
     peer_port_start(&c, 2, 1, "Identify", &rq.base);
+    grant_read_index();
     peer_ports_until(forwarded_change != NULL || c.is_closed);
     ck_assert((forwarded_change != NULL) == (_i == 2));
     f->now_ms += 60000;
@@ -309,14 +323,19 @@ TEST(F6_request_to_rejoin_ends_although_it_replaces_no_member, .runs = 3)
 
 /* ---- the requests of a running member ------------------------------------ */
 
-static void run_round(void)
+static void finish_round(void)
 {
-    test_clock_advance(60000);
     identify_tick(&services[0]);
     while (services[0].round != NULL) {
         peer_ports_settle();
         identify_tick(&services[0]);
     }
+}
+
+static void run_round(void)
+{
+    test_clock_advance(60000);
+    finish_round();
 }
 
 static bool knows_key_of(raft_id id)
@@ -372,6 +391,33 @@ TEST(member_with_a_list_takes_no_keys_from_a_server_of_its_flags)
     run_round();
     ck_assert(!knows_key_of(OUTSIDER));
     ck_assert_str_eq(services[0].foreign_server, "");
+}
+
+static const struct {
+    const char *why;
+    raft_id server;
+    bool has_peer_credentials, serves_any_peer_as_client, is_taken;
+} lists[] = {
+    {"a server with only an address", OUTSIDER, false, false, false},
+    {"it has the secret", OUTSIDER, true, false, true},
+    {"it could read all keys anyway", OUTSIDER, false, true, true},
+    {"a member with a known key", 2, false, false, true},
+};
+
+TEST(outdated_member_takes_a_list_only_from_a_server_that_may_have_the_data,
+     .runs = ARRAY_LENGTH(lists))
+{
+    services[0].has_peer_credentials = lists[_i].has_peer_credentials;
+    services[0].serves_any_peer_as_client = lists[_i].serves_any_peer_as_client;
+    bootstrap_cluster(peer_members, 3);
+    run_member(1);
+    append_members(peer_members, OUTSIDER);
+    run_member(lists[_i].server);
+    (void)ask(OUTSIDER, request_of(2)); /* its key is unknown to member 1 */
+    ck_assert(peers_needs_member_list(services[0].peers));
+    finish_round();
+    ck_assert_msg(knows_key_of(OUTSIDER) == lists[_i].is_taken, "%s",
+                  lists[_i].why);
 }
 
 TEST(F06_server_of_the_flags_is_reported_while_it_is_in_another_cluster)

@@ -73,50 +73,6 @@ TEST(write_backlog_is_reported_for_a_minute)
     ck_assert(!warns("limit", ""));
 }
 
-#define DAY_S INT64_C(86400)
-
-/* Member 2 is older than 1.1.3 unless it reports a lifetime. */
-static const struct {
-    const char *why;
-    int64_t own_lifetime_s, lifetime_s, left_s;
-    bool warns;
-} expiries[] = {
-    {"an old member among certificates for a day", DAY_S, 0, DAY_S / 3, false},
-    {"that certificate is not renewed", DAY_S, 0, DAY_S / 5, true},
-    {"an old member among certificates for a year", 365 * DAY_S, 0, 29 * DAY_S,
-     true},
-    {"it has more than their lifetime left", DAY_S, 0, 10 * DAY_S, true},
-    {"no member reports a lifetime", 0, 0, 29 * DAY_S, true},
-    {"a member reports its own lifetime", DAY_S, 365 * DAY_S, 29 * DAY_S, true},
-};
-
-TEST(unknown_lifetime_of_a_certificate_is_taken_from_other_members,
-     .runs = ARRAY_LENGTH(expiries), .setup = one_node_setup_without_leader,
-     .teardown = one_node_teardown)
-{
-    const int64_t now_s = 1800000000;
-    Pawl__V1__StatsResponse stats[2] = {PAWL__V1__STATS_RESPONSE__INIT,
-                                        PAWL__V1__STATS_RESPONSE__INIT};
-    Pawl__V1__MemberStats members[2] = {PAWL__V1__MEMBER_STATS__INIT,
-                                        PAWL__V1__MEMBER_STATS__INIT};
-    Pawl__V1__ClusterStatsResponse r = {
-        .n_members = 2,
-        .members = (Pawl__V1__MemberStats *[]){&members[0], &members[1]}};
-    bool is_found = false;
-
-    members[0].stats = expiries[_i].own_lifetime_s != 0 ? &stats[0] : NULL;
-    members[1].stats = &stats[1];
-    stats[0].certificate_lifetime_s = expiries[_i].own_lifetime_s;
-    stats[1].certificate_lifetime_s = expiries[_i].lifetime_s;
-    stats[1].certificate_expires = now_s + expiries[_i].left_s;
-    problems_find(one_node.service, (struct backup_times){0}, now_s,
-                  &one_node.arena, &r);
-    for (size_t i = 0; i < r.n_problems; i++) {
-        is_found |= strcmp(r.problems[i]->check, "certificate") == 0;
-    }
-    ck_assert_msg(is_found == expiries[_i].warns, "%s", expiries[_i].why);
-}
-
 int main(void)
 {
     return suite_run(one_node_setup_with_state, one_node_teardown);

@@ -416,6 +416,7 @@ void process_begin(struct process *p)
           boot_must_abstain(p) ? ", abstains" : "");
     configure(p, &config);
     p->clients = rpc_server_new(p->loop, &limits);
+    p->start->identify.serves_any_peer_as_client = true; /* for a rejoin */
     p->daemon = daemon_new(&config, p->start, p->clients);
     p->daemon->api->watch_config.fragment_bytes =
         p->cluster->options.fragment_bytes;

@@ -165,6 +165,7 @@ static void begin(struct machine *m)
     config.observe = fork_oracle_observe;
     p->applier = p->start->dir.applier;
     p->clients = rpc_server_new(p->loop, &limits);
+    p->start->identify.serves_any_peer_as_client = true; /* for a rejoin */
     p->daemon = daemon_new(&config, p->start, p->clients);
     p->node = p->daemon->node;
     process_schedule_tick(p);

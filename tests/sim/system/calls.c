@@ -1514,6 +1514,12 @@ size_t rpc_call_request_bytes(const struct rpc_call *c)
     return c->request_bytes;
 }
 
+bool rpc_call_has_cut_string(const struct rpc_call *c)
+{
+    (void)c; /* simulated clients send none */
+    return false;
+}
+
 struct arena *rpc_call_arena(struct rpc_call *c)
 {
     return &c->arena;
