@@ -18,8 +18,8 @@ struct statedb_dump {
     bool skips_values;
 };
 
-/* Only a URI can mark a file as immutable. SQLite interprets %, ? and # in a
- * URI, so they are escaped. */
+/* Only a URI can mark a file as immutable. Every byte but the slash is escaped,
+ * so that SQLite interprets none of them. */
 bool statedb_connect_read_only(const char *path, bool is_copy, sqlite3 **out)
 {
     sqlite3_str *text = sqlite3_str_new(NULL);
@@ -28,8 +28,8 @@ bool statedb_connect_read_only(const char *path, bool is_copy, sqlite3 **out)
 
     sqlite3_str_appendall(text, path[0] == '/' ? "file://" : "file:");
     for (; *path != '\0'; path++) {
-        sqlite3_str_appendf(
-            text, strchr("%?#", *path) != NULL ? "%%%02X" : "%c", *path);
+        sqlite3_str_appendf(text, *path == '/' ? "/" : "%%%02X",
+                            (unsigned char)*path);
     }
     sqlite3_str_appendall(text, is_copy ? "?immutable=1" : "");
     uri = sqlite3_str_finish(text);
