@@ -63,11 +63,13 @@ static bool may_control(uid_t user, const char *input)
         !pathwalk_find(input, false, pathwalk_is_foreign, &e)) {
         return false;
     }
-    if (e.error == ENOENT) {
-        /* The link for a pipe in /dev/fd also points to a missing name. */
-        return e.is_shared;
+    /* A third user owns this entry, but the user may own a later one. */
+    if (e.error == 0 && e.owner != user &&
+        !pathwalk_find_user(input, user, &e)) {
+        return false;
     }
-    return e.error != 0 || e.owner == user;
+    /* The link for a pipe in /dev/fd also points to a missing name. */
+    return e.error != ENOENT || e.is_shared;
 }
 
 /* Become the owner of e, which is the first foreign entry of directory. */

@@ -18,7 +18,8 @@
 #define LINKS_MAX 40 /* the kernel follows no more in one path */
 
 struct walk {
-    pathwalk_predicate *matches;
+    pathwalk_predicate *matches; /* NULL: search for the entries of user */
+    uid_t user;
     struct path_entry *entry;
     size_t n_links; /* how many links were followed */
 };
@@ -44,6 +45,7 @@ static int examine(struct path_entry *e, bool creates, bool *is_link)
         return errno;
     }
     e->owner = st.st_uid;
+    e->is_file = S_ISREG(st.st_mode);
     *is_link = S_ISLNK(st.st_mode);
     return 0;
 }
@@ -55,6 +57,15 @@ static bool can_be_created_later(const struct path_entry *e)
 
     return lstat(e->path, &st) != 0 && errno == ENOENT &&
            stat(e->parent, &st) == 0 && (st.st_mode & S_ISVTX) == 0;
+}
+
+static bool is_match(const struct walk *w)
+{
+    const struct path_entry *e = w->entry;
+
+    return w->matches != NULL
+               ? w->matches(e)
+               : e->owner == w->user && (!e->is_file || e->is_shared);
 }
 
 static bool find_in_link(struct walk *w);
@@ -86,7 +97,7 @@ static bool find(struct walk *w, const char *path, size_t end, bool creates)
             return false;
         }
         e->error = examine(e, creates, &is_link);
-        if (e->error != 0 || w->matches(e) || (is_link && find_in_link(w))) {
+        if (e->error != 0 || is_match(w) || (is_link && find_in_link(w))) {
             return true;
         }
     }
@@ -117,10 +128,9 @@ static bool find_in_link(struct walk *w)
     return found;
 }
 
-bool pathwalk_find(const char *path, bool creates, pathwalk_predicate *matches,
-                   struct path_entry *e)
+static bool walk(struct walk w, const char *path, bool creates)
 {
-    struct walk w = {.matches = matches, .entry = e};
+    struct path_entry *e = w.entry;
     char current[PATH_MAX];
 
     *e = (struct path_entry){.path = ".", .is_in_working_directory = true};
@@ -139,6 +149,17 @@ bool pathwalk_find(const char *path, bool creates, pathwalk_predicate *matches,
     }
     e->is_in_working_directory = false;
     return find(&w, path, 0, creates);
+}
+
+bool pathwalk_find(const char *path, bool creates, pathwalk_predicate *matches,
+                   struct path_entry *e)
+{
+    return walk((struct walk){.matches = matches, .entry = e}, path, creates);
+}
+
+bool pathwalk_find_user(const char *path, uid_t user, struct path_entry *e)
+{
+    return walk((struct walk){.user = user, .entry = e}, path, false);
 }
 
 static bool variable_names(const char *variable, uid_t user)

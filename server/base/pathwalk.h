@@ -21,6 +21,7 @@ struct path_entry {
     int error;             /* an errno if it cannot be examined or created */
     uid_t owner;           /* of a link itself, and not of its target */
     uid_t parent_owner;
+    bool is_file;   /* the entry is a regular file */
     bool is_shared; /* the parent is world-writable or sticky */
     /* The entry is part of the working directory's path. */
     bool is_in_working_directory;
@@ -40,6 +41,9 @@ typedef bool pathwalk_predicate(const struct path_entry *e);
  */
 bool pathwalk_find(const char *path, bool creates, pathwalk_predicate *matches,
                    struct path_entry *e);
+/* As pathwalk_find() without `creates`, for the first entry with which this
+ * user could redirect the path. */
+bool pathwalk_find_user(const char *path, uid_t user, struct path_entry *e);
 
 /*
  * Matches an entry that does not belong to the operator: root, the user who has
