@@ -9,6 +9,7 @@
 
 #include "server/base/logger.h"
 #include "server/recovery/replace.h"
+#include "server/state/lease.h"
 #include "server/state/membership.h"
 #include "server/statedb/statedb.h"
 
@@ -35,6 +36,24 @@ static void encode_command(Pawl__Command__V1__Command *c, struct buffer *out)
     c->by_member = true;
     buffer_reserve(out, pawl__command__v1__command__get_packed_size(c));
     out->size = pawl__command__v1__command__pack(c, out->data);
+}
+
+/* The command that raises the revision must follow, and orphans this lease. */
+static void add_recovery_lease(struct bootstrap *b)
+{
+    Pawl__Command__V1__Command c = PAWL__COMMAND__V1__COMMAND__INIT;
+    Pawl__Command__V1__LeaseGrant grant = PAWL__COMMAND__V1__LEASE_GRANT__INIT;
+
+    grant.id = LEASE_RECOVERY_ID;
+    grant.ttl = LEASE_RECOVERY_TTL_S;
+    c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_LEASE_GRANT;
+    c.lease_grant = &grant;
+    encode_command(&c, &b->entries[b->n++]);
+    log_line(LOG_INFO,
+             "the recovered cluster grants no lock for %d s, until lease "
+             "%" PRIx64 " expires, because the old cluster may have had "
+             "holders that are missing from this data",
+             LEASE_RECOVERY_TTL_S, (uint64_t)LEASE_RECOVERY_ID);
 }
 
 /* Encode the command that raises the revision. Clients may have seen revisions
@@ -95,6 +114,7 @@ uint64_t bootstrap_make(struct bootstrap *b, const struct member *voters,
     identity.cookie = random_u64();
     bootstrap_encode(voters, n, identity, &b->entries[b->n++]);
     if (revision != 0) {
+        add_recovery_lease(b);
         encode_skip(revision, &b->entries[b->n++]);
     }
     return random_u64() | 1;
@@ -107,6 +127,7 @@ void bootstrap_skip_one_revision(struct bootstrap *b)
         PAWL__COMMAND__V1__SKIP_REVISIONS__INIT;
 
     ASSERT(b->n == 1);
+    add_recovery_lease(b);
     skip.n_min = 1;
     c.time = (uint32_t)time(NULL);
     c.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_SKIP_REVISIONS;

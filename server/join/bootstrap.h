@@ -19,13 +19,13 @@
 #include "server/recovery/markers.h"
 #include "server/state/members.h"
 
-#define BOOTSTRAP_ENTRIES_MAX 3
+#define BOOTSTRAP_ENTRIES_MAX 4
 
 /*
  * The data of the bootstrap entries. The first is a configuration with all
- * member keys. After a recovery, a command that raises the revision follows.
- * After a restore, another command has the token signing key. A
- * zero-initialised struct has no entries.
+ * member keys. After a recovery, commands follow that grant LEASE_RECOVERY_ID
+ * and raise the revision. After a restore, another command has the token
+ * signing key. A zero-initialised struct has no entries.
  */
 struct bootstrap {
     struct buffer entries[BOOTSTRAP_ENTRIES_MAX];

@@ -111,6 +111,7 @@ struct subscriptions {
     struct subscription_queue ready, batching, blocked;
     uint64_t tick;        /* counts the ticks, from 1 */
     uint64_t last_number; /* the id.number of the newest stream */
+    bool was_paused;      /* waiters_are_paused() at the last tick */
 };
 
 /* ---- streams ------------------------------------------------------------- */
@@ -311,7 +312,8 @@ static size_t add_key(const struct subscription *sub, const struct lock_key *k,
     report.lease = k->lease;
     report.token = k->token;
     report.ended = lease_is_orphaned(applier_leases(applier), k->lease);
-    report.holds = k->holds && !report.ended;
+    report.holds =
+        k->holds && !report.ended && !waiters_are_paused(sub->owner->service);
     if (report.holds && lock_name_of_key(k->key, &name)) {
         lock_inspect(applier_locks(applier), name, &ls);
         report.holder_token = ls.token;
@@ -602,8 +604,13 @@ bool subscriptions_iteration(struct subscriptions *subs)
 void subscriptions_tick(struct subscriptions *subs)
 {
     size_t retries_max = node_tasks(subs->service->node)->work_budget;
+    bool is_paused = waiters_are_paused(subs->service);
 
     subs->tick++;
+    if (subs->was_paused && !is_paused) {
+        on_replaced(subs); /* the new lists have the withheld grants */
+    }
+    subs->was_paused = is_paused;
     while (!TAILQ_EMPTY(&subs->batching)) {
         set_ready(TAILQ_FIRST(&subs->batching));
     }

@@ -177,6 +177,7 @@ struct waiters {
     TAILQ_HEAD(, lock_queue) changed;
     /* The queue that check_queue() is using, which must not be freed. */
     struct lock_queue *checking;
+    bool has_withheld; /* a waiter waits for the end of waiters_are_paused() */
 };
 
 static struct kv *the_kv(const struct waiters *ws)
@@ -289,6 +290,15 @@ void waiters_check_soon(struct lock_observer *o)
         TAILQ_INSERT_HEAD(&q->observers, o, link);
         schedule_check(o->waiters, q);
     }
+}
+
+/* The TTL is compared because a client may have used the same id. */
+bool waiters_are_paused(const struct service *s)
+{
+    const struct leases *ls = applier_leases(s->applier);
+
+    return lease_is_orphaned(ls, LEASE_RECOVERY_ID) &&
+           lease_ttl_s(ls, LEASE_RECOVERY_ID) == LEASE_RECOVERY_TTL_S;
 }
 
 bool waiters_may_read(struct rpc_call *c, struct slice name)
@@ -559,6 +569,7 @@ static void query_lease(struct waiter *w)
 /* Advances w as far as the store allows. It may free w. */
 static void check_waiter(struct waiter *w, const struct lock_state *ls)
 {
+    bool is_paused = waiters_are_paused(w->owner->service);
     struct kv_change pair;
 
     ASSERT(w->state == WAITING || w->state == CONFIRMING);
@@ -568,7 +579,8 @@ static void check_waiter(struct waiter *w, const struct lock_state *ls)
         waiter_free(w);
         return;
     }
-    if (w->token >= ls->waiter_token ||
+    w->owner->has_withheld |= is_paused;
+    if (is_paused || w->token >= ls->waiter_token ||
         (w->options.after_all_keys && is_blocked(w))) {
         rpc_call_set_blocked(w->call, true);
         return;
@@ -772,6 +784,9 @@ static void acquire_applied(struct node_proposal *p, enum status st,
         waiter_free(w);
     } else if (w->call == NULL) {
         leave(w);
+    } else if (!may_wait && waiters_are_paused(w->owner->service)) {
+        respond_held(w);
+        leave(w);
     } else {
         set_state(w, WAITING);
         check_again(w);
@@ -796,6 +811,10 @@ void waiters_tick(struct waiters *ws)
                                        ETCDSERVERPB__ALARM_TYPE__CORRUPT);
     struct waiter *w, *next;
 
+    if (ws->has_withheld && !waiters_are_paused(ws->service)) {
+        ws->has_withheld = false;
+        check_all(ws);
+    }
     for (w = LIST_FIRST(&ws->all); w != NULL; w = next) {
         next = LIST_NEXT(w, all);
         if (w->state == CONFIRMING && !w->is_querying) {
@@ -885,7 +904,8 @@ void waiters_each_waiting(const struct waiters *ws, waiter_visit *visit,
 
     LIST_FOREACH(w, &ws->all, all)
     {
-        if (w->state == WAITING && !w->changes.queue->changed) {
+        if (w->state == WAITING && !w->changes.queue->changed &&
+            !ws->has_withheld) {
             visit(context, &w->options, w->key, w->token);
         }
     }

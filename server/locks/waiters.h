@@ -105,6 +105,10 @@ void waiters_check_soon(struct lock_observer *o);
 bool waiters_oldest_key(const struct service *s, struct slice name,
                         struct kv_change *pair);
 
+/* Returns true while no lock may be granted, because a holder that a recovery
+ * has forgotten may still be working. */
+bool waiters_are_paused(const struct service *s);
+
 /* Returns true if the user of the call may read the queue of this lock. */
 bool waiters_may_read(struct rpc_call *c, struct slice name);
 

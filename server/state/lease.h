@@ -18,6 +18,14 @@
 
 #define LEASE_TTL_MAX_S INT64_C(9000000000)
 
+/*
+ * A recovery that may have lost lock grants creates this lease, and orphans it
+ * with all others. No lock is granted while it exists (server/locks/README.md).
+ * The id is "recovery" in ASCII, and the TTL is the default one of a lock.
+ */
+#define LEASE_RECOVERY_ID INT64_C(0x7265636f76657279)
+#define LEASE_RECOVERY_TTL_S 10
+
 struct leases;
 
 struct leases *leases_new(void);

@@ -104,7 +104,7 @@ check "a member that gets a snapshot has the same queue" until_true exits_with 7
     "orphaned*orphaned" at replica ctl lock-check job "$token"
 
 check "a break removes holder and waiter" exits_with 0 "job/7*job/8" ctl lock-break job --reason stopped
-check "then the lock is free" ctl lock --try job -- true
+check "then the lock is free" until_true quietly ctl lock --try job -- true
 
 quietly post lease/grant '{"ID": 9, "TTL": 3600}'
 quietly ctl put job/9 '' --lease 9

@@ -280,7 +280,7 @@ TEST(initial_member_needs_no_leader_and_takes_the_entries_that_exist, .runs = 4)
  * --exact-bump. */
 TEST(J7_first_revision_after_a_restore_has_the_current_time, .runs = 2)
 {
-    const struct buffer *entry = &result.bootstrap.entries[1];
+    const struct buffer *entry = &result.bootstrap.entries[2];
     const time_t began_s = time(NULL);
     Pawl__Command__V1__Command *c;
 

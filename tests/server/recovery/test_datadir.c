@@ -677,7 +677,7 @@ TEST(F2_unwritable_log_does_not_prevent_force_new_cluster)
     config.force = true;
     ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
     force();
-    assert_log(CORRUPT_DIR_ENTRIES + 2, 3);
+    assert_log(CORRUPT_DIR_ENTRIES + 3, 3);
 }
 
 /* ---- the same in state.db ------------------------------------------------ */
@@ -1180,8 +1180,8 @@ TEST(force_ends_abstention_and_replaces_metadata)
     config.force = true;
     ck_assert_int_eq(corrupt_dir_start_with(&dir, &config), DATADIR_OK);
     force();
-    assert_log(CORRUPT_DIR_ENTRIES + 2, 41);
-    ck_assert_uint_eq(dir.log.hard_state.commit, CORRUPT_DIR_ENTRIES + 2);
+    assert_log(CORRUPT_DIR_ENTRIES + 3, 41);
+    ck_assert_uint_eq(dir.log.hard_state.commit, CORRUPT_DIR_ENTRIES + 3);
     ck_assert(!abstains());
     ck_assert_uint_eq(dir.metadata.term, 41);
 }

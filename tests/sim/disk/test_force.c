@@ -91,7 +91,7 @@ static bool is_forced(struct disk *disk)
     files_mount(disk, "force", root);
     ck_assert_msg(load(&d), "%s", d.error);
     forced = d.cluster_id != CLUSTER;
-    ck_assert_uint_eq(d.log.n_entries, forced ? 3 : 1);
+    ck_assert_uint_eq(d.log.n_entries, forced ? 4 : 1);
     ck_assert_uint_eq(d.log.hard_state.commit, d.log.n_entries);
     ck_assert_int_eq(marker.step, forced ? BOOTSTRAP_FORCED : BOOTSTRAP_NONE);
     e = &d.log.entries[forced ? 1 : 0];
