@@ -5,7 +5,9 @@
 
 #include <inttypes.h>
 #include <stdlib.h>
+#include <string.h>
 
+#include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/recovery/replace.h"
 
@@ -45,6 +47,45 @@ static bool stays_member(const struct datadir *d,
               members_is_removed(&ms, d->member_id);
     members_release(&ms);
     return !removed;
+}
+
+/*
+ * The new cluster compacts all old revisions, so they are kept in a copy of
+ * state.db. The recovery continues without it if that fails, or would not leave
+ * the space for a backup or a snapshot, each of which is another copy.
+ */
+static void keep_history(const struct datadir *d)
+{
+    char *path =
+        mem_printf("%s/history-%" PRIx64 ".db", d->path, d->cluster_id);
+    char *draft = replace_begin(path), unused[512];
+    const char *why = NULL;
+    int error;
+
+    if (!files_have_space(d->path, 2 * statedb_bytes(d->statedb), unused,
+                          sizeof(unused))) {
+        why = "the disk is too full";
+    } else if (statedb_rewrite(d->statedb, draft) != STATEDB_OK) {
+        why = statedb_error(d->statedb);
+    } else if ((error = files_rename(draft, path)) != 0) {
+        why = strerror(error);
+    }
+    if (why != NULL) {
+        replace_cancel(path);
+        files_remove_unsynced(path);
+        log_line(LOG_WARN,
+                 "--force-new-cluster: old revisions are discarded, because "
+                 "they cannot be kept in %s: %s",
+                 path, why);
+    } else {
+        log_line(LOG_WARN,
+                 "--force-new-cluster: old revisions are kept in %s; see "
+                 "docs/recovery.md, and delete the file when you no longer "
+                 "need them",
+                 path);
+    }
+    free(draft);
+    free(path);
 }
 
 char *force_prepare(struct datadir *d, struct member self)
@@ -87,8 +128,12 @@ char *force_prepare(struct datadir *d, struct member self)
     bootstrap_append(&b, &d->log);
     bootstrap_release(&b);
     error = replace_write_log(ids, &d->log);
+    if (error != NULL) {
+        return error;
+    }
+    keep_history(d); /* after the log, which needs the space more */
     marker.cluster_id = ids.cluster_id;
-    return error != NULL ? error : markers_write_bootstrap(d->path, marker);
+    return markers_write_bootstrap(d->path, marker);
 }
 
 /* Each step can be retried after a crash. The file "metadata" keeps the old

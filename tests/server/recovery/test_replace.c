@@ -257,6 +257,8 @@ TEST(D4_start_reports_each_failed_rename_or_sync_and_the_next_one_repairs,
 
 /* ---- a recovery fails ---------------------------------------------------- */
 
+#define HISTORY "history-c.db"
+
 /* If _i is 1, an SQLite call fails, which does not always fail the recovery. */
 TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure, .runs = 2)
 {
@@ -277,7 +279,11 @@ TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure, .runs = 2)
         datadir_release(&dir);
         error = error != NULL ? error : force_new_cluster_finish(".", &marker);
         calls_until_failure = 0;
-        ck_assert_msg(_i == 1 || (error != NULL) == has_failed, "call %ld", n);
+        /* Only a failure to keep the history is no error. */
+        ck_assert_msg(_i == 1 || (error != NULL) == has_failed ||
+                          (error == NULL && !files_exist(HISTORY)),
+                      "call %ld", n);
+        ck_assert(!files_exist(HISTORY ".repairing"));
         has_failed = has_failed || sql_fault.code != 0;
         sql_fault = (struct sql_fault){0};
         ck_assert_ptr_null(force_new_cluster_finish(".", &marker));
