@@ -204,7 +204,8 @@ static bool read_marks(void *context, struct slice key, struct slice value)
         return fail(f, "the file was written by a newer version of pawl");
     }
     f->is_stale |= slice_is(key, ETCDFILE_STALE);
-    return true;
+    return !slice_is(key, ETCDFILE_CLUSTER_ID) ||
+           etcdfile_take_number(&value, (int64_t *)&f->cluster_id);
 }
 
 /* ---- the file ------------------------------------------------------------ */
@@ -336,16 +337,18 @@ static bool read_last_key(void *context, struct slice key, struct slice value)
     return true;
 }
 
-int64_t etcdfile_peek_revision(const char *path)
+struct etcdfile_origin etcdfile_peek(const char *path)
 {
     struct etcdfile f;
     bool ok = map(&f, path) && bolt_open(&f.bolt, f.bytes) &&
               etcdfile_each(&f, BUCKET_META, read_meta, &f) &&
+              etcdfile_each(&f, BUCKET_PAWL, read_marks, &f) &&
               bolt_last(&f.bolt, etcdfile_buckets[BUCKET_KEY], read_last_key,
                         &f) == BOLT_OK;
 
     etcdfile_close(&f);
-    return ok ? f.revision : 0;
+    return ok ? (struct etcdfile_origin){f.revision, f.cluster_id}
+              : (struct etcdfile_origin){0};
 }
 
 /* ---- changes ------------------------------------------------------------- */

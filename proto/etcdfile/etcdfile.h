@@ -42,6 +42,7 @@ extern const char *const etcdfile_buckets[BUCKET_COUNT];
 #define ETCDFILE_COMPACTED "finishedCompactRev"
 #define ETCDFILE_COMPACTING "scheduledCompactRev"
 /* Keys of the bucket pawl; the last three are prefixes of keys. */
+#define ETCDFILE_CLUSTER_ID "backup/cluster-id"
 #define ETCDFILE_FORMAT "backup/format"
 #define ETCDFILE_STALE "backup/stale"
 #define ETCDFILE_LEVEL "cluster-level/"
@@ -95,6 +96,7 @@ struct etcdfile {
     bool is_of_pawl;
     /* it was saved without a quorum: see BACKUP_NOTE in proto/base/backup.h */
     bool is_stale;
+    uint64_t cluster_id; /* of the cluster that saved it; 0: unknown */
     /*
      * The revision of the store and its compacted revision. Both are final
      * after etcdfile_each_change(). compacted is -1 if the store was never
@@ -120,11 +122,15 @@ bool etcdfile_open(struct etcdfile *f, const char *path);
 bool etcdfile_open_bytes(struct etcdfile *f, struct slice bytes);
 void etcdfile_close(struct etcdfile *f);
 /*
- * The revision of a file, from a few of its pages; its SHA-256 is not checked.
- * Returns 0 if the file is not a backup, or cannot be read. No other file may
- * be open.
+ * The revision and cluster id of a file, from a few of its pages; its SHA-256
+ * is not checked. Both are 0 if the file is not a backup, or cannot be read. No
+ * other file may be open.
  */
-int64_t etcdfile_peek_revision(const char *path);
+struct etcdfile_origin {
+    int64_t revision;
+    uint64_t cluster_id;
+};
+struct etcdfile_origin etcdfile_peek(const char *path);
 
 /*
  * Visit the pairs of a bucket, ascending by key. visit returns false for a pair

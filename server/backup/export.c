@@ -225,8 +225,10 @@ static void begin_pass(struct exporter *e)
     e->writer = bolt_writer_new(etcdfile_buckets, BUCKET_COUNT,
                                 is_measured ? &e->header : NULL,
                                 is_measured ? &e->out : NULL);
+    etcdfile_put_number(&e->value, (int64_t)statedb_dump_cluster_id(e->dump));
+    ok = put_named(e, BUCKET_PAWL, ETCDFILE_CLUSTER_ID);
     append(&e->value, slice_of_text(ETCDFILE_FORMAT_NOW));
-    ok = put_named(e, BUCKET_PAWL, ETCDFILE_FORMAT) &&
+    ok = ok && put_named(e, BUCKET_PAWL, ETCDFILE_FORMAT) &&
          (!e->is_stale || put_named(e, BUCKET_PAWL, ETCDFILE_STALE)) &&
          (e->state.compacted < 0 || (put_compacted(e, ETCDFILE_COMPACTED) &&
                                      put_compacted(e, ETCDFILE_COMPACTING)));

@@ -210,6 +210,11 @@ enum statedb_status statedb_dump_next(struct statedb_dump *d,
     return STATEDB_OK;
 }
 
+uint64_t statedb_dump_cluster_id(const struct statedb_dump *d)
+{
+    return d->db->origin.cluster_id;
+}
+
 const char *statedb_dump_error(const struct statedb_dump *d)
 {
     return d->db->error;

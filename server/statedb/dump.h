@@ -37,6 +37,8 @@ enum statedb_status statedb_dump_next(struct statedb_dump *d,
  * right size, which is checked. */
 void statedb_dump_skip_values(struct statedb_dump *d);
 
+/* The id of the cluster that the file belongs to. */
+uint64_t statedb_dump_cluster_id(const struct statedb_dump *d);
 /* One line about the last failure. */
 const char *statedb_dump_error(const struct statedb_dump *d);
 

@@ -66,7 +66,7 @@ static bool revisions_are_monotonic(struct ctl *ctl, char *const *paths,
     int64_t highest = 0;
 
     for (size_t i = 0; i < n; i++) {
-        int64_t revision = etcdfile_peek_revision(paths[i]);
+        int64_t revision = etcdfile_peek(paths[i]).revision;
 
         if (revision >= highest) {
             highest = revision;
@@ -87,6 +87,18 @@ static bool revisions_are_monotonic(struct ctl *ctl, char *const *paths,
         }
     }
     return true;
+}
+
+/* Returns true if paths[0] records a cluster id that no later backup has. */
+static bool is_last_of_cluster(char *const *paths, size_t n)
+{
+    uint64_t id = etcdfile_peek(paths[0]).cluster_id;
+    size_t i = 1;
+
+    while (id != 0 && i < n && etcdfile_peek(paths[i]).cluster_id != id) {
+        i++;
+    }
+    return id != 0 && i == n;
 }
 
 int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
@@ -132,7 +144,14 @@ int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
     free(entries);
     ok = may_remove = revisions_are_monotonic(ctl, paths, n);
     for (size_t i = 0; may_remove && i < n && (int64_t)(n - i) > keep; i++) {
-        ok = remove_backup(ctl, paths[i]) && ok;
+        if (is_last_of_cluster(paths + i, n - i)) {
+            fprintf(ctl->err,
+                    "Warning: keeping %s, the last backup of a cluster with "
+                    "another ID; delete it if the current data is correct\n",
+                    paths[i]);
+        } else {
+            ok = remove_backup(ctl, paths[i]) && ok;
+        }
     }
     free(paths);
     return ok ? CTL_OK : CTL_FAILED;

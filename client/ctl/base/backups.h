@@ -26,6 +26,8 @@ void ctl_backups_new_name(char name[CTL_BACKUP_NAME_BYTES]);
  *
  * If one of these backups has a lower revision than an older one, the cluster
  * may have lost its data. Then nothing is removed, and the result is an error.
+ * Since an empty cluster can pass the old revision, the last backup of each
+ * cluster id is never removed.
  */
 int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
                            const char *newest, int64_t keep);

@@ -151,6 +151,19 @@ check "it still fails when the revision has passed the old one" test $? = 1 -a -
 rm "$good"
 check "it works again without the old backup" save_empty
 check "and keeps one" test "$(find "$dir/went-back" -type f | wc -l)" = 1
+cp "$dir/shown.db" "$dir/went-back/pawl-20040101T000000Z.db"
+cp "$dir/shown.db" "$good"
+mv "$dir"/went-back/pawl-20[1-9]* "$dir/went-back/pawl-20060101T000000Z.db"
+check "a backup of another cluster with a higher revision succeeds" save_empty
+check "the last backup of the old cluster stays, and no other" \
+    prints_exactly "$good" find "$dir/went-back" -name 'pawl-200*'
+check "a warning names it" grep -q "keeping $good" "$dir/went-back.log"
+gunzip <"$sources/tests/e2e/etcdfiles/3.7.snapshot.gz" >"$good"
+revision=$(ctl snapshot status "$good" -w json | jq -r .revision)
+for ((i = 0; i < revision; i++)); do at empty ctl put key value >/dev/null; done
+rm "$dir"/went-back/pawl-20[1-9]*
+save_empty
+check "a backup without a cluster ID is removed as usual" test ! -e "$good"
 cluster_stop "$dir/empty"
 
 # ---- the members --------------------------------------------------------------
