@@ -287,7 +287,7 @@ set_validity() {
 preload() {
     cat >"$dir/member" <<END
 #!/bin/sh
-own=$dir/\$2 program=pawld # the arguments begin with --name NAME
+own=\${0%/*}/\$2 program=pawld # the arguments begin with --name NAME
 truncate -s 64 "\$own.disk" "\$own.clock"
 [ -e "\$own.dns" ] || printf 127.0.0.1 >"\$own.dns"
 [ ! -e "\$own.program" ] || program=\$own.program

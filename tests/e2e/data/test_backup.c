@@ -174,11 +174,11 @@ TEST(backup_on_standard_output_can_be_restored)
 {
     struct cluster *c = members_up(MEMBERS + 1, MEMBERS);
     char *file = mem_printf("%s/backup", cluster_dir(c));
-    char *line =
-        mem_printf("%.*spawlctl --endpoints %s snapshot save - | cat >%s",
-                   (int)(strlen(pawld_path()) - 5), pawld_path(),
-                   cluster_address(c, 0), file);
-    const char *argv[] = {"/bin/bash", "-o", "pipefail", "-c", line, NULL};
+    char *line = mem_printf(
+        "%.*spawlctl --endpoints %s snapshot save - | cat >\"$0\"",
+        (int)(strlen(pawld_path()) - 5), pawld_path(), cluster_address(c, 0));
+    const char *argv[] = {"/bin/bash", "-o", "pipefail", "-c",
+                          line,        file, NULL};
     struct stat st;
 
     ck_assert_int_eq(run_program(argv, WAIT_TIMEOUT_MS, NULL, 0), 0);
