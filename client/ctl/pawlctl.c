@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "client/ctl/base/restore.h"
 #include "client/ctl/main.h"
 #include "proto/base/portable.h"
 #include "proto/tls/tls.h"
@@ -20,6 +21,9 @@ int main(int argc, char **argv)
     tls_disable_exit_handler();
     portable_init();
     code = ctl_main(&ctl, argc, argv);
+    if (code != CTL_OK) {
+        ctl_restore_mark_failure(&ctl, argv);
+    }
     if (fflush(stdout) != 0 || ferror(stdout)) {
         fprintf(stderr, "Error: cannot write the output: %s\n",
                 strerror(errno));

@@ -6,17 +6,20 @@
 
 #include <errno.h>
 #include <inttypes.h>
+#include <sqlite3.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
+#include "raft/store/sql/sql.h"
 #include "server/backup/rebuild.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/base/owner.h"
 #include "server/join/bootstrap.h"
 #include "server/recovery/claim.h"
-#include "server/statedb/statedb.h"
+#include "server/statedb/dump.h"
 
 void restore_drop_privileges(struct options *o)
 {
@@ -38,6 +41,53 @@ void restore_drop_privileges(struct options *o)
         o->restore_from = mem_strdup("-");
     }
     close(fd);
+}
+
+/* The entry that begins a term has no data, and often ends the log of a member
+ * that was stopped cleanly. */
+#define LAST_CHANGE                                                            \
+    "SELECT coalesce(max(\"index\"), 0) FROM entry WHERE length(data) > 0"
+
+/* Returns -1 if the file is corrupt, locked by its member, or unreadable. */
+static int64_t query_index(const char *path, const char *sql)
+{
+    sqlite3 *db;
+    int64_t index;
+    bool ok = statedb_connect_read_only(path, false, &db) &&
+              sqlite3_busy_timeout(db, 0) == SQLITE_OK &&
+              sql_get_int(db, sql, &index);
+
+    (void)sqlite3_close(db); /* nothing was written */
+    return ok ? index : -1;
+}
+
+void restore_check_log(const char *source)
+{
+    const char *name = basename(source);
+    char *directory = mem_printf("%.*s.", (int)(name - source), source);
+    char *log = mem_printf("%s/raft.db", directory);
+    char *wal = mem_printf("%s-wal", source);
+    struct stat st;
+    /* The restore itself explains why an empty or corrupt state is useless. */
+    int64_t applied =
+        strcmp(name, "state.db") == 0 && files_exist(log)
+            ? query_index(source, "SELECT applied_index FROM state")
+            : 0;
+    int64_t last = applied > 0 ? query_index(log, LAST_CHANGE) : 0;
+
+    /* If the log cannot be read, a WAL shows that there was no clean stop. */
+    if (last >= 0 ? last > MAX(applied, 0)
+                  : stat(wal, &st) == 0 && st.st_size > 0) {
+        log_die("restore: %s may lack acknowledged writes that are in the "
+                "raft.db beside it. Make sure that its member is stopped, run "
+                "'pawl-salvage --output OUT %s', and restore OUT/backup.db. To "
+                "give up those writes, copy state.db and any state.db-wal to "
+                "another directory, and restore that copy",
+                source, directory);
+    }
+    free(wal);
+    free(log);
+    free(directory);
 }
 
 /* Mark the file as a snapshot that this member has installed. Its configuration

@@ -15,6 +15,9 @@
  * becomes "-".
  */
 void restore_drop_privileges(struct options *o);
+/* Terminate the process if source is a member's state.db, and the raft.db
+ * beside it may have entries that were not applied to it. */
+void restore_check_log(const char *source);
 /*
  * Restore into o->member_dir. The directory must exist and be locked, and must
  * be unused or contain an unfinished restore. A failure terminates the process,

@@ -18,6 +18,7 @@
 #include "proto/base/net.h"
 #include "proto/base/portable.h"
 #include "proto/base/url.h"
+#include "proto/etcdfile/restoremark.h"
 #include "proto/rpc/rpc.h"
 #include "server/audit/audit.h"
 #include "server/backup/restore.h"
@@ -596,6 +597,7 @@ static void start(struct pawld *p)
         exit_unstarted(p, status);
     }
     claim_mark(p->options.member_dir);
+    claim_end_restore(p->options.data_dir);
 }
 
 /*
@@ -921,6 +923,20 @@ static void raise_file_limit(void)
     }
 }
 
+/* In a sticky --data-dir, owner_become() creates "member", after which
+ * claim_check_data_dir() would take the directory for a member's. */
+static void check_sticky_data_dir(const struct options *o)
+{
+    struct stat st;
+    char *error = stat(o->data_dir, &st) == 0 && (st.st_mode & S_ISVTX) != 0
+                      ? claim_check_data_dir(o->data_dir, o->member_dir)
+                      : NULL;
+
+    if (error != NULL) {
+        log_die("%s", error);
+    }
+}
+
 /*
  * Drop the privileges that pawld never needs. Errors of prctl() are ignored,
  * because an old kernel or a container may not allow these calls.
@@ -930,6 +946,7 @@ static void drop_privileges(struct pawld *p)
     const struct options *o = &p->options;
 
     if (o->restore_from != NULL) {
+        check_sticky_data_dir(o);
         restore_drop_privileges(&p->options);
     } else if (o->is_init) {
         /* With a mistyped path, no member would ever see the request. */
@@ -937,6 +954,7 @@ static void drop_privileges(struct pawld *p)
             log_die("--init: the data directory %s does not exist",
                     o->data_dir);
         }
+        check_sticky_data_dir(o);
         owner_become(o->member_dir, NULL, 0);
     }
     /* Except for sockets, only this user may access the files of pawld. */
@@ -1053,8 +1071,10 @@ static int restore(struct options *o)
         log_die("%s", error);
     }
     configure_sqlite();
+    restore_check_log(o->restore_from);
     restore_backup(o);
     claim_mark(o->member_dir);
+    claim_end_restore(o->data_dir);
     options_release(o);
     return 0;
 }
@@ -1129,6 +1149,9 @@ int main(int argc, char **argv)
     portable_init();
     ignore_signals();
     parsed = options_parse(&p.options, argc, argv);
+    if (parsed != OPTIONS_DONE && p.options.is_restore) {
+        restoremark_write(p.options.data_dir);
+    }
     if (parsed != OPTIONS_RUN) {
         options_release(&p.options);
         return parsed == OPTIONS_DONE ? 0 : 2;

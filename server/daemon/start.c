@@ -250,7 +250,8 @@ static enum start_status inspect_directory(struct start *s)
                                   "contains no data",
                                   o->data_dir));
     }
-    return begin_join(s);
+    error = was_restored(s) ? NULL : claim_check_no_restore(o->data_dir);
+    return error != NULL ? fail(s, error) : begin_join(s);
 }
 
 /* ---- 2. the first start: join or bootstrap a cluster --------------------- */

@@ -11,6 +11,7 @@
 
 #include "proto/base/distance.h"
 #include "proto/base/text.h"
+#include "proto/etcdfile/restoremark.h"
 #include "server/base/files.h"
 #include "server/base/version.h"
 #include "server/options/configfile.h"
@@ -308,6 +309,11 @@ static enum options_result read_flags(struct options *o, int argc, char **argv)
         } else if (value == NULL && i + 1 < argc) {
             value = argv[++i];
         }
+        /* Without its file, a restore would become the start of a member. */
+        if (strcmp(name, "restore-from") == 0) {
+            o->is_restore = true;
+            value = value != NULL && value[0] != '\0' ? value : NULL;
+        }
         if (!is_known(name)) {
             ok = report_unknown_flag(name);
         } else if (value == NULL) {
@@ -359,7 +365,7 @@ static bool choose_default_data_dir(struct options *o)
 {
     char *of_etcd = mem_printf("%s.etcd", o->name);
     char *state = mem_printf("%s/member/state.db", of_etcd);
-    char *draft = mem_printf("%s/member/restoring.db", of_etcd);
+    char *mark = mem_printf("%s/" RESTORE_MARK, of_etcd);
     bool has_own = files_exist(o->data_dir), ok = true;
 
     if (files_exist(state) && has_own) {
@@ -368,7 +374,7 @@ static bool choose_default_data_dir(struct options *o)
                     "one away",
                     o->data_dir, of_etcd);
         ok = false;
-    } else if (!has_own && (files_exist(state) || files_exist(draft))) {
+    } else if (!has_own && (files_exist(state) || files_exist(mark))) {
         free(o->data_dir);
         free(o->member_dir);
         o->data_dir = mem_strdup(of_etcd);
@@ -383,7 +389,7 @@ static bool choose_default_data_dir(struct options *o)
             of_etcd, o->data_dir);
         ok = false;
     }
-    free(draft);
+    free(mark);
     free(state);
     free(of_etcd);
     return ok;
@@ -467,7 +473,7 @@ static bool read_config_file(struct options *o)
     struct options given = *o;
     bool ok;
 
-    *o = (struct options){0};
+    *o = (struct options){.is_restore = given.is_restore};
     ok = configfile_read(given.config_file, take_key, o);
     for (size_t i = 0; ok && flags_at(i) != NULL; i++) {
         const struct flag *f = flags_at(i);
@@ -532,11 +538,12 @@ enum options_result options_parse(struct options *o, int argc, char **argv)
     result = read_all(o, argc, argv);
     result = choose_log_format(o) ? result : OPTIONS_BAD;
     report_release();
+    o->is_restore |= o->restore_from != NULL;
+    has_data_dir = o->data_dir != NULL;
+    fill_defaults(o);
     if (result != OPTIONS_RUN) {
         return result;
     }
-    has_data_dir = o->data_dir != NULL;
-    fill_defaults(o);
     if (!has_data_dir && o->restore_from == NULL &&
         !choose_default_data_dir(o)) {
         return OPTIONS_BAD;

@@ -88,6 +88,7 @@ struct options {
     bool peer_urls_given;
     bool join_existing;    /* --initial-cluster-state existing */
     bool waits_for_init;   /* --initial-cluster-state wait */
+    bool is_restore;       /* --restore-from; also set with OPTIONS_BAD */
     bool is_init;          /* --init */
     bool force;            /* --force-new-cluster */
     bool is_read_replica;  /* --read-replica */

@@ -18,6 +18,7 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "proto/etcdfile/restoremark.h"
 #include "server/base/files.h"
 #include "server/base/logger.h"
 #include "server/log/metadata.h"
@@ -333,6 +334,23 @@ char *claim_check_unused(const char *path, const char *const *allowed)
     char *why = claim_check_no_etcd(path);
 
     return why != NULL ? why : check_absent(path, used, allowed, reject_used);
+}
+
+char *claim_check_no_restore(const char *data_dir)
+{
+    return has_file(data_dir, RESTORE_MARK)
+               ? mem_printf("a restore into %s has failed; retry it, or delete "
+                            "%s/" RESTORE_MARK " to start without the backup",
+                            data_dir, data_dir)
+               : NULL;
+}
+
+void claim_end_restore(const char *data_dir)
+{
+    char *path = mem_printf("%s/" RESTORE_MARK, data_dir);
+
+    files_remove_unsynced(path);
+    free(path);
 }
 
 void claim_mark(const char *path)

@@ -61,6 +61,11 @@ char *claim_check_no_etcd(const char *path);
  */
 char *claim_check_unused(const char *path, const char *const *allowed);
 
+/* Check that data_dir lacks the marker of a failed restore (restoremark.h). */
+char *claim_check_no_restore(const char *data_dir);
+/* Remove that marker, once the directory has data. Errors are ignored. */
+void claim_end_restore(const char *data_dir);
+
 /*
  * Add files that keep etcd from starting in the directory of a member, where it
  * would serve an empty store. A failure is only logged, because a member must

@@ -15,6 +15,7 @@
 
 #include "proto/base/array.h"
 #include "proto/base/text.h"
+#include "proto/etcdfile/restoremark.h"
 
 /*
  * Returns true if the program contains the name of pawl's peer service. It is
@@ -143,11 +144,7 @@ int ctl_restore(struct ctl *ctl)
         ctl_keep(ctl, mem_printf("%s.etcd", value_or(o->name, "default")));
     /* NULL leaves a flag at pawld's default. */
     const char *flags[][2] = {
-        /*
-         * FILE is empty if a script has found no backup. pawld must then fail,
-         * because that keeps a member from starting with an empty store.
-         */
-        {"restore-from", value_or(ctl->arguments[0], "/dev/null")},
+        {"restore-from", ctl->arguments[0]},
         {"name", o->name},
         {"data-dir", value_or(o->data_dir, o->as_etcdctl ? etcd_dir : NULL)},
         {"initial-advertise-peer-urls",
@@ -180,4 +177,37 @@ int ctl_restore(struct ctl *ctl)
     /* By now, the name may belong to a file that was not checked. */
     fexecve(server, argv, environment_without_settings(ctl));
     return ctl_error(ctl, "cannot run %s: %s", argv[0], strerror(errno));
+}
+
+/* Returns the last value of a flag, or NULL. */
+static const char *find_flag(char *const *argv, const char *flag)
+{
+    const char *value = NULL;
+
+    for (; *argv != NULL; argv++) {
+        if (strcmp(*argv, flag) == 0) {
+            value = argv[1];
+        } else if (text_begins_with(*argv, flag) &&
+                   (*argv)[strlen(flag)] == '=') {
+            value = *argv + strlen(flag) + 1;
+        }
+    }
+    return value;
+}
+
+/* This searches argv itself, because the parser stops at the first error. */
+void ctl_restore_mark_failure(const struct ctl *ctl, char *const *argv)
+{
+    bool is_restore =
+        ctl->subcommand != NULL
+            ? ctl->subcommand->run == ctl_restore
+            : strcmp(value_or(find_flag(argv, "snapshot"), ""), "restore") == 0;
+    char *usual =
+        mem_printf("%s.%s", value_or(find_flag(argv, "--name"), "default"),
+                   ctl->options.as_etcdctl ? "etcd" : "pawl");
+
+    if (is_restore) {
+        restoremark_write(value_or(find_flag(argv, "--data-dir"), usual));
+    }
+    free(usual);
 }

@@ -10,13 +10,14 @@ start() { member_restart "$dir" one && until_true is_healthy; }
 stop() { member_stop "$dir" one; }
 list_files() { find "$data" | sort; }
 
-# is_rejected TEXT: a start, --init and a restore all fail, and create nothing.
+# is_rejected TEXT: a start, --init and a restore all fail, and create no member.
 is_rejected() {
     local before
     before=$(list_files)
     exits_with 1 "$1" timeout 120 "${command[@]}" &&
         exits_with 1 "$1" "${command[@]}" --init &&
         exits_with 1 "$1" "${command[@]}" --restore-from "$dir/backup" &&
+        rm -f "$data/unfinished-restore" &&
         [ "$(list_files)" = "$before" ]
 }
 

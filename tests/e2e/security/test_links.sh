@@ -88,6 +88,13 @@ END
 start_over
 create_link backup.gz data/latest
 check "restore: a link cannot have root's file copied" exits_with 1 'Permission denied' restore data data/latest
+install -d -o daemon third
+install -d -o nobody third/service
+create_link backup.gz third/service/latest
+check "nor can one below a third user's directory" exits_with 1 'Permission denied' restore data third/service/latest
+install -d -m 1777 -o daemon third/shared
+install -o nobody -m 0 backup third/shared/own
+check "nor a file that the user could replace with one" exits_with 1 'Permission denied' restore data third/shared/own
 start_over
 create_link one.data data/old
 check "salvage: a link cannot have root's files copied" exits_with 1 'Permission denied' salvage data data/old
@@ -98,7 +105,8 @@ member_restart "$dir" one
 until_true quietly ctl put other value
 member_stop "$dir" one
 start_over
-check "so can that of a member that has crashed" quietly restore data one.data/member/state.db
+mv one.data/member/raft.db* .
+check "so can one that has a WAL" quietly restore data one.data/member/state.db
 start_over
 check "a state.db is never restored without its WAL" exits_with 1 state.db-wal \
     in_container pawld --data-dir data --restore-from one.data/member/state.db

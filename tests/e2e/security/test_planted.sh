@@ -23,6 +23,7 @@ as() { setpriv --reuid "$1" --regid "$(id -g "$1")" --clear-groups "${@:2}"; } #
 save() { quietly pawlctl snapshot save "$@"; }
 is_file() { prints_exactly "regular file $1 $2" stat -c '%F %U %a' "$3"; } # USER MODE FILE
 is_empty() { prints_exactly '' find "$@" -mindepth 1; }
+has_only_marker() { prints_exactly '' find "$1" -type f ! \( -name unfinished-restore -empty \); }
 
 start_over() {
     rm -rf tmp victim restored
@@ -85,7 +86,8 @@ for plant in 'mkdir -m 777' "ln -s $dir/victim"; do
         start_over
         as nobody sh -c "$plant tmp/d"
         check "$plant: ${command[*]} names the owner" fails_with "$names_owner" "${command[@]}"
-        check "$plant: it writes nothing" is_empty tmp/d/
+        check "$plant: it writes no data" has_only_marker tmp/d/
+        check "$plant: it writes nothing elsewhere" is_empty victim
     done <<'END'
 pawlctl snapshot restore backup --data-dir tmp/d
 pawld --init --data-dir tmp/d
@@ -114,7 +116,7 @@ for input in "$dir/secret" -; do
     check "root's input $input is not restored for the owner of the working directory" \
         fails_with 'use an absolute path' env -C home/moved pawld --restore-from "$input" --data-dir data <secret
 done
-check "that user gets nothing" is_empty home/moved
+check "that user gets no data" has_only_marker home/moved
 check "the advice of the error works" quietly pawld --restore-from secret --data-dir "$dir/home/moved/data"
 install -o nobody backup home
 check "that user's own backup is restored" quietly env -C home pawld --restore-from backup --data-dir data
@@ -125,7 +127,7 @@ exec {holder}> >(exec unshare --mount sh -c ': >mounted && exec cat')
 until_true test -e mounted
 check "a working directory in another mount namespace is rejected" \
     fails quietly env -C "/proc/$!/root$dir/victim" pawld --restore-from "$dir/secret" --data-dir hidden
-check "nothing is written there" is_empty victim
+check "no data is written there" has_only_marker victim
 exec {holder}>&-
 
 # ---- programs -------------------------------------------------------------------

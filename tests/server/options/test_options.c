@@ -381,7 +381,7 @@ TEST(empty_value_counts_as_not_set)
               "--listen-peer-urls=", "--initial-advertise-peer-urls=",
               "--advertise-client-urls=", "--initial-cluster=", "--log-level=",
               "--auth-token=", "--auto-compaction-retention=", "--config-file=",
-              "--restore-from=", "--audit-log=", ),
+              "--audit-log=", ),
         OPTIONS_RUN);
     ck_assert_str_eq(o.data_dir, "default.pawl");
     ck_assert_str_eq(o.advertise_client_urls, "http://127.0.0.1:2379");

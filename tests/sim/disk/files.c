@@ -14,6 +14,7 @@
 
 #include <sqlite3.h>
 
+#include "proto/etcdfile/restoremark.h"
 #include "raft/base.h"
 #include "tests/sim/node/cluster.h"
 #include "tests/sim/system/threads.h"
@@ -54,6 +55,10 @@ static struct disk *disk_of(const char *path, const char **name)
     struct disk *found = NULL;
 
     if (path == NULL || strncmp(path, PREFIX, sizeof(PREFIX) - 1) != 0) {
+        return NULL;
+    }
+    /* This marker is outside the member directory, and is never written. */
+    if (strstr(at, "/" RESTORE_MARK) != NULL) {
         return NULL;
     }
     slash = strchr(at, '/');
@@ -554,8 +559,8 @@ WRAP(int, mkdir, const char *path, mode_t mode)
  */
 static uint64_t free_space_on(const struct disk *d, const char *name)
 {
-    const struct cluster *c = threads_current()->cluster;
     long largest = 0, received = disk_file_size(d, name);
+    const struct cluster *c;
 
     if (!limits_have_space(threads_current(), name)) {
         return SPARE_BYTES - 1;
@@ -563,6 +568,7 @@ static uint64_t free_space_on(const struct disk *d, const char *name)
     if (strcmp(name, "snapshot/incoming.db") != 0) {
         return (uint64_t)4 << 30;
     }
+    c = threads_current()->cluster;
     for (unsigned i = 0; i < c->n_slots; i++) {
         long size =
             disk_file_size(c->processes[i].disk, "snapshot/outgoing.db");
