@@ -126,6 +126,7 @@ check "a session does not survive" exits_with 0 "unknown session" delete_once
 ctl lease revoke "$holder_lease" >/dev/null
 check "the waiter gets the lock" quietly ctl lock-check job "$waiter_token"
 
+member_stop "$dir" one TERM
 cluster_stop "$dir"
 check "state.db of a member" exits_with 0 "may be missing the latest writes" restore one.data/member/state.db
 check "state.db through a pipe" \

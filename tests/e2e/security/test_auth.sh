@@ -206,7 +206,7 @@ for member in a b c; do
 done
 
 # The log of a restored cluster starts again, so its logins have lower indexes.
-member_stop "$dir" a
+member_stop "$dir" a TERM
 quietly pawld --restore-from "$dir/a.data/member/state.db" --name one --data-dir "$dir/copied/one.data"
 check "a restore from state.db keeps the users but no login" prints_exactly 3 \
     sqlite3 -readonly "$dir/copied/one.data/member/state.db" "SELECT max(kind) FROM auth"

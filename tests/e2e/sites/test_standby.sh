@@ -76,8 +76,8 @@ check "an old holder keeps others out" prints_on "held by known/" laptop 'pawlct
 check "its token is rejected" is_rejected "$known app/a"
 check "the guard stays" is_rejected app/a
 check "a token that the replica missed is rejected" is_rejected "$unknown b"
-check "its lock is free, with a higher token" on laptop \
-    "pawlctl lock --try unknown -- sh -c '[ \$PAWL_FENCING_TOKEN -gt ${unknown##* } ]'"
+check "its lock is granted after the pause, with a higher token" on laptop \
+    "pawlctl lock --timeout 100s unknown -- sh -c '[ \$PAWL_FENCING_TOKEN -gt ${unknown##* } ]'"
 check "a break ends the wait" on laptop 'pawlctl lock-break known --reason failover
     pawlctl lock --try known -- pawlctl put --fenced app/a new'
 
