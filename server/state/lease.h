@@ -13,18 +13,11 @@
 #ifndef PAWL_LEASE_H
 #define PAWL_LEASE_H
 
+#include "proto/base/backup.h"
 #include "proto/base/base.h"
 #include "proto/base/status.h"
 
 #define LEASE_TTL_MAX_S INT64_C(9000000000)
-
-/*
- * A recovery that may have lost lock grants creates this lease, and orphans it
- * with all others. No lock is granted while it exists (server/locks/README.md).
- * The id is "recovery" in ASCII, and the TTL is the default one of a lock.
- */
-#define LEASE_RECOVERY_ID INT64_C(0x7265636f76657279)
-#define LEASE_RECOVERY_TTL_S 10
 
 struct leases;
 

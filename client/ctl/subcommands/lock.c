@@ -17,6 +17,7 @@
 #include "client/ctl/base/period.h"
 #include "client/ctl/base/supervisor.h"
 #include "client/ctl/subcommands/subcommands.h"
+#include "proto/base/backup.h"
 #include "proto/base/base.h"
 
 #define LOST_TIMEOUT_MS 500
@@ -56,6 +57,38 @@ static void explain_orphan(FILE *err, struct pawl_bytes name,
             (uint64_t)holder->lease);
 }
 
+/* Prints why no lock is granted, and returns true, if that is so. */
+static bool explain_pause(FILE *err, struct pawl *p)
+{
+    struct pawl_lease_info *lease;
+    bool is_paused = pawl_lease_time_to_live(p, LEASE_RECOVERY_ID, false,
+                                             &lease) == PAWL_OK &&
+                     lease->ttl_s >= 0;
+
+    if (is_paused) {
+        fprintf(err,
+                "The cluster was recovered, and grants no lock for another "
+                "%" PRId64 " s, because an earlier holder may still be "
+                "running\n",
+                lease->ttl_s + 1);
+    }
+    pawl_free(lease);
+    return is_paused;
+}
+
+static void print_holder(const struct notice *n,
+                         const struct pawl_check_result *r)
+{
+    FILE *err = n->ctl->err;
+
+    fprintf(err, "Waiting for lock '%s': held by ", n->name);
+    ctl_print_escaped(err, r->holder);
+    fprintf(err, " (token %" PRId64 "%s", r->holder_token,
+            r->owner.size > 0 ? ", owner " : "");
+    ctl_print_escaped(err, r->owner);
+    fprintf(err, "), %" PRId64 " waiting\n", r->waiters);
+}
+
 static void print_state(const struct notice *n)
 {
     FILE *err = n->ctl->err;
@@ -68,10 +101,10 @@ static void print_state(const struct notice *n)
                 n->name, pawl_error(n->pawl));
         ctl_explain_failure(n->ctl, n->pawl);
     } else if (r->holder_token != 0) {
-        fprintf(err, "Waiting for lock '%s': held by ", n->name);
-        ctl_print_escaped(err, r->holder);
-        fprintf(err, " (token %" PRId64 "), %" PRId64 " waiting\n",
-                r->holder_token, r->waiters);
+        /* During the pause, the oldest key may be that of this waiter. */
+        if (!explain_pause(err, n->pawl)) {
+            print_holder(n, r);
+        }
         if (pawl_lock_inspect(n->pawl, name, 1, &queue) == PAWL_OK &&
             queue->n_keys > 0) {
             explain_orphan(err, name, queue->keys);
@@ -304,9 +337,14 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
     if (st != PAWL_OK) {
         ctl_child_unblock();
         notice_stop(&notice);
-        return st == PAWL_NOT_ACQUIRED && ctl->options.quiet
-                   ? CTL_NOT_ACQUIRED
-                   : ctl_fail(ctl, st);
+        if (st == PAWL_NOT_ACQUIRED && ctl->options.quiet) {
+            return CTL_NOT_ACQUIRED;
+        }
+        code = ctl_fail(ctl, st);
+        if (st == PAWL_NOT_ACQUIRED) {
+            (void)explain_pause(ctl->err, ctl->pawl); /* only a hint */
+        }
+        return code;
     }
     notice_stop(&notice);
     if (command[0] == NULL) {
