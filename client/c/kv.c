@@ -298,6 +298,9 @@ enum pawl_status pawl_delete(struct pawl *p, struct pawl_bytes key,
 
     result_give(NULL, result);
     options_copy(&o, sizeof(o), options);
+    if (range_lacks_all_keys(key, &o)) {
+        return pawl_fail(p, PAWL_INVALID, ALL_KEYS_ERROR);
+    }
     if (!range_init(&range, key, o.end, o.prefix, o.from_key)) {
         return pawl_fail(p, PAWL_INVALID, RANGE_ERROR);
     }

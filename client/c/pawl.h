@@ -428,7 +428,9 @@ struct pawl_delete_options {
     bool from_key;
     bool prev_kv;                   /* return the deleted pairs */
     const struct pawl_fence *fence; /* NULL: not fenced */
-    uint64_t reserved[8];
+    /* Allow an empty key with prefix or from_key, which deletes all keys. */
+    bool all_keys;
+    uint64_t reserved[7];
 };
 
 struct pawl_delete_result {
@@ -443,7 +445,8 @@ struct pawl_delete_result {
  * revision. A missing key is not an error: deleted is 0 then, and the revision
  * does not change. The key is borrowed for the call.
  *
- * PAWL_INVALID  more than one of end, prefix and from_key is set
+ * PAWL_INVALID  more than one of end, prefix and from_key is set; or the key is
+ *               empty, and all_keys is not set
  * PAWL_FENCED   see struct pawl_fence
  */
 PAWL_API enum pawl_status pawl_delete(struct pawl *p, struct pawl_bytes key,

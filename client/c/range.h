@@ -17,4 +17,12 @@ bool range_init(struct range *r, struct pawl_bytes key, struct pawl_bytes end,
                 bool prefix, bool from_key);
 #define RANGE_ERROR "only one of end, prefix and from_key can be given"
 
+/* Returns true if a delete would remove all keys without the option for it. */
+static inline bool range_lacks_all_keys(struct pawl_bytes key,
+                                        const struct pawl_delete_options *o)
+{
+    return key.size == 0 && (o->prefix || o->from_key) && !o->all_keys;
+}
+#define ALL_KEYS_ERROR "the key is empty; to delete all keys, set all_keys"
+
 #endif

@@ -187,6 +187,8 @@ void pawl_txn_delete(struct pawl_txn *t, struct pawl_bytes key,
     options_copy(&o, sizeof(o), options);
     if (o.fence != NULL) {
         t->error = FENCE_ERROR;
+    } else if (range_lacks_all_keys(key, &o)) {
+        t->error = ALL_KEYS_ERROR;
     } else if (keep_range(t, &range, key, o.end, o.prefix, o.from_key)) {
         m = build_delete_request(&range, &o);
         add_op(t, ETCDSERVERPB__REQUEST_OP__REQUEST_REQUEST_DELETE_RANGE,

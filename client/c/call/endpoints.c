@@ -112,6 +112,12 @@ bool endpoints_parse(const char *list, bool tls, struct endpoints *out,
                  : fail(error, "too many endpoints", item);
         out->n += ok;
     }
+    if (!ok && strchr(list, '@') != NULL) {
+        /* A comma may have split the password, so no item can be quoted. */
+        snprintf(error, PAWL_ERROR_BYTES,
+                 "invalid endpoint: expected host:port, without a user or a "
+                 "password");
+    }
     if (!ok) {
         endpoints_release(out);
     }

@@ -166,6 +166,7 @@ TEST(range_options_set_the_range_end, .runs = ARRAY_LENGTH(ranges))
     struct pawl_delete_options d = {
         .prefix = ranges[_i].prefix,
         .from_key = ranges[_i].from_key,
+        .all_keys = ranges[_i].key_size == 0,
     };
     struct pawl_bytes key = pawl_bytes_of(ranges[_i].key, ranges[_i].key_size);
 
@@ -176,6 +177,20 @@ TEST(range_options_set_the_range_end, .runs = ARRAY_LENGTH(ranges))
     ck_assert_int_eq(pawl_delete(p, key, &d, NULL), PAWL_OK);
     ck_assert_uint_eq(one.range_end_size, ranges[_i].end_size);
     ck_assert_mem_eq(one.range_end, ranges[_i].end, ranges[_i].end_size);
+}
+
+TEST(delete_of_all_keys_needs_its_option, .runs = 2)
+{
+    struct pawl_delete_options d = {.prefix = _i == 0, .from_key = _i == 1};
+    struct pawl_txn *t = pawl_txn_new();
+
+    ck_assert_int_eq(pawl_delete(p, pawl_text(""), &d, NULL), PAWL_INVALID);
+    ck_assert_says("all_keys");
+    pawl_txn_delete(t, pawl_text(""), &d);
+    ck_assert_int_eq(pawl_txn_commit(p, t, NULL, NULL), PAWL_INVALID);
+    ck_assert_says("all_keys");
+    ck_assert_uint_eq(fake_calls(&one, FAKE_DELETE), 0);
+    pawl_txn_free(t);
 }
 
 TEST(two_range_options_are_rejected_by_the_library)

@@ -28,6 +28,7 @@ static const struct {
     {"https://h,http://i", {"https://h:2379", "i:2379"}},
     {"unix:///run/x,unixs://x:1,unix:x",
      {"unix:///run/x", "unixs://x:1", "unix:x"}},
+    {"unix:///run/a@b", {"unix:///run/a@b"}},
     {"unix:2379,unix", {"unix:2379", "unix:2379"}}, /* a host of that name */
 };
 
@@ -71,6 +72,8 @@ static const struct {
     {"a b:1", "expected host:port"},
     {"http://", "expected host:port"},
     {"user@host:1", "expected host:port"},
+    {"http://ann:secret@host:1", "without a user"},
+    {"ann:secret,more@host", "without a user"},
     {"a:1/path", "port"},
 };
 
@@ -83,6 +86,7 @@ TEST(wrong_endpoint_list_is_rejected_with_a_reason, .runs = ARRAY_LENGTH(bad))
     ck_assert_uint_eq(e.n, 0);
     ck_assert_msg(strstr(error, bad[_i].says) != NULL, "'%s' says: %s",
                   bad[_i].list, error);
+    ck_assert_ptr_null(strstr(error, "secret"));
 }
 
 TEST(long_wrong_endpoint_does_not_overflow_the_error)
