@@ -66,6 +66,9 @@ func Connect(cfg Config) (*Client, error) {
 	return c, nil
 }
 
+// Format implements [fmt.Formatter], so that printing a client reveals no credentials.
+func (c *Client) Format(f fmt.State, _ rune) { fmt.Fprintf(f, "pawl.Client(%p)", c) }
+
 // configure validates cfg, and sets the credentials and the endpoints.
 func (c *Client) configure(cfg Config) (err error) {
 	if c.timeout < time.Millisecond {
@@ -85,6 +88,10 @@ func (c *Client) configure(cfg Config) (err error) {
 // Close releases the client's locks and registered keys, cancels its views and calls, and
 // closes its connections. It gives up if the cluster confirms no release for [Config.Timeout],
 // in which case the remaining locks expire. The error is always nil.
+//
+// If a function of [Client.WithLock] or [Client.Lead] is running, Close cancels its context, and
+// releases its lock when it has returned. If that takes longer than Config.Timeout, as it does
+// when the function itself calls Close, the lock is left to expire.
 func (c *Client) Close() error {
 	c.leases.mu.Lock() // No lease is added from now on: see keep.
 	c.end(ErrClosed)

@@ -4,11 +4,13 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/url"
 	"os"
 	"path/filepath"
 	"reflect"
+	"strconv"
 	"strings"
 	"time"
 
@@ -44,6 +46,23 @@ type Config struct {
 	Etcd *clientv3.Client
 }
 
+// LogValue implements [slog.LogValuer], so that logging a Config reveals no password.
+func (cfg Config) LogValue() slog.Value {
+	user, _, _ := strings.Cut(cfg.User, ":")
+	return slog.GroupValue(slog.String("endpoints", quoteEndpoints(cfg.Endpoints)), slog.String("user", user))
+}
+
+// Format implements [fmt.Formatter], and prints [Config.LogValue].
+func (cfg Config) Format(f fmt.State, _ rune) { fmt.Fprint(f, cfg.LogValue()) }
+
+// quoteEndpoints hides the whole list if it has a password, which a comma may have split.
+func quoteEndpoints(endpoints []string) string {
+	if list := strings.Join(endpoints, ","); !strings.Contains(list, "@") {
+		return strconv.Quote(list)
+	}
+	return "(a list with a user or a password)"
+}
+
 func variable(name string) string {
 	return cmp.Or(os.Getenv("PAWLCTL_"+name), os.Getenv("ETCDCTL_"+name))
 }
@@ -66,6 +85,9 @@ func isTrue(text string) bool { return text == "1" || strings.EqualFold(text, "t
 func (cfg Config) login() (user, password string, err error) {
 	user = cmp.Or(cfg.User, variable("USER"))
 	password = cmp.Or(cfg.Password, variable("PASSWORD"))
+	if strings.Contains(user+password, "\x00") {
+		return "", "", errors.New("the user and the password must not contain a zero byte")
+	}
 	if user == "" || password != "" {
 		return user, password, nil
 	}
@@ -78,8 +100,7 @@ func (cfg Config) login() (user, password string, err error) {
 
 // endpointURL adds the default scheme and port to an endpoint if they are missing.
 func endpointURL(endpoint string, hasTLS bool) (string, error) {
-	endpoint = strings.TrimSpace(endpoint)
-	text := endpoint
+	text := strings.TrimSpace(endpoint)
 	switch scheme, rest, hasScheme := strings.Cut(text, "://"); {
 	case hasScheme && (scheme == "unix" || scheme == "unixs"):
 		path, err := filepath.Abs(rest) // The program may change its working directory.
@@ -92,7 +113,7 @@ func endpointURL(endpoint string, hasTLS bool) (string, error) {
 	}
 	u, err := url.Parse(strings.TrimSuffix(text, "/"))
 	if err != nil || !isHostURL(u) {
-		return "", fmt.Errorf("invalid endpoint %q: expected [http[s]://]host[:port] or unix[s]://path", endpoint)
+		return "", errors.New("expected [http[s]://]host[:port] or unix[s]://path")
 	}
 	return u.Scheme + "://" + net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), "2379")), nil
 }
@@ -117,7 +138,7 @@ func (cfg Config) endpoints() (endpoints []*endpoint, err error) {
 	}
 	for _, text := range texts {
 		if text, err = endpointURL(text, secure != nil); err != nil {
-			return nil, err
+			return nil, fmt.Errorf("invalid endpoint in %s: %w", quoteEndpoints(texts), err)
 		}
 		endpoints = append(endpoints, newEndpoint(text, secure))
 	}

@@ -1,6 +1,8 @@
 package pawl
 
 import (
+	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -59,5 +61,27 @@ func TestVariables(t *testing.T) {
 	got := []string{c.links.endpoints[0].url, c.links.endpoints[1].url, c.user, c.password}
 	if want := []string{"https://a:2379", "http://b:2379", "name", "pass:word"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestNoTextRevealsAPassword(t *testing.T) {
+	for cfg, isValid := range map[*Config]bool{
+		{User: "ann", Password: "secret"}:                    true,
+		{User: "ann:secret"}:                                 true,
+		{User: "ann", Password: "secret\x00more"}:            false,
+		{User: "ann\x00more", Password: "secret"}:            false,
+		{Endpoints: []string{"http://ann:secret@host/path"}}: false,
+		{Endpoints: []string{"ann:secret", "more@host"}}:     false,
+	} {
+		c, err := Connect(*cfg)
+		var text strings.Builder
+		fmt.Fprintf(&text, "%v %+[1]v %#[1]v %v %+v %#[3]v %v", *cfg, cfg, c, err)
+		slog.New(slog.NewJSONHandler(&text, nil)).Info("", "config", *cfg)
+		if strings.Contains(text.String(), "secret") || (err == nil) != isValid {
+			t.Error(text.String())
+		}
+		if err == nil {
+			c.Close()
+		}
 	}
 }

@@ -3,6 +3,8 @@ package pawl
 import (
 	"context"
 	"errors"
+	"fmt"
+	"slices"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
@@ -147,10 +149,20 @@ func (w *writer) Delete(ctx context.Context, key string) (deleted int64, err err
 	return w.delete(ctx, span{key: []byte(key)})
 }
 
+var errEmptyPrefix = fmt.Errorf("%w: the prefix is empty; to delete all keys, use DeleteAll", ErrNotApplied)
+
 // DeletePrefix deletes the keys that begin with prefix, and returns their
-// number. All keys begin with the empty prefix.
+// number. It rejects the empty prefix.
 func (w *writer) DeletePrefix(ctx context.Context, prefix string) (deleted int64, err error) {
+	if prefix == "" {
+		return 0, errEmptyPrefix
+	}
 	return w.delete(ctx, prefixSpan(prefix))
+}
+
+// DeleteAll deletes every key in the store, and returns their number.
+func (w *writer) DeleteAll(ctx context.Context) (deleted int64, err error) {
+	return w.delete(ctx, prefixSpan(""))
 }
 
 func (w *writer) delete(ctx context.Context, s span) (int64, error) {
@@ -159,7 +171,7 @@ func (w *writer) delete(ctx context.Context, s span) (int64, error) {
 }
 
 // Txn begins a transaction, with the comparisons and operations of clientv3.
-// Its Commit returns the errors of this package.
+// Its Commit returns the errors of this package. It rejects a delete of all keys.
 func (w *writer) Txn(ctx context.Context) clientv3.Txn {
 	return clientv3.NewKVFromKVClient(txnClient{w: w}, nil).Txn(ctx)
 }
@@ -171,12 +183,23 @@ type txnClient struct {
 }
 
 func (t txnClient) Txn(ctx context.Context, in *pb.TxnRequest, _ ...grpc.CallOption) (*pb.TxnResponse, error) {
+	if deletesAll(in) {
+		return nil, errEmptyPrefix
+	}
 	return write[pb.TxnResponse](ctx, t.w, "Txn", in)
+}
+
+// deletesAll reports whether any branch deletes the range that clientv3 uses for the empty prefix.
+func deletesAll(txn *pb.TxnRequest) bool {
+	return slices.ContainsFunc(slices.Concat(txn.GetSuccess(), txn.GetFailure()), func(op *pb.RequestOp) bool {
+		in := op.GetRequestDeleteRange()
+		return string(in.GetKey()) == "\x00" && string(in.GetRangeEnd()) == "\x00" || deletesAll(op.GetRequestTxn())
+	})
 }
 
 // Update replaces the value of a key with the result of f, and returns the new value. If the
 // value passed to f turns out to be stale, f is called again, so it should have no side
-// effects. If f fails, Update writes nothing and returns f's error.
+// effects. If f fails, Update writes nothing and returns f's error. The key keeps its lease.
 func (w *writer) Update(ctx context.Context, key string, f func(old string, exists bool) (string, error)) (string, error) {
 	if err := w.check(); err != nil {
 		return "", err
@@ -204,9 +227,13 @@ func (w *writer) Update(ctx context.Context, key string, f func(old string, exis
 		if err != nil {
 			return "", err
 		}
+		put := clientv3.OpPut(key, value)
+		if old.Lease != 0 {
+			put = clientv3.OpPut(key, value, clientv3.WithIgnoreLease())
+		}
 		out, err := w.Txn(ctx).
 			If(clientv3.Compare(clientv3.ModRevision(key), "=", old.ModRevision)).
-			Then(clientv3.OpPut(key, value)).
+			Then(put).
 			Else(clientv3.OpGet(key)).
 			Commit()
 		switch {
@@ -220,7 +247,7 @@ func (w *writer) Update(ctx context.Context, key string, f func(old string, exis
 			old, isKnown, isContended = first(out.Responses[0].GetResponseRange()), true, true
 		default:
 			if !isContended {
-				c.lastUpdate.Store(&update{KeyValue{Key: key, Value: value, ModRevision: out.Header.GetRevision()}, time.Now()})
+				c.lastUpdate.Store(&update{KeyValue{Key: key, Value: value, ModRevision: out.Header.GetRevision(), Lease: old.Lease}, time.Now()})
 			}
 			return value, nil
 		}

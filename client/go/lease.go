@@ -69,6 +69,7 @@ type lease struct {
 	isRenewing bool          // A renewal is in flight, and the other renewal fields do not change.
 	isTimed    bool          // The lease can expire on the local clock: see startClock.
 	keyState   *keyState     // nil unless the lease belongs to a lock
+	task       signal        // raised when the function that runs under the lock is done, or nil
 }
 
 var (
@@ -149,9 +150,11 @@ func (c *Client) keep(id int64, ttl, sentAt time.Duration, letExpire bool) *leas
 	context.AfterFunc(l.ctx, func() {
 		cause := context.Cause(l.ctx)
 		ls.mu.Lock()
-		wasLostInUse := l.isTimed && errors.Is(cause, ErrLockLost)
+		isTimed, task, validUntil := l.isTimed, l.task, l.validUntil()
 		ls.mu.Unlock()
-		mustExpire := cause == errDisowned || (letExpire && wasLostInUse)
+		isInUse := task != nil && !task.waitFor(c.timeout)
+		wasLostInUse := isTimed && (errors.Is(cause, ErrLockLost) || now() >= validUntil)
+		mustExpire := cause == errDisowned || (letExpire && wasLostInUse) || isInUse
 		if !mustExpire {
 			l.revokeErr = c.revoke(id)
 		}
@@ -207,8 +210,19 @@ func (l *lease) startClock() {
 	l.isTimed = true
 }
 
-// release ends the lease. It returns false if the lease was already lost.
+// startTask postpones the revocation until release is called. It fails if the lease has ended.
+func (l *lease) startTask() error {
+	l.client.leases.mu.Lock()
+	l.task = newSignal()
+	l.client.leases.mu.Unlock()
+	return l.err()
+}
+
+// release ends the lease and its task. It returns false if the lease was already lost.
 func (l *lease) release() bool {
+	l.client.leases.mu.Lock()
+	l.task.raise()
+	l.client.leases.mu.Unlock()
 	if l.err() == nil {
 		l.end(ErrReleased)
 	}

@@ -110,6 +110,9 @@ func (l *Lock) run(ctx context.Context, f func(context.Context, *Lock) error) (e
 			err = errors.Join(loss, err)
 		}
 	}()
+	if err := l.lease.startTask(); err != nil {
+		return err
+	}
 	return f(ctx, l)
 }
 

@@ -314,3 +314,67 @@ func TestUnixSocketIsFoundAfterChdir(t *testing.T) {
 	_, err := c.Get(t.Context(), "k")
 	equal(t, err, nil)
 }
+
+func TestCloseReleasesALockAfterItsFunction(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), connect(t, pawl.Config{Timeout: time.Hour})
+	closed := make(chan error, 1)
+	equal(t, c.Lead(ctx, "closing", "me", func(work context.Context, _ *pawl.Lock) error {
+		must(c.Lock(ctx, "closing-idle", pawl.TTL(time.Hour)))
+		go func() { closed <- c.Close() }()
+		<-work.Done()
+		awaitQueue(t, "closing-idle", 0)
+		_, err := client.TryLock(ctx, "closing")
+		matches(t, err, pawl.ErrNotAcquired)
+		equal(t, len(closed), 0)
+		return nil
+	}, pawl.TTL(time.Hour)), nil)
+	equal(t, <-closed, nil)
+	equal(t, must(client.Holder(ctx, "closing")), nil)
+}
+
+func TestCloseInsideAFunctionLeavesItsLockToExpire(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), connect(t, pawl.Config{Timeout: 2 * time.Second})
+	equal(t, c.WithLock(ctx, "inside", func(context.Context, *pawl.Lock) error {
+		equal(t, c.Close(), nil)
+		equal(t, len(must(client.Queue(ctx, "inside"))), 1)
+		return nil
+	}, pawl.TTL(time.Hour)), nil)
+}
+
+func TestReleaseInsideAFunctionIsImmediate(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), connect(t, pawl.Config{Timeout: time.Hour})
+	equal(t, c.WithLock(ctx, "early", func(_ context.Context, lock *pawl.Lock) error {
+		equal(t, lock.Release(ctx), nil)
+		equal(t, must(client.Holder(ctx, "early")), nil)
+		return nil
+	}, pawl.TTL(time.Hour)), nil)
+}
+
+func TestUpdateKeepsTheLease(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), connect(t, pawl.Config{})
+	must(client.Register(ctx, "ephemeral", "", time.Hour))
+	lease := must(c.Get(ctx, "ephemeral")).Lease
+	for range 2 { // The second Update skips its read.
+		must(c.Update(ctx, "ephemeral", func(old string, _ bool) (string, error) { return old + "x", nil }))
+	}
+	equal(t, must(c.Get(ctx, "ephemeral")).Lease, lease)
+}
+
+func TestOnlyDeleteAllDeletesAllKeys(t *testing.T) {
+	t.Parallel()
+	ctx, c := t.Context(), connect(t, pawl.Config{Endpoints: []string{pawltest.Start(t).Endpoint}})
+	must(c.Put(ctx, "k", ""))
+	_, err := c.DeletePrefix(ctx, "")
+	matches(t, err, pawl.ErrNotApplied)
+	all := clientv3.OpDelete("", clientv3.WithPrefix())
+	for _, txn := range []clientv3.Txn{c.Txn(ctx).Then(all), c.Txn(ctx).Else(clientv3.OpTxn(nil, []clientv3.Op{all}, nil))} {
+		_, err = txn.Commit()
+		matches(t, err, pawl.ErrNotApplied)
+	}
+	must(c.Txn(ctx).Then(clientv3.OpDelete("\x00"), clientv3.OpDelete("z", clientv3.WithFromKey())).Commit())
+	equal(t, must(c.DeleteAll(ctx)), 1)
+}
