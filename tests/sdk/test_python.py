@@ -57,7 +57,12 @@ def test_exception_from_a_signal_handler_leaves_no_lock(cluster):
 
         client = pawl.connect(timeout=15)
         duration = min(work(0) for _ in range(5))
-        signal.signal(signal.SIGALRM, signal.default_int_handler)
+
+        def interrupt(number, frame):
+            if frame.f_code is not pawl.Lock.__enter__.__code__:  # The next test covers that place.
+                raise KeyboardInterrupt
+
+        signal.signal(signal.SIGALRM, interrupt)
         for n in range(1, 200):
             with contextlib.suppress(KeyboardInterrupt):
                 signal.setitimer(signal.ITIMER_REAL, duration * n / 150)
@@ -71,24 +76,47 @@ def test_exception_from_a_signal_handler_leaves_no_lock(cluster):
 
 
 def test_exception_at_the_edge_of_the_block_leaves_no_lock(cluster):
-    """A signal rarely hits these two places, so a trace function raises its exception."""
+    """A signal rarely hits these places, so a trace function raises its exception.
+
+    A lock whose block has not begun looks like one without a variable, and stays until the close.
+    """
     program = """
         import contextlib, gc, sys, time, pawl
 
         def interrupt(frame, event, argument):
             if frame.f_code is method.__code__:
-                raise KeyboardInterrupt
+                if event == edge:
+                    raise KeyboardInterrupt
+                return interrupt
 
         client = pawl.connect(timeout=15)
-        for method in (pawl.Lock.__enter__, pawl.Lock.__exit__):
+        for method, edge in (
+            (pawl.Lock.__init__, "return"),
+            (pawl.aio.Lock._enter_once, "call"),
+            (pawl.Lock.__exit__, "call"),
+            (pawl.Lock.__enter__, "call"),
+        ):
+            other = pawl.connect(timeout=15)
             sys.settrace(interrupt)
-            with contextlib.suppress(KeyboardInterrupt), client.lock("job", ttl=600):
+            with contextlib.suppress(KeyboardInterrupt), other.lock("job", ttl=600):
                 pass
             gc.collect()
+            if method is pawl.Lock.__enter__:
+                other.close()
             while client.holder("job"):
                 time.sleep(0.05)
     """
     run(cluster, program)
+
+
+@pytest.mark.parametrize(
+    "patch",
+    ["", "import gevent.monkey; gevent.monkey.patch_all()", "import eventlet; eventlet.monkey_patch()"],
+    ids=["plain", "gevent", "eventlet"],
+)
+def test_exit_releases_the_lock_of_the_main_thread(cluster, patch):
+    run(cluster, f"{patch}\nimport pawl\npawl.connect(timeout=15).lock('job', ttl=600)")
+    assert cluster.queue("job") == []
 
 
 def test_signal_handler_releases_a_lock_during_another_call(cluster):

@@ -128,3 +128,17 @@ def test_endpoint_may_be_a_unix_socket() -> None:
         server = Server(f"--listen-client-http-urls={endpoint}")
         with server, pawl.connect(endpoint, timeout=30, user="") as client:
             assert client.put("key", "") == 2
+
+
+def test_update_keeps_the_lease(client: pawl.Client, name: str) -> None:
+    with client.register(name, "1"):
+        client.update(name, lambda old: "2")
+    assert client.get(name) is None
+
+
+def test_empty_prefix_deletes_only_with_all_keys(pawl_client: pawl.Client) -> None:
+    pawl_client.put("k", "")
+    for empty in ("", b""):
+        with pytest.raises(ValueError, match="all_keys"):
+            pawl_client.delete_prefix(empty)
+    assert pawl_client.delete_prefix("", all_keys=True) == 1

@@ -1,4 +1,5 @@
 import asyncio
+import gc
 import signal
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
@@ -49,6 +50,8 @@ def test_listener_may_close_its_client(server: Server, client: pawl.Client, name
     lock = other.lock(name, ttl=600)
     other.register(name, "", ttl=600).on_change(close)
     client.put(name, "taken")
+    assert lock.wait_lost(60)
+    lock.release()
     assert closed.wait(60)
     assert not lock.is_held and not client.holder(name)
 
@@ -256,3 +259,90 @@ def test_cancellation_at_any_step_leaves_nothing(server: Server, name: str) -> N
 
     held = asyncio.Event()
     asyncio.run(main())
+
+
+def test_lock_without_a_variable_is_held_until_the_close(
+    server: Server, client: pawl.Client, name: str
+) -> None:
+    with server.connect(timeout=600) as other:
+        token = other.try_lock(name, ttl=600).token
+        gc.collect()
+        other.put(name, "A release would have been sent before this write.")
+        assert [key.token for key in client.queue(name)] == [token]
+        with ThreadPoolExecutor() as pool:
+            pool.submit(other.lock, name + "/of-an-ended-thread", ttl=600).result()
+    assert queue_length(client, name) == 0
+
+
+@pytest.mark.parametrize("style", ["lead", "release", "handed over"])
+def test_close_releases_a_lock_after_its_thread_has(
+    server: Server, client: pawl.Client, name: str, style: str
+) -> None:
+    other = server.connect(timeout=600)
+
+    def work(lock: pawl.Lock) -> None:
+        closing.append(pool.submit(other.close))
+        assert lock.wait_lost(60)
+        with pytest.raises(pawl.NotAcquired):
+            client.try_lock(name)
+        assert not closing[0].done()
+
+    closing: list[Future[None]] = []
+    with ThreadPoolExecutor(1) as pool:
+        if style == "lead":
+            with pytest.raises(pawl.NotApplied, match="closed"):
+                other.lead(name, "me", work, ttl=600)
+        elif style == "release":
+            work(lock := other.lock(name, ttl=600))
+            lock.release()
+        else:
+            lock = pool.submit(other.lock, name, ttl=600).result()
+            with pytest.raises(pawl.LockLost), lock:
+                work(lock)
+    assert not client.holder(name)
+
+
+def test_close_leaves_the_lock_of_a_slow_thread_to_expire(
+    server: Server, client: pawl.Client, name: str
+) -> None:
+    other = server.connect(timeout=2)
+    with pytest.raises(pawl.LockLost), other.lock(name, ttl=600), ThreadPoolExecutor() as pool:
+        pool.submit(other.close).result()
+    assert client.holder(name)
+
+
+def test_block_may_close_its_client(server: Server, client: pawl.Client, name: str) -> None:
+    with server.connect(timeout=600) as other, pytest.raises(pawl.LockLost, match="closed"):  # noqa: SIM117
+        with other.lock(name, ttl=600) as lock:
+            other.close()
+            wait_until(lambda: not lock.is_held)
+            with pytest.raises(pawl.NotAcquired):
+                client.try_lock(name)
+    assert not client.holder(name)
+
+
+@pytest.mark.parametrize("is_inside", [False, True])
+def test_asyncio_close_releases_a_lock_after_its_block(
+    server: Server, client: pawl.Client, name: str, is_inside: bool
+) -> None:
+    async def work(other: pawl.aio.Client, working: asyncio.Event) -> None:
+        async with other.lock(name, ttl=600):
+            try:
+                if is_inside:
+                    await other.close()
+                working.set()
+                await asyncio.sleep(600)
+            finally:
+                with pytest.raises(pawl.NotAcquired):
+                    await asyncio.to_thread(client.try_lock, name)
+
+    async def main() -> None:
+        async with pawl.aio.connect(server.endpoint, timeout=600) as other:
+            await other.lock(name + "/own", ttl=600)
+            await asyncio.ensure_future(other.lock(name + "/of-an-ended-task", ttl=600))
+            task = asyncio.create_task(work(other, working := asyncio.Event()))
+            await working.wait()
+        assert isinstance(task.exception(), pawl.LockLost)
+
+    asyncio.run(main())
+    assert queue_length(client, name) == 0

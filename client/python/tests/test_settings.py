@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+import pawl
 from pawl._settings import Settings, resolve
 
 
@@ -88,3 +89,25 @@ def test_tls_file_is_read_again_after_a_change_of_directory(
     assert trusted() == old
     os.replace("ca.crt", "../old/ca.crt")
     assert trusted() != old
+
+
+@pytest.mark.parametrize(
+    ("endpoints", "user", "password"),
+    [
+        ("http://ann:secret@db", None, None),
+        ("http://ann:secret,more@db", None, None),
+        ("db", "ann:secret", ""),
+        ("db", "ann", "secret\0more"),
+        ("db", "ann\0more", "secret"),
+    ],
+)
+def test_misplaced_credentials_are_rejected_and_not_quoted(
+    endpoints: str, user: str | None, password: str | None
+) -> None:
+    with pytest.raises(ValueError, match="password") as error:
+        pawl.connect(endpoints, user=user, password=password)
+    assert "secret" not in str(error.value)
+
+
+def test_socket_path_may_have_an_at_sign() -> None:
+    pawl.connect("unix:///run/pawl@1/socket").close()

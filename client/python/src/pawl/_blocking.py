@@ -99,15 +99,16 @@ class Writer:
         """
         return self._run(self._core.delete(key))
 
-    def delete_prefix(self, prefix: Data) -> int:
+    def delete_prefix(self, prefix: Data, *, all_keys: bool = False) -> int:
         """Delete all keys that begin with `prefix`, and return their number.
 
         Raises:
+            ValueError: `prefix` is empty, and `all_keys` is not set to allow that.
             NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
             ResultLost: The write was applied, but its response is lost.
         """
-        return self._run(self._core.delete_prefix(prefix))
+        return self._run(self._core.delete_prefix(prefix, all_keys=all_keys))
 
     def txn(
         self,
@@ -130,7 +131,7 @@ class Writer:
         """Replace the value of `key` by `function(old)` atomically, and return the new value.
 
         `old` is None if the key does not exist. The function is called again whenever another
-        client has changed the key meanwhile.
+        client has changed the key meanwhile. The key keeps its lease.
 
         Raises:
             NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
@@ -221,7 +222,9 @@ class Client(Writer):
         core = self._core.lock(
             name, ttl=ttl, timeout=timeout, delay=delay, shared=shared, permits=permits, owner=owner
         )
-        return Lock(core, self._thread)
+        lock = Lock(core, self._thread)
+        core._is_kept = True  # This comes last, because a signal handler may run in any call.
+        return lock
 
     def try_lock(
         self,
@@ -369,9 +372,12 @@ class Client(Writer):
     def close(self) -> None:
         """Release all locks, close all views and registrations, and close the connections.
 
-        This also happens when Python exits.
+        This also happens when Python exits. A lock that another thread has acquired, or whose block
+        is running, passes on only when that thread releases it or ends. This waits up to the
+        timeout for that, and then leaves the lock to expire. If it is called inside a lock's block,
+        the client closes in the background.
         """
-        self._thread.close()
+        self._thread.close(waits=not self._core._prepare_close(threading.current_thread()))
 
     def __enter__(self) -> "Client":
         return self
@@ -416,7 +422,8 @@ class Lock(Writer):
     """A lock, as returned by `Client.lock()`. Its writes are applied only while it is held.
 
     Leaving a `with` block releases the lock. If the lock was lost before the end of the block, the
-    block raises `LockLost`. A lock is also released when it is garbage collected.
+    block raises `LockLost`. Without a block, the lock is held until `release()`, or until the
+    client is closed.
 
     Raises:
         LockLost: The lock was lost before the end of the block.
@@ -435,7 +442,8 @@ class Lock(Writer):
 
     def __init__(self, core: aio.Lock, thread: LoopThread) -> None:
         self._core, self._thread = core, thread
-        # A signal handler may raise an exception just before `with` begins, or while it exits.
+        core._worker = threading.current_thread()
+        # A signal handler may raise before the caller has the lock, or while `with` exits.
         core._owner = weakref.ref(self, lambda _: thread.post(core._release_orphan))
         try:
             thread.run(core._acquire(), is_wait=True)
@@ -476,10 +484,13 @@ class Lock(Writer):
 
         If no member responds, a warning is logged, and the lock expires after its TTL.
         """
+        self._core._worker = None  # A client that is closing takes no calls, but polls for this.
         self._thread.finish(self._core.release)
 
     def __enter__(self) -> "Lock":
+        self._core._is_kept = False
         self._core._enter_once()
+        self._core._worker = threading.current_thread()
         if not self.is_held:
             self.release()
             raise self.loss or Fenced(f"lock {self.name!r} was released")

@@ -13,7 +13,7 @@ import random
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import _errors as errors
 from ._base import Process, log, now, time_limit
@@ -23,6 +23,9 @@ from ._members import Members
 from ._settings import Settings
 from ._types import Json, T
 from ._watches import Watches
+
+if TYPE_CHECKING:
+    from ._lock import Lock
 
 Listener = Callable[[bool], object]
 
@@ -140,6 +143,7 @@ class Connection:
         self.idle_timeout = max(self.timeout, 0.3)  # In seconds. A stream idle for this long fails.
         self.end: errors.NotApplied | None = None  # Why the client has terminated, if it has.
         self.on_end: set[Callable[[], object]] = set()
+        self.locks: set[Lock] = set()  # Those that are requested, and not yet released.
         self.process = Process()
         self._settings = settings
         self._served_at = self._warned_at = -math.inf
@@ -324,13 +328,22 @@ class Connection:
         self.end = self.end or reason
         for notify in list(self.on_end):
             notify()
+        self._release_idle_locks()
+
+    def _release_idle_locks(self) -> None:
+        for lock in list(self.locks):
+            lock._release_if_idle()
 
     async def close(self) -> None:
-        """Wait for revocations as long as members respond, then close all tasks and channels."""
+        """Wait for the work under locks and for revocations, then close all tasks and channels."""
         if self.process.is_forked:
             return
         session, self._session = self._session, None
+        deadline = now() + self.timeout
         try:
+            while self.locks and now() < deadline:
+                await asyncio.sleep(0.01)  # An event loop has to poll for the end of a thread.
+                self._release_idle_locks()
             while self._revocations:
                 await asyncio.wait(self._revocations, timeout=self.timeout)
                 if now() > self._served_at + self.timeout / 2:
@@ -338,6 +351,8 @@ class Connection:
             if session:  # No other client is waiting for the session's lease, so wait only briefly.
                 await asyncio.wait([self.revoke(session.lease)], timeout=self.timeout / 5)
         finally:
+            while self.locks:
+                self.locks.pop()._lease = None  # It is still in use, and is left to expire.
             tasks = self._tasks - {asyncio.current_task()}  # A listener may close its client.
             for task in tasks:
                 task.cancel()

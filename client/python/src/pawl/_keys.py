@@ -47,14 +47,17 @@ class Writer:
         """
         return int((await self._write("kv/deleterange", {"key": encode(key)})).get("deleted", 0))
 
-    async def delete_prefix(self, prefix: Data) -> int:
+    async def delete_prefix(self, prefix: Data, *, all_keys: bool = False) -> int:
         """Delete all keys that begin with `prefix`, and return their number.
 
         Raises:
+            ValueError: `prefix` is empty, and `all_keys` is not set to allow that.
             NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
             ResultLost: The write was applied, but its response is lost.
         """
+        if not types.to_bytes(prefix) and not all_keys:
+            raise ValueError("the prefix is empty; to delete all keys, pass all_keys=True")
         response = await self._write("kv/deleterange", types.prefix_range(prefix))
         return int(response.get("deleted", 0))
 
@@ -86,7 +89,7 @@ class Writer:
         """Replace the value of `key` by `function(old)` atomically, and return the new value.
 
         `old` is None if the key does not exist. The function is called again whenever another
-        client has changed the key meanwhile.
+        client has changed the key meanwhile. The key keeps its lease.
 
         Raises:
             NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
@@ -106,7 +109,9 @@ class Writer:
         """Put `new` if the key still equals `old`. Otherwise, return its current state."""
         unchanged = Compare(key, "mod_revision", "==", old.mod_revision if old else 0)
         try:
-            result = await self.txn([unchanged], [Put(key, new)], [Get(key)])
+            result = await self.txn(
+                [unchanged], [(types.PutValue if old else Put)(key, new)], [Get(key)]
+            )
         except ResultLost as lost:
             if lost.succeeded:
                 return True, None

@@ -7,6 +7,7 @@ import os
 import random
 import socket
 import sys
+import threading
 from collections.abc import Generator
 from contextlib import suppress
 from typing import Any
@@ -76,6 +77,9 @@ class Lock(Writer):
         self._lease: Lease | None = None
         self._changed = asyncio.Event()
         self._owner: object = None  # A weak reference to the blocking lock, until the release.
+        self._is_kept = False  # It outlives the blocking lock, because no block has entered it.
+        # Who works under the lock, until the release: who has acquired it, or entered its block.
+        self._worker: asyncio.Task[Any] | threading.Thread | None = None
         self._revocation: asyncio.Task[None] | None = None
         # The first item records how the lock ended: a LockLost for a loss, or None for a release.
         # This is a list because any thread may detect the end, and append() is atomic.
@@ -148,7 +152,7 @@ class Lock(Writer):
         if not self.is_held:
             await self.release()
             raise self.loss or Fenced(f"lock {self.name!r} was released")
-        self._inside = asyncio.current_task()
+        self._inside = self._worker = asyncio.current_task()
         if sys.version_info >= (3, 11) and self._inside:
             self._earlier_cancels = self._inside.cancelling()
         return self
@@ -185,7 +189,8 @@ class Lock(Writer):
                 f"this request for lock {self.name!r} was already awaited; call lock() again"
             )
         self._loop = asyncio.get_running_loop()
-        self._connection.on_end.add(self._start_release)
+        self._worker = self._worker or asyncio.current_task()
+        self._connection.locks.add(self)
         deadline = now() + (math.inf if self._timeout is None else self._timeout)
         try:
             while not self.token:
@@ -260,7 +265,8 @@ class Lock(Writer):
         lease, self._lease = self._lease, None
         if not lease:
             return
-        if self._delay and self.loss not in (None, self._closed):
+        is_release = not self.loss or (self.loss is self._closed and lease.time_left() > 0)
+        if self._delay and not is_release:
             # The lock-delay exists for this case, so the lease must be left to expire.
             self._connection.leases.forget(lease)
         else:
@@ -272,10 +278,23 @@ class Lock(Writer):
         self._owner = None
         self._changed.set()
         self._end_hold()
-        self._connection.on_end.discard(self._start_release)
+        self._connection.locks.discard(self)
         self._drop_lease()
 
+    def _release_if_idle(self) -> None:
+        """End the hold, but keep the lease while a task or a thread may work under the lock."""
+        worker = self._worker
+        is_running = worker and (
+            not worker.done() if isinstance(worker, asyncio.Future) else worker.is_alive()
+        )
+        if is_running and self.token and self._lease and not self._lease.end:
+            self._end_hold()
+        else:
+            self._start_release()
+
     def _release_orphan(self) -> None:
+        if self._is_kept and self.is_held:
+            return
         if self.is_held:
             log.warning("lock %r was garbage-collected while still held; releasing it", self.name)
         self._start_release()

@@ -25,7 +25,7 @@ class Settings:
     endpoints: list[str]  # http://HOST:PORT, https://HOST:PORT or unix://PATH
     timeout: float
     tls: ssl.SSLContext | None
-    user: str
+    user: str = field(repr=False)  # It may be "name:password".
     password: str = field(repr=False)
 
 
@@ -51,16 +51,22 @@ def resolve(
         user, password = user.split(":", 1)
     password = _option(password, "PASSWORD")
     if user and not password:
+        name = user.partition(":")[0]
         raise ValueError(
-            f"no password was given for user {user!r}: pass password, or set PAWLCTL_PASSWORD"
+            f"no password was given for user {name!r}: pass password, or set PAWLCTL_PASSWORD"
         )
+    if "\0" in user + password:
+        raise ValueError("the user and the password must not contain a zero byte")
 
     skips_verify = _is_true("INSECURE_SKIP_TLS_VERIFY", "false")
     wants_tls = bool(ca or cert or skips_verify) or not _is_true("INSECURE_TRANSPORT", "true")
     if endpoints is None:
         _check_endpoint_variables()
         endpoints = _option(None, "ENDPOINTS") or "127.0.0.1:2379"
-    items = endpoints.split(",") if isinstance(endpoints, str) else endpoints
+    items = endpoints.split(",") if isinstance(endpoints, str) else list(endpoints)
+    if any("@" in item and not item.strip().startswith("unix:") for item in items):
+        # The error for a malformed endpoint would quote the password.
+        raise ValueError("an endpoint must not contain a user or a password")
     urls = [_parse_endpoint(item.strip(), wants_tls) for item in items]
     if not urls:
         raise ValueError("the list of endpoints is empty")

@@ -192,12 +192,12 @@ class LoopThread:
         if self.post(start):
             self._wait(done)
 
-    def close(self) -> None:
+    def close(self, *, waits: bool = True) -> None:
         self._is_closed = True
         if self._loop and not self.process.is_forked:  # A forked child does not have the thread.
             with suppress(RuntimeError):  # The loop is closed.
                 self._loop.call_soon_threadsafe(self._closing.set)
-            if not self._wait(self._loop.running):
+            if not waits or not self._wait(self._loop.running):
                 return
             self._loop.running.release()
         self._finalizer.cancel()

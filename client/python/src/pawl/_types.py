@@ -208,6 +208,10 @@ class Put:
     value: Data
 
 
+class PutValue(Put):
+    """A put that keeps the lease of an existing key."""
+
+
 @dataclass(frozen=True, slots=True)
 class Delete:
     """A delete in a transaction. Its result is the number of deleted keys."""
@@ -264,7 +268,8 @@ def encode_operation(operation: Operation) -> Json:
         case Get(key):
             return {"request_range": {"key": encode(key)}}
         case Put(key, value):
-            return {"request_put": {"key": encode(key), "value": encode(value)}}
+            put = {"key": encode(key), "value": encode(value)}
+            return {"request_put": {**put, "ignore_lease": isinstance(operation, PutValue)}}
         case Delete(key):
             return {"request_delete_range": {"key": encode(key)}}
     raise TypeError(f"an operation must be Get, Put or Delete, not {type(operation).__name__}")

@@ -240,15 +240,32 @@ class Client(_keys.Writer):
         return View(self._connection, prefix)
 
     async def close(self) -> None:
-        """Release all locks, close all views and registrations, and close the connections."""
+        """Release all locks, close all views and registrations, and close the connections.
+
+        A lock that another task has acquired, or whose block is running, passes on only when that
+        task releases it or ends. This waits up to the timeout for that, and then leaves the lock to
+        expire. If it is called inside a lock's block, the client closes in the background.
+        """
+        is_in_block = self._prepare_close(asyncio.current_task())
         self._connection.stop(NotApplied("the client is closed"))
-        await self._connection.close()
+        if is_in_block:
+            self._connection.spawn(self._connection.close())
+        else:
+            await self._connection.close()
 
     async def __aenter__(self) -> "Client":
         return self
 
     async def __aexit__(self, *exception: object) -> None:
         await self.close()
+
+    def _prepare_close(self, caller: object) -> bool:
+        """End the caller's work under locks without a block. Return whether it is in a block."""
+        own = [lock for lock in list(self._connection.locks) if lock._worker is caller]
+        for lock in own:
+            if not lock._was_entered:
+                lock._worker = None
+        return any(lock._was_entered for lock in own)
 
     def _candidate(self, name: Data, value: Data, ttl: float, delay: float) -> Lock:
         mode = {"campaign": True, "value": encode(value)}
