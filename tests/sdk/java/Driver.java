@@ -90,6 +90,11 @@ public final class Driver {
         }
       }
       driver.isClosing = true;
+      for (Acquirer acquirer : driver.acquirers) {
+        if (acquirer != null) {
+          acquirer.thread.shutdown(); // The client waits for a live thread that holds a lock.
+        }
+      }
     }
   }
 

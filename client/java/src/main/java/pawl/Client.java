@@ -240,17 +240,29 @@ public final class Client extends KeyWriter implements AutoCloseable {
    * Releases all locks, cancels all pending lock requests, and closes all registrations and views.
    * If no member responds, this method returns after the timeout, and the locks expire. Later calls
    * throw {@link NotAppliedException}.
+   *
+   * <p>A lock that another live thread has acquired, and a leadership, are no longer held at once,
+   * but pass on only when their task has ended. This method waits up to the timeout for that, and
+   * then leaves them to expire. If a leader task calls it, the client closes in the background.
    */
   @Override
   public void close() {
+    isClosed = true;
+    locks.forEach(Lock::giveUp);
+    if (locks.stream().anyMatch(Lock::isCalledByLeaderTask)
+        && Background.tryStart(Background.daemon("pawl-close", this::close))) {
+      return;
+    }
+    if (!transport.ended.isDone() && locks.stream().anyMatch(Lock::hasRunningTask)) {
+      // The task may be waiting for a change, or for another lock.
+      watches.failAll(closedError());
+      leases.byId.values().forEach(lease -> lease.onChange.run());
+      Deadline end = Deadline.in(transport.timeout);
+      locks.forEach(lock -> lock.awaitTask(end));
+    }
     // A second caller must wait too, or the program could exit before the locks are released.
     closeLock.lock();
     try {
-      if (isClosed) {
-        return;
-      }
-      isClosed = true;
-      locks.forEach(Lock::giveUp);
       Set<Lease> all = new HashSet<>(leases.byId.values());
       locks.forEach(lock -> all.add(lock.lease)); // A lost lock may still have its lease.
       revoke(new ConcurrentLinkedQueue<>(all));

@@ -4,9 +4,7 @@ import java.time.Duration;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.ReentrantLock;
 
-/**
- * A point in time on {@link System#nanoTime()}, which keeps running while the process is stopped.
- */
+/** A point in time on {@link Clock#SYSTEM}. */
 record Deadline(long nanoTime) {
   /** About 146 years. A longer time would overflow. */
   private static final long MAX_NANOS = Long.MAX_VALUE / 2;
@@ -16,7 +14,7 @@ record Deadline(long nanoTime) {
   }
 
   static Deadline now() {
-    return new Deadline(System.nanoTime());
+    return new Deadline(Clock.SYSTEM.nanos());
   }
 
   Deadline plus(Duration time) {
@@ -43,7 +41,7 @@ record Deadline(long nanoTime) {
   }
 
   long nanosLeft() {
-    return nanoTime - System.nanoTime();
+    return nanoTime - Clock.SYSTEM.nanos();
   }
 
   /** Returns the age of a point in the past. */

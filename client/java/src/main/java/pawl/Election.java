@@ -25,6 +25,7 @@ final class Election {
     FutureTask<Void> run =
         new FutureTask<>(
             () -> {
+              lock.worker = Thread.currentThread();
               try {
                 task.run(lock);
                 return null;

@@ -51,6 +51,15 @@ final class Json {
         .with("range_end", start.prefixEnd());
   }
 
+  /** Does the same, but rejects the empty prefix, which is usually a missing setting. */
+  static Json prefixToDelete(CharSequence prefix) {
+    if (Bytes.of(prefix).isEmpty()) {
+      throw new IllegalArgumentException(
+          "the prefix is empty; to delete all keys, use deleteAll()");
+    }
+    return prefix(prefix);
+  }
+
   /** Returns the field that selects one key. */
   static Json key(CharSequence key) {
     return new Json().with("key", Bytes.of(key));

@@ -31,9 +31,18 @@ public abstract sealed class KeyWriter permits Client, Lock {
     return write("deleterange", Json.key(key)).number("deleted") > 0;
   }
 
-  /** Deletes all keys with a prefix, and returns their number. */
+  /**
+   * Deletes all keys with a prefix, and returns their number.
+   *
+   * @throws IllegalArgumentException if the prefix is empty
+   */
   public final long deletePrefix(CharSequence prefix) {
-    return write("deleterange", Json.prefix(prefix)).number("deleted");
+    return write("deleterange", Json.prefixToDelete(prefix)).number("deleted");
+  }
+
+  /** Deletes every key in the store, and returns their number. */
+  public final long deleteAll() {
+    return write("deleterange", Json.prefix("")).number("deleted");
   }
 
   /**
@@ -58,7 +67,8 @@ public abstract sealed class KeyWriter permits Client, Lock {
   /**
    * Replaces the text of a key by the result of a function, atomically, and returns the new text.
    * The function gets the old text, or nothing if the key does not exist. It is called again
-   * whenever another client has changed the key meanwhile, so it should have no side effects.
+   * whenever another client has changed the key meanwhile, so it should have no side effects. The
+   * key keeps its lease.
    */
   public final String update(CharSequence key, Function<Optional<String>, String> function) {
     return updateBytes(key, old -> Bytes.of(function.apply(old.map(Bytes::toString)))).toString();
@@ -71,9 +81,10 @@ public abstract sealed class KeyWriter permits Client, Lock {
       Bytes value = function.apply(old.map(KeyValue::value));
       Compare unchanged =
           Compare.modRevision(key, Compare.Is.EQUAL, old.map(KeyValue::modRevision).orElse(0L));
+      Json put = Json.key(key).with("value", value).with("ignore_lease", old.isPresent());
       try {
         TxnResult result =
-            txn(List.of(unchanged), List.of(Op.put(key, value)), List.of(Op.get(key)));
+            txn(List.of(unchanged), List.of(new Op("request_put", put)), List.of(Op.get(key)));
         if (result.succeeded()) {
           return value;
         }

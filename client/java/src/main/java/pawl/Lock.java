@@ -1,8 +1,10 @@
 package pawl;
 
+import java.time.Duration;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Stream;
 
 /**
  * One grant of a lock, or one leadership. It is renewed in the background until it is released or
@@ -16,12 +18,16 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   private static final String BREAK_PREFIX = "pawl-lock: ";
   private static final String RELEASED = "it was released";
   private static final String DELETED = "the lock key was deleted";
+  private static final Duration TASK_POLL_INTERVAL = Duration.ofMillis(10);
 
   /** Completes with the reason when the lock ends. It never runs a callback of the program. */
   final CompletableFuture<String> ended = new CompletableFuture<>();
 
   final Lease lease;
   final LockOptions options;
+
+  /** The thread that works under the lock: the one that acquired it, or that of the leader task. */
+  volatile Thread worker = Thread.currentThread();
 
   /** Completes with the details of a loss, or with null after a release. */
   private final CompletableFuture<String> notification = new CompletableFuture<>();
@@ -156,6 +162,31 @@ public final class Lock extends KeyWriter implements AutoCloseable {
     if (!options.delay().isZero() && isLost) {
       lease.needsRevoke = false; // The delay protects the next holder from late requests.
     }
+  }
+
+  boolean isCalledByLeaderTask() {
+    return isLeader && worker == Thread.currentThread();
+  }
+
+  /** Waits until the work under the lock has ended. At the deadline, it lets the lease expire. */
+  void awaitTask(Deadline end) {
+    while (hasRunningTask()) {
+      if (end.hasPassed()) {
+        lease.needsRevoke = false;
+        return;
+      }
+      Background.uninterruptibly(Deadline.in(TASK_POLL_INTERVAL)::sleep);
+    }
+  }
+
+  /** A thread that is in {@link System#exit} waits for the shutdown hooks, and works no more. */
+  boolean hasRunningTask() {
+    return client.locks.contains(this)
+        && lease.mayBeQueued()
+        && (isLeader || worker != Thread.currentThread())
+        && worker.isAlive()
+        && Stream.of(worker.getStackTrace())
+            .noneMatch(frame -> frame.getClassName().equals("java.lang.Shutdown"));
   }
 
   void lose(String reason) {

@@ -28,8 +28,8 @@ public final class Op {
     return new Op("request_delete_range", Json.key(key));
   }
 
-  /** Deletes all keys with a prefix. */
+  /** Deletes all keys with a prefix, which must not be empty. */
   public static Op deletePrefix(CharSequence prefix) {
-    return new Op("request_delete_range", Json.prefix(prefix));
+    return new Op("request_delete_range", Json.prefixToDelete(prefix));
   }
 }

@@ -124,6 +124,9 @@ public final class Pawl {
       Tls tls = tls();
       boolean useTls = tls != null || !flag("INSECURE_TRANSPORT", true);
       String list = Objects.requireNonNullElse(option("ENDPOINTS"), "127.0.0.1:2379");
+      if (list.contains("@")) { // The error for a malformed endpoint would quote the password.
+        throw new IllegalArgumentException("an endpoint must not contain a user or a password");
+      }
       List<Endpoint> endpoints =
           Arrays.stream(list.split(",", -1)).map(url -> new Endpoint(url.strip(), useTls)).toList();
       if (tls == null && endpoints.stream().anyMatch(endpoint -> endpoint.usesTls)) {
@@ -213,6 +216,10 @@ public final class Pawl {
       String[] parts = password == null ? user.split(":", 2) : new String[] {user, password};
       if (parts.length < 2) {
         throw new IllegalArgumentException("no password was given for user \"" + user + "\"");
+      }
+      if ((parts[0] + parts[1]).contains("\0")) {
+        throw new IllegalArgumentException(
+            "the user and the password must not contain a zero byte");
       }
       return new Json().with("name", parts[0]).with("password", parts[1]);
     }

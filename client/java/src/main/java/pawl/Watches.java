@@ -150,7 +150,7 @@ final class Watches {
     watch.fail(error);
   }
 
-  private synchronized void failAll(PawlException error) {
+  synchronized void failAll(PawlException error) {
     List.copyOf(byId.values()).forEach(watch -> fail(watch, error));
     notifyAll();
   }

@@ -143,4 +143,17 @@ class ConnectTest {
     builder.directory(directory.toFile()).redirectError(ProcessBuilder.Redirect.DISCARD);
     assertEquals(0, builder.start().waitFor(), arguments);
   }
+
+  @Test
+  void rejectsMisplacedCredentialsWithoutQuotingThem() {
+    for (Pawl.Builder wrong :
+        List.of(
+            Pawl.builder().endpoints("http://ann:secret@db"),
+            Pawl.builder().endpoints("http://ann:secret,more@db"),
+            Pawl.builder().user("ann").password("secret\0more"),
+            Pawl.builder().user("ann\0more:secret"))) {
+      String text = assertThrows(IllegalArgumentException.class, wrong::connect).getMessage();
+      assertFalse(text.contains("secret"), text);
+    }
+  }
 }

@@ -28,7 +28,9 @@ class KeysTest {
     assertEquals(binary, client.getPrefix(Bytes.of(new byte[] {-1})).get(0).value());
     assertTrue(client.delete("grüße"));
     assertFalse(client.delete("grüße"));
-    assertEquals(1, client.deletePrefix(""));
+    assertThrows(IllegalArgumentException.class, () -> client.deletePrefix(""));
+    assertThrows(IllegalArgumentException.class, () -> Op.deletePrefix(Bytes.of("")));
+    assertEquals(1, client.deleteAll());
     assertEquals(Optional.empty(), client.get(binary));
   }
 
@@ -128,5 +130,13 @@ class KeysTest {
   void requestThatIsTooLargeIsNotApplied(Client client) {
     assertThrows(NotAppliedException.class, () -> client.put("k", "v".repeat(8 << 20)));
     assertEquals(Optional.empty(), client.get("k"));
+  }
+
+  @Test
+  void updateKeepsTheLease(Client client) {
+    client.register("k", "1");
+    long lease = client.get("k").orElseThrow().lease();
+    client.update("k", old -> "2");
+    assertEquals(lease, client.get("k").orElseThrow().lease());
   }
 }
