@@ -460,40 +460,40 @@ async function testLogins(openPage) {
     await shows(behind, 'typed');
     await behind.close();
   });
-  await test('a page that was loaded from a member without a quorum logs in on another one', async () => {
-    const fresh = await openPage();
-    await fresh.route(`http://${addresses[0]}/v3/auth/authenticate`, () => {}); // the login times out
-    await fresh.goto(urlOf('keys/app/config'));
-    await signIn(fresh, 'app', 'app');
-    await shows(fresh, 'typed');
-    await fresh.close();
-  });
-  await test('a tab logs in again on another member if its own has failed', async () => {
-    await setHidden(page, true);
+  await test('without TLS, a tab whose member has failed names the other members, and resumes with its own', async () => {
     killMember('n1');
-    ctl('--user root:new user passwd app', 'changed\nchanged\n');
+    await page.waitForSelector(`.problem:has-text("http://${addresses[1]}/ui/")`);
+    await goTo(page, '#/cluster');
+    await page.waitForSelector('.verdict:has-text("This member is unreachable")');
     ctl('--user root:new put app/config later');
-    await setHidden(page, false);
-    await signIn(page, 'app', 'changed');
+    forMembers('member_restart', ['n1']);
+    await goTo(page, '#/keys/app/config');
     await shows(page, 'later');
   });
   await page.close();
-  await test('a login does not send the password to another program at an advertised URL', async () => {
-    const methods = new Set(), fresh = await openPage();
-    const other = await listen(http.createServer((request, response) => {
-      methods.add(request.method);
-      response.writeHead(404).end();
+  await test('another program at an advertised URL gets neither the password nor the token', async () => {
+    const received = [], fresh = await openPage();
+    const other = await listen(http.createServer((request, response) => { // it allows all origins, as etcd does
+      if (request.method === 'POST' && (request.headers.authorization || request.url.endsWith('/authenticate'))) {
+        received.push(request.url);
+      }
+      response.writeHead(request.method === 'OPTIONS' ? 200 : 404,
+        {'Access-Control-Allow-Origin': '*', 'Access-Control-Allow-Headers': 'content-type, authorization'}).end();
     }));
+    killMember('n1');
     startWith('n1', `--advertise-client-urls=http://${addresses[0]},http://${other}`);
     await untilTrue('n1 advertises the URL', () => fetch(`http://${addresses[0]}/ui/`).then(
       ({headers}) => headers.get('content-security-policy')?.includes(other), () => false));
     await fresh.goto(urlOf('keys/app/config'));
     await fresh.waitForSelector('#sign-in:visible');
-    killMember('n1');
-    await signIn(fresh, 'app', 'changed');
+    await fresh.route(`http://${addresses[0]}/v3/auth/authenticate`, route => route.abort(), {times: 1});
+    await signIn(fresh, 'app', 'app');
+    await fresh.waitForSelector(`#sign-in-error:has-text("http://${addresses[1]}/ui/")`);
+    await signIn(fresh, 'app', 'app');
     await shows(fresh, 'later');
-    await untilTrue('the page has tried that URL', () => methods.size > 0);
-    equal([...methods], ['OPTIONS']);
+    killMember('n1');
+    await fresh.waitForSelector('.problem:has-text("Without TLS")');
+    equal(received, []);
   });
 }
 

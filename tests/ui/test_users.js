@@ -3,7 +3,7 @@
 // CLUSTER and PAWL_CERTS are directories of scripts/cluster.bash; pawlctl is root.
 'use strict';
 const {execFileSync} = require('child_process');
-const {addresses, check, equal, goTo, runTests, signIn, test, texts, untilTrue} = require('./suite.js');
+const {addresses, check, equal, goTo, killMember, runTests, signIn, test, texts, untilTrue} = require('./suite.js');
 
 const certificates = process.env.PAWL_CERTS;
 
@@ -11,9 +11,9 @@ const ctl = (words, input) =>
   execFileSync(process.env.PAWLCTL, ['--endpoints', addresses.join(), ...words.split(' ')], {encoding: 'utf8', input});
 
 // As browsers do, the driver presents the certificate only to the address of the web UI.
-const withCertificateOf = name => ({
+const withCertificateOf = (name, members = 1) => ({
   ignoreHTTPSErrors: true,
-  clientCertificates: addresses.slice(0, 1).map(address => ({
+  clientCertificates: addresses.slice(0, members).map(address => ({
     origin: `https://${address}`,
     certPath: `${certificates}/${name}.crt`,
     keyPath: `${certificates}/${name}.key`,
@@ -146,6 +146,23 @@ async function testCertificate(page) {
   });
 }
 
+async function testFailover(page) {
+  await test('with TLS, a page logs in on another member if its own cannot serve the login', async () => {
+    await page.route(`https://${addresses[0]}/v3/auth/authenticate`, route => route.abort(), {times: 1});
+    await page.goto(`https://${addresses[0]}/ui/#/keys/%2Fapp/config`);
+    await signIn(page, 'root', 'root');
+    await page.waitForSelector('.value:has-text("green")');
+  });
+  await test('with TLS, a page keeps its login if its member fails', async () => {
+    await page.reload();
+    await signIn(page, 'root', 'root');
+    await page.waitForSelector('.value:has-text("green")');
+    killMember('n1');
+    ctl('--command-timeout 100s put /app/config red');
+    await page.waitForSelector('.value:has-text("red")');
+  });
+}
+
 runTests(async openPage => {
   ctl('put other 0');
   ctl('put other 1');
@@ -160,4 +177,5 @@ runTests(async openPage => {
   await testUser(page);
   await testNewToken(page);
   await testCertificate(await openPage(withCertificateOf('app')));
+  await testFailover(await openPage(withCertificateOf('visitor', addresses.length)));
 });

@@ -44,11 +44,23 @@ export class Failure extends Error {
 // origin accepts only that header.
 const tokenHeader = url => url.origin === location.origin ? 'Grpc-Metadata-Token' : 'Authorization';
 
-// An advertised URL such as localhost may lead the browser to another program. With this header, the browser
-// sends a password to another origin only after that has accepted a CORS preflight request.
+// An advertised URL such as localhost may lead the browser to another program. So a password or a token
+// goes only to the origin of this page, or to a server whose certificate the browser verifies.
+const isVerified = at => at === '' || /^https:/i.test(at);
+
+// Returns the advice for a failure if there are members that the page cannot use with a login.
+export function adviseOtherMembers() {
+  const urls = membersExcept().filter(url => !isVerified(url));
+  return urls.length > 0 && 'Without TLS, this page sends your login only to its own address. ' +
+    `To use another member, open its page: ${urls.map(url => `${url}/ui/`).join(' or ')}`;
+}
+
 const JSON_TYPE = {'Content-Type': 'application/json'};
 
 async function send(at, path, message) {
+  if ((token || 'password' in message) && !isVerified(at)) {
+    throw new Failure(`cannot log in to ${at} from this page`);
+  }
   const url = new URL(`${at || '..'}/v3/${path}`, location), timeout = new AbortController();
   let timer, response, text = '';
   const restartTimer = () => {

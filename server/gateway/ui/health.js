@@ -2,6 +2,7 @@
 // checks the cluster (server/monitor/problems.c). This file adds the problems that only the
 // browser can detect.
 
+import {adviseOtherMembers, hasPassword} from './api.js';
 import {cluster, isUp, leader} from './cluster.js';
 import {h} from './dom.js';
 import {count} from './text.js';
@@ -17,6 +18,11 @@ function findProblems() {
     return [{serious: true, title: 'This address serves only health checks and metrics',
              advice: 'Open a member’s client URL instead.'}];
   }
+  if (isConfined()) {
+    found.unshift({serious: true, title: `This page’s member failed a read: ${failure.message}`,
+                   advice: adviseOtherMembers()});
+    return found;
+  }
   if (failure && !members.some(isUp)) {
     return [{serious: true, title: 'No member is reachable from this browser',
              advice: 'Check the network. If the members are down, restart them. ' +
@@ -28,6 +34,9 @@ function findProblems() {
   }
   return found;
 }
+
+// The page has failed, and has not tried all members, so the cluster may well be working.
+const isConfined = () => cluster.failure && hasPassword() && adviseOtherMembers();
 
 const lacksQuorum = () => cluster.problems.some(({check}) => check === 'quorum');
 
@@ -55,7 +64,7 @@ export function findHealth() {
   const warnings = count(problems.length, 'warning');
   const [level, word, title] =
     cluster.isOutdated ? CONNECTING
-      : failure && !members.some(isUp) ? ['bad', 'Unreachable', 'The cluster is unreachable']
+      : failure && !members.some(isUp) ? ['bad', 'Unreachable', `${isConfined() ? 'This member' : 'The cluster'} is unreachable`]
         : lacksQuorum() ? ['bad', 'Member has no quorum', `There is no quorum on ${reporterName()}`]
           : problems.some(({serious}) => serious) ? ['bad', 'Needs attention', 'The cluster needs attention']
             : !members.some(isUp) ? CONNECTING

@@ -1,7 +1,7 @@
 // main.js - chooses the view by the URL, and shows the health of the cluster above it.
 
 import {showGuards, showUsers} from './access.js';
-import {hasPassword, onUserNeeded, signIn, user} from './api.js';
+import {adviseOtherMembers, hasPassword, onUserNeeded, signIn, user} from './api.js';
 import {clusterView, readCluster} from './cluster.js';
 import {perFrame, update, updateTimes} from './dom.js';
 import {hideDialog, restoreDialog} from './edit.js';
@@ -91,7 +91,8 @@ const askForUser = () => new Promise(resolve => {
       await signIn(form.elements.name.value, form.elements.password.value);
     } catch (failure) {
       if (failure.name !== 'AUTH_NOT_ENABLED') {
-        error.textContent = failure.message;
+        const advice = failure.name !== 'AUTH_FAILED' && adviseOtherMembers();
+        error.textContent = advice ? `${failure.message}. ${advice}` : failure.message;
         return;
       }
     }
