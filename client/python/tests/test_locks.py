@@ -315,7 +315,7 @@ def test_block_may_close_its_client(server: Server, client: pawl.Client, name: s
     with server.connect(timeout=600) as other, pytest.raises(pawl.LockLost, match="closed"):  # noqa: SIM117
         with other.lock(name, ttl=600) as lock:
             other.close()
-            wait_until(lambda: not lock.is_held)
+            assert lock.wait_lost(60)
             with pytest.raises(pawl.NotAcquired):
                 client.try_lock(name)
     assert not client.holder(name)

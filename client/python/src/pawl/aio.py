@@ -24,6 +24,8 @@ from ._watches import Watch
 
 __all__ = ["Client", "Lock", "Registration", "View", "connect"]
 
+_CLOSED = "the client is closed"
+
 
 def connect(
     endpoints: str | Sequence[str] | None = None,
@@ -247,7 +249,7 @@ class Client(_keys.Writer):
         expire. If it is called inside a lock's block, the client closes in the background.
         """
         is_in_block = self._prepare_close(asyncio.current_task())
-        self._connection.stop(NotApplied("the client is closed"))
+        self._connection.stop(NotApplied(_CLOSED))
         if is_in_block:
             self._connection.spawn(self._connection.close())
         else:
@@ -260,7 +262,11 @@ class Client(_keys.Writer):
         await self.close()
 
     def _prepare_close(self, caller: object) -> bool:
-        """End the caller's work under locks without a block. Return whether it is in a block."""
+        """End the caller's work under locks without a block. Return whether it is in a block.
+
+        Any thread may call this. Afterwards no lock is held, even before the event loop has run.
+        """
+        self._connection.end = self._connection.end or NotApplied(_CLOSED)
         own = [lock for lock in list(self._connection.locks) if lock._worker is caller]
         for lock in own:
             if not lock._was_entered:
