@@ -1,7 +1,7 @@
 /*
- * auth.c - permission checks (RBAC). Whenever a user's roles change, they are
- * merged into two lists of key ranges. A check then takes two binary searches:
- * one for the user, and one for the range.
+ * auth.c - permission checks (RBAC). Whenever a role changes, its permissions
+ * are merged into two lists of key ranges, which all of its users share. A
+ * check searches the lists of each role of the user.
  */
 #include "server/auth/auth.h"
 
@@ -72,32 +72,25 @@ static void merge(struct auth_ranges *rs)
     rs->n = n + 1;
 }
 
-void auth_update_ranges(struct auth *a, struct auth_user *u)
+void auth_update_ranges(struct auth *a, struct auth_role *role)
 {
-    u->may_read.n = u->may_write.n = 0;
-    u->is_root = auth_user_has_role(u, AUTH_ROOT);
-    for (size_t i = 0; i < u->n_roles; i++) {
-        const struct auth_role *role = auth_find_role(a, u->roles[i]);
+    role->may_read.n = role->may_write.n = 0;
+    for (size_t i = 0; i < role->n_permissions; i++) {
+        const struct auth_permission *p = &role->permissions[i];
+        /* The stored key is followed by a zero byte; see copy() in table.c. */
+        struct slice key_successor = {p->key.data, p->key.size + 1};
+        struct auth_range r = range_of(p->key, p->range_end, key_successor);
 
-        for (size_t j = 0; role != NULL && j < role->n_permissions; j++) {
-            const struct auth_permission *p = &role->permissions[j];
-            /*
-             * The stored key is followed by a zero byte; see copy() in table.c.
-             */
-            struct slice key_successor = {p->key.data, p->key.size + 1};
-            struct auth_range r = range_of(p->key, p->range_end, key_successor);
-
-            if (p->access & AUTH_READ) {
-                ARRAY_APPEND(u->may_read.list, u->may_read.n, r);
-            }
-            if (p->access & AUTH_WRITE) {
-                ARRAY_APPEND(u->may_write.list, u->may_write.n, r);
-            }
+        if (p->access & AUTH_READ) {
+            ARRAY_APPEND(role->may_read.list, role->may_read.n, r);
+        }
+        if (p->access & AUTH_WRITE) {
+            ARRAY_APPEND(role->may_write.list, role->may_write.n, r);
         }
     }
-    a->work += u->n_roles + u->may_read.n + u->may_write.n;
-    merge(&u->may_read);
-    merge(&u->may_write);
+    a->work += role->may_read.n + role->may_write.n;
+    merge(&role->may_read);
+    merge(&role->may_write);
 }
 
 size_t auth_work(const struct auth *a)
@@ -127,18 +120,36 @@ static const struct auth_range *find_range(const struct auth_ranges *rs,
     return &rs->list[low - 1];
 }
 
-/*
- * The requested range must lie within a single permitted range. That is enough,
- * because ranges that touch are merged, so there is a gap between any two.
- */
-static bool covers(const struct auth_ranges *rs, struct slice key,
+const struct auth_range *auth_find_range(const struct auth *a,
+                                         const struct auth_user *u,
+                                         enum auth_access access,
+                                         struct slice key)
+{
+    const struct auth_range *r = NULL;
+
+    for (size_t i = 0; i < u->n_roles && r == NULL; i++) {
+        const struct auth_role *role = auth_find_role(a, u->roles[i]);
+
+        if (role != NULL) {
+            r = find_range(
+                access == AUTH_READ ? &role->may_read : &role->may_write, key);
+        }
+    }
+    return r;
+}
+
+/* The requested range may span adjacent ranges of several roles. */
+static bool covers(const struct auth *a, const struct auth_user *u,
+                   enum auth_access access, struct slice key,
                    struct slice range_end)
 {
-    const struct auth_range *r = find_range(rs, key);
+    const struct auth_range *r = auth_find_range(a, u, access, key);
 
-    return r != NULL &&
-           (range_end.size == 0 ||
-            is_at_or_before(range_of(key, range_end, key).end, r->end));
+    while (r != NULL && range_end.size > 0 &&
+           !is_at_or_before(range_of(key, range_end, key).end, r->end)) {
+        r = auth_find_range(a, u, access, r->end);
+    }
+    return r != NULL;
 }
 
 /* ---- permission checks --------------------------------------------------- */
@@ -174,8 +185,8 @@ enum status auth_check(const struct auth *a, struct auth_subject who,
     if (st != ST_OK || u->is_root) {
         return st;
     }
-    if (((access & AUTH_READ) && !covers(&u->may_read, key, range_end)) ||
-        ((access & AUTH_WRITE) && !covers(&u->may_write, key, range_end))) {
+    if (((access & AUTH_READ) && !covers(a, u, AUTH_READ, key, range_end)) ||
+        ((access & AUTH_WRITE) && !covers(a, u, AUTH_WRITE, key, range_end))) {
         return ST_PERMISSION_DENIED;
     }
     return ST_OK;

@@ -75,12 +75,6 @@ struct auth_permission {
     enum auth_access access;     /* one or both */
 };
 
-struct auth_role {
-    char *name;
-    struct auth_permission *permissions; /* ascending by key */
-    size_t n_permissions;
-};
-
 /* The keys in [begin, end). If end.data is NULL, there is no upper bound. */
 struct auth_range {
     struct slice begin, end; /* borrowed from permissions */
@@ -92,6 +86,13 @@ struct auth_ranges {
     size_t n;
 };
 
+struct auth_role {
+    char *name;
+    struct auth_permission *permissions; /* ascending by key */
+    size_t n_permissions;
+    struct auth_ranges may_read, may_write; /* the merged permissions */
+};
+
 struct auth_user {
     char *name;
     char *password; /* a crypt(3) hash; if "", nobody can log in as this user */
@@ -101,9 +102,7 @@ struct auth_user {
     uint64_t created; /* the auth revision at creation; 0: from a backup */
     char **roles;     /* ascending */
     size_t n_roles;
-    /* The combined permissions of all roles: */
-    bool is_root; /* the user may do everything */
-    struct auth_ranges may_read, may_write;
+    bool is_root; /* it has the role root, and may do everything */
 };
 
 bool auth_is_enabled(const struct auth *a);
@@ -132,6 +131,14 @@ const struct auth_role *auth_find_role(const struct auth *a, const char *name);
  */
 uint64_t auth_user_id(const struct auth *a, const char *name);
 bool auth_user_has_role(const struct auth_user *u, const char *role);
+/*
+ * Returns a range of one of u's roles that contains key, or NULL. access is
+ * AUTH_READ or AUTH_WRITE. Another role may permit the keys after that range.
+ */
+const struct auth_range *auth_find_range(const struct auth *a,
+                                         const struct auth_user *u,
+                                         enum auth_access access,
+                                         struct slice key);
 /* Encode p for a response, in the arena; key and range_end are borrowed. */
 Authpb__Permission *auth_encode_permission(const struct auth_permission *p,
                                            struct arena *arena);

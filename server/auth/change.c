@@ -124,7 +124,6 @@ static enum status grant_role(struct changed *c,
         return ST_OK;
     }
     auth_user_add_role(u, rq->role);
-    auth_update_ranges(c->auth, u);
     record_user(c, u);
     return ST_OK;
 }
@@ -132,7 +131,6 @@ static enum status grant_role(struct changed *c,
 static void take_role(struct changed *c, struct auth_user *u, const char *role)
 {
     auth_user_remove_role(u, role);
-    auth_update_ranges(c->auth, u);
     record_user(c, u);
 }
 
@@ -228,7 +226,7 @@ grant_permission(struct changed *c,
     } else {
         auth_role_add_permission(r, key, range_end, access);
     }
-    auth_update_ranges_of_role(c->auth, r->name);
+    auth_update_ranges(c->auth, r);
     record_role(c, r);
     return ST_OK;
 }

@@ -43,7 +43,7 @@ void auth_set_password(struct auth_user *u, const char *hash);
 void auth_set_token_key(struct auth *a, struct slice key);
 /*
  * Add a role to u, or remove one. u must not have a role that is added, and
- * must have a role that is removed. Call auth_update_ranges() afterwards.
+ * must have a role that is removed.
  */
 void auth_user_add_role(struct auth_user *u, const char *role);
 void auth_user_remove_role(struct auth_user *u, const char *role);
@@ -52,17 +52,18 @@ void auth_user_remove_role(struct auth_user *u, const char *role);
 struct auth_permission *auth_permission(const struct auth_role *r,
                                         struct slice key,
                                         struct slice range_end);
-/* Add a permission for a new range. key and range_end are copied. */
+/*
+ * Add a permission for a new range. key and range_end are copied. Call
+ * auth_update_ranges() afterwards.
+ */
 void auth_role_add_permission(struct auth_role *r, struct slice key,
                               struct slice range_end, enum auth_access access);
-/* Remove p, and update the ranges of users, which point into its keys. */
+/* Remove p, and update the role's ranges, which point into its keys. */
 void auth_role_remove_permission(struct auth *a, struct auth_role *r,
                                  struct auth_permission *p);
 
-/* Recompute may_read, may_write and is_root from the user's roles. */
-void auth_update_ranges(struct auth *a, struct auth_user *u);
-/* Call auth_update_ranges() for all users that have the role. */
-void auth_update_ranges_of_role(struct auth *a, const char *role);
+/* Recompute may_read and may_write from the role's permissions. */
+void auth_update_ranges(struct auth *a, struct auth_role *role);
 
 /* These return the encoded message, in the arena. */
 struct slice auth_encode_state(const struct auth *a, struct arena *arena);

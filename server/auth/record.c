@@ -105,6 +105,7 @@ static bool load_role(struct auth *a, const char *name,
         auth_role_add_permission(r, slice_of(p->key), slice_of(p->range_end),
                                  access);
     }
+    auth_update_ranges(a, r);
     return true;
 }
 
@@ -127,7 +128,6 @@ static bool load_user(struct auth *a, const char *name,
         }
         auth_user_add_role(u, m->roles[i]);
     }
-    auth_update_ranges(a, u);
     return true;
 }
 

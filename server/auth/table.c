@@ -25,8 +25,6 @@ static void release_user(struct auth_user *u)
         free(u->roles[i]);
     }
     free(u->roles);
-    free(u->may_read.list);
-    free(u->may_write.list);
 }
 
 static void release_permission(struct auth_permission *p)
@@ -42,6 +40,8 @@ static void release_role(struct auth_role *r)
         release_permission(&r->permissions[i]);
     }
     free(r->permissions);
+    free(r->may_read.list);
+    free(r->may_write.list);
 }
 
 void auth_free(struct auth *a)
@@ -233,6 +233,7 @@ void auth_user_add_role(struct auth_user *u, const char *role)
 
     ASSERT(!found);
     ARRAY_INSERT(u->roles, u->n_roles, i, mem_strdup(role));
+    u->is_root = auth_user_has_role(u, AUTH_ROOT);
 }
 
 void auth_user_remove_role(struct auth_user *u, const char *role)
@@ -243,6 +244,7 @@ void auth_user_remove_role(struct auth_user *u, const char *role)
     ASSERT(found);
     free(u->roles[i]);
     ARRAY_REMOVE(u->roles, u->n_roles, i);
+    u->is_root = auth_user_has_role(u, AUTH_ROOT);
 }
 
 struct auth_permission *auth_permission(const struct auth_role *r,
@@ -270,15 +272,6 @@ void auth_role_add_permission(struct auth_role *r, struct slice key,
                  (struct auth_permission){copy(key), copy(range_end), access});
 }
 
-void auth_update_ranges_of_role(struct auth *a, const char *role)
-{
-    for (size_t i = 0; i < a->n_users; i++) {
-        if (auth_user_has_role(&a->users[i], role)) {
-            auth_update_ranges(a, &a->users[i]);
-        }
-    }
-}
-
 void auth_role_remove_permission(struct auth *a, struct auth_role *r,
                                  struct auth_permission *p)
 {
@@ -286,6 +279,6 @@ void auth_role_remove_permission(struct auth *a, struct auth_role *r,
 
     ARRAY_REMOVE(r->permissions, r->n_permissions,
                  (size_t)(p - r->permissions));
-    auth_update_ranges_of_role(a, r->name);
+    auth_update_ranges(a, r);
     release_permission(&removed);
 }

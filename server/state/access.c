@@ -490,24 +490,19 @@ struct decision {
 
 /* Returns true if the permitted ranges contain all keys of a lease. The search
  * jumps from one range to the next, because a lease may have a million keys. */
-static bool covers_lease(const struct auth_ranges *ranges,
-                         const struct leases *leases, int64_t lease)
+static bool covers_lease(const struct access_state *s,
+                         const struct auth_user *u, const struct access *a)
 {
     struct slice key = {(const uint8_t *)"", 0};
-    size_t i = 0;
 
-    while (lease_keys_from(leases, lease, key, &key, 1) > 0) {
-        while (i < ranges->n && ranges->list[i].end.data != NULL &&
-               slice_compare(ranges->list[i].end, key) <= 0) {
-            i++;
+    while (lease_keys_from(s->leases, a->lease, key, &key, 1) > 0) {
+        const struct auth_range *r = auth_find_range(
+            s->auth, u, a->kind == AUTH_READ ? AUTH_READ : AUTH_WRITE, key);
+
+        if (r == NULL || r->end.data == NULL) {
+            return r != NULL;
         }
-        if (i == ranges->n || slice_compare(ranges->list[i].begin, key) > 0) {
-            return false;
-        }
-        if (ranges->list[i].end.data == NULL) {
-            return true;
-        }
-        key = ranges->list[i].end;
+        key = r->end;
     }
     return true;
 }
@@ -538,10 +533,7 @@ static enum status check_lease(const struct decision *d, const struct access *a)
     }
     verdict = is_read ? &kept->read : &kept->write;
     if (*verdict == LEASE_UNDECIDED) {
-        *verdict = covers_lease(is_read ? &u->may_read : &u->may_write,
-                                s->leases, a->lease)
-                       ? LEASE_PERMITTED
-                       : LEASE_DENIED;
+        *verdict = covers_lease(s, u, a) ? LEASE_PERMITTED : LEASE_DENIED;
     }
     return *verdict == LEASE_PERMITTED ? ST_OK : ST_PERMISSION_DENIED;
 }

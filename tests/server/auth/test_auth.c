@@ -453,6 +453,23 @@ TEST(a_permission_for_all_keys_covers_every_request)
     FAILS(check("u", "a", "b", AUTH_WRITE), ST_PERMISSION_DENIED);
 }
 
+TEST(users_share_the_ranges_of_a_role)
+{
+    const struct slice key = slice_of_text("a");
+    const struct auth_range *r;
+
+    OK(add_role("r"));
+    OK(grant("r", "a", "b", READ));
+    OK(add_user("u", ""));
+    OK(add_user("v", ""));
+    OK(grant_role("u", "r"));
+    OK(grant_role("v", "r"));
+    r = auth_find_range(a, auth_find_user(a, "u"), AUTH_READ, key);
+    ck_assert_ptr_nonnull(r);
+    ck_assert_ptr_eq(auth_find_range(a, auth_find_user(a, "v"), AUTH_READ, key),
+                     r);
+}
+
 TEST(a_change_of_a_role_holds_for_its_users_at_once)
 {
     enable_with_root();

@@ -223,7 +223,11 @@ static void same_users(const struct auth *x, const struct auth *y)
         ck_assert_ptr_nonnull(other);
         ck_assert_str_eq(users[i].password, other->password);
         ck_assert_uint_eq(users[i].valid_from, other->valid_from);
-        ck_assert_uint_eq(users[i].may_write.n, other->may_write.n);
+        ck_assert_uint_eq(users[i].n_roles, other->n_roles);
+    }
+    for (const struct auth_role *r = auth_roles(x, &n); n > 0; n--, r++) {
+        ck_assert_uint_eq(r->may_write.n,
+                          auth_find_role(y, r->name)->may_write.n);
     }
 }
 
