@@ -245,7 +245,6 @@ uint32_t record_first_from(const struct record *r, int64_t mod_revision,
 
 struct interval interval_of(ProtobufCBinaryData key,
                             ProtobufCBinaryData range_end);
-bool interval_has(const struct interval *i, struct slice key);
 /* Returns the first record of the interval, or NULL. Deleted keys are included
  * unless live_only is set. interval_next() returns the following records. */
 struct record *interval_first(const struct kv *kv, const struct interval *i,

@@ -60,11 +60,6 @@ static bool ends_after(const struct interval *i, struct slice key)
                      : slice_compare(key, i->to) < 0;
 }
 
-bool interval_has(const struct interval *i, struct slice key)
-{
-    return slice_compare(i->from, key) <= 0 && ends_after(i, key);
-}
-
 /* Returns r, or NULL if r is after the interval. It must not be before the
  * interval. */
 static struct record *within(const struct interval *i, struct record *r)

@@ -97,101 +97,104 @@ static enum status check_txn(const txn_request *rq, struct budget *b)
  * order in which etcd checks them: for each branch the deletes, then the nested
  * transactions, then the puts (TXN3, TXN4). Only one of the two branches of a
  * transaction is executed, so the writes of the first branch are hidden while
- * the second is checked. This struct marks the hidden writes.
+ * the second is checked.
+ *
+ * Only a put can conflict with an earlier write. So the keys of all puts are
+ * sorted, and each write is reduced to the span of those that it covers.
  */
-struct hidden {
-    /* The hidden writes of an enclosing transaction. */
-    const struct hidden *outer;
-
-    size_t keys, keys_end; /* indexes into writes.keys: [keys, keys_end) */
-    size_t ranges, ranges_end;
+struct span {
+    size_t from, to; /* indexes into writes.keys: [from, to) */
 };
 
-/* A key that is put, or that is deleted as a single key. */
-struct written {
-    struct slice key;
-    struct written *next; /* the previous key that was added to this bucket */
-};
-
-/* The keys and ranges that the transaction writes, as far as it is checked. */
 struct writes {
-    struct written *keys;
-
-    /* Hash table of keys; n_buckets is a power of two. */
-    struct written **buckets;
-
-    struct interval *ranges; /* the deleted ranges */
-    size_t n_keys, n_ranges, n_buckets;
+    struct slice *keys;
+    struct span *spans; /* the writes that are checked so far */
+    size_t n_keys, n_spans;
+    /*
+     * A Fenwick tree whose prefix sum up to i is the number of visible writes
+     * that cover keys[i]. Adding a write and a lookup take logarithmic time.
+     */
+    int *tree;
 };
 
-static struct written **bucket_of(const struct writes *w, struct slice key)
+static void collect_keys(struct writes *w, const txn_request *rq)
 {
-    uint64_t hash = 0xcbf29ce484222325; /* FNV-1a */
+    for (size_t i = 0; i < rq->n_success + rq->n_failure; i++) {
+        const request_op *op = txn_operation(rq, i);
 
-    for (size_t i = 0; i < key.size; i++) {
-        hash = (hash ^ key.data[i]) * 0x100000001b3;
-    }
-    return &w->buckets[(hash ^ hash >> 32) & (w->n_buckets - 1)];
-}
-
-/*
- * Returns true if writes.keys[key] belongs to a branch that excludes the
- * current one.
- */
-static bool is_hidden(const struct hidden *h, size_t key)
-{
-    while (h != NULL && (key < h->keys || key >= h->keys_end)) {
-        h = h->outer;
-    }
-    return h != NULL;
-}
-
-static bool is_written(const struct writes *w, struct slice key,
-                       const struct hidden *h)
-{
-    const struct written *k = *bucket_of(w, key);
-
-    while (k != NULL &&
-           (!slice_equal(k->key, key) || is_hidden(h, (size_t)(k - w->keys)))) {
-        k = k->next;
-    }
-    return k != NULL;
-}
-
-static bool is_in_range(const struct writes *w, struct slice key,
-                        const struct hidden *h)
-{
-    size_t i = w->n_ranges;
-
-    while (i > 0) {
-        if (h != NULL && i == h->ranges_end) {
-            i = h->ranges;
-            h = h->outer;
-        } else if (interval_has(&w->ranges[--i], key)) {
-            return true;
+        if (op->request_case == OP(PUT)) {
+            w->keys[w->n_keys++] = slice_of(op->request_put->key);
+        } else if (op->request_case == OP(TXN)) {
+            collect_keys(w, op->request_txn);
         }
     }
-    return false;
 }
 
-static void add_key(struct writes *w, struct slice key)
+static int compare_keys(const void *a, const void *b)
 {
-    struct written **bucket = bucket_of(w, key);
-    struct written *k = &w->keys[w->n_keys++];
-
-    *k = (struct written){key, *bucket};
-    *bucket = k;
+    return slice_compare(*(const struct slice *)a, *(const struct slice *)b);
 }
 
-static bool add_put(struct writes *w, const Etcdserverpb__PutRequest *rq,
-                    const struct hidden *h)
+/* Returns the index of the first key that is not before this one. */
+static size_t index_of(const struct writes *w, struct slice key)
 {
-    struct slice key = slice_of(rq->key);
+    size_t low = 0, high = w->n_keys;
 
-    if (is_written(w, key, h) || is_in_range(w, key, h)) {
+    while (low < high) {
+        size_t middle = low + (high - low) / 2;
+
+        if (slice_compare(w->keys[middle], key) < 0) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    return low;
+}
+
+/* Adds change to the count of keys[from], and of all keys after it. */
+static void count_from(struct writes *w, size_t from, int change)
+{
+    for (size_t i = from; i < w->n_keys; i |= i + 1) {
+        w->tree[i] += change;
+    }
+}
+
+static bool is_written(const struct writes *w, size_t key)
+{
+    int count = 0;
+
+    for (size_t i = key + 1; i > 0; i &= i - 1) {
+        count += w->tree[i - 1];
+    }
+    return count > 0;
+}
+
+/* Shows the writes spans[first, end) if change is 1, and hides them if -1. */
+static void count_spans(struct writes *w, size_t first, size_t end, int change)
+{
+    for (size_t i = first; i < end; i++) {
+        count_from(w, w->spans[i].from, change);
+        count_from(w, w->spans[i].to, -change);
+    }
+}
+
+static void add_span(struct writes *w, size_t from, size_t to)
+{
+    if (from < to) {
+        w->spans[w->n_spans++] = (struct span){from, to};
+        count_spans(w, w->n_spans - 1, w->n_spans, 1);
+    }
+}
+
+static bool add_put(struct writes *w, const Etcdserverpb__PutRequest *rq)
+{
+    size_t key = index_of(w, slice_of(rq->key));
+
+    if (is_written(w, key)) {
         return false;
     }
-    add_key(w, key);
+    add_span(w, key, key + 1);
     return true;
 }
 
@@ -201,34 +204,33 @@ static void add_delete(struct writes *w,
                        const Etcdserverpb__DeleteRangeRequest *rq)
 {
     struct interval i = interval_of(rq->key, rq->range_end);
+    size_t from = index_of(w, i.from);
 
-    if (i.single) {
-        add_key(w, slice_of(rq->key));
-    } else if (!i.open) {
-        w->ranges[w->n_ranges++] = i;
+    if (!i.single) {
+        add_span(w, from, index_of(w, i.to));
+    } else if (from < w->n_keys && slice_equal(w->keys[from], i.from)) {
+        add_span(w, from, from + 1);
     }
 }
 
-static bool add_list(struct writes *w, request_op *const *ops, size_t n,
-                     const struct hidden *h);
+static bool add_list(struct writes *w, request_op *const *ops, size_t n);
 
-static bool add_txn(struct writes *w, const txn_request *rq,
-                    const struct hidden *h)
+static bool add_txn(struct writes *w, const txn_request *rq)
 {
-    struct hidden first = {
-        .outer = h, .keys = w->n_keys, .ranges = w->n_ranges};
+    size_t first = w->n_spans, end;
+    bool ok = add_list(w, rq->success, rq->n_success);
 
-    if (!add_list(w, rq->success, rq->n_success, h)) {
-        return false;
+    if (ok && rq->n_failure > 0) {
+        end = w->n_spans;
+        count_spans(w, first, end, -1);
+        ok = add_list(w, rq->failure, rq->n_failure);
+        count_spans(w, first, end, 1);
     }
-    first.keys_end = w->n_keys;
-    first.ranges_end = w->n_ranges;
-    return add_list(w, rq->failure, rq->n_failure, &first);
+    return ok;
 }
 
 /* Returns false if a key is written twice. */
-static bool add_list(struct writes *w, request_op *const *ops, size_t n,
-                     const struct hidden *h)
+static bool add_list(struct writes *w, request_op *const *ops, size_t n)
 {
     bool ok = true;
 
@@ -239,44 +241,34 @@ static bool add_list(struct writes *w, request_op *const *ops, size_t n,
     }
     for (size_t i = 0; i < n && ok; i++) {
         if (ops[i]->request_case == OP(TXN)) {
-            ok = add_txn(w, ops[i]->request_txn, h);
+            ok = add_txn(w, ops[i]->request_txn);
         }
     }
     for (size_t i = 0; i < n && ok; i++) {
         if (ops[i]->request_case == OP(PUT)) {
-            ok = add_put(w, ops[i]->request_put, h);
+            ok = add_put(w, ops[i]->request_put);
         }
     }
     return ok;
 }
 
-/* Up to this many operations are checked in arrays on the stack. */
-#define STACK_OPS_MAX 16
-
 static bool writes_twice(const txn_request *rq, size_t n_ops)
 {
-    struct written stack_keys[STACK_OPS_MAX],
-        *stack_buckets[STACK_OPS_MAX] = {NULL};
-    struct interval stack_ranges[STACK_OPS_MAX];
-    struct writes w = {.keys = stack_keys,
-                       .buckets = stack_buckets,
-                       .ranges = stack_ranges,
-                       .n_buckets = STACK_OPS_MAX};
+    struct writes w = {0};
     bool ok;
 
-    if (n_ops <= STACK_OPS_MAX) {
-        return !add_txn(&w, rq, NULL);
-    }
-    while (w.n_buckets < n_ops) {
-        w.n_buckets *= 2;
+    if (n_ops < 2) {
+        return false;
     }
     w.keys = mem_alloc(n_ops, sizeof(w.keys[0]));
-    w.buckets = mem_alloc(w.n_buckets, sizeof(w.buckets[0]));
-    w.ranges = mem_alloc(n_ops, sizeof(w.ranges[0]));
-    ok = add_txn(&w, rq, NULL);
+    w.spans = mem_alloc(n_ops, sizeof(w.spans[0]));
+    w.tree = mem_alloc(n_ops, sizeof(w.tree[0]));
+    collect_keys(&w, rq);
+    qsort(w.keys, w.n_keys, sizeof(w.keys[0]), compare_keys);
+    ok = add_txn(&w, rq);
     free(w.keys);
-    free(w.buckets);
-    free(w.ranges);
+    free(w.spans);
+    free(w.tree);
     return !ok;
 }
 

@@ -431,6 +431,25 @@ TEST(TXN4_nested_writes_collide_with_writes_of_the_parent_and_earlier_writes,
     }
 }
 
+/* A comparison of each put with each range would exceed the time limit. */
+TEST(TXN3_one_conflict_is_found_among_many_puts_and_deleted_ranges)
+{
+    enum { N = 200000 };
+    op **ops = arena_alloc(&m.arena, (2 * N + 1) * sizeof(*ops));
+    struct txn_limit_error excess;
+    txn *t;
+
+    for (int i = 0; i < N; i++) {
+        ops[i] = del(arena_printf(&m.arena, "%06d/a", i),
+                     arena_printf(&m.arena, "%06d/c", i));
+        ops[N + i] = put(arena_printf(&m.arena, "%06d/c", i), "");
+    }
+    t = new_txn(WHEN(), ops, DO());
+    ck_assert_int_eq(txn_check(t, 2 * N, &excess), ST_OK);
+    t->success[N + 77777] = put("123456/b", "");
+    ck_assert_int_eq(txn_check(t, 2 * N, &excess), ST_DUPLICATE_KEY);
+}
+
 /* ---- comparisons --------------------------------------------------------- */
 
 TEST(TXN5_all_comparisons_choose_the_list)
