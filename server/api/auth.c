@@ -615,8 +615,9 @@ static enum status check_change(struct rpc_call *c, const void *m)
  * request with a fencing token or a sequence number. All reads are
  * linearizable, as in etcd. */
 #define CHANGE(name, type, handler)                                            \
-    ETCD_METHOD("Auth/" name, auth_##type##_request, METHOD_VOTER,             \
-                check_change, handler)
+    CHANGE_METHOD("/etcdserverpb.Auth/" name,                                  \
+                  etcdserverpb__auth_##type##_request, METHOD_VOTER,           \
+                  check_change, handler)
 #define READ(name, type, handler)                                              \
     ETCD_METHOD("Auth/" name, type##_request, METHOD_READ, NULL, handler)
 

@@ -306,6 +306,7 @@ static enum status start_move(struct service *s, struct move_call *mc)
         node_now_ms(s->node) + 2 * (uint64_t)s->config.election_ms;
     switch (node_move_leader(s->node, mc->target)) {
     case RAFT_OK:
+        rpc_call_set_outcome(mc->call, RPC_OUTCOME_UNKNOWN);
         if (!was_transferring && raft_is_transferring(node_raft(s->node))) {
             log_move(s, mc);
         }
@@ -348,12 +349,14 @@ void leader_moves_tick(struct leader_moves *moves, struct service *s)
 static const struct method methods[] = {
     ETCD_METHOD("Maintenance/Status", status_request, METHOD_ANY_MEMBER, NULL,
                 on_status),
-    ETCD_METHOD("Maintenance/Alarm", alarm_request, METHOD_ANY_MEMBER, NULL,
-                on_alarm),
+    CHANGE_METHOD("/etcdserverpb.Maintenance/Alarm",
+                  etcdserverpb__alarm_request, METHOD_ANY_MEMBER, NULL,
+                  on_alarm),
     ETCD_METHOD("Maintenance/Downgrade", downgrade_request, METHOD_ANY_MEMBER,
                 check_downgrade, on_downgrade),
-    ETCD_METHOD("Maintenance/MoveLeader", move_leader_request, METHOD_READ,
-                check_move, queue_move),
+    CHANGE_METHOD("/etcdserverpb.Maintenance/MoveLeader",
+                  etcdserverpb__move_leader_request, METHOD_READ, check_move,
+                  queue_move),
     METHOD_WITH(
         "/etcdserverpb.Maintenance/Snapshot", etcdserverpb__snapshot_request,
         METHOD_ANY_MEMBER, NULL, on_snapshot, .server_streams = true,

@@ -73,7 +73,7 @@ void method_dispatch(struct rpc_call *c, const ProtobufCMessage *request)
     enum status st = method_check_kind(c, request);
 
     /* A write counts as not applied until its command is proposed. */
-    if (is_write(m)) {
+    if (is_write(m) || m->proposes) {
         rpc_call_set_outcome(c, RPC_OUTCOME_NOT_APPLIED);
     }
     if (st != ST_OK) {

@@ -46,6 +46,11 @@ struct method {
      * send, and keeps the stream open. If NULL, such a message ends the stream.
      */
     void (*reject_message)(struct rpc_call *c, enum status why);
+    /*
+     * The method is not a METHOD_WRITE, but its only effect is a proposal or a
+     * leadership transfer. An earlier error has the outcome "not applied".
+     */
+    bool proposes;
 };
 
 /*
@@ -56,7 +61,7 @@ struct method {
 #define METHOD_WITH(name, type, kind, check, handler, ...)                     \
     {                                                                          \
         {.path = name, .request = &type##__descriptor, __VA_ARGS__}, kind,     \
-            check, handler, NULL                                               \
+            check, handler, NULL, false                                        \
     }
 /* A row for a unary method. The context of its calls must be NULL or begin with
  * a struct call_context. */
@@ -66,6 +71,15 @@ struct method {
 /* The same for a method of the package etcdserverpb. */
 #define ETCD_METHOD(name, type, kind, check, handler)                          \
     METHOD("/etcdserverpb." name, etcdserverpb__##type, kind, check, handler)
+/* A row for a unary method that has `proposes` set. */
+#define CHANGE_METHOD(name, type, kind, check, handler)                        \
+    {                                                                          \
+        {.path = name,                                                         \
+         .request = &type##__descriptor,                                       \
+         .on_message = method_dispatch,                                        \
+         .on_close = service_closed},                                          \
+            kind, check, handler, NULL, true                                   \
+    }
 
 struct method_table {
     const struct method *methods;

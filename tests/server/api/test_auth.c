@@ -1,5 +1,6 @@
 /*
- * test_auth.c - a login whose password is set while it is being checked.
+ * test_auth.c - a login whose password is set while it is being checked, and
+ * the outcome of a rejected change.
  */
 #include <crypt.h>
 #include <semaphore.h>
@@ -60,6 +61,33 @@ TEST(password_that_is_set_during_a_login_is_checked_again,
     ck_assert_msg(call_wait(&x) == logins[_i].code, "%s: %s", logins[_i].why,
                   x.text);
     ck_assert_int_eq(atomic_load(&n_hashes), logins[_i].n_hashes);
+}
+
+#define TEN "0123456789"
+#define LONG_PASSWORD "\"password\":\"" TEN TEN TEN TEN TEN TEN TEN TEN "\""
+
+static const struct {
+    const char *method, *request;
+} invalid_changes[] = {
+    {"/etcdserverpb.Auth/UserAdd", "{\"name\":\"new\"," LONG_PASSWORD "}"},
+    {"/etcdserverpb.Auth/UserChangePassword",
+     "{\"name\":\"anna\"," LONG_PASSWORD "}"},
+    {"/etcdserverpb.Auth/RoleAdd", "{\"name\":\"\\n\"}"},
+    {"/etcdserverpb.Cluster/MemberAdd", "{\"peerURLs\":[\"x\"]}"},
+    {"/etcdserverpb.Cluster/MemberUpdate", "{\"peerURLs\":[\"x\"]}"},
+    {"/etcdserverpb.Maintenance/MoveLeader", "{\"targetID\":77}"},
+};
+
+TEST(change_that_is_rejected_before_its_proposal_is_not_applied,
+     .runs = ARRAY_LENGTH(invalid_changes))
+{
+    struct call x;
+
+    users_call(&x, invalid_changes[_i].method, "root",
+               invalid_changes[_i].request);
+    ck_assert_int_ne(x.code, GRPC_OK);
+    ck_assert_int_ne(x.code, GRPC_PERMISSION_DENIED);
+    ck_assert_int_eq(x.outcome, RPC_OUTCOME_NOT_APPLIED);
 }
 
 int main(void)
