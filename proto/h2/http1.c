@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 #include "proto/base/bytes.h"
 #include "proto/base/text.h"
@@ -35,7 +36,8 @@ struct http1 {
     parser_state parser;
     /* The stream of the request in progress, or NULL. */
     struct h2_stream *stream;
-    struct buffer target; /* the path, with its query */
+    struct buffer target;   /* as in the request line */
+    struct slice authority; /* the host in target; empty if that is a path */
     /* The header that is being parsed. */
     struct buffer name, value;
     /* Status line and headers of the response, still to be sent. */
@@ -43,6 +45,8 @@ struct http1 {
     bool in_value;      /* the parser is in the value of a header */
     bool has_headers;   /* all headers were received */
     bool has_length;    /* the request has a Content-Length */
+    bool has_host;      /* the request has a Host */
+    bool is_malformed;  /* a header is invalid, although the parser took it */
     bool continues;     /* the client waits for "100 Continue" */
     bool last;          /* close after this response */
     bool is_chunked;    /* the response uses chunked transfer encoding */
@@ -75,6 +79,7 @@ static int on_begin(parser_state *parser)
     c->header_bytes = 0;
     c->http1->has_headers = false;
     c->http1->has_length = false;
+    c->http1->has_host = false;
     set_timer(c, c->config.handshake_ms);
     return 0;
 }
@@ -90,6 +95,26 @@ static int on_url(parser_state *parser, const char *data, size_t size)
     return 0;
 }
 
+/*
+ * Returns the path and query of the target, which may be a whole URL (RFC 9112
+ * §3.2.2). Sets h->authority.
+ */
+static struct slice split_target(struct http1 *h)
+{
+    const char *text, *path;
+    size_t scheme;
+
+    buffer_append(&h->target, "", 1);
+    text = (const char *)h->target.data;
+    scheme = strncasecmp(text, "http://", 7) == 0    ? 7
+             : strncasecmp(text, "https://", 8) == 0 ? 8
+                                                     : 0;
+    h->authority = (struct slice){
+        h->target.data + scheme, scheme > 0 ? strcspn(text + scheme, "/?") : 0};
+    path = text + scheme + h->authority.size;
+    return slice_of_text(scheme > 0 && path[0] != '/' ? "/" : path);
+}
+
 static void open_stream(struct h2 *c)
 {
     struct http1 *h = c->http1;
@@ -99,8 +124,24 @@ static void open_stream(struct h2 *c)
     h2_add_stream(c, h->stream, 0);
     events->on_header(h->stream, slice_of_text(":method"),
                       slice_of_text(parser_method(&h->parser)));
-    events->on_header(h->stream, slice_of_text(":path"),
-                      slice_of_buffer(&h->target));
+    events->on_header(h->stream, slice_of_text(":path"), split_target(h));
+}
+
+/* Apply the headers that concern the connection, and the rules of RFC 9112. */
+static void note_header(struct http1 *h, struct slice name)
+{
+    if (slice_is(name, "expect")) {
+        h->continues = h->parser.http_minor > 0;
+    } else if (slice_is(name, "content-length")) {
+        h->has_length = true;
+    } else if (slice_is(name, "transfer-encoding")) {
+        h->last = h->last || h->parser.http_minor == 0; /* §6.1 */
+    } else if (slice_is(name, "host")) {
+        h->is_malformed = h->is_malformed || h->has_host; /* §3.2 */
+        h->has_host = true;
+    } else if (name.size > 0 && memchr(name.data, ' ', name.size) != NULL) {
+        h->is_malformed = true; /* §5.1 */
+    }
 }
 
 /* A header is complete. */
@@ -111,6 +152,9 @@ static void pass_header(struct h2 *c)
     if (h->stream == NULL) {
         open_stream(c);
     }
+    while (h->value.size > 0 && isblank(h->value.data[h->value.size - 1])) {
+        h->value.size--;
+    }
     if (h->name.size > 0 && c->header_bytes <= c->config.header_bytes_max) {
         /* An empty buffer may be NULL, which memcpy() does not allow. */
         struct slice value =
@@ -119,12 +163,7 @@ static void pass_header(struct h2 *c)
         c->config.events->on_header(h->stream, slice_of_buffer(&h->name),
                                     value);
     }
-    if (h->name.size == 6 && memcmp(h->name.data, "expect", 6) == 0) {
-        h->continues = h->parser.http_minor > 0;
-    }
-    if (slice_is(slice_of_buffer(&h->name), "content-length")) {
-        h->has_length = true;
-    }
+    note_header(h, slice_of_buffer(&h->name));
     h->name.size = 0;
     h->value.size = 0;
     h->in_value = false;
@@ -172,6 +211,13 @@ static int on_headers(parser_state *parser)
     struct http1 *h = c->http1;
 
     pass_header(c);
+    if (h->is_malformed) {
+        return -1;
+    }
+    if (h->authority.size > 0) { /* it overrides the Host header */
+        c->config.events->on_header(h->stream, slice_of_text("host"),
+                                    h->authority);
+    }
     h->has_headers = true;
     h->last = h->last || !parser_keeps_alive(parser);
     parser->upgrade = 0; /* an offer to change the protocol is ignored */
@@ -352,8 +398,11 @@ static size_t put_head(struct h2 *c, uint8_t *out, size_t body_bytes, bool more)
     memcpy(out + n, framing, (size_t)size);
     n += (size_t)size;
     (void)evutil_date_rfc1123(date, sizeof(date), NULL);
+    /* Without keep-alive, a client of HTTP/1.0 waits for the close. */
     size = snprintf(framing, sizeof(framing), "Date: %s\r\n%s\r\n", date,
-                    h->last ? "Connection: close\r\n" : "");
+                    h->last                     ? "Connection: close\r\n"
+                    : h->parser.http_minor == 0 ? "Connection: keep-alive\r\n"
+                                                : "");
     memcpy(out + n, framing, (size_t)size);
     h->has_started = true;
     buffer_release(&h->head);

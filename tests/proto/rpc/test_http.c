@@ -21,6 +21,7 @@ static int n_closed;
 /*
  *   /hold   no response until respond() is called
  *   /large  ten million bytes
+ *   /host   as below, but with the header "host"
  *   else    method, target, header "x" and body, in a line
  */
 static void on_request(struct rpc_call *c)
@@ -58,7 +59,9 @@ static void on_end(struct rpc_call *c)
         text = mem_alloc(LARGE_BYTES, 1);
         respond(c, text, LARGE_BYTES);
     } else {
-        (void)rpc_call_metadata(c, "x", &x);
+        bool wants_host = strcmp(rpc_http_target(c), "/host") == 0;
+
+        (void)rpc_call_metadata(c, wants_host ? "host" : "x", &x);
         text = mem_printf(
             "%s %s %.*s %.*s", rpc_http_method(c), rpc_http_target(c),
             (int)x.size, x.size > 0 ? (const char *)x.data : "",
@@ -148,7 +151,20 @@ static const struct {
     {"GET /a HTTP/1.0\r\n\r\n",
      OK "Content-Length: 8\r\n" CLOSE "\r\nGET /a  "},
     {"GET /a HTTP/1.0\r\nConnection: keep-alive\r\n\r\n",
-     OK "Content-Length: 8\r\n\r\nGET /a  "},
+     OK "Content-Length: 8\r\nConnection: keep-alive\r\n\r\nGET /a  "},
+    {"PUT / HTTP/1.0\r\nConnection: keep-alive\r\n"
+     "Transfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+     OK "Content-Length: 7\r\n" CLOSE "\r\nPUT /  "},
+    {"GET /a HTTP/1.1\r\nX: \ty z \t\r\n\r\n",
+     OK "Content-Length: 11\r\n\r\nGET /a y z "},
+    {"GET HTTP://h:1/a?b HTTP/1.1\r\n\r\n",
+     OK "Content-Length: 10\r\n\r\nGET /a?b  "},
+    {"GET https://h HTTP/1.1\r\n\r\n", OK "Content-Length: 7\r\n\r\nGET /  "},
+    {"GET http://a/host HTTP/1.1\r\nHost: b\r\n\r\n", "GET /host a "},
+    {"GET /host HTTP/1.1\r\nHost: b\r\n\r\n", "GET /host b "},
+    {"GET / HTTP/1.1\r\nHost: a\r\nHost: b\r\n\r\n",
+     "HTTP/1.1 400 Bad Request\r\n"},
+    {"GET / HTTP/1.1\r\nX : y\r\n\r\n", "HTTP/1.1 400 Bad Request\r\n"},
     {"GET /a HTTP/1.1\r\nConnection: close\r\n\r\n",
      OK "Content-Length: 8\r\n" CLOSE "\r\nGET /a  "},
     {"GET /a HTTP/1.1\r\nConnection: Upgrade\r\nUpgrade: h2c\r\n\r\n",
