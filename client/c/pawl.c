@@ -213,7 +213,8 @@ static bool discover(const struct pawl_options *o, struct endpoints *out,
                      char *error)
 {
     const struct srv_query q = {"etcd-client", o->discovery_srv_name,
-                                o->discovery_srv, .tls_only = wants_tls(o)};
+                                o->discovery_srv, .tls_only = wants_tls(o),
+                                .may_be_partial = true};
     bool trusts_any_ca = !text_is_set(o->ca_file) && !o->tls_skip_verify;
     char *why, *urls = srv_lookup(&q, &why);
     bool ok = urls != NULL && endpoints_parse(urls, false, out, error);

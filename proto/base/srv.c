@@ -99,8 +99,17 @@ char *srv_lookup(const struct srv_query *q, char **error)
     struct buffer urls = {0};
 
     *error = look_up(with_tls, "https", &urls);
-    if (*error == NULL && !q->tls_only) {
-        *error = look_up(without, "http", &urls);
+    if (!q->tls_only && (*error == NULL || q->may_be_partial)) {
+        char *second = look_up(without, "http", &urls);
+
+        if (second != NULL) {
+            free(*error);
+            *error = second;
+        }
+    }
+    if (q->may_be_partial && urls.size > 0) {
+        free(*error);
+        *error = NULL;
     }
     if (*error == NULL && urls.size == 0) {
         *error =

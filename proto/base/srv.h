@@ -16,13 +16,14 @@ struct srv_query {
     const char *suffix;  /* NULL or "": none */
     const char *domain;
     bool tls_only; /* look up only the name with -ssl */
+    /* The records of one name suffice if the lookup of the other fails. */
+    bool may_be_partial;
 };
 
 /*
  * The URLs of all records, separated by commas; priorities and weights are
- * ignored. Returns NULL if there is no record, or if one of the lookups has
- * failed, so the list could be incomplete. Then *error has the reason. The
- * caller frees both.
+ * ignored. Returns NULL if there is no record, or if a lookup has failed and
+ * may_be_partial is not set. Then *error has the reason. The caller frees both.
  */
 char *srv_lookup(const struct srv_query *q, char **error);
 

@@ -19,6 +19,9 @@ done >"$dir/zone"
 cat >>"$dir/zone" <<'END'
 _etcd-server-ssl._tcp.broken.test FAIL
 _etcd-server._tcp.broken.test SRV 2380 h1.pawl.test
+_etcd-client-ssl._tcp.broken.test FAIL
+_etcd-client._tcp.broken.test SRV 2379 h1.pawl.test
+_etcd-client-ssl-b._tcp.broken.test FAIL
 _etcd-client-ssl._tcp.forged.test SRV 2379 notforged.test
 END
 setpriv --pdeathsig KILL perl tests/e2e/members/dns_server.pl "$dir/zone" &
@@ -60,6 +63,11 @@ check "it asks for the records again" until_true grep -q "records have changed" 
 member_restart "$dir" n2
 check "the members bootstrap one cluster, and publish their names" until_true all_are_named
 check "a client finds them" discover put k v
+check "a client needs only one of the two names" pawlctl --discovery-srv broken.test get k
+check "a client with TLS does not turn to the other name" fails_with "DNS lookup for _etcd-client-ssl" \
+    pawlctl --discovery-srv broken.test --insecure-transport=false get k
+check "a client without records reports the failed lookup" fails_with "DNS lookup for _etcd-client-ssl-b" \
+    pawlctl --discovery-srv broken.test --discovery-srv-name b get k
 check "--discovery-srv overrides conflicting variables, and a job inherits its endpoints" \
     prints h1.pawl.test:2379 env PAWLCTL_ENDPOINTS=a ETCDCTL_ENDPOINTS=b pawlctl --command-timeout 100s \
     --discovery-srv pawl.test --discovery-srv-name a lock job --ttl 1h -- printenv PAWLCTL_ENDPOINTS
