@@ -34,6 +34,11 @@ restore.file=a.db                           requires restore.claim
 restore.file=a.db,backup.claim=b            can only be used with
 END
 
+check "Kubernetes 1.33 gets no rolling update" fails_with "require Kubernetes 1.34" \
+    helm template pawl $chart --kube-version 1.33.4 --set updateStrategy=RollingUpdate
+check "it can use OnDelete" render --kube-version 1.33.4 --set updateStrategy=OnDelete
+check "Kubernetes 1.34 gets one" render --kube-version 1.34.0-gke.1 --set updateStrategy=RollingUpdate
+
 render
 check "rendered manifests ask for no cluster" objects Job 'map(.metadata.name) == ["pawl-scale"]'
 check "it has no claim that a tool could prune" objects PersistentVolumeClaim '. == []'

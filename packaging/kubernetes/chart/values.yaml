@@ -91,7 +91,7 @@ networkPolicy:
 
 # The update strategy for voter pods: RollingUpdate, or OnDelete, with which you delete each pod
 # yourself. Defaults to RollingUpdate when Helm installs or upgrades, and to OnDelete under a
-# plain `helm template`.
+# plain `helm template`. RollingUpdate requires Kubernetes 1.34.
 updateStrategy: ""
 
 # A pod is ready when the leader has found its new address. The other members may get the

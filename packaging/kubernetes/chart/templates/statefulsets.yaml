@@ -2,6 +2,11 @@
 {{- $strategy := include "pawl.updateStrategy" . }}
 {{- $hash := print $strategy (include "pawl.member" (list . "voter")) | sha256sum | trunc 16 }}
 
+{{- /* With the policy Parallel, older versions ignore minReadySeconds: kubernetes#119234. */}}
+{{- if and (eq $strategy "RollingUpdate") (semverCompare "<1.34.0-0" .Capabilities.KubeVersion.Version) }}
+{{- fail (printf "rolling updates require Kubernetes 1.34, because %s does not pause between two voters. Add --set updateStrategy=OnDelete, and after an upgrade delete the pods one at a time" .Capabilities.KubeVersion.Version) }}
+{{- end }}
+
 {{- /* A rolling update stops the last voter first, and each remaining one only when all later
        ones are ready. It therefore keeps the quorum if the voters before the last one form a
        quorum now. A cluster of one or two voters cannot tolerate a failure anyway, so it is
