@@ -171,7 +171,7 @@ enum status_class {
     X(MISSING_LEADER_KEY, UNKNOWN, REJECTED,                                   \
       "\"leader\" field must be provided")                                     \
     X(COMPARE_TOO_LARGE, INVALID_ARGUMENT, REJECTED,                           \
-      "pawl: the transaction's comparisons cover more than 50000 keys; "       \
+      "pawl: the transaction's comparisons cover 50000 keys or more; "         \
       "compare smaller ranges")                                                \
     X(ROOT_USER_NOT_EXIST, FAILED_PRECONDITION, REJECTED,                      \
       "etcdserver: root user does not exist")                                  \
