@@ -185,6 +185,11 @@ static void hold_input(struct h2 *c, const uint8_t *data, size_t size)
     h2_mark_dirty(c);
 }
 
+static bool is_throttled(const struct h2 *c)
+{
+    return c->config.throttle != NULL || c->is_costly;
+}
+
 /*
  * Pass input to nghttp2 in slices, and check the limits between them. Otherwise
  * many small requests in one read could queue many large responses. Returns
@@ -194,7 +199,7 @@ static bool feed(struct h2 *c, const uint8_t *data, size_t size)
 {
     while (size > 0) {
         size_t slice_max =
-            c->config.throttle != NULL ? THROTTLED_SLICE_BYTES : SLICE_BYTES;
+            is_throttled(c) ? THROTTLED_SLICE_BYTES : SLICE_BYTES;
         size_t slice = MIN(size, slice_max);
         ssize_t n;
 
@@ -212,8 +217,7 @@ static bool feed(struct h2 *c, const uint8_t *data, size_t size)
         }
         data += slice;
         size -= slice;
-        if (size > 0 && c->config.throttle != NULL &&
-            h2_is_turn_over(c->loop)) {
+        if (size > 0 && is_throttled(c) && h2_is_turn_over(c->loop)) {
             buffer_append(&c->held, data, size);
             h2_wait_for_turn(c);
             break;
@@ -504,6 +508,16 @@ static void on_writable(evutil_socket_t fd, short what, void *context)
     }
 }
 
+static bool allows_any_pings(const struct h2 *c)
+{
+    const struct h2_stream *s = TAILQ_FIRST(&c->streams);
+
+    while (s != NULL && !s->allows_any_pings) {
+        s = TAILQ_NEXT(s, link);
+    }
+    return s != NULL;
+}
+
 /* The handshake has timed out, or it is time for a ping or its timeout. */
 static void on_timer(struct timer *t)
 {
@@ -540,6 +554,11 @@ static void on_timer(struct timer *t)
          */
         return;
     }
+    if (now < c->spaced_until_ms && !allows_any_pings(c)) {
+        timer_set(c->loop->base, &c->timer, c->spaced_until_ms);
+        return;
+    }
+    c->spaced_until_ms = now + c->config.ping_spacing_ms;
     c->pinged = true;
     (void)nghttp2_submit_ping(c->session, NGHTTP2_FLAG_NONE, NULL);
     h2_mark_dirty(c);

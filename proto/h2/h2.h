@@ -190,6 +190,8 @@ struct h2_stream {
      * takes turns (struct h2_throttle) even if it has authenticated.
      */
     bool has_large_input;
+    /* Client: ping_spacing_ms does not apply while this stream is open. */
+    bool allows_any_pings;
 };
 
 /* on_closed gets this error, or one of HTTP/2, if the connection is lost. */
@@ -328,7 +330,7 @@ struct h2_config {
      * this one.
      */
     bool is_starting;
-    uint64_t ping_interval_ms, ping_timeout_ms;
+    uint64_t ping_interval_ms, ping_timeout_ms, ping_spacing_ms;
     /*
      * The time limit for the handshake, including TLS. On a server it lasts
      * until the preface, or the headers of an HTTP/1 request; on a client until
@@ -406,6 +408,11 @@ bool h2_is_active_since(struct h2 *c, uint64_t ms);
  * was none or its response has not arrived. Sends another ping.
  */
 uint64_t h2_round_trip_us(struct h2 *c);
+/*
+ * Server: the connection takes turns from now on (struct h2_throttle), because
+ * a few bytes of its input can cause much work.
+ */
+void h2_set_costly(struct h2 *c);
 
 /*
  * Client: send a request; its stream is s. headers are borrowed until

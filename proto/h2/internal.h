@@ -89,9 +89,11 @@ struct h2 {
      * control windows.
      */
     bool window_blocked;
-    bool pinged;       /* a keepalive ping is unanswered */
-    bool ping_pending; /* a ping of h2_ping_once() is unanswered */
-    bool write_armed;  /* waiting for the socket to become writable */
+    bool is_costly;           /* see h2_set_costly() */
+    uint64_t spaced_until_ms; /* the last keepalive ping + ping_spacing_ms */
+    bool pinged;              /* a keepalive ping is unanswered */
+    bool ping_pending;        /* a ping of h2_ping_once() is unanswered */
+    bool write_armed;         /* waiting for the socket to become writable */
     evutil_socket_t fd;
     struct tls_session *tls; /* NULL: plaintext */
     /* Only one side uses TLS, or the TLS handshake was not completed. */

@@ -1,6 +1,7 @@
 /*
  * turns.c - schedules the input of unauthenticated connections, and of those
- * that receive a large JSON message. See struct h2_throttle for the rule.
+ * that receive a large JSON message or compressed messages. See struct
+ * h2_throttle for the rule.
  *
  *              input, but no time or others are waiting
  *     reading -------------------------------------------> waiting
@@ -28,13 +29,18 @@ static struct h2_turn_queue *queue_for(const struct h2 *c)
                 ->queues[c->state == H2_HANDSHAKE][c->config.is_one_of_many];
 }
 
+void h2_set_costly(struct h2 *c)
+{
+    c->is_costly = true;
+}
+
 bool h2_needs_turn(const struct h2 *c)
 {
     const struct h2_stream *s = TAILQ_FIRST(&c->streams);
 
     /* A waiting connection keeps its place, even if its request has ended. */
-    return c->config.throttle != NULL || c->turn_queue != NULL ||
-           (s != NULL && s->has_large_input);
+    return c->config.throttle != NULL || c->is_costly ||
+           c->turn_queue != NULL || (s != NULL && s->has_large_input);
 }
 
 bool h2_may_begin_turn(const struct h2_loop *l)

@@ -302,8 +302,7 @@ ProtobufCMessage *call_decode(struct rpc_call *c, struct arena *a,
 {
     ProtobufCMessage *message;
 
-    if (!message_is_safe_to_decode(c->receives, data, size,
-                                   &c->has_cut_string)) {
+    if (!message_is_safe_to_decode(c, data, size)) {
         return NULL;
     }
     if (a->allocator_left > DECODE_BYTES + DECODE_FACTOR * size) {
@@ -326,13 +325,13 @@ static bool check_prefix(struct rpc_call *c, const uint8_t *prefix,
     char text[96];
 
     grpc_get_prefix(prefix, &flag, size);
-    if (flag == 1) {
+    if (flag == 1 && c->encoding.size == 0) {
         rpc_call_abort(
             c, GRPC_INTERNAL,
             "grpc: compressed flag set with identity or empty encoding");
         return false;
     }
-    if (flag != 0) {
+    if (flag > 1) {
         snprintf(text, sizeof(text),
                  "grpc: received unexpected payload format %u", flag);
         rpc_call_abort(c, GRPC_INTERNAL, text);
@@ -360,7 +359,11 @@ static size_t take_messages(struct rpc_call *c, const uint8_t *data,
         if (size - used - GRPC_PREFIX_BYTES < n) {
             break;
         }
-        c->side->deliver(c, data + used + GRPC_PREFIX_BYTES, n);
+        if (data[used] == 0) {
+            c->side->deliver(c, data + used + GRPC_PREFIX_BYTES, n);
+        } else {
+            c->side->decompress(c, data + used + GRPC_PREFIX_BYTES, n);
+        }
         used += GRPC_PREFIX_BYTES + n;
     }
     return used;
@@ -421,8 +424,6 @@ void call_receive(struct rpc_call *c, const uint8_t *data, size_t size)
 
 /* ---- checks before decoding ---------------------------------------------- */
 
-#define DEPTH_MAX 100 /* the deepest nesting of messages */
-
 /*
  * Skip a field that is not length-delimited. Returns false if it is malformed.
  */
@@ -447,9 +448,8 @@ static bool skip_scalar(const uint8_t *data, size_t *at, size_t end,
  * the decoder stops at the same error, so it recurses no deeper than this
  * function did.
  */
-bool message_is_safe_to_decode(const ProtobufCMessageDescriptor *type,
-                               const uint8_t *data, size_t size,
-                               bool *has_cut_string)
+bool message_is_safe_to_decode(struct rpc_call *c, const uint8_t *data,
+                               size_t size)
 {
     struct {
         const ProtobufCMessageDescriptor *type;
@@ -458,7 +458,7 @@ bool message_is_safe_to_decode(const ProtobufCMessageDescriptor *type,
     size_t depth = 0, at = 0;
     uint64_t tag, length;
 
-    stack[0].type = type;
+    stack[0].type = c->receives;
     stack[0].end = size;
     for (;;) {
         const ProtobufCFieldDescriptor *f;
@@ -489,13 +489,14 @@ bool message_is_safe_to_decode(const ProtobufCMessageDescriptor *type,
                                                     (unsigned)(tag >> 3));
         if (f != NULL && f->type == PROTOBUF_C_TYPE_STRING &&
             memchr(data + at, 0, length) != NULL) {
-            *has_cut_string = true;
+            c->has_cut_string = true;
         }
         if (f == NULL || f->type != PROTOBUF_C_TYPE_MESSAGE) {
             at += length;
             continue;
         }
         if (++depth == DEPTH_MAX) {
+            c->is_too_deep = true;
             return false;
         }
         stack[depth].type = f->descriptor;

@@ -200,6 +200,30 @@ static void on_header(struct h2_stream *stream, struct slice name,
     }
 }
 
+/*
+ * gRPC's code for the HTTP status of a proxy. gRPC also maps 404 to
+ * UNIMPLEMENTED. Here it is UNKNOWN, since a caller would take the server for
+ * etcd, and stop using exactly-once writes.
+ */
+static enum grpc_code code_of_http_status(int status)
+{
+    switch (status) {
+    case 400:
+        return GRPC_INTERNAL;
+    case 401:
+        return GRPC_UNAUTHENTICATED;
+    case 403:
+        return GRPC_PERMISSION_DENIED;
+    case 429:
+    case 502:
+    case 503:
+    case 504:
+        return GRPC_UNAVAILABLE;
+    default:
+        return GRPC_UNKNOWN;
+    }
+}
+
 static void on_headers(struct h2_stream *stream, bool trailers)
 {
     struct rpc_call *c = call_of(stream);
@@ -230,7 +254,9 @@ static void on_headers(struct h2_stream *stream, bool trailers)
     }
     snprintf(text, sizeof(text), "not a gRPC response: HTTP status %d",
              c->client.http_status);
-    abort_call(c, GRPC_UNKNOWN, text);
+    /* With any status, the proxy may have passed the request on. */
+    keep_metadata(c, SLICE_LITERAL("pawl-outcome"), SLICE_LITERAL("unknown"));
+    abort_call(c, code_of_http_status(c->client.http_status), text);
 }
 
 static void on_data(struct h2_stream *stream, const uint8_t *data, size_t size)
@@ -365,7 +391,7 @@ static bool send_request(struct rpc_call *c, struct h2 *h2)
     uint64_t now;
 
     headers[n++] = header(":method", "POST");
-    headers[n++] = header(":scheme", "http");
+    headers[n++] = header(":scheme", h2_tls(h2) != NULL ? "https" : "http");
     headers[n++] = header(":path", c->client.path);
     headers[n++] = header(
         ":authority", url_socket_path(address) == NULL ? address : "localhost");
@@ -382,6 +408,7 @@ static bool send_request(struct rpc_call *c, struct h2 *h2)
     for (size_t i = 0; i < c->client.n_metadata; i++) {
         headers[n++] = c->client.metadata[i];
     }
+    c->stream.allows_any_pings = text_begins_with(c->client.path, "/pawl.v1.");
     return h2_request(h2, &c->stream, headers, n);
 }
 
@@ -561,6 +588,7 @@ void channel_adopt(struct rpc_channel *ch, evutil_socket_t fd)
         .has_large_window = limits->has_large_window,
         .ping_interval_ms = limits->ping_interval_ms,
         .ping_timeout_ms = limits->ping_timeout_ms,
+        .ping_spacing_ms = limits->ping_spacing_ms,
         .handshake_ms = ch->config.connect_timeout_ms,
         .connected_handshake_ms = ch->config.handshake_timeout_ms,
     };

@@ -49,6 +49,8 @@ struct metadata {
 struct call_side {
     /* A complete message was received. */
     void (*deliver)(struct rpc_call *c, const uint8_t *data, size_t size);
+    /* Like deliver, for a compressed message. Only a server accepts one. */
+    void (*decompress)(struct rpc_call *c, const uint8_t *data, size_t size);
     /* End the call, since a message of this size is above message_bytes_max. */
     void (*reject_size)(struct rpc_call *c, size_t size);
     /* rpc_call_abort(), for a call that has not ended. */
@@ -154,8 +156,9 @@ struct rpc_call {
     struct slice encoding; /* the request's grpc-encoding; empty for identity */
     /* The decoded request of a call that has only one. */
     ProtobufCMessage *request;
-    size_t request_bytes; /* the size of that request as it was received */
+    size_t request_bytes; /* the size of that request after decompression */
     bool has_cut_string;  /* see rpc_call_has_cut_string() */
+    bool is_too_deep;     /* a message was nested too deeply to be decoded */
     /*
      * How many periodic checks (on_sweep() in server.c) found the current
      * message incomplete.
@@ -239,12 +242,18 @@ ProtobufCMessage *call_decode(struct rpc_call *c, struct arena *a,
  *   overlong, but packs it with a short tag, which it then rejects. So such a
  *   message in the log could never be applied.
  *
- * Other malformed input is left to the decoder. *has_cut_string is set if a
- * string has a zero byte, and is otherwise unchanged.
+ * Other malformed input is left to the decoder. The message has the type
+ * c->receives. This may set c->has_cut_string and c->is_too_deep.
  */
-bool message_is_safe_to_decode(const ProtobufCMessageDescriptor *type,
-                               const uint8_t *data, size_t size,
-                               bool *has_cut_string);
+bool message_is_safe_to_decode(struct rpc_call *c, const uint8_t *data,
+                               size_t size);
+
+/*
+ * The deepest nesting of messages. Only transactions are recursive: each takes
+ * two levels, and the innermost operation takes two more.
+ */
+#define DEPTH_MAX 100
+#define NESTED_TXNS_MAX ((DEPTH_MAX - 3) / 2)
 
 #define SLICE_LITERAL(s) ((struct slice){(const uint8_t *)(s), sizeof(s) - 1})
 /* Compare with a string literal; this compiles to a few instructions. */

@@ -49,3 +49,18 @@ void rpc_loop_free(struct rpc_loop *l)
     dns_cache_free(l->untried);
     free(l);
 }
+
+void rpc_limits_defaults(struct rpc_limits *l)
+{
+    *l = (struct rpc_limits){
+        .message_bytes_max = 2097152,
+        .header_bytes_max = (size_t)64 << 10,
+        .streams_max = 65536,
+        .connections_max = 10000,
+        .ping_interval_ms = UINT64_C(2) * 3600 * 1000,
+        .ping_timeout_ms = 20000,
+        .client_timeout_ms = 60000,
+        .handshake_ms = 10000,
+        .own_idle_ms = 1000,
+    };
+}

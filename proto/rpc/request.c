@@ -7,7 +7,10 @@
  * certain that there was exactly one message.
  */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#define ZLIB_CONST
+#include <zlib.h>
 
 #include "proto/rpc/server.h"
 
@@ -306,7 +309,8 @@ static bool reject_headers(struct rpc_call *c)
                        "invalid gRPC request content-type \"\"");
     } else if (c->entry == NULL) {
         reject_path(c);
-    } else if (c->encoding.size > 0) {
+    } else if (c->encoding.size > 0 && !SLICE_IS(c->encoding, "gzip")) {
+        rpc_call_set_metadata(c, "grpc-accept-encoding", "gzip");
         rpc_call_abort(c, GRPC_UNIMPLEMENTED,
                        arena_printf(&c->arena,
                                     "grpc: Decompressor is not installed for "
@@ -436,6 +440,12 @@ static ProtobufCMessage *decode(struct rpc_call *c, struct arena *arena,
     message = call_decode(c, arena, data, size);
     if (message == NULL && arena->was_rejected && available < DECODE_BYTES) {
         abort_with(c, ST_CLIENT_LIMIT_EXCEEDED, rpc_call_report_over_share(c));
+    } else if (c->is_too_deep) {
+        rpc_call_set_detail(
+            c, arena_printf(&c->arena,
+                            "transactions may be nested at most %d levels deep",
+                            NESTED_TXNS_MAX));
+        abort_with(c, ST_TOO_MANY_OPS, status_text(ST_TOO_MANY_OPS));
     } else if (message == NULL) {
         fail_unmarshal(c);
     }
@@ -538,10 +548,56 @@ static void reject_size(struct rpc_call *c, size_t size)
     abort_with(c, ST_MESSAGE_TOO_LARGE, text);
 }
 
+/* Returns true if data is one gzip member of exactly out_size bytes. */
+static bool gunzip(const uint8_t *data, size_t size, uint8_t *out,
+                   size_t out_size)
+{
+    z_stream z = {.next_in = data, .avail_in = (uInt)size};
+    bool ok;
+
+    z.next_out = out;
+    z.avail_out = (uInt)out_size;
+    ok = inflateInit2(&z, 16 + MAX_WBITS) == Z_OK && /* 16 selects gzip */
+         inflate(&z, Z_FINISH) == Z_STREAM_END && z.avail_in == 0;
+    (void)inflateEnd(&z); /* it only frees memory */
+    return ok;
+}
+
+/*
+ * gzip data ends with its decompressed size, so the limits of other messages
+ * apply before any work is done. zlib verifies that size.
+ */
+static void decompress(struct rpc_call *c, const uint8_t *data, size_t size)
+{
+    size_t out_size = 0;
+    uint8_t *out;
+
+    for (size_t i = 1; i <= 4 && i <= size; i++) {
+        out_size = out_size << 8 | data[size - i];
+    }
+    if (out_size > c->message_bytes_max) {
+        reject_size(c, out_size);
+        return;
+    }
+    if (!rpc_call_may_decode(c, out_size)) {
+        return;
+    }
+    h2_set_costly(c->stream.h2);
+    out = mem_alloc(out_size + 1, 1);
+    if (gunzip(data, size, out, out_size)) {
+        deliver(c, out, out_size);
+    } else {
+        rpc_call_abort(c, GRPC_INTERNAL,
+                       "grpc: failed to decompress the received message");
+    }
+    free(out);
+}
+
 /* ---- the start and the end of a call ------------------------------------- */
 
 static const struct call_side side = {
     .deliver = deliver,
+    .decompress = decompress,
     .reject_size = reject_size,
     .abort = server_call_abort,
     .on_deadline = server_call_deadline,

@@ -142,6 +142,12 @@ struct rpc_limits {
     /* Close the connection if nothing arrives for this long after a ping. */
     uint64_t ping_timeout_ms;
     /*
+     * Channel: the minimum time between two pings, for servers that limit them.
+     * It does not apply while a call of a pawl.v1 method is open, since only
+     * pawld keeps such a call open.
+     */
+    uint64_t ping_spacing_ms;
+    /*
      * Server: after this time, close a connection whose client host does not
      * respond, and end a call whose response is not read or whose message stays
      * incomplete.

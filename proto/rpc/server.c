@@ -291,21 +291,6 @@ static void on_accept_pause(struct timer *t)
 
 /* ---- the server ---------------------------------------------------------- */
 
-void rpc_limits_defaults(struct rpc_limits *l)
-{
-    *l = (struct rpc_limits){
-        .message_bytes_max = 2097152,
-        .header_bytes_max = (size_t)64 << 10,
-        .streams_max = 65536,
-        .connections_max = 10000,
-        .ping_interval_ms = UINT64_C(2) * 3600 * 1000,
-        .ping_timeout_ms = 20000,
-        .client_timeout_ms = 60000,
-        .handshake_ms = 10000,
-        .own_idle_ms = 1000,
-    };
-}
-
 struct rpc_server *rpc_server_new(struct rpc_loop *l,
                                   const struct rpc_limits *limits)
 {

@@ -16,6 +16,11 @@
  * of these two times. */
 #define PING_INTERVAL_MS 3000
 #define PING_TIMEOUT_MS 3000
+/*
+ * etcd closes a connection whose pings are less than 5 s apart. With pawld, a
+ * stream gets heartbeats, so the first ping after them is not delayed.
+ */
+#define PING_SPACING_MS 5200
 /* The largest response that is accepted. Only large ranges need so high a
  * limit. */
 #define MESSAGE_BYTES_MAX ((size_t)256 << 20)
@@ -122,6 +127,7 @@ struct rpc_channel *pawl_channel(struct pawl *p, size_t endpoint, bool is_bulk)
         config.limits.message_bytes_max = MESSAGE_BYTES_MAX;
         config.limits.has_large_window = true;
         config.limits.ping_interval_ms = PING_INTERVAL_MS;
+        config.limits.ping_spacing_ms = PING_SPACING_MS;
         config.limits.ping_timeout_ms = pawl_scaled_ms(p, PING_TIMEOUT_MS);
         ASSERT(!url_uses_tls(url) || p->shared->tls != NULL);
         c->channel = rpc_channel_new(p->loop, &config);

@@ -430,7 +430,7 @@ TEST(deeply_nested_messages_are_rejected)
     buffer_append(&b, at, size);
     s = raw_stream(&raw, raw_post(&raw, deep.path, b.data, b.size, true));
     raw_until(&raw, s->closed);
-    ck_assert_int_eq(s->grpc_status, GRPC_INTERNAL);
+    ck_assert_int_eq(s->grpc_status, GRPC_INVALID_ARGUMENT);
     buffer_release(&b);
     free(message);
 }

@@ -351,8 +351,26 @@ static const struct {
     {{":status", "200", "content-type", "application/grpc"},
      GRPC_INTERNAL,
      "the stream ended without a status"},
+    {{":status", "400"}, GRPC_INTERNAL, "not a gRPC response: HTTP status 400"},
+    {{":status", "401"},
+     GRPC_UNAUTHENTICATED,
+     "not a gRPC response: HTTP status 401"},
+    {{":status", "403"},
+     GRPC_PERMISSION_DENIED,
+     "not a gRPC response: HTTP status 403"},
+    {{":status", "404"}, GRPC_UNKNOWN, "not a gRPC response: HTTP status 404"},
+    {{":status", "429"},
+     GRPC_UNAVAILABLE,
+     "not a gRPC response: HTTP status 429"},
+    {{":status", "500"}, GRPC_UNKNOWN, "not a gRPC response: HTTP status 500"},
+    {{":status", "502"},
+     GRPC_UNAVAILABLE,
+     "not a gRPC response: HTTP status 502"},
+    {{":status", "504"},
+     GRPC_UNAVAILABLE,
+     "not a gRPC response: HTTP status 504"},
     {{":status", "503", "content-type", "text/html"},
-     GRPC_UNKNOWN,
+     GRPC_UNAVAILABLE,
      "not a gRPC response: HTTP status 503"},
     {{":status", "200", "content-type", "text/html"},
      GRPC_UNKNOWN,
@@ -385,6 +403,10 @@ TEST(response_without_a_message_has_its_status, .runs = ARRAY_LENGTH(answers))
     wait_all(1);
     ck_assert_int_eq((int)results[0].code, (int)answers[_i].code);
     ck_assert_str_eq(results[0].text, answers[_i].text);
+    ck_assert_int_eq(results[0].outcome,
+                     strstr(answers[_i].text, "HTTP status") != NULL
+                         ? RPC_OUTCOME_UNKNOWN
+                         : RPC_OUTCOME_NONE);
     ck_assert(results[0].maybe_processed);
     buffer_release(&block);
 }
@@ -500,6 +522,37 @@ TEST(dead_server_is_detected_by_pings)
     wait_all(1); /* the server sends nothing more */
     ck_assert_int_eq(results[0].code, GRPC_UNAVAILABLE);
     ck_assert(has_received(6, 0)); /* PING */
+    rpc_channel_free(w.channel);
+    w.channel = other;
+}
+
+static const struct {
+    const char *path;
+    uint64_t next_ping_ms;
+} spacings[] = {{"/test.T/Echo", 500}, {"/pawl.v1.T/Echo", 100}};
+
+TEST(only_the_second_ping_waits_for_the_spacing, .runs = ARRAY_LENGTH(spacings))
+{
+    struct rpc_channel_config config = {.address = w.address,
+                                        .connect_timeout_ms = 5000};
+    struct rpc_channel *other = w.channel;
+    uint64_t start_ms;
+
+    rpc_limits_defaults(&config.limits);
+    config.limits.ping_interval_ms = 100;
+    config.limits.ping_spacing_ms = 500;
+    w.channel = rpc_channel_new(w.loop, &config);
+    world_send(world_call(&w, &results[0], spacings[_i].path, 0), "x", 1, 0);
+    meet(1);
+    start_ms = clock_ms();
+    world_until(&w, has_received(6, 0));
+    ck_assert_uint_le(clock_ms() - start_ms, 110);
+    start_ms = clock_ms();
+    input.size = 24; /* keep only the preface */
+    send_bytes("\0\0\10\6\1\0\0\0\0\0\0\0\0\0\0\0\0", 17); /* its response */
+    world_until(&w, has_received(6, 0));
+    ck_assert_uint_ge(clock_ms() - start_ms, spacings[_i].next_ping_ms - 10);
+    ck_assert_uint_le(clock_ms() - start_ms, spacings[_i].next_ping_ms + 10);
     rpc_channel_free(w.channel);
     w.channel = other;
 }

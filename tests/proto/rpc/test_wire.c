@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <zlib.h>
 
 #include "proto/h2/grpc.h"
 #include "tests/proto/rpc/raw_client.h"
@@ -82,10 +83,10 @@ static const struct {
      4,
      "context deadline exceeded"},
     {{":method", "POST", COMMON, ":path", "/test.T/Echo", "content-type",
-      "application/grpc", "grpc-encoding", "gzip"},
+      "application/grpc", "grpc-encoding", "deflate"},
      200,
      12,
-     "grpc: Decompressor is not installed for grpc-encoding \"gzip\""},
+     "grpc: Decompressor is not installed for grpc-encoding \"deflate\""},
     {{":method", "POST", COMMON, ":path", "/test.T/Echo", "content-type",
       "application/grpc", "x-bin", "!"},
      400,
@@ -290,6 +291,78 @@ TEST(wrong_body_has_its_status, .runs = ARRAY_LENGTH(body_rows))
     /* on_close is called only after another handler. */
     ck_assert_int_eq(w.n_closed, w.n_opened - 1);
     check_other();
+}
+
+/* Appends a compressed message, whose prefix is left to the caller. */
+static void append_gzip(struct buffer *out, uint8_t *data, size_t size)
+{
+    uint8_t packed[1024];
+    z_stream z = {.avail_in = (uInt)size,
+                  .next_out = packed,
+                  .avail_out = sizeof(packed)};
+
+    z.next_in = data;
+    ck_assert_int_eq(deflateInit2(&z, 9, Z_DEFLATED, 31, 8, 0), Z_OK);
+    ck_assert_int_eq(deflate(&z, Z_FINISH), Z_STREAM_END);
+    buffer_append(out, packed, z.total_out);
+    deflateEnd(&z);
+}
+
+enum gzip_fault { INTACT, PLAIN, WRONG_SIZE, WRONG_CRC, TWO_MEMBERS, EMPTY };
+
+static const struct {
+    size_t key_bytes; /* a large message has four more bytes */
+    enum gzip_fault fault;
+    enum grpc_code code;
+} gzip_rows[] = {
+    {0, INTACT, GRPC_OK},
+    {3, INTACT, GRPC_OK},
+    {3, PLAIN, GRPC_OK},
+    {99996, INTACT, GRPC_OK},
+    {99997, INTACT, GRPC_RESOURCE_EXHAUSTED},
+    {99997, WRONG_SIZE, GRPC_INTERNAL},
+    {3, WRONG_CRC, GRPC_INTERNAL},
+    {3, TWO_MEMBERS, GRPC_INTERNAL},
+    {3, EMPTY, GRPC_INTERNAL},
+};
+
+TEST(gzip_message_has_the_limit_of_its_decompressed_size,
+     .runs = ARRAY_LENGTH(gzip_rows))
+{
+    static const char *const headers[] = {":method",
+                                          "POST",
+                                          COMMON,
+                                          ":path",
+                                          "/test.T/Sum",
+                                          "content-type",
+                                          "application/grpc",
+                                          "grpc-encoding",
+                                          "gzip",
+                                          NULL};
+    static char key[100000];
+    enum gzip_fault fault = gzip_rows[_i].fault;
+    struct buffer plain = {0}, packed = {0};
+    const struct buffer *sent = fault == PLAIN ? &plain : &packed;
+    int n_members = fault == EMPTY ? 0 : fault == TWO_MEMBERS ? 2 : 1;
+    struct raw_stream *s;
+
+    raw_message(&plain, key, gzip_rows[_i].key_bytes, 0);
+    buffer_append(&packed, plain.data, GRPC_PREFIX_BYTES);
+    for (int i = 0; i < n_members; i++) {
+        append_gzip(&packed, plain.data + GRPC_PREFIX_BYTES,
+                    plain.size - GRPC_PREFIX_BYTES);
+    }
+    grpc_put_prefix(packed.data, packed.size - GRPC_PREFIX_BYTES);
+    packed.data[0] = 1;
+    if (fault == WRONG_SIZE || fault == WRONG_CRC) {
+        packed.data[packed.size - (fault == WRONG_SIZE ? 2 : 8)] ^= 1;
+    }
+    s = raw_stream(&raw,
+                   raw_request(&raw, headers, sent->data, sent->size, true));
+    raw_until(&raw, s->closed);
+    ck_assert_int_eq(s->grpc_status, (int)gzip_rows[_i].code);
+    buffer_release(&plain);
+    buffer_release(&packed);
 }
 
 TEST(body_may_come_in_pieces)

@@ -280,6 +280,7 @@ static void on_close(struct rpc_call *c, enum grpc_code code, const char *text,
     r->closed = true;
     r->code = code;
     r->maybe_processed = maybe_processed;
+    r->outcome = rpc_call_outcome(c);
     snprintf(r->text, sizeof(r->text), "%s", text);
     r->call = NULL;
     if (r->in_close != NULL) {

@@ -56,6 +56,7 @@ struct result {
     enum grpc_code code;
     char text[512];
     bool maybe_processed;
+    enum rpc_outcome outcome;
     int n_messages;
     size_t bytes; /* of all keys */
     int64_t count;

@@ -802,6 +802,23 @@ TEST(D12_member_that_lost_acknowledged_entries_serves_no_reads)
     ck_assert_str_eq(value_of(&local), "1");
 }
 
+TEST(transaction_may_have_48_nested_levels, .runs = 2)
+{
+    Etcdserverpb__RequestOp ops[50], *lists[50];
+    Etcdserverpb__TxnRequest txns[50];
+    Etcdserverpb__PutRequest rq = PUT_REQUEST(.key = text_bytes("k"));
+    struct call x;
+
+    for (int i = 0; i <= 48 + _i; i++) {
+        ops[i] = i == 0 ? *PUT_OP(&rq) : *TXN_OP(&txns[i - 1]);
+        lists[i] = &ops[i];
+        txns[i] = TXN_REQUEST(.n_success = 1, .success = &lists[i]);
+    }
+    call_and_wait(&x, "/etcdserverpb.KV/Txn", &txns[48 + _i].base);
+    ck_assert_int_eq(x.code, _i == 0 ? GRPC_OK : GRPC_INVALID_ARGUMENT);
+    ck_assert_int_eq(strstr(x.text, "nested at most 48 levels") != NULL, _i);
+}
+
 int main(void)
 {
     return suite_run(one_node_setup_with_threads, one_node_teardown);
