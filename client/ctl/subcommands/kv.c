@@ -221,6 +221,7 @@ struct pawl_delete_options ctl_delete_options(const struct ctl *ctl)
         .prefix = ctl->options.prefix,
         .from_key = ctl->options.from_key,
         .prev_kv = ctl->options.prev_kv,
+        .all_keys = ctl->options.all_keys || ctl->options.as_etcdctl,
         .fence = ctl_fence(ctl),
     };
 }
