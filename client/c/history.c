@@ -2,14 +2,16 @@
  * history.c - the history of keys. The server lists the changes of a key, finds
  * the revision at a time, and compacts.
  */
-#include "client/c/internal.h"
+#include "client/c/history.h"
 
+#include "client/c/internal.h"
 #include "pawl.pb-c.h"
 #include "proto/base/bytes.h"
 
 /* The number of changes that one request asks for. It is halved if the response
  * would be too large. */
 #define PAGE_CHANGES 100
+#define NEXT_KEYS_BYTES_MAX 32768
 /*
  * Breaking a lock writes a value with this prefix before it deletes the key:
  * see pawl.proto.
@@ -44,7 +46,9 @@ static const char *break_reason(const struct pawl_kv *kv)
 void *history_convert(const void *m)
 {
     const Pawl__V1__ChangesResponse *from = m;
-    struct pawl_history_result *to = result_for(m, sizeof(*to));
+    struct history_page *page = result_for(m, sizeof(*page));
+    struct pawl_history_result *to = &page->result;
+    uint32_t *numbers = result_alloc(to, from->n_changes, sizeof(*numbers));
     struct pawl_change *changes =
         result_alloc(to, from->n_changes, sizeof(*changes));
 
@@ -52,6 +56,7 @@ void *history_convert(const void *m)
         const Pawl__V1__Change *c = from->changes[i];
         const struct pawl_kv *kv = kv_or_null(to, c->kv);
 
+        numbers[i] = c->key_number;
         changes[i] = (struct pawl_change){
             .revision = c->revision,
             .time_s = c->time,
@@ -60,6 +65,8 @@ void *history_convert(const void *m)
             .reason = c->deleted ? break_reason(kv) : "",
         };
     }
+    page->key_numbers = numbers;
+    page->n_next = from->next_listed;
     to->changes = changes;
     to->n_changes = from->n_changes;
     to->more = from->more;
@@ -68,10 +75,12 @@ void *history_convert(const void *m)
     return to;
 }
 
-enum pawl_status pawl_history(struct pawl *p, struct pawl_bytes key,
+enum pawl_status history_read(struct pawl *p, const struct pawl_bytes *keys,
+                              size_t n,
                               const struct pawl_history_options *options,
-                              struct pawl_history_result **result)
+                              struct history_page **result)
 {
+    ProtobufCBinaryData next[PAGE_CHANGES];
     Pawl__V1__ChangesRequest m = PAWL__V1__CHANGES_REQUEST__INIT;
     const struct request r = {
         REQUEST("/pawl.v1.History/Changes", &m, pawl__v1, changes),
@@ -82,7 +91,15 @@ enum pawl_status pawl_history(struct pawl *p, struct pawl_bytes key,
     enum pawl_status st;
 
     options_copy(&o, sizeof(o), options);
-    m.key = bytes_to(key);
+    m.key = bytes_to(keys[0]);
+    m.next_keys = next;
+    for (size_t i = 1, size = 0; i < MIN(n, PAGE_CHANGES); i++) {
+        size += keys[i].size;
+        if (size > NEXT_KEYS_BYTES_MAX) {
+            break;
+        }
+        next[m.n_next_keys++] = bytes_to(keys[i]);
+    }
     m.before = o.before;
     m.limit = o.limit > 0 && o.limit < PAGE_CHANGES ? o.limit : PAGE_CHANGES;
     do {
@@ -90,6 +107,13 @@ enum pawl_status pawl_history(struct pawl *p, struct pawl_bytes key,
         m.limit /= 2;
     } while (st == PAWL_LIMIT_EXCEEDED && m.limit > 0);
     return explain_unsupported(p, st);
+}
+
+enum pawl_status pawl_history(struct pawl *p, struct pawl_bytes key,
+                              const struct pawl_history_options *options,
+                              struct pawl_history_result **result)
+{
+    return history_read(p, &key, 1, options, (struct history_page **)result);
 }
 
 static void *revision_convert(const void *m)

@@ -37,6 +37,7 @@ static const struct {
     {ctl_guard_subcommands, NULL},
     {ctl_history_subcommands, "history and configuration"},
     {ctl_export_subcommands, NULL},
+    {ctl_import_subcommands, NULL},
     {ctl_lease_subcommands, "leases"},
     {ctl_member_subcommands, "cluster membership"},
     {ctl_snapshot_subcommands, "backups and maintenance"},
@@ -121,7 +122,7 @@ static void print_help(FILE *out)
         "   1  failure; see the error message\n"
         "   2  invalid command line\n"
         "   3  not found: no such lease, lock, holder or member\n"
-        "   4  compare: the stores differ; doctor: there are warnings\n"
+        "   4  compare, --exit-code: there are differences; doctor: warnings\n"
         "   5  no server could serve the request in time; nothing was changed\n"
         "   6  no response to a write: it may have been applied\n"
         "   7  rejected: stale or invalid fencing token\n"
@@ -401,6 +402,10 @@ static int run_subcommand(struct ctl *ctl, const struct ctl_subcommand *sub,
     }
     if (code == CTL_OK) {
         code = sub->run != NULL ? sub->run(ctl) : ctl_run_method(ctl);
+    }
+    if (code == CTL_OK && ctl->options.exit_code &&
+        ctl->has_printed_difference) {
+        code = CTL_DIFFERENT;
     }
     pawl_close(ctl->pawl);
     pawl_txn_free(ctl->txn);

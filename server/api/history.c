@@ -59,8 +59,8 @@ static bool find_change(const struct service *s, struct slice key,
  * lock.
  */
 static void add_change(struct cursor *cursor, const struct kv *kv,
-                       const Pawl__V1__ChangesRequest *rq,
-                       const Pawl__V1__Change *change, uint32_t sub)
+                       struct slice key, const Pawl__V1__Change *change,
+                       uint32_t sub)
 {
     int64_t compacted = kv_compacted(kv);
     Etcdserverpb__RangeRequest range = ETCDSERVERPB__RANGE_REQUEST__INIT;
@@ -72,14 +72,52 @@ static void add_change(struct cursor *cursor, const struct kv *kv,
     };
     struct cursor_part *field = cursor_begin_field(cursor, FIELD_CHANGES);
 
-    range.key = rq->key;
+    range.key = bytes_of(key);
     cursor_add_fields(cursor, &change->base);
     if (!change->deleted ||
-        (sub > 0 &&
-         kv_has_change(kv, slice_of(rq->key), change->revision, sub - 1))) {
+        (sub > 0 && kv_has_change(kv, key, change->revision, sub - 1))) {
         cursor_add_range(cursor, &read);
     }
     cursor_end_field(cursor, field);
+}
+
+/* The changes of one response. */
+struct page {
+    const struct service *service;
+    struct cursor *cursor; /* NULL: the changes are only counted */
+    int64_t before, space; /* space: how many more changes fit */
+    size_t work, work_max;
+};
+
+/* Adds changes of key while they fit. Returns false if one does not. */
+static bool add_changes(struct page *p, struct slice key, uint32_t number)
+{
+    Pawl__V1__Change change = {.revision = p->before};
+    uint32_t sub;
+
+    while (find_change(p->service, key, change.revision, &change, &sub)) {
+        if (p->space == 0 || p->work >= p->work_max) {
+            return false;
+        }
+        change.key_number = number;
+        if (p->cursor != NULL) {
+            add_change(p->cursor, applier_kv(p->service->applier), key, &change,
+                       sub);
+        }
+        p->work +=
+            CHANGE_WORK + (key.size + strlen(change.user)) / WORK_UNIT_BYTES;
+        p->space--;
+    }
+    return true;
+}
+
+/* Adds all changes of key, or returns false and adds none. */
+static bool add_all_changes(struct page *p, struct slice key, uint32_t number)
+{
+    struct page counter = *p;
+
+    counter.cursor = NULL;
+    return add_changes(&counter, key, number) && add_changes(p, key, number);
 }
 
 static void on_changes(struct rpc_call *c, const void *m)
@@ -87,36 +125,32 @@ static void on_changes(struct rpc_call *c, const void *m)
     const Pawl__V1__ChangesRequest *rq = m;
     const struct service *s = service_of(c);
     const struct kv *kv = applier_kv(s->applier);
-    Pawl__V1__ChangesResponse *head =
-        arena_alloc(rpc_call_arena(c), sizeof(*head));
-    int64_t newest = kv_revision(kv), n = 0;
-    int64_t before =
-        rq->before > 0 && rq->before <= newest ? rq->before : newest + 1;
-    int64_t limit = rq->limit > 0 && rq->limit < PAGE_CHANGES_MAX
-                        ? rq->limit
-                        : PAGE_CHANGES_MAX;
-    struct cursor *cursor;
-    Pawl__V1__Change change;
-    uint32_t sub;
-    size_t work = 0, work_max = response_work_available(s);
+    struct arena *arena = rpc_call_arena(c);
+    Pawl__V1__ChangesResponse *head = arena_alloc(arena, sizeof(*head));
+    int64_t newest = kv_revision(kv);
+    struct page page = {
+        .service = s,
+        .before =
+            rq->before > 0 && rq->before <= newest ? rq->before : newest + 1,
+        .space = rq->limit > 0 && rq->limit < PAGE_CHANGES_MAX
+                     ? rq->limit
+                     : PAGE_CHANGES_MAX,
+        .work_max = response_work_available(s),
+    };
+    uint32_t n = 0;
 
     pawl__v1__changes_response__init(head);
     head->compact_revision = kv_compacted(kv) > 0 ? kv_compacted(kv) : 0;
     head->compact_time =
         revmeta_find(applier_revmeta(s->applier), head->compact_revision)
             .time_s;
-    cursor = response_start(c, &head->base, &head->header, newest, false);
-    for (; find_change(s, slice_of(rq->key), before, &change, &sub); n++) {
-        if (n == limit || work >= work_max) {
-            head->more = true;
-            break;
-        }
-        add_change(cursor, kv, rq, &change, sub);
-        work +=
-            CHANGE_WORK + (rq->key.len + strlen(change.user)) / WORK_UNIT_BYTES;
-        before = change.revision;
+    page.cursor = response_start(c, &head->base, &head->header, newest, false);
+    head->more = !add_changes(&page, slice_of(rq->key), 0);
+    while (!head->more && n < MIN(rq->n_next_keys, PAGE_CHANGES_MAX) &&
+           add_all_changes(&page, slice_of(rq->next_keys[n]), n + 1)) {
+        head->next_listed = ++n;
     }
-    response_charge_work(s, work);
+    response_charge_work(s, page.work);
     response_charge_memory(c);
 }
 
@@ -125,6 +159,11 @@ static enum status check_changes(struct rpc_call *c, const void *m)
     const Pawl__V1__ChangesRequest *rq = m;
 
     (void)c;
+    for (size_t i = 0; i < rq->n_next_keys; i++) {
+        if (rq->next_keys[i].len == 0) {
+            return ST_EMPTY_KEY;
+        }
+    }
     return rq->key.len > 0 ? ST_OK : ST_EMPTY_KEY;
 }
 

@@ -3,7 +3,9 @@
  * record keeps. Records are visited in key order, but the list is in the order
  * of revisions. So a walk collects the changes with the lowest revisions: each
  * step merges what it found into the list. When the list is full, its later
- * half is dropped, and the walk continues with lower revisions only.
+ * half is dropped, and the walk continues with lower revisions only. The limit
+ * of the list follows the number of records, so that each is visited only a few
+ * times, however many walks are needed.
  */
 #include "server/kv/changes.h"
 
@@ -14,13 +16,17 @@
 #include "proto/base/bytes.h"
 #include "server/kv/internal.h"
 
-/* The list is limited to about LIST_MAX changes. If their keys exceed
+/* The first list is limited to about LIST_INITIAL changes. If their keys exceed
  * LIST_KEY_BYTES, the limit is lowered, but not below LIST_MIN. */
-#define LIST_MAX 8192
+#define LIST_INITIAL 8192
 #define LIST_MIN 8
 #define LIST_KEY_BYTES ((size_t)4 << 20)
-/* Each step moves much of the list in memory, so steps are longer than those of
- * other tasks. */
+/* A later list has space for this fraction of the records. At LIST_MAX, a merge
+ * takes about 10 ms. */
+#define RECORDS_PER_CHANGE 8
+#define LIST_MAX ((size_t)1 << 18)
+/* A merge moves much of the list, so it waits until this fraction is new. */
+#define SORTED_PER_NEW 16
 #define STEP_WORK 512
 #define CHANGES_PER_UNIT 8
 
@@ -30,8 +36,27 @@ void changes_init(struct changes *c, struct slice key, struct slice end,
     *c = (struct changes){.open = open, .from = from, .to = to};
     buffer_append(&c->key, key.data, key.size);
     buffer_append(&c->end, end.data, end.size);
-    c->max = LIST_MAX;
+    c->max = LIST_INITIAL;
+    c->key_bytes_max = LIST_KEY_BYTES;
     arena_init(&c->arena);
+}
+
+void changes_continue(struct changes *c, int64_t to, size_t spare_bytes)
+{
+    /* A full list has twice c->max changes, and twice that capacity. */
+    size_t affordable = spare_bytes / (4 * sizeof(c->list[0]));
+
+    c->from = c->to + 1;
+    c->to = to;
+    c->max = MIN(c->n_visited / RECORDS_PER_CHANGE, MIN(affordable, LIST_MAX));
+    c->max = MAX(c->max, LIST_INITIAL);
+    c->key_bytes_max = c->max > LIST_INITIAL ? MAX(spare_bytes, LIST_KEY_BYTES)
+                                             : LIST_KEY_BYTES;
+    c->next.size = c->n = c->n_sorted = c->n_removed = c->n_visited = 0;
+    free(c->list);
+    c->list = NULL;
+    c->capacity = 0;
+    arena_reset(&c->arena);
 }
 
 void changes_release(struct changes *c)
@@ -104,7 +129,7 @@ static void free_removed_keys(struct changes *c)
 static void prune(struct changes *c)
 {
     /* With long keys, the list counts as full at its present length. */
-    if (c->arena.bytes > LIST_KEY_BYTES && c->n / 2 < c->max) {
+    if (c->arena.bytes > c->key_bytes_max && c->n / 2 < c->max) {
         c->max = c->n / 2 > LIST_MIN ? c->n / 2 : LIST_MIN;
     }
     /* A full list has twice c->max changes. Keep its first half. */
@@ -174,14 +199,19 @@ bool changes_walk(struct changes *c, const struct kv *kv, size_t *work)
     struct record *r = (struct record *)index_seek_touched(
         kv->index, slice_of_buffer(c->next.size > 0 ? &c->next : &c->key),
         c->from, &cursor);
-    size_t n_before = c->n, end = *work + STEP_WORK;
+    size_t end = *work + STEP_WORK;
 
     while (is_within(c, r) && *work < end) {
         *work += add_changes(c, r);
+        c->n_visited++;
         r = (struct record *)index_next(&cursor);
     }
-    merge(c, n_before);
-    prune(c);
+    if (!is_within(c, r) ||
+        c->n - c->n_sorted >= c->n_sorted / SORTED_PER_NEW) {
+        merge(c, c->n_sorted);
+        prune(c);
+        c->n_sorted = c->n;
+    }
     if (!is_within(c, r)) {
         return false;
     }

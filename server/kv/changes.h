@@ -37,9 +37,12 @@ struct changes {
      * changes of the last listed revision.
      */
     size_t max;
+    size_t key_bytes_max; /* beyond this size of the arena, max is lowered */
+    size_t n_visited;     /* the records that this walk has visited */
     struct buffer next; /* the key where the walk continues; empty: the first */
     struct change *list;
     size_t n, capacity;
+    size_t n_sorted; /* at the end of a walk, it equals n */
     /*
      * The number of changes that were dropped from the list, but whose keys are
      * still in the arena.
@@ -52,6 +55,10 @@ struct changes {
  * is set. `to` must be at most kv_revision(). */
 void changes_init(struct changes *c, struct slice key, struct slice end,
                   bool open, int64_t from, int64_t to);
+/* After a walk, prepare the next one, for the following revisions up to `to`.
+ * If the range has many keys, it may use spare_bytes more for its list, and as
+ * much for its keys. */
+void changes_continue(struct changes *c, int64_t to, size_t spare_bytes);
 void changes_release(struct changes *c);
 /* The memory that c has allocated, with all its copies of keys. */
 size_t changes_bytes(const struct changes *c);

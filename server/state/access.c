@@ -63,8 +63,12 @@ static void on_range(struct walk *w, const void *m)
 
 static void on_changes(struct walk *w, const void *m)
 {
-    report_range(w, AUTH_READ, ((const Pawl__V1__ChangesRequest *)m)->key,
-                 none);
+    const Pawl__V1__ChangesRequest *rq = m;
+
+    report_range(w, AUTH_READ, rq->key, none);
+    for (size_t i = 0; i < rq->n_next_keys; i++) {
+        report_range(w, AUTH_READ, rq->next_keys[i], none);
+    }
 }
 
 /* A put with a lease needs write permission for all keys of that lease, as a

@@ -103,13 +103,14 @@ void statedb_close_replaced(struct statedb *db, enum statedb_fetcher who)
     }
 }
 
-void statedb_wait_for_fetches(const struct statedb *db)
+void statedb_wait_for_fetches(struct statedb *db)
 {
     unsigned seen[STATEDB_FETCHERS], waited_us = 0;
 
     stall_timer_stop(); /* a hanging fetch has its own stall timer */
     for (int i = 0; i < STATEDB_FETCHERS; i++) {
         seen[i] = db->fetchers[i].progress;
+        db->fetchers[i].must_yield = true;
     }
     for (int i = 0; i < STATEDB_FETCHERS; i++) {
         bool was_fetching = seen[i] % 2 == 1;
@@ -135,18 +136,43 @@ static int step(const struct statedb *db, sqlite3_stmt *fetch)
     return code;
 }
 
+void statedb_begin_fetches(struct statedb *db, enum statedb_fetcher who)
+{
+    struct fetcher *f = &db->fetchers[who];
+
+    statedb_close_replaced(db, who);
+    f->must_yield = false;
+    f->progress++;
+    /* If this fails, each fetch has its own transaction. */
+    (void)sqlite3_exec(f->reader->db, "BEGIN", NULL, NULL, NULL);
+}
+
+void statedb_end_fetches(struct statedb *db, enum statedb_fetcher who)
+{
+    struct fetcher *f = &db->fetchers[who];
+
+    /* This fails if an error has ended the transaction already. */
+    (void)sqlite3_exec(f->reader->db, "ROLLBACK", NULL, NULL, NULL);
+    f->progress++;
+}
+
 bool statedb_fetch(struct statedb *db, enum statedb_fetcher who,
                    int64_t mod_revision, int64_t sub, struct arena *arena,
                    Mvccpb__KeyValue *kv)
 {
     struct fetcher *f = &db->fetchers[who];
+    const bool is_alone = f->progress % 2 == 0;
     struct reader *r;
     const char *why;
     int code;
 
-    statedb_close_replaced(db, who);
+    if (!is_alone && f->must_yield) {
+        statedb_end_fetches(db, who);
+    }
+    if (f->progress % 2 == 0) {
+        statedb_begin_fetches(db, who);
+    }
     r = f->reader;
-    f->progress++;
     if (!sql_bind_int(r->fetch, 1, mod_revision) ||
         !sql_bind_int(r->fetch, 2, sub)) {
         code = SQLITE_MISUSE;
@@ -159,18 +185,19 @@ bool statedb_fetch(struct statedb *db, enum statedb_fetcher who,
         code = SQLITE_CORRUPT;
         why = "the row is missing";
     }
-    /* The reset also ends the read transaction, which blocks checkpoints. */
     if (sqlite3_reset(r->fetch) != SQLITE_OK) {
         code = sqlite3_extended_errcode(r->db);
         why = sqlite3_errmsg(r->db);
     }
-    f->progress++;
     f->status = statedb_status_of(code);
     if (code != SQLITE_OK) {
         snprintf(f->error, sizeof(f->error),
                  "%s: cannot read revision %lld.%lld: %s", db->path,
                  (long long)mod_revision, (long long)sub,
                  diskread_error_or(why));
+    }
+    if (is_alone) {
+        statedb_end_fetches(db, who);
     }
     return code == SQLITE_OK;
 }

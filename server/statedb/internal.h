@@ -163,8 +163,9 @@ struct fetcher {
     struct reader *next;   /* opened by the state thread for a new file */
     /* The new reader, from statedb_installed() until the next fetch. */
     struct reader *_Atomic arrived;
-    /* Counts the starts and ends of fetches, so it is odd during a fetch. */
+    /* Counts the starts and ends of read transactions, so it is odd in one. */
     atomic_uint progress;
+    atomic_bool must_yield;     /* a checkpoint waits for that transaction */
     char error[512];            /* the last error; empty: none */
     enum statedb_status status; /* the result of the last fetch */
 };
@@ -359,7 +360,7 @@ enum statedb_status statedb_open_reader(struct statedb *db,
                                         struct reader **out);
 /* Wait until the fetches that are in progress have ended, but not for a disk
  * that hangs. New fetches may begin meanwhile. */
-void statedb_wait_for_fetches(const struct statedb *db);
+void statedb_wait_for_fetches(struct statedb *db);
 /* Close r and the former readers that r has replaced. NULL is fine. */
 void statedb_close_readers(struct reader *r);
 

@@ -145,10 +145,12 @@ static void fetch_lent(struct thread *t)
     size_t work = 0;
 
     ASSERT(t->n_fetched == 0);
+    statedb_begin_fetches(t->history->db, t->who);
     for (; t->n_fetched < t->n_lent && work < JOB_WORK; t->n_fetched++) {
         /* On failure, read_pair() sets the error of the batch. */
         (void)batch_fetch(&t->lent[t->n_fetched]->pairs, read_pair, t, &work);
     }
+    statedb_end_fetches(t->history->db, t->who);
     lockwait_end();
 }
 

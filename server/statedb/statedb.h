@@ -271,6 +271,11 @@ bool statedb_fetch(struct statedb *db, enum statedb_fetcher who,
                    int64_t mod_revision, int64_t sub, struct arena *arena,
                    Mvccpb__KeyValue *kv);
 
+/* The fetches between these calls share a read transaction, which makes each
+ * several times faster. A checkpoint still waits for only one of them. */
+void statedb_begin_fetches(struct statedb *db, enum statedb_fetcher who);
+void statedb_end_fetches(struct statedb *db, enum statedb_fetcher who);
+
 /*
  * Close the files that snapshots have replaced, as each fetch does too. They
  * use disk space until then. Called by the thread that fetches.

@@ -54,17 +54,6 @@ struct catchup {
 
 /* ---- new, free ----------------------------------------------------------- */
 
-/* Starts a search for the changes from revision `first` on. */
-static void find_from(struct catchup *cu, int64_t first)
-{
-    const struct catchup_config *c = &cu->config;
-
-    cu->state = FINDING;
-    cu->at = cu->collected = 0;
-    changes_init(&cu->found, c->from, c->to, c->to.data == NULL, first,
-                 c->last);
-}
-
 struct catchup *catchup_new(const struct catchup_config *config)
 {
     struct catchup *cu = mem_alloc(1, sizeof(*cu));
@@ -72,7 +61,8 @@ struct catchup *catchup_new(const struct catchup_config *config)
     cu->config = *config;
     cu->batch = history_batch_new(config->history, (uint64_t)config->first,
                                   config->on_fetched, config->context);
-    find_from(cu, config->first);
+    changes_init(&cu->found, config->from, config->to, config->to.data == NULL,
+                 config->first, config->last);
     return cu;
 }
 
@@ -218,10 +208,13 @@ static void drop_batch(struct catchup *cu)
     cu->shared = NULL;
     cu->packed.size = cu->n_packed = 0;
     if (cu->at == cu->found.n && cu->found.to < cu->config.last) {
-        int64_t first = cu->found.to + 1;
+        const struct catchup_config *c = &cu->config;
 
-        changes_release(&cu->found);
-        find_from(cu, first);
+        cu->state = FINDING;
+        cu->at = cu->collected = 0;
+        changes_continue(&cu->found, c->last,
+                         c->spare_bytes != NULL ? c->spare_bytes(c->context)
+                                                : 0);
     }
 }
 

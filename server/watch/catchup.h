@@ -13,7 +13,8 @@
  *
  * Protocol: catchup_new(), then catchup_step() until catchup_is_done().
  * Memory: up to 8,192 changes and a batch of 256 KiB, or of one revision if
- * that is larger. Main thread.
+ * that is larger. For a range with many keys, twice the spare_bytes() more.
+ * Main thread.
  */
 #ifndef PAWL_CATCHUP_H
 #define PAWL_CATCHUP_H
@@ -38,6 +39,9 @@ struct catchup_config {
      * be taken.
      */
     void (*on_fetched)(void *context);
+    /* Returns the memory that may be used to make the search faster. May be
+     * NULL. */
+    size_t (*spare_bytes)(void *context);
 
     void *context;
 };

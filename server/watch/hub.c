@@ -578,6 +578,21 @@ static void on_fetched(void *context)
     }
 }
 
+/* It is a small part of what each client has left, because a client may have
+ * many streams that catch up. */
+static size_t spare_bytes(void *context)
+{
+    const struct reader *r = context;
+    const struct hub_stream *s;
+    size_t available = SIZE_MAX;
+
+    LIST_FOREACH(s, &r->streams, reader_link)
+    {
+        available = MIN(available, budget_available(s->memory));
+    }
+    return available / 32;
+}
+
 /* Take one step of building the batch of r. Returns the units of work. */
 static size_t build_batch(const struct hub *h, struct reader *r)
 {
@@ -595,6 +610,7 @@ static size_t build_batch(const struct hub *h, struct reader *r)
             .options = r->options,
             .is_pinned = r->is_pinned,
             .on_fetched = on_fetched,
+            .spare_bytes = spare_bytes,
             .context = r,
         });
     }

@@ -18,7 +18,7 @@ enum ctl_exit {
     CTL_FAILED = 1,
     CTL_USAGE = 2,
     CTL_NOT_FOUND = 3,
-    CTL_DIFFERENT = 4,      /* from the subcommand compare */
+    CTL_DIFFERENT = 4,      /* from compare, and with --exit-code */
     CTL_WARNINGS_FOUND = 4, /* from the subcommand doctor */
     CTL_UNAVAILABLE = 5,
     CTL_MAYBE_APPLIED = 6,
@@ -45,6 +45,7 @@ struct ctl {
     /* pawlctl has stopped that command because its lock was lost, or was about
      * to be. The exit code cannot tell: a command may itself exit with 8. */
     bool has_reported_loss;
+    bool has_printed_difference; /* for --exit-code */
     /* The subcommand's prepare() sets these for its run(). */
     int64_t number; /* an argument: an id, a TTL, a revision or a token */
     char *input;    /* a value or a password */

@@ -248,6 +248,7 @@ bool ctl_print_difference(void *context, const struct pawl_kv *before,
 {
     struct ctl *ctl = context;
 
+    ctl->has_printed_difference = true;
     ctl_print(ctl->out, &ctl->options, describe_difference,
               (const struct pawl_kv *[]){before, after});
     return !ferror(ctl->out);

@@ -69,7 +69,8 @@ struct ctl_options {
     enum pawl_sort_by sort_by;
     int64_t lease;
     /* import */
-    bool delete_others, dry_run;
+    bool delete_others, dry_run, strip_newline;
+    bool exit_code;   /* also for diff */
     bool allow_empty; /* also for revert */
     enum ctl_source source;
     /* watch */

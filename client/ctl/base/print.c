@@ -28,22 +28,6 @@ FILE *ctl_memstream(char **text, size_t *size)
     return f;
 }
 
-/* Makes libsmartcols use UTF-8, whatever the user's locale is.
- * Returns the previous locale, for locale_restore(). */
-static locale_t locale_use_utf8(void)
-{
-    return uselocale(newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0));
-}
-
-static void locale_restore(locale_t before)
-{
-    locale_t utf8 = uselocale(before);
-
-    if (utf8 != before) { /* they are equal if C.UTF-8 is missing */
-        freelocale(utf8);
-    }
-}
-
 /* Returns the size in bytes of the character at data, or 0 if it is not
  * printable. */
 static size_t printable_size(const char *data, size_t size)
@@ -58,12 +42,51 @@ static size_t printable_size(const char *data, size_t size)
     return n > 0 && is_character && !is_control ? (size_t)n : 0;
 }
 
+/* Prints each byte as \xNN. */
+static void print_hex(FILE *out, const unsigned char *data, size_t size)
+{
+    static const char digits[] = "0123456789abcdef";
+    char text[1024];
+
+    for (size_t i = 0, n = 0; i < size; i++) {
+        text[n++] = '\\';
+        text[n++] = 'x';
+        text[n++] = digits[data[i] >> 4];
+        text[n++] = digits[data[i] & 15];
+        if (n == sizeof(text) || i + 1 == size) {
+            fwrite(text, 1, n, out);
+            n = 0;
+        }
+    }
+}
+
+/* Returns the number of bytes at data that are printable ASCII, other than the
+ * quote and the backslash. No output escapes them. */
+static size_t plain_size(const char *data, size_t size)
+{
+    size_t n = 0;
+
+    while (n < size && data[n] >= ' ' && data[n] <= '~' && data[n] != '"' &&
+           data[n] != '\\') {
+        n++;
+    }
+    return n;
+}
+
+/* Returns the size of the next printable characters; 0 if there is none. */
+static size_t run_size(const char *data, size_t size)
+{
+    size_t n = plain_size(data, size);
+
+    return n > 0 ? n : printable_size(data, size);
+}
+
 void ctl_print_escaped(FILE *out, struct pawl_bytes b)
 {
     const char *data = b.data;
 
     for (size_t i = 0; i < b.size;) {
-        size_t n = printable_size(data + i, b.size - i);
+        size_t n = run_size(data + i, b.size - i);
 
         if (n == 0 || (data[i] == '\\' && i + 1 < b.size &&
                        /*
@@ -71,7 +94,7 @@ void ctl_print_escaped(FILE *out, struct pawl_bytes b)
                         * like an escape.
                         */
                        data[i + 1] == 'x')) {
-            fprintf(out, "\\x%02x", (unsigned char)data[i]);
+            print_hex(out, (const unsigned char *)data + i, 1);
             i++;
         } else {
             fwrite(data + i, 1, n, out);
@@ -88,7 +111,7 @@ bool ctl_is_text(struct pawl_bytes b)
     for (; i < b.size && n > 0; i += n) {
         n = data[i] == '\n' || data[i] == '\r' || data[i] == '\t'
                 ? 1
-                : printable_size(data + i, b.size - i);
+                : run_size(data + i, b.size - i);
     }
     return i == b.size;
 }
@@ -137,9 +160,7 @@ static void print_bytes(struct ctl_printer *p, const struct ctl_field *f)
 
     if (f->type == CTL_TYPE_BYTES && p->format == CTL_SIMPLE &&
         p->options != NULL && p->options->hex) {
-        for (size_t i = 0; i < f->bytes.size; i++) {
-            fprintf(p->out, "\\x%02x", data[i]);
-        }
+        print_hex(p->out, data, f->bytes.size);
     } else if (needs_escaping(p, f)) {
         ctl_print_escaped(p->out, f->bytes);
     } else if (f->bytes.size > 0) {
@@ -424,11 +445,11 @@ void ctl_print_quoted(FILE *out, struct pawl_bytes b)
     for (size_t i = 0, n; i != b.size; i += n != 0 ? n : 1) {
         const char *found = memchr(special, data[i], sizeof(special) - 1);
 
-        n = printable_size(data + i, b.size - i);
+        n = run_size(data + i, b.size - i);
         if (found != NULL) {
             fprintf(out, "\\%c", names[found - special]);
         } else if (n == 0) {
-            fprintf(out, "\\x%02x", (unsigned char)data[i]);
+            print_hex(out, (const unsigned char *)data + i, 1);
         } else {
             fwrite(data + i, 1, n, out);
         }
@@ -517,8 +538,8 @@ static struct libscols_table *table_new(const struct columns *columns)
 static char *cell_text(const struct ctl_field *f)
 {
     char *plain, *escaped;
-    size_t plain_size, size;
-    struct ctl_printer cell = {.out = ctl_memstream(&plain, &plain_size)};
+    size_t n_plain, size;
+    struct ctl_printer cell = {.out = ctl_memstream(&plain, &n_plain)};
     FILE *out;
 
     print_value(&cell, f);
@@ -527,7 +548,7 @@ static char *cell_text(const struct ctl_field *f)
         return plain;
     }
     out = ctl_memstream(&escaped, &size);
-    ctl_print_escaped(out, pawl_bytes_of(plain, plain_size));
+    ctl_print_escaped(out, pawl_bytes_of(plain, n_plain));
     fclose(out);
     free(plain);
     return escaped;
@@ -536,17 +557,16 @@ static char *cell_text(const struct ctl_field *f)
 /*
  * libsmartcols loops forever on text that the locale cannot decode. So on a
  * system without C.UTF-8, all bytes outside ASCII are escaped. This function
- * takes over text, and the caller frees the result.
+ * takes over text, and the caller frees the result. The locale is that of the
+ * table.
  */
 static char *fit_to_locale(char *text)
 {
-    locale_t before = locale_use_utf8();
     bool is_decodable = mbstowcs(NULL, text, 0) != (size_t)-1 && MB_CUR_MAX > 1;
     char *ascii;
     size_t size;
     FILE *out;
 
-    locale_restore(before);
     if (is_decodable) {
         return text;
     }
@@ -564,6 +584,9 @@ static void add_row(struct ctl_printer *p, const struct columns *columns)
     struct libscols_line *row;
 
     if (p->table == NULL) {
+        /* This changes nothing if the system lacks that locale. */
+        p->locale_before =
+            uselocale(newlocale(LC_CTYPE_MASK, "C.UTF-8", (locale_t)0));
         p->table = table_new(columns);
     }
     ASSERT(scols_table_get_ncols(p->table) == columns->n);
@@ -623,19 +646,21 @@ static void print_with_borders(FILE *out, struct libscols_table *t)
 
 static void flush_table(struct ctl_printer *p)
 {
-    locale_t before;
+    locale_t utf8;
 
     if (p->table == NULL) {
         return;
     }
-    before = locale_use_utf8();
     scols_table_set_stream(p->table, p->out);
     if (p->options->as_etcdctl) {
         print_with_borders(p->out, p->table);
     } else {
         scols_print_table(p->table);
     }
-    locale_restore(before);
+    utf8 = uselocale(p->locale_before);
+    if (utf8 != p->locale_before) {
+        freelocale(utf8);
+    }
     scols_unref_table(p->table);
     p->table = NULL;
 }

@@ -26,6 +26,7 @@
 #ifndef PAWL_CTL_PRINT_H
 #define PAWL_CTL_PRINT_H
 
+#include <locale.h>
 #include <stdio.h>
 
 #include "client/ctl/base/options.h"
@@ -35,9 +36,10 @@ struct ctl_printer {
     const struct ctl_options *options;
     enum ctl_format format; /* a result may change CTL_TABLE to CTL_SIMPLE */
     struct libscols_table *table; /* rows that are not printed yet, or NULL */
-    bool needs_comma;             /* before the next name or value of JSON */
-    bool is_previous;             /* names of fields get the prefix "Prev" */
-    bool is_terminal;             /* out is a terminal */
+    locale_t locale_before; /* while there is a table, UTF-8 is used instead */
+    bool needs_comma;       /* before the next name or value of JSON */
+    bool is_previous;       /* names of fields get the prefix "Prev" */
+    bool is_terminal;       /* out is a terminal */
 };
 
 /* Describes a result by calling ctl_record(). If the function does not call it

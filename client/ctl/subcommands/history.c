@@ -3,6 +3,7 @@
  */
 #include <inttypes.h>
 
+#include "client/c/history.h"
 #include "client/ctl/base/connect.h"
 #include "client/ctl/base/diff.h"
 #include "client/ctl/base/fence.h"
@@ -71,37 +72,56 @@ static void keep_newest(const struct ctl *ctl, struct history *h)
     }
 }
 
-/* Adds the changes of one key. It reads one change more than --limit, because
- * each change is shown with the value that it has replaced. */
+/* Adds the changes in a page for n keys, and returns how many keys it has. */
+static size_t add_page(struct history *h, const struct pawl_bytes *keys,
+                       size_t n, const struct history_page *page)
+{
+    const struct pawl_history_result *r = &page->result;
+
+    h->header = h->header.revision > 0 ? h->header : r->header;
+    h->compact_revision = r->compact_revision;
+    h->compact_time_s = r->compact_time_s;
+    for (size_t i = 0; i < r->n_changes && page->key_numbers[i] < n; i++) {
+        const struct entry e = {.key = keys[page->key_numbers[i]],
+                                .change = r->changes[i]};
+
+        if (h->n > 0 && h->entries[h->n - 1].key.data == e.key.data &&
+            e.change.kv != NULL) {
+            h->entries[h->n - 1].previous = e.change.kv->value;
+        }
+        ARRAY_PUSH(h->entries, h->n, h->capacity, e);
+    }
+    return MIN(1 + page->n_next, n);
+}
+
+/* Adds the changes of keys[0], and of those of the other n - 1 keys that fit
+ * in the first response; *n_read counts these keys. It reads one change more
+ * than --limit, because each change is shown with the value that it has
+ * replaced. */
 static enum pawl_status read_changes(struct ctl *ctl, struct history *h,
-                                     struct pawl_bytes key)
+                                     const struct pawl_bytes *keys, size_t n,
+                                     size_t *n_read)
 {
     const int64_t newest = MIN(h->header.revision, INT64_MAX - 1);
     struct pawl_history_options o = {.before = newest > 0 ? newest + 1 : 0};
     const size_t first = h->n, limit = (size_t)ctl->options.limit;
-    struct pawl_history_result *r;
+    struct history_page *page;
 
     do {
         enum pawl_status st;
 
         o.limit = limit > 0 ? (int64_t)(limit + 1 - (h->n - first)) : 0;
-        st = pawl_history(ctl->pawl, key, &o, &r);
+        st = history_read(ctl->pawl, keys, n, &o, &page);
         if (st != PAWL_OK) {
             return st;
         }
-        ctl_defer(ctl, pawl_free, r);
-        h->header = h->header.revision > 0 ? h->header : r->header;
-        h->compact_revision = r->compact_revision;
-        h->compact_time_s = r->compact_time_s;
-        for (size_t i = 0; i < r->n_changes; i++) {
-            if (h->n > first && r->changes[i].kv != NULL) {
-                h->entries[h->n - 1].previous = r->changes[i].kv->value;
-            }
-            ARRAY_PUSH(h->entries, h->n, h->capacity,
-                       (struct entry){.key = key, .change = r->changes[i]});
-            o.before = r->changes[i].revision;
+        ctl_defer(ctl, pawl_free, page);
+        *n_read = add_page(h, keys, n, page);
+        if (h->n > first) {
+            o.before = h->entries[h->n - 1].change.revision;
         }
-    } while (r->more && (limit == 0 || h->n - first <= limit));
+        n = 1; /* that revision does not apply to the other keys */
+    } while (page->result.more && (limit == 0 || h->n - first <= limit));
     return PAWL_OK;
 }
 
@@ -224,6 +244,7 @@ static int read_prefix(struct ctl *ctl, struct history *h)
 {
     struct search s = {.ctl = ctl};
     int code = find_keys(&s);
+    struct pawl_bytes *keys;
 
     remove_duplicates(&s.keys);
     keep_newest(ctl, &s.keys);
@@ -231,8 +252,13 @@ static int read_prefix(struct ctl *ctl, struct history *h)
     h->more = s.keys.more;
     h->compact_revision = s.keys.compact_revision;
     h->compact_time_s = s.keys.compact_time_s;
-    for (size_t i = 0; code == CTL_OK && i < s.keys.n; i++) {
-        code = ctl_finish(ctl, read_changes(ctl, h, s.keys.entries[i].key));
+    keys = ctl_keep(ctl, mem_alloc(s.keys.n + 1, sizeof(*keys)));
+    for (size_t i = 0; i < s.keys.n; i++) {
+        keys[i] = s.keys.entries[i].key;
+    }
+    for (size_t i = 0, n = 0; code == CTL_OK && i < s.keys.n; i += n) {
+        code =
+            ctl_finish(ctl, read_changes(ctl, h, keys + i, s.keys.n - i, &n));
     }
     free(s.keys.entries);
     return code;
@@ -318,9 +344,10 @@ static int run_history(struct ctl *ctl)
 {
     struct pawl_bytes key = pawl_text(ctl->arguments[0]);
     struct history h = {0};
-    int code = ctl->options.prefix
-                   ? read_prefix(ctl, &h)
-                   : ctl_finish(ctl, read_changes(ctl, &h, key));
+    int code =
+        ctl->options.prefix
+            ? read_prefix(ctl, &h)
+            : ctl_finish(ctl, read_changes(ctl, &h, &key, 1, &(size_t){0}));
 
     ctl_keep(ctl, h.entries);
     if (code != CTL_OK) {
@@ -498,7 +525,7 @@ const struct ctl_subcommand ctl_history_subcommands[] = {
      "FROM, and lines marked + the value at TO. Text is compared line by\n"
      "line, as by 'diff -u'.\n",
      .min = 2, .max = 3, .expected = "a prefix, and one or two revisions",
-     .prepare = prepare_diff, .run = run_diff},
+     .prepare = prepare_diff, .flags = {CTL_FLAG(exit_code)}, .run = run_diff},
     {"revert", NULL, "KEY", "restore keys to an earlier revision",
      "Keys that did not exist at that revision are deleted. The revert is\n"
      "one transaction, or several if the server's limits require it, and\n"

@@ -10,7 +10,8 @@
 extern const struct ctl_subcommand ctl_kv_subcommands[];
 extern const struct ctl_subcommand ctl_txn_subcommands[];
 extern const struct ctl_subcommand ctl_history_subcommands[];
-extern const struct ctl_subcommand ctl_export_subcommands[];
+extern const struct ctl_subcommand ctl_export_subcommands[],
+    ctl_import_subcommands[];
 extern const struct ctl_subcommand ctl_lock_subcommands[];
 extern const struct ctl_subcommand ctl_guard_subcommands[];
 extern const struct ctl_subcommand ctl_lease_subcommands[];

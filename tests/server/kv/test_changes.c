@@ -151,13 +151,13 @@ static void check_sorted(const struct changes *c)
 {
     size_t i = 1;
 
-    while (i < c->n &&
+    while (i < c->n_sorted &&
            (c->list[i - 1].mod_revision < c->list[i].mod_revision ||
             (c->list[i - 1].mod_revision == c->list[i].mod_revision &&
              c->list[i - 1].sub < c->list[i].sub))) {
         i++;
     }
-    ck_assert_uint_ge(i, c->n);
+    ck_assert_uint_ge(i, c->n_sorted);
 }
 
 /*
@@ -169,12 +169,10 @@ static void compare(const char *key, const char *end, bool open, int64_t from,
 {
     int64_t to = kv_revision(kv);
     size_t at = 0;
+    struct changes c;
 
+    changes_init(&c, slice_of_text(key), slice_of_text(end), open, from, to);
     while (from <= to) {
-        struct changes c;
-
-        changes_init(&c, slice_of_text(key), slice_of_text(end), open, from,
-                     to);
         c.max = max;
         while (changes_walk(&c, kv, &(size_t){0})) {
             check_sorted(&c);
@@ -197,8 +195,9 @@ static void compare(const char *key, const char *end, bool open, int64_t from,
                 slice_equal(c.list[i].key, slice_of_text(history[at].key)));
         }
         from = c.to + 1;
-        changes_release(&c);
+        changes_continue(&c, to, 0);
     }
+    changes_release(&c);
     for (; at < n_history && history[at].change.mod_revision <= to; at++) {
         ck_assert(strcmp(history[at].key, key) < 0 ||
                   (!open && strcmp(history[at].key, end) >= 0));
@@ -217,6 +216,41 @@ TEST(walks_list_each_change_once_and_in_order)
         compare("0", "", true, kv_revision(kv) - 5, max[i]);
         compare("5", "6", false, 1, max[i]);
     }
+}
+
+/* _i: there is spare memory. */
+TEST(walks_visit_each_of_many_keys_only_a_few_times, .runs = 2)
+{
+    const size_t n = 300000;
+    size_t n_listed = 0, n_visited = 0, bytes_max = 0;
+    struct changes c;
+
+    for (size_t i = 0; i < n; i++) {
+        Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
+        Etcdserverpb__PutResponse rs = ETCDSERVERPB__PUT_RESPONSE__INIT;
+
+        rq.key = text_bytes(arena_printf(&arena, "%06zu", i * 7919 % n));
+        kv_begin(kv);
+        ASSERT(kv_put(kv, &rq, &arena, &rs) == ST_OK);
+        kv_end(kv);
+    }
+    changes_init(&c, slice_of_text("0"), slice_of_text(""), true, 1,
+                 kv_revision(kv));
+    while (c.from <= kv_revision(kv)) {
+        while (changes_walk(&c, kv, &(size_t){0})) {
+            bytes_max = MAX(bytes_max, changes_bytes(&c));
+        }
+        for (size_t i = 0; i < c.n; i++) {
+            if (c.list[i].mod_revision != (int64_t)n_listed++ + 2) {
+                ck_abort_msg("change %zu is out of order", n_listed);
+            }
+        }
+        n_visited += c.n_visited;
+        changes_continue(&c, kv_revision(kv), (size_t)_i << 23);
+    }
+    changes_release(&c);
+    ck_assert_uint_eq(n_listed, n);
+    ck_assert(_i == 1 ? n_visited <= 10 * n : bytes_max <= 2 << 20);
 }
 
 /* Memory has a value until state.db has it; and the previous pair. */

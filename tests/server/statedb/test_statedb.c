@@ -576,11 +576,13 @@ static void *keep_fetching(void *who)
     Mvccpb__KeyValue pair;
 
     arena_init(&arena);
+    statedb_begin_fetches(fetched_db, *(enum statedb_fetcher *)who);
     while (!fetches_end) {
         ASSERT(statedb_fetch(fetched_db, *(enum statedb_fetcher *)who, 2, 0,
                              &arena, &pair));
         arena_reset(&arena);
     }
+    statedb_end_fetches(fetched_db, *(enum statedb_fetcher *)who);
     arena_release(&arena);
     return NULL;
 }
