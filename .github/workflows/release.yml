@@ -13,7 +13,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     container:
-      image: debian:12
+      image: debian:13 # has llhttp
     steps:
       - name: Install git and autoconf
         run: |
@@ -25,6 +25,7 @@ jobs:
           persist-credentials: false
       - run: apt-get build-dep -y ./packaging
       - run: packaging/make-artefacts source deb
+      - run: packaging/check-parser build/artefacts/*
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: release-debian
@@ -50,6 +51,7 @@ jobs:
       - run: SUITES='' tests/packaging/test_tarball.sh
       - run: tests/packaging/test_etcd_layout.sh
       - run: packaging/make-artefacts portable
+      - run: packaging/check-parser build/artefacts/*
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: release-portable
