@@ -426,10 +426,17 @@ static void find_others(struct datadir *d, const struct raft_store_content *log)
     }
 }
 
-/* The number of members in the newest configuration of an intact log. */
-static size_t count_members(const struct raft_store_content *log)
+static bool has_other_member(const struct raft_configuration *c, raft_id self)
 {
-    size_t n_members = log->configuration.n_servers;
+    return c->n_servers > 1 || (c->n_servers == 1 && c->servers[0].id != self);
+}
+
+/* Returns true if the newest configuration of an intact log has a member other
+ * than self. It need not have self, which may have been added later, or
+ * removed. */
+static bool lists_others(const struct raft_store_content *log, raft_id self)
+{
+    bool has_other = has_other_member(&log->configuration, self);
 
     for (size_t i = 0; i < log->n_entries; i++) {
         const struct raft_entry *e = &log->entries[i];
@@ -437,11 +444,11 @@ static size_t count_members(const struct raft_store_content *log)
 
         if (e->type == RAFT_ENTRY_CONFIG &&
             raft_configuration_decode(&c, e->data, e->size)) {
-            n_members = c.n_servers;
+            has_other = has_other_member(&c, self);
             raft_configuration_release(&c);
         }
     }
-    return n_members;
+    return has_other;
 }
 
 bool inspect_state_is_only_copy(const struct datadir *d)
@@ -453,7 +460,7 @@ bool inspect_state_is_only_copy(const struct datadir *d)
 
     /* A log that was never compacted can rebuild the state. */
     if (is_log_intact && log.first_prev_index > 0) {
-        is_only_copy = d->config.force || count_members(&log) == 1;
+        is_only_copy = d->config.force || !lists_others(&log, d->member_id);
     }
     raft_store_content_release(&log);
     return is_only_copy;

@@ -1017,6 +1017,16 @@ TEST(F2_corrupt_state_is_set_aside_only_if_its_data_exists_elsewhere, .runs = 8)
     ck_assert(corrupt_dir_exists("state.db.corrupt-1") == !is_only_copy);
 }
 
+/* The member was added after that configuration, or removed by it. */
+TEST(F2_corrupt_state_is_set_aside_if_the_only_listed_member_is_another)
+{
+    corrupt_dir_make();
+    reconfigure(corrupt_dir_members + 1, 1, 1);
+    corrupt_dir_sql_in("state.db", "DELETE FROM raft");
+    ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
+    ck_assert(corrupt_dir_exists("state.db.corrupt-1"));
+}
+
 /* _i: state.db confirms raft.db (0), is missing (1), or confirms "metadata". */
 TEST(F6_log_of_another_member_is_rejected, .runs = 3)
 {

@@ -462,19 +462,6 @@ static void end_as_removed(struct process *p)
     process_end_permanently(p, "it was removed");
 }
 
-/*
- * A member whose newest configuration has a single server does not start with
- * a corrupt state.db, even if that server is another one. This is a known
- * limitation (docs/recovery.md). It is accepted only for a removed member,
- * which would have to stop anyway.
- */
-static bool may_be_beyond_repair(const struct process *p)
-{
-    return p->corruption.state &&
-           strstr(start_error(p->start), "no other member to repair") != NULL &&
-           members_is_removed(applier_member_set(p->cluster->reference), p->id);
-}
-
 /* Check the result of the start. */
 static void check_start_status(struct process *p, enum start_status status)
 {
@@ -501,8 +488,6 @@ static void check_start_status(struct process *p, enum start_status status)
     default:
         if (boot_is_asking(p)) {
             give_up(p, start_error(p->start));
-        } else if (status == START_BEYOND_REPAIR && may_be_beyond_repair(p)) {
-            process_end_permanently(p, "it was removed, and is beyond repair");
         } else {
             fail(p, disk_errors(p->disk) > p->boot_errors ||
                         volumes_allow_failed_start(p));
