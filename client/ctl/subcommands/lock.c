@@ -63,7 +63,7 @@ static bool explain_pause(FILE *err, struct pawl *p)
     struct pawl_lease_info *lease;
     bool is_paused = pawl_lease_time_to_live(p, LEASE_RECOVERY_ID, false,
                                              &lease) == PAWL_OK &&
-                     lease->ttl_s >= 0;
+                     lease->granted_ttl_s == LEASE_RECOVERY_TTL_S;
 
     if (is_paused) {
         fprintf(err,

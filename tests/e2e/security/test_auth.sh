@@ -95,6 +95,7 @@ transcript() {
     while read -r line; do
         eval "words=($line)"
         echo "\$ $line"
+        [[ $1 != *pawlctl || $line != *grant-permission*"''"* ]] || words+=(--all-keys)
         # shellcheck disable=SC2154 # eval sets words
         "$1" --endpoints "$(endpoint "$2")" --dial-timeout 100s --command-timeout 100s \
             "${words[@]}" </dev/null 2>"$dir/stderr"

@@ -25,7 +25,7 @@ check "a mistyped flag is not quoted with its value" prints_no_line secret \
     bash -c '! pawlctl --pasword=very-secret get k && ! pawlctl --xyz=very-secret get k'
 for flag in --advertise-client-urls=http://u:very-secret@h:1 --initial-cluster=a=http://h:1,b=http://u:very-secret@h:2 \
     --discovery-password=very-secret --discovery-token=very-secret; do
-    check "pawld rejects $flag without its value" exits_with 1 "${flag%%=*} '...'" bounded pawld "$flag"
+    check "pawld rejects $flag without its value" exits_with 2 "${flag%%=*} '...'" bounded pawld "$flag"
 done
 at a pawlctl --user app:very-secret watch --rev 1 /app/k >events 2>&1 &
 watcher=$!
