@@ -1,5 +1,5 @@
 # Alert rules for Prometheus. They expect a job label "pawl"; change it if your
-# scrape configuration has another one. See docs/monitoring.md.
+# scrape configuration has another one. See docs/operate/monitoring.md.
 groups:
   - name: pawl
     rules:
@@ -48,7 +48,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} saw {{ $value | humanize }} leader changes in 15 minutes"
-          description: "The members log the reason for each election. See 'The leader has changed' in docs/monitoring.md."
+          description: "The members log the reason for each election. See 'The leader has changed' in docs/reference/log-messages.md."
       # Only for two members that both run: PawlMemberDown reports the other case.
       - alert: PawlPeerLinkDown
         expr: etcd_network_active_peers{job="pawl"} == 0 and on (job, Remote) label_replace(etcd_server_id{job="pawl"}, "Remote", "$1", "server_id", "(.+)")

@@ -14,7 +14,7 @@
  */
 uint64_t ram_bytes(const char *root);
 
-/* The bounds of a member, in bytes. docs/limits.md has the main ones. */
+/* The bounds of a member, in bytes. See docs/reference/limits.md. */
 struct ram_plan {
     size_t unwritten; /* changes that wait for a write of state.db */
     size_t unapplied; /* log entries that are not applied or not synced yet */

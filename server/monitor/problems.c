@@ -1,6 +1,6 @@
 /*
- * problems.c - the checks of a cluster. docs/doctor.md lists them, with their
- * limits, and names the rules of examples/alerts.yml that report the same
+ * problems.c - the checks of a cluster. docs/operate/doctor.md lists them, with
+ * their limits, and names the rules of examples/alerts.yml that report the same
  * faults.
  */
 #include "server/monitor/problems.h"
@@ -454,7 +454,7 @@ static void check_limits(struct health_check *c, raft_id id,
                  reported->limit_reason),
             "Check that client for a leak or for too many concurrent requests. "
             "If it needs more memory, leases or pending writes, raise "
-            "--client-memory-bytes. See docs/limits.md.");
+            "--client-memory-bytes. See docs/reference/limits.md.");
     }
     if (reported->lacks_connections) {
         add(c, SEVERITY(WARNING), "limit", id,
@@ -463,7 +463,7 @@ static void check_limits(struct health_check *c, raft_id id,
                  name_of(c, id)),
             "The member's log names the client with the highest usage. Check "
             "that client for a connection leak, or raise --client-memory-bytes "
-            "and 'ulimit -Hn'. See docs/limits.md.");
+            "and 'ulimit -Hn'. See docs/reference/limits.md.");
     }
     if (reported->has_write_backlog) {
         add(c, SEVERITY(WARNING), "limit", id,

@@ -110,7 +110,7 @@ uint64_t node_lease_now_ms(const struct node *n)
  * Leases do not age while the alarm CORRUPT is active. Otherwise all leases
  * that got no keepalive would expire when the alarm ends. During a migration
  * that would be every lease, because the new cluster has the alarm until its
- * clients arrive (docs/migrating.md).
+ * clients arrive (docs/deploy/migrating.md).
  */
 static void update_freeze(struct node *n)
 {

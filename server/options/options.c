@@ -384,8 +384,8 @@ static bool choose_default_data_dir(struct options *o)
             LOG_ERROR,
             "%s contains etcd data. The data is unchanged: if pawld was "
             "installed over etcd, it is safe to put etcd back. To migrate a "
-            "cluster, follow docs/migrating.md. To start without the data, "
-            "set --data-dir %s",
+            "cluster, follow docs/deploy/migrating.md. To start without the "
+            "data, set --data-dir %s",
             of_etcd, o->data_dir);
         ok = false;
     }

@@ -209,8 +209,9 @@ static char *reject_etcd(const char *path, const char *name)
     return mem_printf(
         "%s contains etcd data (%s), which pawld cannot use directly. The "
         "data is unchanged: if pawld was installed over etcd, it is safe to "
-        "put etcd back. To migrate a cluster, follow docs/migrating.md. To "
-        "import only an etcd snapshot or member/" ETCD_DATABASE
+        "put etcd back. To migrate a cluster, follow "
+        "docs/deploy/migrating.md. To import only an etcd snapshot or "
+        "member/" ETCD_DATABASE
         ", run 'pawld --restore-from FILE --data-dir NEW'. To start without "
         "the data, move %s out of the directory",
         path, name, name);

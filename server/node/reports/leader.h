@@ -1,6 +1,7 @@
 /*
- * leader.h - the log lines about changes of the leader. docs/monitoring.md
- * explains each of them to operators. Main thread.
+ * leader.h - the log lines about changes of the leader.
+ * docs/reference/log-messages.md explains each of them to operators. Main
+ * thread.
  */
 #ifndef PAWL_NODE_LEADER_H
 #define PAWL_NODE_LEADER_H

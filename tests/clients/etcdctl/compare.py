@@ -56,7 +56,7 @@ FORMS = {
 }
 ENDPOINT_PREFIXES = ("$URL", "$TLS", "$URL/", "localhost:", "[", ":", "unix:")
 
-# `accepted` has the aspects that may differ; `entry` is their row in docs/migrating.md.
+# `accepted` has the aspects that may differ; `entry` is their row in docs/reference/etcd-differences.md.
 Row = collections.namedtuple("Row", "kind command accepted entry")
 
 
@@ -238,11 +238,11 @@ def check_coverage(rows):
 
 
 def check_guide(rows):
-    guide = (HERE / "../../../docs/migrating.md").read_text()
-    section = guide.partition("### pawlctl as etcdctl\n")[2].partition("\n#")[0]
+    guide = (HERE / "../../../docs/reference/etcd-differences.md").read_text()
+    section = guide.partition("## pawlctl as etcdctl\n")[2].partition("\n#")[0]
     documented = set(re.findall(r"(?m)^\| ([^|]+) \|", section))
     for entry in documented ^ {row.entry for row in rows if row.accepted}:
-        yield f"only one of commands.txt and docs/migrating.md has the difference '{entry}'"
+        yield f"only one of commands.txt and docs/reference/etcd-differences.md has the difference '{entry}'"
 
 
 def check_results(rows, results):

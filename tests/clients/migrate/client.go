@@ -1,5 +1,5 @@
 // client.go - a user of etcd's Go client that runs all the time, while the commands of
-// docs/migrating.md migrate its store. It does nothing for the migration.
+// docs/deploy/migrating.md migrate its store. It does nothing for the migration.
 // The argument is its endpoints.
 package main
 

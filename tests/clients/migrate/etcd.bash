@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# etcd.bash - the starting point of docs/migrating.md, on the machines of
+# etcd.bash - the starting point of docs/deploy/migrating.md, on the machines of
 # tests/e2e/lib/machines.bash. Sourcing it restarts the test as process 1 and without the
 # network, so the test must download its tools first.
 #
@@ -27,7 +27,7 @@ prepare_members() {
     boot laptop n1 n2 n3
     for n in 1 2 3; do
         on "n$n" 'apt-get install pawl-server' || return
-        text migrating "$1" | sed "/INITIAL_CLUSTER/!{s/=n1/=n$n/; s/10.0.0.1:/10.0.0.$n:/}" \
+        text deploy/migrating "$1" | sed "/INITIAL_CLUSTER/!{s/=n1/=n$n/; s/10.0.0.1:/10.0.0.$n:/}" \
             >"$dir/10.0.0.$n.disk/etc/pawl/pawld.env"
     done
     start_etcd "${@:2}" && until_true at "$endpoints" is_healthy || return

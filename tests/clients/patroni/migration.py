@@ -1,5 +1,5 @@
 """migration.py - two PostgreSQL servers, while their store migrates from etcd to pawl and back
-by the commands of docs/migrating.md. Patroni logs in with a password."""
+by the commands of docs/deploy/migrating.md. Patroni logs in with a password."""
 
 import os
 import subprocess
@@ -27,10 +27,10 @@ def role():
 
 def keeps_primary(*blocks):
     before = role()
-    shell('eval "$(text migrating "Patroni")"')
+    shell('eval "$(text deploy/migrating "Patroni")"')
     shell('migrate laptop "$@"', *blocks)
     until(lambda now=time.time(): all_reached_store_after(servers, now))
-    shell('eval "$(text migrating "Patroni 2")"')
+    shell('eval "$(text deploy/migrating "Patroni 2")"')
     end = time.time() + TTL_S  # the lease expires before, unless it is refreshed
     until(lambda: all_reached_store_after(servers, end))
     assert role() == before

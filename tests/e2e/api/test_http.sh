@@ -127,14 +127,14 @@ keep_calling() {
 
 missing_metrics() { # as patterns for grep
     # shellcheck disable=SC2016 # the backquotes are those of Markdown
-    sed -n '/^### Metrics that pawl lacks/,$ { /most of/d; s/(use .*//; p }' docs/migrating.md |
+    sed -n '/^### Metrics that pawl lacks/,$ { /most of/d; s/(use .*//; p }' docs/reference/etcd-differences.md |
         grep -o '`[a-z_]*_[a-z_*]*`' | tr -d '`' | sed 's/\*/.*/; s/.*/^# TYPE & /'
 }
 lacks_missing_metrics() {
     gets 200 "$url/metrics" && [ -n "$(missing_metrics)" ] &&
         ! grep -f <(missing_metrics) "$dir/body"
 }
-check "no metric that docs/migrating.md lists as missing is served" lacks_missing_metrics
+check "no metric that docs/reference/etcd-differences.md lists as missing is served" lacks_missing_metrics
 check_metric process_start_time_seconds "v >= $begin - 1 && v <= $(date +%s)"
 check_metric 'etcd_cluster_version{cluster_version="3.7"}' 'v == 1'
 check_metric "pawl_server_version{server_version=\"$(cat VERSION)\"}" 'v == 1'

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # test_restore_scripts.sh - the commands of backup and restore scripts that were written for etcd.
 # With ETCD_TOOLS=DIRECTORY, as in `make check-etcdctl`, the same rows run with the real etcd,
-# etcdctl and etcdutl 3.7. Each call of `either` is a difference in docs/migrating.md. Needs root.
+# etcdctl and etcdutl 3.7. Each call of `either` is a difference in docs/reference/etcd-differences.md. Needs root.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin

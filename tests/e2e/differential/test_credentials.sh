@@ -168,7 +168,7 @@ done
 while IFS='|' read -r _ certificate credential pawld etcd difference; do
     [[ $pawld == - || $etcd == *"$pawld"* ]] ||
         check "the guide says that pawl accepts more: $certificate, $credential" \
-            grep -qF "| ${difference:-no row is named} |" "$sources/docs/migrating.md"
+            grep -qF "| ${difference:-no row is named} |" "$sources/docs/reference/etcd-differences.md"
 done < <(rows)
 
 hint='rejected: .* --client-cert-auth'

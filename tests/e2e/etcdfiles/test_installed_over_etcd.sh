@@ -5,7 +5,7 @@ cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
 
-advice='contains etcd data*safe to put etcd back*docs/migrating.md'
+advice='contains etcd data*safe to put etcd back*docs/deploy/migrating.md'
 
 describe_files() { # NAME
     find "$dir/$1.data" -printf '%p %m %U %T@\n' -type f -exec cksum {} + | sort

@@ -414,7 +414,7 @@ rm "$dir"/recipes/{fencing.md:,recipes.md:\ A\ prefix}* # make check-recipes run
 rm "$dir"/recipes/operating.md:\ File* # make check-disks runs it
 rm "$dir"/recipes/tinylock.md:* # test_tinylock.sh runs them
 rm "$dir"/recipes/testing.md:* # test_testing.sh runs them
-rm "$dir"/recipes/monitoring.md:* # test_guides.sh runs them
+rm "$dir"/recipes/{monitoring,web-ui}.md:* # test_guides.sh runs them
 rm "$dir"/recipes/building.md:* # tests/platforms tries what they do
 rm "$dir"/recipes/{kubernetes,scaling}.md:* # make check-kubernetes tries what they do
 cannot_run "recovery.md: A planned migration: \`--keep-revisions\`" 'it is incomplete: test_etcd_files.sh'

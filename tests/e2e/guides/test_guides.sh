@@ -102,15 +102,15 @@ use_and_monitor() {
     step "a backup" on n1 "$(block install '6. Check the backup')"
     step "the timer is started" on n3 'test -e /etc/pawl-backup.timer.started'
 
-    step "a file for the browser" on laptop "$(block monitoring 'A certificate for the browser')"
+    step "a file for the browser" on laptop "$(block operate/web-ui 'A certificate for the browser')"
     step "it opens the web UI" browser /
     step "its user reads keys" browser /v3/kv/range -d "'{\"key\": \"$(printf app/result | base64)\"}'"
 
-    step "a certificate for Prometheus" on laptop "$(block monitoring Prometheus)"
-    step "Prometheus is installed" on prometheus "$(block monitoring 'Prometheus 2')"
-    text monitoring 'Prometheus 3' | sed 's/interval: 15s/interval: 2s/' \
+    step "a certificate for Prometheus" on laptop "$(block operate/monitoring Prometheus)"
+    step "Prometheus is installed" on prometheus "$(block operate/monitoring 'Prometheus 2')"
+    text operate/monitoring 'Prometheus 3' | sed 's/interval: 15s/interval: 2s/' \
         >"$dir/10.0.0.9.disk/etc/prometheus/prometheus.yml"
-    step "its configuration is valid" on prometheus "$(block monitoring 'Prometheus 4')"
+    step "its configuration is valid" on prometheus "$(block operate/monitoring 'Prometheus 4')"
     step "it scrapes all members" until_true scrapes_all
     step "it has the alert rules" prometheus_has rules '.groups[0].rules | length > 0'
     step "its certificate reads no keys" fails as_root \

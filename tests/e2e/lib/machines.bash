@@ -157,5 +157,5 @@ start_etcd() {
 migrate() {
     local name
     on "$1" "[ ! -e pawl/env ] || . pawl/env
-        $(for name in Prepare "${@:2}"; do block migrating "$name"; done)"
+        $(for name in Prepare "${@:2}"; do block deploy/migrating "$name"; done)"
 }

@@ -265,7 +265,7 @@ tests:
           - exp_labels: {job: pawl, instance: a, severity: warning}
             exp_annotations:
               summary: "a saw 15 leader changes in 15 minutes"
-              description: "The members log the reason for each election. See 'The leader has changed' in docs/monitoring.md."
+              description: "The members log the reason for each election. See 'The leader has changed' in docs/reference/log-messages.md."
       - eval_time: 19m
         alertname: PawlDiskStalled
       - eval_time: 30m
