@@ -214,18 +214,20 @@ compile_commands.json: $(GEN_H) ## write the compilation database, for editors a
 # ---- installation and releases -----------------------------------------------
 # A file that `install` creates must also be in INSTALLED; `make distcheck` checks that.
 API_PROTOS := etcd/auth.proto etcd/kv.proto etcd/rpc.proto
+DOC_PAGES = $(wildcard *.md docs/*.md docs/*/*.md examples/*.md)
+DOC_FILES = $(sort COPYING $(DOC_PAGES) $(wildcard docs/*.png docs/*/*.png examples/*))
+DOC_FOLDERS = $(sort $(dir $(wildcard docs/*/*.md))) docs examples
 INSTALLED = $(addprefix $(BINDIR)/,$(notdir $(PROGRAMS))) \
 	$(addprefix $(LIBDIR)/,$(notdir $(LIBRARIES)) libpawl.so libpawl-raft.so \
 		pkgconfig/pawl.pc pkgconfig/pawl-raft.pc) \
 	$(addprefix $(INCLUDEDIR)/pawl-raft/,$(RAFT_HEADERS)) \
 	$(addprefix $(INCLUDEDIR)/,pawl.h $(addprefix pawl/,pawl.proto $(API_PROTOS))) \
 	$(addprefix $(MANDIR)/,man1/pawlctl.1 man3/libpawl.3 man8/pawld.8 man8/pawl-salvage.8) \
-	$(addprefix $(DOCDIR)/,COPYING \
-		$(wildcard *.md docs/*.md docs/*.png docs/reference/*.md examples/*))
+	$(addprefix $(DOCDIR)/,$(DOC_FILES))
 # These directories belong to pawl alone. Subdirectories come before their parents.
 INSTALLED_DIRS = $(INCLUDEDIR)/pawl/etcd $(INCLUDEDIR)/pawl \
 	$(addprefix $(INCLUDEDIR)/,pawl-raft/raft/store pawl-raft/raft pawl-raft) \
-	$(addprefix $(DOCDIR)/,docs/reference docs examples) $(DOCDIR)
+	$(addprefix $(DOCDIR)/,$(DOC_FOLDERS)) $(DOCDIR)
 # write_pc NAME, FOLDER, PACKAGES, VERSION: writes the pkg-config file from FOLDER/NAME.pc.in.
 write_pc = sed -e 's|@PREFIX@|$(PREFIX)|' -e 's|@LIBDIR@|$(LIBDIR)|' \
 	-e 's|@INCLUDEDIR@|$(INCLUDEDIR)|' -e 's|@VERSION@|$(4)|' \
@@ -242,12 +244,9 @@ install-programs: $(PROGRAMS) # for the tarballs
 	$(install_programs)
 
 install-docs:
-	$(INSTALL) -d $(addprefix $(DESTDIR)$(DOCDIR)/,docs/reference examples)
-	$(INSTALL) -m 644 COPYING *.md $(DESTDIR)$(DOCDIR)
-	$(INSTALL) -m 644 docs/*.md docs/*.png $(DESTDIR)$(DOCDIR)/docs
-	$(INSTALL) -m 644 docs/reference/*.md $(DESTDIR)$(DOCDIR)/docs/reference
-	$(INSTALL) -m 644 examples/* $(DESTDIR)$(DOCDIR)/examples
-	packaging/fix-links $(DESTDIR)$(DOCDIR) *.md docs/*.md docs/reference/*.md examples/*.md
+	$(INSTALL) -d $(addprefix $(DESTDIR)$(DOCDIR)/,$(DOC_FOLDERS))
+	set -e; for file in $(DOC_FILES); do $(INSTALL) -m 644 $$file $(DESTDIR)$(DOCDIR)/$$file; done
+	packaging/fix-links $(DESTDIR)$(DOCDIR) $(DOC_PAGES)
 
 install: all install-docs ## install under PREFIX (/usr/local); supports DESTDIR
 	$(install_programs)

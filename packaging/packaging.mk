@@ -57,7 +57,7 @@ check-tarball-e2e: e2e-programs ## run the end-to-end tests with this machine's 
 	@B=$(B) tests/packaging/run-e2e build/tarballs/pawl-$(VERSION)-linux-$$(uname -m).tar.gz \
 		$(E2E_JOBS) $(call selected,$(E2E_TESTS))
 
-check-deb: ## test docs/install.md with the packages, under systemd on minimal Debian (needs root)
+check-deb: ## test docs/deploy/install.md with the packages, under systemd on minimal Debian (needs root)
 	@scripts/deps --deb
 	@packaging/make-deb
 	@tests/packaging/test_install.sh deb

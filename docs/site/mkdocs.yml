@@ -33,45 +33,51 @@ not_in_nav: README.md
 
 nav:
   - Documentation index: docs/README.md
+  - Start:
+      - Tutorial: docs/start/tutorial.md
+      - Build from source: docs/start/building.md
   - Develop:
-      - Tutorial: docs/tutorial.md
-      - Locks and fencing: docs/locks.md
-      - Fencing other stores: docs/fencing.md
+      - Locks and fencing: docs/develop/locks.md
+      - Service discovery: docs/develop/discovery.md
+      - Fencing other stores: docs/develop/fencing.md
       - Python library: client/python/README.md
       - Go library: client/go/README.md
       - Java library: client/java/README.md
-      - Shell recipes: docs/recipes.md
-      - Test your application: docs/testing.md
-      - Key history: docs/history.md
-      - Exactly-once writes: docs/exactly-once.md
-      - Failure modes and failover: docs/failures.md
-      - Limits and memory sizing: docs/limits.md
-  - Operate:
-      - Install and bootstrap a cluster: docs/install.md
-      - Kubernetes: docs/kubernetes.md
-      - Migrate from etcd: docs/migrating.md
-      - Monitoring and web UI: docs/monitoring.md
-      - Troubleshooting: docs/doctor.md
-      - Backups, RBAC and maintenance: docs/operating.md
-      - Cluster membership: docs/members.md
-      - Disaster recovery: docs/recovery.md
-      - Rolling upgrades and downgrades: docs/upgrading.md
-      - Compaction and alarms: docs/compaction.md
-      - TLS and mTLS: docs/tls.md
+      - Shell recipes: docs/develop/recipes.md
+      - Key history: docs/develop/history.md
+      - Exactly-once writes: docs/develop/exactly-once.md
+      - Test your application: docs/develop/testing.md
+  - Deploy:
+      - Install a cluster: docs/deploy/install.md
+      - Containers: docs/deploy/containers.md
+      - Ansible: docs/deploy/ansible.md
+      - Kubernetes: docs/deploy/kubernetes.md
+      - Migrate from etcd: docs/deploy/migrating.md
+      - TLS and mTLS: docs/deploy/tls.md
+      - Users and roles: docs/deploy/users.md
+      - Proxies: docs/deploy/proxies.md
+      - Two sites and failover: docs/deploy/two-sites.md
+      - Scaling: docs/deploy/scaling.md
       - Security: SECURITY.md
-      - Two sites and failover: docs/two-sites.md
-      - Scaling: docs/scaling.md
-  - Contribute:
-      - tinylock and libpawl-raft: docs/tinylock.md
-      - Architecture: ARCHITECTURE.md
-      - Contributing: CONTRIBUTING.md
-      - Hacking on pawl: HACKING.md
-      - Build from source: docs/building.md
-      - Raft core: raft/README.md
-      - RPC layer: proto/README.md
-      - Server: server/README.md
-      - Clients: client/README.md
-      - Tests: tests/README.md
+  - Operate:
+      - Monitoring: docs/operate/monitoring.md
+      - Troubleshooting: docs/operate/doctor.md
+      - Web UI: docs/operate/web-ui.md
+      - Backups: docs/operate/backups.md
+      - Upgrade and downgrade: docs/operate/upgrading.md
+      - Certificates: docs/operate/certificates.md
+      - Cluster membership: docs/operate/members.md
+      - Replace, restore or remove machines: docs/operate/machines.md
+      - Disks: docs/operate/disks.md
+      - Compaction and alarms: docs/operate/compaction.md
+      - Audit log: docs/operate/audit.md
+      - Kubernetes: docs/operate/kubernetes.md
+  - Recover:
+      - Disaster recovery: docs/recover/recovery.md
+      - Restore a backup: docs/recover/restore.md
+      - Salvage corrupt files: docs/recover/salvage.md
+      - Split brain: docs/recover/split-brain.md
+      - Failure modes and failover: docs/recover/failures.md
   - Reference:
       - pawld flags: docs/reference/pawld.md
       - pawlctl commands: docs/reference/pawlctl.md
@@ -80,7 +86,21 @@ nav:
       - pawl.v1 API: docs/reference/api.md
       - gRPC metadata: docs/reference/metadata.md
       - Errors: docs/reference/errors.md
-      - Lock protocol: docs/lock-protocol.md
-      - How etcd behaves: docs/etcd-behaviour.md
+      - Differences from etcd: docs/reference/etcd-differences.md
+      - Limits and corner cases: docs/reference/limits.md
+  - About:
+      - Performance: docs/about/performance.md
+      - How pawl is tested: docs/about/testing.md
       - Release notes: NEWS.md
-      - How this release was tested: docs/release-testing.md
+  - Internals:
+      - Architecture: ARCHITECTURE.md
+      - Contributing: CONTRIBUTING.md
+      - Hacking on pawl: HACKING.md
+      - Lock protocol: docs/internals/lock-protocol.md
+      - How etcd behaves: docs/internals/etcd-behaviour.md
+      - tinylock and libpawl-raft: docs/internals/tinylock.md
+      - Raft core: raft/README.md
+      - RPC layer: proto/README.md
+      - Server: server/README.md
+      - Clients: client/README.md
+      - Tests: tests/README.md

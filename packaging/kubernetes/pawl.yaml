@@ -1,4 +1,4 @@
-# A pawl cluster of three members. docs/kubernetes.md has the two Secrets that it needs.
+# A pawl cluster of three members. docs/deploy/kubernetes.md has the two Secrets that it needs.
 # "make kubernetes-manifest" writes this file from the chart.
 ---
 # A node drain waits until the other voters are ready.
@@ -88,7 +88,7 @@ spec:
   podManagementPolicy: Parallel
   # During an update, the next pod stops only after this pod's old address has expired from DNS.
   minReadySeconds: 40
-  # A rolling update does not check the quorum: see "Upgrades" in docs/kubernetes.md.
+  # A rolling update does not check the quorum: see "Upgrades" in docs/operate/kubernetes.md.
   updateStrategy: {type: OnDelete}
   selector:
     matchLabels:

@@ -552,7 +552,7 @@ static void check_ports(struct health_check *c)
                  "text",
                  clear_text),
             "Use https:// in --listen-client-urls and --advertise-client-urls, "
-            "and set --cert-file and --key-file. See docs/tls.md.");
+            "and set --cert-file and --key-file. See docs/deploy/tls.md.");
     }
     if (any_peer != NULL) {
         add(c, SEVERITY(NOTE), "ports", 0,
@@ -562,7 +562,7 @@ static void check_ports(struct health_check *c)
             "only by its address. Unless the data is open to all clients, a "
             "member that loses its disk then needs 'pawlctl member replace'. "
             "Setting --cluster-secret-file requires restarting all members "
-            "together; see docs/tls.md.");
+            "together; see docs/operate/certificates.md.");
     }
 }
 

@@ -162,7 +162,7 @@ static const struct flag flags[] = {
          "private key for --peer-client-cert-file"),
     FLAG(PEER_TLS, peer_trusted_ca_file, "peer-trusted-ca-file", "FILE", "",
          "CA certificates for verifying peers; use a CA that signs only member "
-         "certificates (see docs/tls.md)"),
+         "certificates (see docs/deploy/tls.md)"),
     FLAG(PEER_TLS, peer_crl_file, "peer-crl-file", "FILE", "",
          "revocation list for peer certificates, in PEM or DER format"),
     FLAG(PEER_TLS, peer_cert_allowed_cn, "peer-cert-allowed-cn", "NAMES", "",
@@ -341,7 +341,7 @@ static const char exit_statuses[] =
 "      as the last line of the log says; see docs/failures.md\n"
 "   7  the cluster or the data directory has used a feature of a newer\n"
 "      version, or the data has a different format: start the version that\n"
-"      wrote it; see docs/upgrading.md\n"
+"      wrote it; see docs/operate/upgrading.md\n"
 "   8  the member is a learner, and the data does not fit into its memory,\n"
 "      quota or disk: raise the limit, or remove the member; see\n"
 "      docs/members.md\n"

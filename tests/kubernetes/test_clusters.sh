@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_clusters.sh - what docs/scaling.md says about several clusters: behind one API
+# test_clusters.sh - what docs/deploy/scaling.md says about several clusters: behind one API
 # server of Kubernetes, and behind etcd's grpc-proxy. ETCD is the program with the proxy.
 set -uo pipefail
 cd "$(dirname "$0")/../.." || exit

@@ -59,7 +59,7 @@ selected() {
 # A rule without sources admits everyone.
 admitted() { selected ".ingress[] | select(.ports[].port == $1) | .from[]? // {}"; } # PORT
 
-render -f <(guide kubernetes.md 'Network policy') --set readReplicas=1,backup.claim=b
+render -f <(guide deploy/kubernetes.md 'Network policy') --set readReplicas=1,backup.claim=b
 check "the NetworkPolicy applies to all members" prints_exactly 'replica voter' selected .
 check "only they reach the peer port" prints_exactly 'replica voter' admitted 2380
 check "Jobs and the listed clients reach the client port" \
@@ -76,7 +76,7 @@ check "cert-manager fills the Secrets of members and users" \
     objects Certificate 'map(.spec.secretName) | sort == ["pawl-tls", "pawl-user-app", "pawl-user-root"]'
 check "the chart then creates no certificates" objects Secret 'map(.metadata.name) == ["pawl-cluster"]'
 
-render -f <(guide kubernetes.md Metrics)
+render -f <(guide deploy/kubernetes.md Metrics)
 check "the dashboard is that of examples/" diff -B examples/grafana.json \
     <(objects ConfigMap '.[] | select(.metadata.labels.grafana_dashboard).data[]')
 job=$(objects PodMonitor '.[].spec.podMetricsEndpoints[].relabelings[]

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # test_install.sh deb|tarball - the packages of build/deb/ or the tarballs of build/tarballs/ in a
-# bare Debian: follows docs/install.md, whose commands it reads from there, on machines that boot
-# systemd.
+# bare Debian: follows docs/deploy/install.md and the guides that build on it, whose commands it
+# reads from there, on machines that boot systemd.
 #
 # Needs root, `scripts/deps --deb`, and a mirror of Debian.
 # shellcheck disable=SC2016 # the scripts in quotes run on the machines
@@ -116,24 +116,24 @@ done
 
 # ---- a cluster ------------------------------------------------------------------
 step3='3. Start the members'
-configure() { on "$1" "NAME=$1 ADDRESS=10.0.0.${1#n}; $(guide install.md "$step3" 2)"; }
-passes_health_check() { on laptop "$(guide install.md Upgrade)"; }
+configure() { on "$1" "NAME=$1 ADDRESS=10.0.0.${1#n}; $(guide deploy/install.md "$step3" 2)"; }
+passes_health_check() { on laptop "$(guide operate/upgrading.md 'Check the restarted member')"; }
 result_is() { on laptop "[ \$(pawlctl get app/result --print-value-only) = $1 ]"; }
 
-check "the workstation gets pawl" on laptop "cd /src; $(guide install.md "${get[@]}")"
-check "certificates" on laptop "$(guide install.md '2. Create the certificates')"
+check "the workstation gets pawl" on laptop "cd /src; $(guide deploy/install.md "${get[@]}")"
+check "certificates" on laptop "$(guide deploy/install.md '2. Create the certificates')"
 for name in n1 n2 n3; do
     deliver "$name"
     check "$name: installation" configure "$name"
     check "$name: it starts and enables nothing" on "$name" '
         [ ! -e /var/lib/pawl ] && ! systemctl is-enabled pawld pawl-backup.timer'
-    check "$name: the start does not wait for other members" on "$name" "$(guide install.md "$step3" 3)"
+    check "$name: the start does not wait for other members" on "$name" "$(guide deploy/install.md "$step3" 3)"
     [ "$name" = n3 ] || check "$name: the status names a missing member" \
         shows "$name" StatusText '*waiting*initial-cluster*refused'
 done
-check "users" on laptop "$(guide install.md '4. Enable authentication and RBAC')"
-check "a fenced write" on laptop "cd pawl; $(guide install.md '5. Use it')"
-check "an old token is rejected" on laptop "($(guide install.md '5. Use it' 2)) || [ \$? = 7 ]"
+check "users" on laptop "$(guide deploy/install.md '4. Enable authentication and RBAC')"
+check "a fenced write" on laptop "cd pawl; $(guide deploy/install.md '5. Use it')"
+check "an old token is rejected" on laptop "($(guide deploy/install.md '5. Use it' 2)) || [ \$? = 7 ]"
 check "only the first write was applied" result_is 42
 check "app has no other keys" on laptop 'cd pawl
     grep "permission denied" <(pawlctl --cert app.crt --key app.key get a 2>&1)'
@@ -146,7 +146,7 @@ check "the hardening is in effect" on n1 '
     ! nsenter --mount --target $pid touch /etc/pawl/new'
 
 # ---- backups --------------------------------------------------------------------
-check "a backup" on n1 "$(guide install.md '6. Check the backup')"
+check "a backup" on n1 "$(guide deploy/install.md '6. Check the backup')"
 check "the timer starts one" on n2 '
     mkdir /etc/systemd/system/pawl-backup.timer.d
     printf "[Timer]\nOnActiveSec=0\nRandomizedDelaySec=0\nAccuracySec=1ms\n" \
@@ -158,8 +158,8 @@ check "a member has pawl-salvage" on n2 'pawl-salvage --version'
 
 # ---- upgrade, watchdog, exit statuses -------------------------------------------
 # The same version: dpkg runs the same scripts for it as for a newer one.
-check "the new version" on laptop "cd /src; $(guide install.md "$upgrading")"
-upgrade="cd $files_dir; $(guide install.md "$upgrading" 2 | sed 's/ -y/& --reinstall/')"
+check "the new version" on laptop "cd /src; $(guide operate/upgrading.md "$upgrading")"
+upgrade="cd $files_dir; $(guide operate/upgrading.md "$upgrading" 2 | sed 's/ -y/& --reinstall/')"
 check "an upgrade restarts the member" on n1 "
     before=\$(systemctl show -p InvocationID pawld)
     $upgrade
@@ -188,10 +188,10 @@ check "a restart follows that error" until_true shows n2 SubState running
 on n2 'rm -r /etc/systemd/system/pawld.service.d; systemctl daemon-reload'
 
 # ---- replace a machine ----------------------------------------------------------
-check "n3 is to be replaced" on laptop "$(guide install.md 'At a new address')"
+check "n3 is to be replaced" on laptop "$(guide operate/machines.md 'At a new address')"
 deliver n4
 check "n4: installation" configure n4
-check "n4: start" on n4 "$(guide install.md 'At a new address' 2)"
+check "n4: start" on n4 "$(guide operate/machines.md 'At a new address' 2)"
 check "n3 stops, and is not restarted" until_true shows n3 SubState failed
 check "its status says why" shows n3 ExecMainStatus 3
 check "the cluster with n4 is healthy" until_true passes_health_check
@@ -205,18 +205,18 @@ restore='Restore a backup'
 on laptop 'pawlctl put app/result 43'
 for name in n1 n2 n4; do
     cp "$dir"/n1/root/var/backups/pawl/pawl-*.db "$dir/$name/root/root/backup.db"
-    check "$name: stop" on "$name" "$(guide install.md "$restore")"
+    check "$name: stop" on "$name" "$(guide operate/machines.md "$restore")"
 done
 for name in n1 n2 n4; do
-    check "$name: restore" on "$name" "$(guide install.md "$restore" 2 | sed 's/n3=.*3:/n4=https:\/\/10.0.0.4:/')
-        $(guide install.md "$restore" 3)"
+    check "$name: restore" on "$name" "$(guide operate/machines.md "$restore" 2 | sed 's/n3=.*3:/n4=https:\/\/10.0.0.4:/')
+        $(guide operate/machines.md "$restore" 3)"
 done
 check "the restored cluster has the old value" until_true result_is 42
 
 # The flags of n2 no longer give the id of the cluster.
 on n2 'systemctl stop pawld; rm -r /var/lib/pawl'
-check "n2 has lost its data, and joins again" on n2 "$(guide install.md 'At the same address')"
-check "doctor finds no problem there" until_true on n2 "$(guide install.md 'Troubleshooting')"
+check "n2 has lost its data, and joins again" on n2 "$(guide operate/machines.md 'At the same address')"
+check "doctor finds no problem there" until_true on n2 "$(guide deploy/install.md 'Troubleshooting')"
 
 # ---- the unit of Debian's etcd --------------------------------------------------
 check "etcd.service works with the path of pawld" on n3 '
@@ -231,7 +231,7 @@ check "etcd.service works with the path of pawld" on n3 '
     test -e /var/lib/etcd/default/member/raft.db'
 
 # ---- purge ----------------------------------------------------------------------
-check "purge" on n1 "$(guide install.md "${remove[@]}")"
+check "purge" on n1 "$(guide operate/machines.md "${remove[@]}")"
 check "it stops and removes the service" on n1 '
     [ -z "$(find /etc/systemd /usr/bin /usr/local /etc/pawl -name "*pawl?*")" ]
     ! systemctl is-active pawld pawl-backup.timer'

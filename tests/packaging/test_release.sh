@@ -131,12 +131,12 @@ for page in README.md docs/tutorial.md; do
         exits_with 0 "$dir/user/*/pawld*$version" as_user "$(download $page) && type pawld && pawld --version"
 done
 check "install.md: the tarballs" \
-    exits_with 0 'aarch64.tar.gz: OK*x86_64.tar.gz: OK' as_user "$(download docs/install.md)"
+    exits_with 0 'aarch64.tar.gz: OK*x86_64.tar.gz: OK' as_user "$(download docs/deploy/install.md)"
 # shellcheck disable=SC2016 # for the user's shell
 tools='docker() { skopeo inspect "docker://$2"; }; helm() { command helm "${@/#install/template}"; }'
-check "install.md: the image" capture as_user "$tools; $(download docs/install.md 2)"
+check "containers.md: the image" capture as_user "$tools; $(download docs/deploy/containers.md)"
 check "kubernetes.md: the chart" \
-    exits_with 0 "image: ${image#*//}" as_user "$tools; $(download docs/kubernetes.md)"
+    exits_with 0 "image: ${image#*//}" as_user "$tools; $(download docs/deploy/kubernetes.md)"
 check "the Python guide: both wheels" capture as_user \
     "$(download client/python/README.md) && python -c 'import pawl.testing as t; t.Server().close()'"
 check "Go finds the module's tag" prints_line "^$module v[0-9.]+\$" as_user "go list -m $module@latest"

@@ -1,4 +1,4 @@
-"""Each library accepts the same server certificates as pawlctl: see docs/tls.md."""
+"""Each library accepts the same server certificates as pawlctl: see docs/deploy/tls.md."""
 
 import contextlib
 import dataclasses

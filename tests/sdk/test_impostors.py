@@ -1,6 +1,6 @@
 """No setting of the process makes the C, Go or Java library send anything to an impostor.
 
-See "Process-wide settings" in docs/tls.md. The genuine server shows that each setup works.
+See "Process-wide settings" in docs/deploy/tls.md. The genuine server shows that each setup works.
 """
 
 import contextlib

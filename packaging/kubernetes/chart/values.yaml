@@ -1,4 +1,4 @@
-# Default values for the chart. See docs/kubernetes.md for the guide.
+# Default values for the chart. See docs/deploy/kubernetes.md for the guide.
 # In the object names below, pawl stands for the release name.
 
 image:
@@ -47,8 +47,8 @@ tls:
   clusterDomain: cluster.local
 
 # RBAC users. Each one gets a client certificate in the Secret pawl-user-NAME, and permissions
-# on key prefixes. Adding the first user enables authentication. The chart never revokes a
-# permission.
+# on key prefixes. Adding the first user enables authentication. Each upgrade gives a listed
+# user's role exactly these permissions.
 users: {}
 #  shop:
 #    readwrite: [/shop/]

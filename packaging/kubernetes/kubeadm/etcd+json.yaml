@@ -1,4 +1,4 @@
-# Makes kubeadm's static pod for etcd run pawld: see docs/kubernetes.md.
+# Makes kubeadm's static pod for etcd run pawld: see docs/deploy/kubernetes.md.
 # kubeadm finds the patch by the name of this file.
 - op: replace
   path: /spec/containers/0/image

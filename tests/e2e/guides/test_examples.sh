@@ -42,7 +42,8 @@ awk -v to="$dir/recipes" '
     /^(#+|\.SH) / { heading = substr($0, length($1) + 2); gsub("/", " ", heading) }
     { previous = $0 }
     END { end_block() }
-' README.md SECURITY.md docs/*.md client/c/README.md client/ctl/*.1 server/*/*.8
+' README.md SECURITY.md docs/*.md docs/{start,develop,deploy,operate,recover,about,internals}/*.md \
+    client/c/README.md client/ctl/*.1 server/*/*.8
 
 # recipe NAME [SED_SCRIPT]: its text; the script fills in placeholders
 recipe() {
@@ -406,7 +407,8 @@ cannot_run 'operating.md: Unix sockets' 'it needs /run/pawl: test_unix_sockets.s
 cannot_run 'members.md: Numbered members' 'its hosts do not exist: test_pawlctl.sh has such commands'
 cannot_run 'recovery.md: Salvage corrupt files' 'it needs corruption: test_salvage.sh has such a command'
 cannot_run 'recovery.md: Patroni after a recovery' 'it needs Patroni: tests/clients/patroni runs it'
-rm "$dir"/recipes/install.md:* # tests/packaging/test_install.sh runs those for systemd
+rm "$dir"/recipes/{install.md:,machines.md:,upgrading.md:\ Upgrade}* # tests/packaging/test_install.sh runs them
+rm "$dir"/recipes/containers.md:* # they need Docker
 rm "$dir"/recipes/{locks,lock-protocol,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/two-sites.md:* # the tests of sites/ run them
 rm "$dir"/recipes/operating.md:\ Encrypted* # make check-s3 runs them
@@ -418,6 +420,6 @@ rm "$dir"/recipes/{monitoring,web-ui}.md:* # test_guides.sh runs them
 rm "$dir"/recipes/building.md:* # tests/platforms tries what they do
 rm "$dir"/recipes/{kubernetes,scaling}.md:* # make check-kubernetes tries what they do
 cannot_run "recovery.md: A planned migration: \`--keep-revisions\`" 'it is incomplete: test_etcd_files.sh'
-rm "$dir"/recipes/tls.md:*   # test_certificate_changes.sh does
+rm "$dir"/recipes/{tls,certificates}.md:* # test_certificate_changes.sh does
 check "each recipe of the documents is run here" \
     diff <(ls "$dir/recipes") <(ls "$dir/used")

@@ -21,11 +21,11 @@ root_reads() { as_root "[ \$(pawlctl get $1 --print-value-only) = $2 ]"; }
 # ---- install.md -----------------------------------------------------------------
 install_members() {
     local n
-    step "packages" on laptop "$(block install 'Debian packages 2')"
-    step "certificates" on laptop "$(block install '2. Create the certificates')"
+    step "packages" on laptop "$(block deploy/install 'Debian packages 2')"
+    step "certificates" on laptop "$(block deploy/install '2. Create the certificates')"
     for n in "${members[@]}"; do
         step "n$n is installed" on "n$n" "NAME=n$n ADDRESS=10.0.0.$n
-            $(block install '3. Start the members 2')"
+            $(block deploy/install '3. Start the members 2')"
     done
 }
 
@@ -33,9 +33,9 @@ begin_with_nothing() {
     local n
     install_members
     for n in "${members[@]}"; do
-        step "n$n starts" on "n$n" "$(block install '3. Start the members 3')"
+        step "n$n starts" on "n$n" "$(block deploy/install '3. Start the members 3')"
     done
-    step "users" on laptop "$(block install '4. Enable authentication and RBAC')"
+    step "users" on laptop "$(block deploy/install '4. Enable authentication and RBAC')"
 }
 
 # ---- migrating.md ---------------------------------------------------------------
@@ -98,8 +98,8 @@ browser() { # PATH [FLAG...]
 }
 
 use_and_monitor() {
-    step "a fenced write" as_root "$(block install '5. Use it')"
-    step "a backup" on n1 "$(block install '6. Check the backup')"
+    step "a fenced write" as_root "$(block deploy/install '5. Use it')"
+    step "a backup" on n1 "$(block deploy/install '6. Check the backup')"
     step "the timer is started" on n3 'test -e /etc/pawl-backup.timer.started'
 
     step "a file for the browser" on laptop "$(block operate/web-ui 'A certificate for the browser')"
@@ -121,7 +121,7 @@ use_and_monitor() {
 doctor_prints() { as_root 'pawlctl doctor || true' && grep -q "$1" "$dir/output"; }
 
 follow_the_guide_to_secrets() {
-    as_root "$(block tls 'Set up mTLS 2'; block tls 'Add or change the cluster secret')"
+    as_root "$(block operate/certificates 'Before you begin'; block operate/certificates 'Add or change the cluster secret')"
 }
 
 add_and_change_the_secret() {
@@ -129,7 +129,7 @@ add_and_change_the_secret() {
     for n in "${members[@]}"; do
         on "n$n" 'sed -i /SECRET/d /etc/pawl/pawld.env; rm /etc/pawl/cluster-secret; systemctl restart pawld'
     done
-    step "doctor recommends a secret, and names the guide" until_true doctor_prints 'restarting all members together.*tls.md'
+    step "doctor recommends a secret, and names the guide" until_true doctor_prints 'restarting all members together.*certificates.md'
     step "a secret is added" follow_the_guide_to_secrets
     step "doctor no longer recommends one" as_root 'pawlctl doctor | (! grep "is not protected by a cluster secret")'
 
@@ -144,9 +144,9 @@ add_and_change_the_secret() {
 # After a migration, the members have the port 12380.
 renew_and_restore() {
     local n
-    step "certificates are renewed" as_root "$(block tls 'Set up mTLS 2')
+    step "certificates are renewed" as_root "$(block operate/certificates 'Before you begin')
         clients=
-        $(block tls 'Renew certificates'; block tls 'Renew certificates 2')"
+        $(block operate/certificates 'Renew certificates'; block operate/certificates 'Renew certificates 2')"
     step "Prometheus has its new one" on prometheus \
         "cmp /etc/prometheus/pawl/prometheus.crt \$MACHINES/10.0.0.100/pawl/prometheus.crt"
     step "a backup after the renewal" on n2 'systemctl start pawl-backup'
@@ -154,23 +154,23 @@ renew_and_restore() {
     step "a mistake" as_root 'pawlctl put app/result 43'
     for n in "${members[@]}"; do
         cp "$(printf '%s\n' "$dir"/10.0.0.1.disk/backups/pawl/* | tail -n 1)" "$dir/10.0.0.$n/backup.db"
-        step "n$n stops" on "n$n" "$(block install 'Restore a backup')"
+        step "n$n stops" on "n$n" "$(block operate/machines 'Restore a backup')"
     done
     for n in "${members[@]}"; do
-        step "n$n is restored" on "n$n" "$(block install 'Restore a backup 2' | sed s/:2380/:12380/g)
-            $(block install 'Restore a backup 3')"
+        step "n$n is restored" on "n$n" "$(block operate/machines 'Restore a backup 2' | sed s/:2380/:12380/g)
+            $(block operate/machines 'Restore a backup 3')"
     done
     step "the mistake is undone" root_reads app/result 42
     step "a backup after the restore" on n1 'systemctl start pawl-backup'
-    step "doctor finds no problem" until_true on n1 "$(block install 'Troubleshooting')"
+    step "doctor finds no problem" until_true on n1 "$(block deploy/install 'Troubleshooting')"
 }
 
 replace_the_ca() {
     local part
     for part in 'Replace the CA'{,' 2',' 3'} 'Renew certificates 2' 'Replace the CA '{4,2}; do
-        step "$part" as_root "$(block tls 'Set up mTLS 2')
+        step "$part" as_root "$(block operate/certificates 'Before you begin')
             clients=
-            $(block tls "$part")"
+            $(block operate/certificates "$part")"
         [ "$part" != 'Replace the CA 3' ] ||
             step "the other users are renewed" as_root 'pawlctl cert renew anna.crt app.crt'
     done

@@ -36,7 +36,7 @@ awk -v to="$dir/blocks" '
         sub(".*/", "", name)
         gsub(/> *("[^"]*"|[^ ]*\/[^ ;"\047]*)/, ">output")
         print >(to "/" name)
-    }' README.md SECURITY.md docs/*.md
+    }' README.md SECURITY.md docs/*.md docs/{start,develop,deploy,operate,recover,about,internals}/*.md
 
 # Each command is a step, which writes a line to the file `steps`. Step number $FAILING fails.
 cat >"$dir/stubs.bash" <<'END'

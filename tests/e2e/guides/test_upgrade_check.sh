@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_upgrade_check.sh - the guides' check during a rolling upgrade fails if the restarted member
+# test_upgrade_check.sh - the guide's check during a rolling upgrade fails if the restarted member
 # is healthy but rejects its clients.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
@@ -10,19 +10,15 @@ cluster_up pawld n1 n2 n3
 require "authentication is enabled" cluster_enable_auth
 unset ETCDCTL_USER # the certificate identifies the user
 
-sections=('install.md:Upgrade' 'upgrading.md:Check the restarted member')
-check_n2() { # DOCUMENT:HEADING
-    bash -c "$(guide "${1%:*}" "${1#*:}" | sed "s/10.0.0.1:2379/$(endpoint n2)/")"
+check_n2() {
+    bash -c "$(guide operate/upgrading.md 'Check the restarted member' |
+        sed "s/10.0.0.1:2379/$(endpoint n2)/")"
 }
 
 restart n2 --client-cert-auth=false
 require "a member that ignores the users of certificates is healthy" \
     until_true quietly ctl endpoint health --cluster
-for section in "${sections[@]}"; do
-    check "$section: the check fails" fails_with 'user name is empty' check_n2 "$section"
-done
+check "the check fails" fails_with 'user name is empty' check_n2
 
 restart n2 --client-cert-auth
-for section in "${sections[@]}"; do
-    check "$section: it passes once the flag is corrected" until_true quietly check_n2 "$section"
-done
+check "it passes once the flag is corrected" until_true quietly check_n2

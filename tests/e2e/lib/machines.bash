@@ -124,17 +124,17 @@ block() { printf '%s\n[ $? -eq 0 ] || exit\n' "$(text "$@")"; }
 
 # ---- install.md -----------------------------------------------------------------
 create_certificates() {
-    on laptop "$(guide install.md 'Debian packages' 2)" || return
-    on laptop "$(guide install.md '2. Create the certificates')" && on laptop 'echo . pawl/env >>.profile'
+    on laptop "$(guide deploy/install.md 'Debian packages' 2)" || return
+    on laptop "$(guide deploy/install.md '2. Create the certificates')" && on laptop 'echo . pawl/env >>.profile'
 }
 
 configure() {
-    on "$1" "NAME=$1 ADDRESS=$(address_of "$1"); $(guide install.md '3. Start the members' 2)"
+    on "$1" "NAME=$1 ADDRESS=$(address_of "$1"); $(guide deploy/install.md '3. Start the members' 2)"
 }
 
-start() { on "$1" "$(guide install.md '3. Start the members' 3)"; }
+start() { on "$1" "$(guide deploy/install.md '3. Start the members' 3)"; }
 
-turn_on_users() { on laptop "$(guide install.md '4. Enable authentication and RBAC')"; }
+turn_on_users() { on laptop "$(guide deploy/install.md '4. Enable authentication and RBAC')"; }
 
 # ---- migrating.md ---------------------------------------------------------------
 start_etcd() {

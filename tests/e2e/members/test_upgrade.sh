@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_upgrade.sh - docs/upgrading.md under load: a rolling upgrade, a downgrade, and
+# test_upgrade.sh - docs/operate/upgrading.md under load: a rolling upgrade, a downgrade, and
 # old members after the first use of a new feature (J9). The new version is that of
 # tests/next_release.h, whose new feature is "guard add".
 set -o pipefail

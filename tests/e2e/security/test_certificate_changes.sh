@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_certificate_changes.sh - the commands of docs/tls.md, on three members that are
+# test_certificate_changes.sh - the commands of docs/operate/certificates.md, on three members that are
 # never restarted, while a client writes: add a host, renew, revoke, replace the CA.
 #
 # The machine 10.0.X.N is the address 127.0.X.N, and a directory for its /etc/pawl.
@@ -10,11 +10,12 @@ test_begin
 
 PATH=$dir/bin:$PATH
 
-block() { guide tls.md "$@" | sed 's/10\.0\./127.0./g'; } # HEADING N
+on_loopback() { sed 's/10\.0\./127.0./g'; }
+block() { guide operate/certificates.md "$@" | on_loopback; } # HEADING N
 
 # run COMMANDS: in the directory of the CA, with the function send
 run() {
-    env -C "$dir/ca" bash -ec "$(block 'Set up mTLS' 2); $1" >>"$dir/commands.log"
+    env -C "$dir/ca" bash -ec "$(block 'Before you begin'); $1" >>"$dir/commands.log"
 }
 
 follow() { # HEADING N
@@ -37,7 +38,7 @@ cat >"$dir/bin/ssh" <<END
 exec sh -c "\${2//\/etc\/pawl/$dir/\$1}"
 END
 chmod +x "$dir/bin/ssh"
-follow 'Set up mTLS' 1 || exit
+run "$(guide deploy/tls.md 'Set up mTLS' | on_loopback)" || exit
 cp "$dir"/ca/{ca.crt,root.crt,root.key} "$dir/127.0.1.1"
 cp -r "$dir/ca" "$dir/old"
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_small_third.sh - "Two machines and a small third one" of docs/two-sites.md.
+# test_small_third.sh - "Two machines and a small third one" of docs/deploy/two-sites.md.
 # shellcheck disable=SC2016 # the commands in quotes run on the machines
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../../.." || exit
 
 boot laptop n1 n2 n3
 
-set_up() { guide two-sites.md 'Set it up' "$1"; }
+set_up() { guide deploy/two-sites.md 'Set it up' "$1"; }
 
 reports() { # MACHINE NAME VALUE
     on laptop "curl -s -m 60 --cacert pawl/ca.crt --cert pawl/root.crt --key pawl/root.key \
@@ -65,5 +65,5 @@ while read -r memory quota; do
     on n3 "systemctl set-property pawld MemoryMax=${memory}M; systemctl restart pawld"
     check "$memory MiB give a quota of $quota MiB" until_true quota_is n3 "$quota"
 done < <(awk -v total="$(awk '/^MemTotal/ { print $2 / 1024 }' /proc/meminfo)" '
-    /^\| [0-9]+ MiB \| [0-9]+ MiB/ && $2 <= total { print $2, $5 }' docs/two-sites.md)
+    /^\| [0-9]+ MiB \| [0-9]+ MiB/ && $2 <= total { print $2, $5 }' docs/deploy/two-sites.md)
 check "the guide has that table" test "$rows" -gt 0

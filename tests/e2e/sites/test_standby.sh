@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_standby.sh - "A standby site" of docs/two-sites.md, from the replica to the move back.
+# test_standby.sh - "A standby site" of docs/deploy/two-sites.md, from the replica to the move back.
 # shellcheck disable=SC2016 # the commands in quotes run on the machines
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
@@ -7,7 +7,7 @@ cd "$(dirname "$0")/../../.." || exit
 boot laptop n1 n2 n3 s1 s2 s3
 
 # follow MACHINE HEADING N [SED_SCRIPT]
-follow() { on "$1" "$(guide two-sites.md "$2" "$3" | sed "${4:-}")"; }
+follow() { on "$1" "$(guide deploy/two-sites.md "$2" "$3" | sed "${4:-}")"; }
 
 at_s1='pawlctl --endpoints https://10.0.1.1:2379'
 at_n1='pawlctl --endpoints https://10.0.0.1:2379'

@@ -47,10 +47,11 @@ eventually() {
     done
 }
 
-# Runs a block of docs/kubernetes.md, in the namespace of the test.
+# Runs a block of either guide for Kubernetes, in the namespace of the test.
 follow_the_document() { # HEADING [N]
-    local commands
-    commands=$(guide kubernetes.md "$@" |
+    local commands page=deploy/kubernetes.md
+    grep -qxE "#+ $1" "$sources/docs/$page" || page=operate/kubernetes.md
+    commands=$(guide "$page" "$@" |
         sed "/create namespace/d; s/-n pawl/-n $namespace/; s/\.pawl\.svc/.$namespace.svc/g
             s,namespaces/pawl,namespaces/$namespace,")
     bash -c "$commands"

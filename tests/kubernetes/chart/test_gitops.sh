@@ -81,7 +81,7 @@ createSecrets: false
 backup: {claim: backups}
 resources: {requests: {cpu: 1m, memory: 16Mi}}
 END
-guide kubernetes.md Backups | sed -n '/^apiVersion/,/^spec/p' | k apply -f -
+guide operate/kubernetes.md Backups | sed -n '/^apiVersion/,/^spec/p' | k apply -f -
 ctl_as root put /shop/k v
 step "backups are turned on" sync replicas=2,readReplicas=1,backup.claim=backups
 k create job backup --from=cronjob/pawl-backup

@@ -5,7 +5,7 @@
 # The machine of an operator does not have the DNS of the cluster.
 doctor_from_outside() {
     local status forward
-    guide kubernetes.md Install 3 | sed 's/:2379/:12379/; /port-forward/d' >doctor.sh
+    guide deploy/kubernetes.md Install 3 | sed 's/:2379/:12379/; /port-forward/d' >doctor.sh
     kubectl -n "$namespace" port-forward service/pawl 12379:2379 &>forward.log &
     forward=$!
     eventually grep Forwarding forward.log
@@ -19,7 +19,7 @@ has_the_quota_of_the_guide() {
     mib=$(curl -fs "http://pawl-0.pawl-members.$namespace.svc:2381/metrics" |
         awk '/^pawl_.*quota/ && /memory/ { print int($2 / 2 ^ 20); exit }')
     echo "the quota is $mib MiB"
-    grep -q "quota of $mib MiB" docs/kubernetes.md
+    grep -q "quota of $mib MiB" docs/deploy/kubernetes.md
 }
 
 pods_were_created_apart() { # SECONDS

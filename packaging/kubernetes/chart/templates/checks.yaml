@@ -14,14 +14,14 @@
 {{- fail "metrics.rules requires metrics.podMonitor, which sets the labels that the rules select" }}
 {{- end }}
 {{- if and .Release.IsUpgrade (not $voters) (not (lookup "v1" "ConfigMap" .Release.Namespace (print $name "-members"))) (lookup "batch/v1" "Job" .Release.Namespace (print $name "-init")) }}
-{{- fail (printf "the installation failed, and an upgrade cannot finish it. Run `kubectl -n %s describe pods -l job-name=%s-init` to see why. Then see \"Remove a cluster\" in docs/kubernetes.md, and install again" .Release.Namespace $name) }}
+{{- fail (printf "the installation failed, and an upgrade cannot finish it. Run `kubectl -n %s describe pods -l job-name=%s-init` to see why. Then see \"Remove a cluster\" in docs/operate/kubernetes.md, and install again" .Release.Namespace $name) }}
 {{- end }}
 {{- if .Values.restore.file }}
 {{- if not (or .Values.restore.claim .Values.backup.claim) }}
 {{- fail "restore.file requires restore.claim or backup.claim to name the volume claim that contains the file" }}
 {{- end }}
 {{- if not (include "pawl.isFirstInstall" .) }}
-{{- fail "restore.file can only be used with `helm install`, and only if the release has no existing volume claims. To keep the data, add --set restore.file= to the command. To replace it, see \"Start from a backup\" or \"Restore with GitOps\" in docs/kubernetes.md" }}
+{{- fail "restore.file can only be used with `helm install`, and only if the release has no existing volume claims. To keep the data, add --set restore.file= to the command. To replace it, see \"Start from a backup\" or \"Restore with GitOps\" in docs/operate/kubernetes.md" }}
 {{- end }}
 {{- end }}
 

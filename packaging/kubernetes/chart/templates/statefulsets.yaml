@@ -50,7 +50,7 @@ spec:
   # During an update, the next pod stops only after this pod's old address has expired from DNS.
   minReadySeconds: {{ $.Values.minReadySeconds }}
   {{- if $isVoter }}
-  # A rolling update does not check the quorum: see "Upgrades" in docs/kubernetes.md.
+  # A rolling update does not check the quorum: see "Upgrades" in docs/operate/kubernetes.md.
   updateStrategy: {type: {{ $strategy }}}
   {{- else }}
   # The voters have all the data. Their PVCs are retained, or `kubectl scale` could delete it.
