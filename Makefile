@@ -1,5 +1,5 @@
 # pawl. A plain `make` works right after checkout; `./configure` is optional
-# and only writes config.mk. `make help` lists the targets, and docs/building.md
+# and only writes config.mk. `make help` lists the targets, and docs/start/building.md
 # the variables.
 #
 # This file defines the programs and libraries, and their installation. scripts/rules.mk has the
@@ -148,7 +148,7 @@ $(B)/pawlctl: $(B)/client/ctl/pawlctl.o $(CTL_A) $(CLIENT_A) $(PROTO_A)
 $(B)/pawl-salvage: $(B)/server/salvage/main.o $(SALVAGE_A) $(SERVER_A) $(RAFT_A) $(PROTO_A)
 	$(LINK)
 
-tinylock: $(B)/tinylock ## build the example in docs/tinylock.md
+tinylock: $(B)/tinylock ## build the example in docs/internals/tinylock.md
 $(B)/tinylock: $(B)/examples/tinylock.o $(PAWL_RAFT_A)
 	$(LINK)
 

@@ -40,7 +40,7 @@ AC_CHECK_TOOL([PKG_CONFIG], [pkg-config], [pkg-config])
 export CC CPPFLAGS PKG_CONFIG PKG_CONFIG_PATH PROTOC HTTP_PARSER
 AS_IF(["$srcdir/scripts/check-libraries" --verbose >&AS_MESSAGE_FD], [],
     [AC_MSG_ERROR([libraries or tools are missing or too old; on Debian, run scripts/deps.
-If the libraries of your distribution are too old, use scripts/conda-make; see docs/building.md])])
+If the libraries of your distribution are too old, use scripts/conda-make; see docs/start/building.md])])
 AS_IF(["$srcdir/scripts/check-libraries" --test >&AS_MESSAGE_FD], [],
     [AC_MSG_WARN([only the tests need this])])
 

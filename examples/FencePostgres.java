@@ -8,7 +8,7 @@ import pawl.Lock;
 import pawl.Pawl;
 
 /**
- * A fenced transaction in PostgreSQL, with JDBC. See docs/fencing.md.
+ * A fenced transaction in PostgreSQL, with JDBC. See docs/develop/fencing.md.
  *
  * <p>Usage: java FencePostgres.java jdbc:postgresql://HOST/DATABASE?user=USER TEXT
  */

@@ -1,4 +1,4 @@
-// A fenced transaction in PostgreSQL, with database/sql. See docs/fencing.md.
+// A fenced transaction in PostgreSQL, with database/sql. See docs/develop/fencing.md.
 //
 // Usage: go run fence_postgres.go postgresql://USER@HOST/DATABASE TEXT
 package main

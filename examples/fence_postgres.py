@@ -1,4 +1,4 @@
-"""A fenced transaction in PostgreSQL, with psycopg 3. See docs/fencing.md.
+"""A fenced transaction in PostgreSQL, with psycopg 3. See docs/develop/fencing.md.
 
 Usage: python3 fence_postgres.py postgresql://USER@HOST/DATABASE TEXT
 """

@@ -1,4 +1,4 @@
-"""Fenced writes to one object in S3, with boto3 1.36 or later. See docs/fencing.md.
+"""Fenced writes to one object in S3, with boto3 1.36 or later. See docs/develop/fencing.md.
 
 Usage: python3 fence_s3.py BUCKET KEY TEXT
 """

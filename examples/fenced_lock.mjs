@@ -2,7 +2,17 @@
 //
 //     node fenced_lock.mjs [URL [PARTS]]
 //
-// "Other languages" in docs/locks.md says what this example lacks compared with pawl's libraries.
+// It renews its lease, fences its writes, and aborts the work 3 s before the lease can expire.
+// Compared with pawl's libraries, it lacks:
+//
+// - Failover and retries. It uses one endpoint, and repeats only failed renewals. Any other failed
+//   call ends the job, or its wait for the lock.
+// - Exactly-once writes. A write that failed may have been applied. If you catch the error and
+//   continue, it may even be applied after your next write.
+// - Notifications. It polls for each lock, so it notices a grant or a break about a second late.
+// - Independent renewals. Work that blocks the event loop delays both the renewals and the abort,
+//   and the clock may stop while the machine is suspended. Only fencing protects your data then.
+// - Other features, such as mTLS, logins, cluster ID checks, lock-delay, elections and views.
 import { setTimeout as sleep } from "node:timers/promises";
 
 const [endpoint = "http://127.0.0.1:2379", parts = "10"] = process.argv.slice(2);

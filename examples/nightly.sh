@@ -1,9 +1,9 @@
 #!/bin/sh
 # nightly.sh - a cron job that writes to PostgreSQL, and publishes the table in a bucket.
 #
-# Run it under `pawlctl lock report --once-per 1d`: see docs/recipes.md. It needs the SQL of
-# docs/locks.md, publish.sh in the same directory, an rclone remote named s3, and the variables
-# of psql, such as PGHOST.
+# Run it under `pawlctl lock report --once-per 1d`: see docs/develop/recipes.md. It needs the SQL of
+# docs/develop/fencing.md, publish.sh in the same directory, an rclone remote named s3, and the
+# variables of psql, such as PGHOST.
 set -eu
 out=$(mktemp -d)
 trap 'rm -r "$out"' EXIT

@@ -2,7 +2,7 @@
 # publish.sh DIRECTORY STORE KEY - publish the files of DIRECTORY as one version.
 #
 # Run it under an exclusive `pawlctl lock`. STORE is a directory or an rclone remote that
-# has only these versions. KEY gets the name of the current one. See docs/fencing.md.
+# has only these versions. KEY gets the name of the current one. See docs/develop/fencing.md.
 set -eu
 directory=$1 store=$2 key=$3 version=$PAWL_FENCING_TOKEN
 

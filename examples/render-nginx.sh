@@ -2,7 +2,7 @@
 # render-nginx.sh PREFIX FILE - write the nginx configuration, and reload nginx.
 #
 # Each value below PREFIX is the HOST:PORT of a server. Other values are left out, so that
-# nobody can add directives with a key. FILE is an absolute path. See docs/recipes.md.
+# nobody can add directives with a key. FILE is an absolute path. See docs/develop/recipes.md.
 set -eu
 prefix=$1 file=$2
 

@@ -1,7 +1,7 @@
 /*
  * tinylock.c - a lock with fencing tokens, replicated by three processes.
  * libpawl-raft has Raft and its log in SQLite; this file has the rest.
- * docs/tinylock.md walks through it.
+ * docs/internals/tinylock.md walks through it.
  *
  *     cc tinylock.c $(pkg-config --cflags --libs pawl-raft libevent_core)
  *     ./a.out 1 DIRECTORY 10.0.0.1:7000 10.0.0.2:7000 10.0.0.3:7000

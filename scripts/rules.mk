@@ -22,7 +22,7 @@ endif
 endif
 ifneq ($(call are_missing,>&2),)
 $(error libraries or tools are missing or too old; on Debian, run $(strip scripts/deps $(TESTS_WANTED)). \
-	If your distribution's libraries are too old, use scripts/conda-make instead of make; see docs/building.md)
+	If your distribution's libraries are too old, use scripts/conda-make instead of make; see docs/start/building.md)
 endif
 endif
 

@@ -283,7 +283,7 @@ check-reference: $(B)/plain/pawld $(B)/pawlctl ## check that docs/reference/ and
 check-surface: check-reference $(PAWL_SO) ## check that the public interface matches tests/releases/surface.txt
 	@B=$(B) scripts/surface --check
 
-check-rules: ## check that each cited etcd rule is defined in docs/etcd-behaviour.md
+check-rules: ## check that each cited etcd rule is defined in docs/internals/etcd-behaviour.md
 	@scripts/check-rules
 
 check-monitoring: ## check that each metric and each alert has a test, and that the documented log lines exist
@@ -558,7 +558,7 @@ bench-faults: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## benchm
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/faults/sweep.py $(FAULTS)
 
-bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure and draw the README's chart and the plot of value sizes (25 minutes, needs root)
+bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure and draw the manual's chart and the plot of value sizes (25 minutes, needs root)
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/chart.py
 

@@ -1,6 +1,6 @@
 /*
  * hold.c - acquires and holds locks, each with a dedicated lease, as
- * docs/lock-protocol.md specifies.
+ * docs/internals/lock-protocol.md specifies.
  *
  *     WAITING ---> HOLDING ---> RELEASING ---> LEAVING ---> OVER
  *        |            '---- it was lost --------^ ^

@@ -1,10 +1,10 @@
 /*
  * keepalive.h - a lease in the engine. It wakes its owner after each change.
  * All functions are for the engine's thread, with the mutex. The terms are from
- * docs/lock-protocol.md. A lease is *valid* for one TTL after its grant or last
- * successful renewal was sent. A *block* is the range of lease ids that one
- * engine uses. A *confirmation* is a server message which shows that a lock key
- * still exists.
+ * docs/internals/lock-protocol.md. A lease is *valid* for one TTL after its
+ * grant or last successful renewal was sent. A *block* is the range of lease
+ * ids that one engine uses. A *confirmation* is a server message which shows
+ * that a lock key still exists.
  *
  *     GRANTING ---> RENEWING ---> ENDED ---> REVOKING ---> GONE
  *

@@ -16,8 +16,8 @@
 // concurrent use.
 package pawl
 
-// The rest of this file is an overview of the implementation. docs/lock-protocol.md specifies
-// the protocol.
+// The rest of this file is an overview of the implementation. docs/internals/lock-protocol.md
+// specifies the protocol.
 //
 // A call is one request together with all its attempts (call.go). Each attempt uses the
 // connection, or link, of its traffic class (link.go). A link leads to a member, which here

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// These are the values of the trailer pawl-outcome: see docs/exactly-once.md.
+// These are the values of the trailer pawl-outcome: see docs/develop/exactly-once.md.
 const (
 	outcomeUnknown          = "unknown"
 	outcomeNotApplied       = "not-applied" // applies to this attempt only

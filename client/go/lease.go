@@ -29,8 +29,8 @@ const (
 	inFlightMax = 64
 )
 
-// leases holds all leases of a client. See "Leases" in docs/lock-protocol.md. All times come
-// from now().
+// leases holds all leases of a client. See "Leases" in docs/internals/lock-protocol.md. All times
+// come from now().
 type leases struct {
 	// block has the high bits of all IDs; one Subscribe stream covers a whole block. The first
 	// grant chooses it, so that copies of an unused client differ. It is constant afterwards.

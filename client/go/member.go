@@ -12,8 +12,8 @@ import (
 )
 
 // A member is one address of an endpoint. It tracks what is needed to distinguish an
-// unresponsive member from a busy one: see "Failover" in docs/lock-protocol.md. All times come
-// from now().
+// unresponsive member from a busy one: see "Failover" in docs/internals/lock-protocol.md. All times
+// come from now().
 //
 // If a call is pending and nothing arrives for the health check delay, a health check is sent. A
 // member that answers the health check is busy. One that sends nothing within the health check

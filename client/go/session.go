@@ -12,7 +12,7 @@ import (
 )
 
 // A session lets the cluster recognize the attempts of one write by their sequence number, and
-// execute only the first. See docs/exactly-once.md.
+// execute only the first. See docs/develop/exactly-once.md.
 type session struct {
 	lease *lease
 	name  string

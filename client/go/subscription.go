@@ -27,7 +27,7 @@ const (
 
 // A keyState is what the client knows about a lease's key in a lock's queue. The Acquire
 // response and the Subscribe reports can arrive in any order: see "Subscribe" in
-// docs/lock-protocol.md.
+// docs/internals/lock-protocol.md.
 type keyState struct {
 	reports     map[int64]*lockReport // the current stream's reports, by token
 	key         string

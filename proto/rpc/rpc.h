@@ -76,7 +76,7 @@ void rpc_call_set_metadata(struct rpc_call *c, const char *name,
 
 /*
  * The outcome of a request whose call has failed. It is sent as the trailer
- * pawl-outcome: see docs/exactly-once.md.
+ * pawl-outcome: see docs/develop/exactly-once.md.
  */
 enum rpc_outcome {
     RPC_OUTCOME_NONE, /* the server has not sent the trailer */

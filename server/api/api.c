@@ -24,7 +24,7 @@
 
 /* The default of service_config.bulk_bytes. */
 #define BULK_BYTES ((size_t)4 << 10)
-/* WAT22 in docs/etcd-behaviour.md. */
+/* WAT22 in docs/internals/etcd-behaviour.md. */
 #define FRAGMENT_OVERHEAD ((size_t)512 << 10)
 
 #define SET_DEFAULT(field, value) ((field) = (field) ? (field) : (value))

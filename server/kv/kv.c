@@ -46,7 +46,7 @@ struct kv *kv_new(void)
     index_set_created(kv->index, created);
     kv->replaced = index_new();
     kv->cache = cache_new();
-    kv->revision = 1; /* REV1 in docs/etcd-behaviour.md */
+    kv->revision = 1; /* REV1 in docs/internals/etcd-behaviour.md */
     kv->persisted = 1;
     kv->compacted = kv->trimmed = -1;
     kv->next_trim = INT64_MAX;

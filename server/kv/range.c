@@ -137,7 +137,7 @@ bool range_read(const struct kv *kv, const Etcdserverpb__RangeRequest *rq,
         result.count = r != NULL;
     } else {
         r = interval_first(kv, &interval, true, &cursor);
-        /* RNG7 in docs/etcd-behaviour.md. */
+        /* RNG7 in docs/internals/etcd-behaviour.md. */
         result.count = (int64_t)interval_count(kv, &interval);
     }
     n = n < (size_t)result.count ? n : (size_t)result.count;

@@ -47,7 +47,7 @@ static enum status check_op(const request_op *op, struct budget *b)
     case OP(TXN):
         return check_txn(op->request_txn, b);
     default:
-        return ST_KEY_NOT_FOUND; /* TXN2 in docs/etcd-behaviour.md */
+        return ST_KEY_NOT_FOUND; /* TXN2 in docs/internals/etcd-behaviour.md */
     }
 }
 

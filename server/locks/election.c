@@ -41,7 +41,7 @@ static void respond_campaign(struct rpc_call *c, const struct waiter_outcome *o)
         service_fail(c, o->status, o->text);
         return;
     }
-    /* ELE2 in docs/etcd-behaviour.md. */
+    /* ELE2 in docs/internals/etcd-behaviour.md. */
     rs.header = service_header(c, o->queued_revision);
     rs.leader = &leader;
     leader.name = bytes_of(o->name);

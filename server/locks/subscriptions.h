@@ -1,7 +1,8 @@
 /*
  * subscriptions.h - the streams of pawl.v1.Lock/Subscribe. Each reports the
  * grants and deletions of the lock keys whose leases are in one block of ids.
- * docs/lock-protocol.md states what a client may rely on. Main thread.
+ * docs/internals/lock-protocol.md states what a client may rely on. Main
+ * thread.
  */
 #ifndef PAWL_LOCKS_SUBSCRIPTIONS_H
 #define PAWL_LOCKS_SUBSCRIPTIONS_H

@@ -96,7 +96,7 @@ void write_set_failed(struct rpc_call *c);
 
 /*
  * Returns a random positive id that no lease has (rule LEA1 in
- * docs/etcd-behaviour.md).
+ * docs/internals/etcd-behaviour.md).
  */
 int64_t write_new_lease_id(const struct service *s);
 

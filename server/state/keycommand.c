@@ -20,7 +20,8 @@ static enum status check_put(const struct applier *a,
 
     if (lease != 0 && (!lease_exists(a->leases, lease) ||
                        lease_is_orphaned(a->leases, lease))) {
-        return ST_LEASE_NOT_FOUND; /* PUT1 and PUT2 in docs/etcd-behaviour.md */
+        /* PUT1 and PUT2 in docs/internals/etcd-behaviour.md. */
+        return ST_LEASE_NOT_FOUND;
     }
     return lock_check_put(a->kv, rq);
 }

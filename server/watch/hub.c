@@ -343,7 +343,7 @@ static void make_event(const struct hub *h, const struct match *m, size_t i,
         event_put(p, &pair);
     }
     if (prev_kv && old->mod_revision > 0 &&
-        /* WAT20 in docs/etcd-behaviour.md. */
+        /* WAT20 in docs/internals/etcd-behaviour.md. */
         c->mod_revision - 1 >= kv_compacted(the_kv(h))) {
         pair = pair_of(c->key, old->value);
         pair.create_revision = old->create_revision;

@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""Measure pawl and etcd, and draw the chart in the project's README and the plot of value sizes.
+"""Measure pawl and etcd, and draw the chart of the manual and the plot of value sizes.
 
 The numbers come from four benchmarks, which README.md describes. Their output is kept in
 build/bench/chart, and --redraw draws the images again without measuring.

@@ -141,6 +141,9 @@ check "the notes are one section, with absolute links" prints_exactly \
     notes_of '[a](a.md#b) [c](#c) [d](https://d)'
 check "their lines are joined, except for list items and code" \
     prints_exactly $'- a b\n- c\n```\nd\ne\n```' notes_of $'- a\n  b\n- c\n```\nd\ne\n```'
+check "an introduction ends at the first section, and links to the README" \
+    prints_exactly '[a](URL/blob/v2/README.md#a)' \
+    packaging/release-notes URL 2 --introduction <<<$'# pawl\n\n[a](#a)\n\n## a\n\nb'
 check "a version without notes is rejected" fails_with 'no section' packaging/release-notes URL 0 <NEWS.md
 
 # ---- the packages ---------------------------------------------------------------

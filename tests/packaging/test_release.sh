@@ -126,7 +126,7 @@ download() { # DOCUMENT [N]: prints the commands of its Nth download
 }
 as_user() { env -C "$(mktemp -d -p "$dir/user")" bash -c "$1"; } # SCRIPT
 
-for page in README.md docs/tutorial.md; do
+for page in README.md docs/start/tutorial.md; do
     check "$page: the programs" \
         exits_with 0 "$dir/user/*/pawld*$version" as_user "$(download $page) && type pawld && pawld --version"
 done

@@ -54,7 +54,7 @@ start_postgres() {
 create_tables() {
     {
         echo 'DROP SCHEMA public CASCADE; CREATE SCHEMA public;'
-        guide locks.md 'Fencing a table in PostgreSQL' | sed -E "$1"
+        guide develop/fencing.md 'Fencing a table in PostgreSQL' | sed -E "$1"
     } | quietly psql -v ON_ERROR_STOP=1
 }
 

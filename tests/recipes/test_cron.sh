@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_cron.sh - three machines start the line of docs/recipes.md for cron, seconds apart.
+# test_cron.sh - three machines start the line of docs/develop/recipes.md for cron, seconds apart.
 # Its job, examples/nightly.sh, writes to PostgreSQL and to a bucket.
 cd "$(dirname "$0")/../.." || exit
 . tests/lib.bash
@@ -21,7 +21,7 @@ unset LD_PRELOAD
 exec $examples/nightly.sh
 END
 chmod +x job
-line=$(guide recipes.md 'Cron on several machines' |
+line=$(guide develop/recipes.md 'Cron on several machines' |
     sed -n "s,/usr/local/bin/nightly.sh,$dir/job,; s,/var/log,$dir,g; s/^0 2-5 .* root //p")
 export TZ=EET-2EEST,M3.5.0/3,M10.5.0/4 # in Athens, midnight UTC lies between two starts
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_nginx.sh - "A prefix as a configuration file" of docs/recipes.md, with nginx.
+# test_nginx.sh - "A prefix as a configuration file" of docs/develop/recipes.md, with nginx.
 cd "$(dirname "$0")/../.." || exit
 . tests/lib.bash
 test_begin
@@ -34,7 +34,7 @@ serves() { prints_exactly "$1" answers; }
 
 # ---- changes ---------------------------------------------------------------------
 quietly ctl put web/one "127.0.0.1:$one"
-setsid bash -c "$(guide recipes.md 'A prefix as a configuration file' | sed "s,/etc/nginx,$dir,")" \
+setsid bash -c "$(guide develop/recipes.md 'A prefix as a configuration file' | sed "s,/etc/nginx,$dir,")" \
     >loop.log 2>&1 &
 loop=$!
 disown

@@ -8,14 +8,14 @@ cd "$dir" || exit
 
 cluster_up pawld n1
 require "PostgreSQL starts" start_postgres
-guide locks.md 'Each transaction' 1 | sed "s/'all is well'/:'text'/" >report.sql
+guide develop/fencing.md 'Each transaction' 1 | sed "s/'all is well'/:'text'/" >report.sql
 class_path="$tools/java/classes:$tools/java/lib/*:/usr/share/java/postgresql.jar"
 
 # Sets $command to a holder that inserts TEXT through PORT.
 set_command() { # CLIENT PORT TEXT
     local url=postgresql://postgres@127.0.0.1:$2/postgres
     case $1 in
-    psql) command=(env PGPORT="$2" sh -c "exec $(guide locks.md 'Each transaction' 2 |
+    psql) command=(env PGPORT="$2" sh -c "exec $(guide develop/fencing.md 'Each transaction' 2 |
         sed "s/psql/psql -v text=$3/; s/ -- / --ttl 1h -- /")") ;;
     psycopg) command=("$python" "$examples/fence_postgres.py" "$url" "$3") ;;
     database/sql) command=("$tools/go/fence_postgres" "$url" "$3") ;;
@@ -76,7 +76,7 @@ psql -qc 'ALTER ROLE postgres RESET default_transaction_isolation'
 
 # ---- partitions ------------------------------------------------------------------
 create_tables 's/reports \(text text\)/& PARTITION BY LIST (text)/'
-guide fencing.md Partitions | psql -q
+guide develop/fencing.md Partitions | psql -q
 psql -qc 'CREATE TABLE part PARTITION OF reports DEFAULT'
 check "a holder writes to a partitioned table" writes psql new
 for statement in "INSERT INTO part VALUES ('old')" "UPDATE part SET text = 'old'" 'DELETE FROM part'; do

@@ -49,7 +49,7 @@ program=$examples/publish.sh
 ln -s "$program" .
 cp -r first out
 store=s3:my-bucket/reports
-check "the commands of the guide" quietly bash -c "$(guide fencing.md 'Many objects, or files')"
+check "the commands of the guide" quietly bash -c "$(guide develop/fencing.md 'Many objects, or files')"
 check "a reader gets their files" reader_gets first
 
 for store in "$dir/shared" s3:my-bucket/reports; do

@@ -55,9 +55,9 @@ quietly ctl snapshot save backup
 put_all lost
 member_stop "$dir" n1
 
-start reload "$(guide recipes.md 'Configuration with live reload')"
-start election "$(guide recipes.md 'Leader election for any service')"
-start render "$(guide recipes.md 'A prefix as a configuration file')"
+start reload "$(guide develop/recipes.md 'Configuration with live reload')"
+start election "$(guide develop/recipes.md 'Leader election for any service')"
+start render "$(guide develop/recipes.md 'A prefix as a configuration file')"
 start gunicorn "HOME=$dir $python -m gunicorn --preload --threads 4 --pid web.pid --bind 127.0.0.1:$port web"
 check "gunicorn fails during the outage" until_true prints 'Internal Server Error' page
 for name in reload election render; do

@@ -1,4 +1,4 @@
-"""A process that was frozen, or has copies: see "Forks and snapshots" in docs/locks.md.
+"""A process that was frozen, or has copies: see "Forks and snapshots" in docs/develop/locks.md.
 
 The scenario itself plays the copy, through the JSON API.
 """

@@ -1,4 +1,4 @@
-"""The programs of docs/locks.md and of README.md, as they are written there."""
+"""The programs of docs/develop/locks.md and of README.md, as they are written there."""
 
 import re
 import subprocess
@@ -35,7 +35,7 @@ def test_program_of_readme_writes_once_and_ends(language, cluster, tmp_path):
 
 @pytest.mark.parametrize("language", [name for name in NAMES if name in LINES_MAX])
 def test_job_of_the_guide_writes_until_its_lock_is_broken(language, cluster, stack, tmp_path):
-    text = example("docs/locks.md", language)
+    text = example("docs/develop/locks.md", language)
     code = re.sub(r"(?ms)^import \(.*?^\)|^(import|package) [^\n]*", "", text)
     assert len([line for line in code.split("\n") if line]) <= LINES_MAX[language]
     cluster.ctl("guard", "add", "reports/", "report")

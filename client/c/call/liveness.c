@@ -1,6 +1,6 @@
 /*
  * liveness.c - distinguishes an unresponsive member from a busy one, and fails
- * over from the unresponsive one. docs/lock-protocol.md has the rule.
+ * over from the unresponsive one. docs/internals/lock-protocol.md has the rule.
  *
  *     the last input, or the
  *     start of an attempt     health check             unresponsive

@@ -47,7 +47,7 @@ func number(r *clientv3.GetResponse) int {
 }
 
 // The mutex decides at the client, so pawl cannot reject the second case. See
-// docs/lock-protocol.md.
+// docs/internals/lock-protocol.md.
 func TestMutexWaitsForASharedKeyUnlessItIsOfItsOwnLease(t *testing.T) {
 	ctx, c, p := withClient(t)
 	reader, writer := newSession(t, c, 60), newSession(t, c, 60)

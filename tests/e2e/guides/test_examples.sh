@@ -401,7 +401,8 @@ check "operating.md: a login with JWT" \
 
 # ---- all recipes --------------------------------------------------------------
 rm "$dir"/recipes/tutorial.md:* # test_tutorial.sh runs them
-cannot_run 'README.md: Build it' 'test_demo.sh runs the demo; make check runs for minutes'
+cannot_run 'README.md: Install' 'it installs packages, and builds for minutes'
+cannot_run 'README.md: Test' 'make check runs for minutes'
 cannot_run 'upgrading.md: Check the restarted member' 'it needs TLS: test_upgrade_check.sh runs it'
 cannot_run 'operating.md: Unix sockets' 'it needs /run/pawl: test_unix_sockets.sh has such commands'
 cannot_run 'members.md: Numbered members' 'its hosts do not exist: test_pawlctl.sh has such commands'

@@ -8,7 +8,6 @@ test_begin
 
 # These blocks show commands to try one by one, or a program. No failure in them harms data.
 examples=(
-    'README.md: Build it'
     'exactly-once.md: How to use it'
     'history.md: View and undo changes'
     'kubernetes.md: Install 3'
@@ -54,7 +53,7 @@ step() {
     [ "${#steps[@]}" != "$FAILING" ] || { builtin echo FAILURE && return 1; }
 }
 command_not_found_handle() { step "$@"; }
-for name in . cd echo printf ./configure ../pawl/configure scripts/conda-make; do
+for name in . cd echo printf ./configure ../pawl/configure scripts/{conda-make,deps}; do
     eval "$name() { step $name \"\$@\"; }"
 done
 for name in base64 head mktemp nproc sort uname ./app; do # these do not fail, or run in the background

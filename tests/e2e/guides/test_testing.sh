@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
-# test_testing.sh - the commands of docs/testing.md work, on free ports. The tarball has the
+# test_testing.sh - the commands of docs/develop/testing.md work, on free ports. The tarball has the
 # programs of this build, and a function takes the place of docker.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
 
-run() { eval "$(guide testing.md "$@" | sed -E "s/[0-9.]+:2379/$PAWLCTL_ENDPOINTS/g")"; }
+run() { eval "$(guide develop/testing.md "$@" | sed -E "s/[0-9.]+:2379/$PAWLCTL_ENDPOINTS/g")"; }
 use_free_port() { use_endpoints "127.0.0.1:$(free_ports 1)"; }
 docker() {
     local arguments=$*

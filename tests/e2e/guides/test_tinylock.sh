@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_tinylock.sh - examples/tinylock.c keeps its promises while members are killed and
-# paused, and the session of docs/tinylock.md prints what the guide shows.
+# paused, and the session of docs/internals/tinylock.md prints what the guide shows.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin
@@ -19,7 +19,7 @@ clean_up() {
 # ---- the guide, in the background -----------------------------------------------
 # guide_lines PATTERN: the lines of the blocks whose language matches
 guide_lines() {
-    awk -v language="^\`\`\`($1)\$" '/^```/ { on = $0 ~ language; next } on' docs/tinylock.md
+    awk -v language="^\`\`\`($1)\$" '/^```/ { on = $0 ~ language; next } on' docs/internals/tinylock.md
 }
 
 mkdir "$dir/guide"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_tutorial.sh - runs the commands of docs/tutorial.md and the shell session at the top of
+# test_tutorial.sh - runs the commands of docs/start/tutorial.md and the shell session at the top of
 # README.md, and compares their output with the output that the documents show.
 #
 # The commands run in this shell, so that their variables and background jobs persist. The only
@@ -53,7 +53,7 @@ awk -v to="$dir/blocks" '
     /^```sh$/ { file = sprintf("%s/%02d.sh", to, ++n); next }
     /^```text$/ { file = sprintf("%s/%02d.text", to, n); next }
     /^```$/ { file = "" }
-    file != "" { print >file }' docs/tutorial.md
+    file != "" { print >file }' docs/start/tutorial.md
 require "the first block builds pawl" grep -qx make "$dir/blocks/01.sh"
 rm "$dir/blocks/01.sh" # test_begin has put the programs into PATH
 

@@ -189,7 +189,7 @@ static enum state real_state(const char *name, int64_t token)
     return k.holds ? HOLDS : WAITS;
 }
 
-/* The state of a key by the table in docs/lock-protocol.md. */
+/* The state of a key by the table in docs/internals/lock-protocol.md. */
 static enum state concluded(int i, int64_t token, enum state responded)
 {
     if (seen.tokens[i] != token) {

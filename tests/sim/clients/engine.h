@@ -1,8 +1,8 @@
 /*
  * engine.h - the stream Lock/Subscribe of a client that takes locks as pawl's
- * libraries do (docs/lock-protocol.md). The client opens it with its first
- * request for a lock. If the stream ends or stays idle, the client opens it at
- * the next member. session.c sends the client's other calls.
+ * libraries do (docs/internals/lock-protocol.md). The client opens it with its
+ * first request for a lock. If the stream ends or stays idle, the client opens
+ * it at the next member. session.c sends the client's other calls.
  */
 #ifndef TESTS_SIM_ENGINE_H
 #define TESTS_SIM_ENGINE_H

@@ -1,7 +1,7 @@
 /*
  * outcomes.h - writes with a sequence number, and what a member claims about a
- * write that has failed (docs/exactly-once.md). Increments, and most releases
- * and proclamations, have a sequence number.
+ * write that has failed (docs/develop/exactly-once.md). Increments, and most
+ * releases and proclamations, have a sequence number.
  */
 #ifndef TESTS_SIM_OUTCOMES_H
 #define TESTS_SIM_OUTCOMES_H

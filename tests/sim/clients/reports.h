@@ -1,6 +1,7 @@
 /*
  * reports.h - the messages of Lock/Subscribe for one block of lease ids,
- * compared with the model (O10). The rules are those of docs/lock-protocol.md:
+ * compared with the model (O10). The rules are those of
+ * docs/internals/lock-protocol.md:
  *
  * - A report is about a key of the block, and is true at the revision of its
  *   message. In one stream a key only moves forward: it waits, holds, and is

@@ -5,10 +5,10 @@
  * effect, reads, and idempotent writes. A write with an unknown outcome is
  * retried only if it has a sequence number.
  *
- * Most clients of locks are libraries, which follow docs/lock-protocol.md (see
- * also engine.h). The others wait in a blocking call, as curl and etcd's
- * clients do. A client relies on a lock while it believes, by its own clock,
- * that it holds the lock.
+ * Most clients of locks are libraries, which follow
+ * docs/internals/lock-protocol.md (see also engine.h). The others wait in a
+ * blocking call, as curl and etcd's clients do. A client relies on a lock while
+ * it believes, by its own clock, that it holds the lock.
  */
 #ifndef TESTS_SIM_SESSION_H
 #define TESTS_SIM_SESSION_H

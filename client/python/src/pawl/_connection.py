@@ -2,7 +2,7 @@
 
 A *call* is one request together with all its *attempts*. A *handle* is a long-lived object, such as
 a lock, a pending lock request or a view. An error is *transient* if handles keep retrying after it.
-See docs/lock-protocol.md.
+See docs/internals/lock-protocol.md.
 """
 
 import asyncio

@@ -56,7 +56,7 @@ class Lease:
 
 
 class Leases:
-    """All leases of a client. See "Leases" and "Subscribe" in docs/lock-protocol.md."""
+    """All leases of a client. See "Leases" and "Subscribe" in docs/internals/lock-protocol.md."""
 
     def __init__(self, connection: "Connection") -> None:
         self._connection = connection

@@ -1,4 +1,4 @@
-"""Member selection: see "Failover" in docs/lock-protocol.md."""
+"""Member selection: see "Failover" in docs/internals/lock-protocol.md."""
 
 import asyncio
 import math

@@ -1,4 +1,4 @@
-"""Ephemeral keys: see "Register a key" in docs/lock-protocol.md."""
+"""Ephemeral keys: see "Register a key" in docs/internals/lock-protocol.md."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Generator

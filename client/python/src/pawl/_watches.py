@@ -1,4 +1,4 @@
-"""All watches of a client share one stream: see "Watch" in docs/lock-protocol.md."""
+"""All watches of a client share one stream: see "Watch" in docs/internals/lock-protocol.md."""
 
 import asyncio
 import itertools

@@ -13,7 +13,7 @@ import java.util.concurrent.atomic.AtomicInteger;
 
 /**
  * Grants a client's leases, and renews them in batches in one thread. See "Leases" in
- * docs/lock-protocol.md.
+ * docs/internals/lock-protocol.md.
  */
 final class Leases {
   private static final int MAX_PER_CALL = 1000;

@@ -10,8 +10,8 @@ import java.util.Set;
 
 /**
  * One address of an endpoint. This class distinguishes an unresponsive member from a busy one, and
- * closes the connections to an unresponsive one: see "Failover" in docs/lock-protocol.md. Its
- * health checks run on the timer's thread.
+ * closes the connections to an unresponsive one: see "Failover" in docs/internals/lock-protocol.md.
+ * Its health checks run on the timer's thread.
  *
  * <p>If an attempt is pending and nothing arrives for the <i>health check delay</i>, a {@link
  * HealthCheck} is sent. A member that answers it is busy. One that sends nothing within the

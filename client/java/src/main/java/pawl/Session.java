@@ -9,7 +9,7 @@ import java.util.concurrent.locks.ReentrantLock;
 
 /**
  * Gives each write a session and a sequence number, so that it is never applied twice. See
- * docs/exactly-once.md.
+ * docs/develop/exactly-once.md.
  */
 final class Session {
   /**

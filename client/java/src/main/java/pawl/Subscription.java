@@ -5,7 +5,7 @@ import java.util.Map;
 
 /**
  * The single stream that reports the grants and losses of all locks. See "Subscribe" in
- * docs/lock-protocol.md.
+ * docs/internals/lock-protocol.md.
  *
  * <p>Each stream first lists the existing lock keys. After that, each of its messages is a
  * <i>confirmation</i> that every key whose deletion has not been reported still exists.

@@ -24,7 +24,7 @@ import java.util.function.Supplier;
  *
  * <p>A <i>call</i> is one request together with all its <i>attempts</i>. An error is
  * <i>transient</i> if a later call may succeed; lock requests and views keep retrying after such an
- * error. See docs/lock-protocol.md.
+ * error. See docs/internals/lock-protocol.md.
  */
 final class Transport {
   /** The delay before a call that has failed with all its attempts is retried. */

@@ -11,8 +11,8 @@ import java.util.Queue;
 import java.util.concurrent.Executor;
 
 /**
- * The single stream that carries all watches: see "Watch" in docs/lock-protocol.md. Its monitor
- * also guards the watches' state.
+ * The single stream that carries all watches: see "Watch" in docs/internals/lock-protocol.md. Its
+ * monitor also guards the watches' state.
  *
  * <p>Adding a watch requires a new stream, so a series of additions could starve the existing
  * watches. If a stream is replaced while a watch is behind, the next one is therefore a <i>catch-up
