@@ -38,7 +38,7 @@ E2E_TESTS := $(filter-out $(if $(IS_SANITIZED),$(E2E_UNSANITIZED),tests/e2e/sani
 	$(E2E_PROGRAMS) $(call test_files,e2e,sh))
 E2E_WRAPPER := $(if $(IS_SANITIZED),scripts/run-sanitized)
 # Most end-to-end tests wait for timers and disks, so several run side by side. The tests
-# that check the time limits of docs/failures.md run alone.
+# that check the time limits of docs/recover/failures.md run alone.
 E2E_JOBS ?= 3
 E2E_ALONE := $(filter %/test_failover %/test_stalls,$(E2E_TESTS))
 

@@ -78,11 +78,12 @@ static void keep_history(const struct datadir *d)
                  "they cannot be kept in %s: %s",
                  path, why);
     } else {
-        log_line(LOG_WARN,
-                 "--force-new-cluster: old revisions are kept in %s; see "
-                 "docs/recovery.md, and delete the file when you no longer "
-                 "need them",
-                 path);
+        log_line(
+            LOG_WARN,
+            "--force-new-cluster: old revisions are kept in %s; see "
+            "docs/recover/recovery.md, and delete the file when you no longer "
+            "need them",
+            path);
     }
     free(draft);
     free(path);

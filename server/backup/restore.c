@@ -195,7 +195,7 @@ void restore_backup(const struct options *o)
         log_line(LOG_INFO,
                  "the new cluster will raise its revision far above %" PRId64
                  " when it starts, so that no revision or fencing token is "
-                 "reused (see docs/recovery.md)",
+                 "reused (see docs/recover/restore.md)",
                  state.revision);
     }
     log_line(LOG_INFO, "created member %" PRIx64 " of a new cluster in %s: %s",

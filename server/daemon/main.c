@@ -520,7 +520,7 @@ static void log_split_brain(const char *member_dir)
         "member in --initial-cluster. To continue with this data instead, stop "
         "the other members, run 'rm %s/rejected', and start once with "
         "--force-new-cluster if that leaves no quorum or a disk was rolled "
-        "back. See docs/members.md, \"Split brain\"",
+        "back. See docs/recover/split-brain.md",
         member_dir, member_dir);
 }
 

@@ -148,7 +148,8 @@ void advertise_check(struct advertise *a, struct node *n,
             LOG_WARN,
             "this member is registered with the peer URL %s, but is configured "
             "with %s. If it has moved, run 'pawlctl member update %" PRIx64
-            " --peer-urls=%s'; if there is no quorum, see docs/members.md, "
+            " --peer-urls=%s'; if there is no quorum, see "
+            "docs/operate/members.md, "
             "\"If the addresses have already changed\". If it has not moved, "
             "check --data-dir",
             listed->peer_urls[0], o->initial_advertise_peer_urls, self->id,

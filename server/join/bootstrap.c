@@ -17,8 +17,8 @@
  * election is for the next term. */
 #define BOOTSTRAP_TERM 1
 
-/* After a recovery, the revision is computed from the clock. docs/recovery.md,
- * "Revisions after a recovery", has the reasons. */
+/* After a recovery, the revision is computed from the clock.
+ * server/backup/README.md has the reasons. */
 #define CLOCK_START_S 1735689600 /* 2025-01-01 */
 #define CLOCK_REVISIONS_PER_S 50000
 #define STEP_WITHOUT_CLOCK 1000000000

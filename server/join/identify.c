@@ -470,7 +470,7 @@ static void find_foreign_server(struct identify *s)
             LOG_WARN,
             "--initial-cluster lists %s, which belongs to a different cluster; "
             "the two clusters share no keys or locks. The flag only takes "
-            "effect at the first start; see docs/members.md, \"Split brain\"",
+            "effect at the first start; see docs/recover/split-brain.md",
             s->foreign_server);
     }
 }

@@ -580,7 +580,7 @@ static enum join_outcome evaluate_bootstrap(struct joiner *j,
                       ". To join that cluster, start with an empty data "
                       "directory. To replace that cluster, stop all its "
                       "members, and restore the backup into a new data "
-                      "directory on each of them; see docs/recovery.md",
+                      "directory on each of them; see docs/recover/restore.md",
                       s.with_data->server->name, s.with_data->address,
                       s.with_data->response->cluster);
     }

@@ -131,7 +131,7 @@ static void check_quorum(struct health_check *c)
             "Reads and writes fail until a majority of the voting members are "
             "running and can reach each other. Restart the members that are "
             "down, with their existing data. If they are permanently lost, see "
-            "docs/recovery.md.");
+            "docs/recover/recovery.md.");
     } else if (n_up < n_voters && n_up <= quorum) {
         add(c, SEVERITY(ERROR), "redundancy", 0,
             "The cluster cannot tolerate another failure",
@@ -153,14 +153,14 @@ static void check_state(struct health_check *c)
                  c->service->config.self->name),
             "Start all members. If none of them sends a snapshot, stop them, "
             "keep all their files, and run 'pawl-salvage'; see "
-            "docs/recovery.md.");
+            "docs/recover/salvage.md.");
     }
 }
 
 static void check_members(struct health_check *c)
 {
     const char *if_lost = missing_quorum(c) != NULL
-                              ? "docs/recovery.md"
+                              ? "docs/recover/recovery.md"
                               : "'pawlctl member replace --help'";
 
     for (size_t i = 0; i < c->n; i++) {
@@ -204,15 +204,15 @@ static void check_other_clusters(struct health_check *c, raft_id id,
                  "different cluster",
                  name_of(c, id), reported->foreign_server),
             "The two clusters share no keys or locks. If they are meant to be "
-            "separate, correct the flag. If not, see docs/members.md, \"Split "
-            "brain\".");
+            "separate, correct the flag. If not, see "
+            "docs/recover/split-brain.md.");
     }
     if (reported->foreign_peer[0] != '\0') {
         add(c, SEVERITY(WARNING), "split-brain", id,
             TEXT("%s is rejecting connections from a different cluster: %s",
                  name_of(c, id), reported->foreign_peer),
             "If that server is obsolete, stop it. If it may have data that you "
-            "need, or serves clients, see docs/members.md, \"Split brain\".");
+            "need, or serves clients, see docs/recover/split-brain.md.");
     }
 }
 
@@ -324,7 +324,7 @@ static void check_disk(struct health_check *c, raft_id id,
                  name_of(c, id)),
             "The files are still open. Run 'pawlctl snapshot save --stale "
             "FILE' against the member before you stop it. Then see \"Deleted "
-            "files\" in docs/failures.md.");
+            "files\" in docs/recover/failures.md.");
     } else if (reported->is_disk_stalled) {
         add(c, SEVERITY(ERROR), "disk", id,
             TEXT("The disk on %s is stalled: a read or write is not completing",

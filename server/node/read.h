@@ -61,7 +61,7 @@ bool node_has_reads(const struct node *n);
 /* ---- is this member in sync? --------------------------------------------- */
 
 /*
- * docs/failures.md defines "in sync". A member that is not in sync is either
+ * README.md defines "in sync". A member that is not in sync is either
  * unconfirmed, in which case its clients wait, or stale, in which case they
  * must fail over to another member:
  *

@@ -231,7 +231,7 @@ static void warn(const struct node *n)
                  " or later, but no reachable member has one. Start all "
                  "members. If all of them have lost their state.db, stop them, "
                  "and run 'pawl-salvage' if the files were corrupt, or restore "
-                 "a backup if they were deleted (see docs/recovery.md)",
+                 "a backup if they were deleted (see docs/recover/recovery.md)",
                  raft_first_index(n->raft) - 1);
     }
     if (raft_abstains(n->raft) && !raft_has_active_leader(n->raft)) {
@@ -240,7 +240,7 @@ static void warn(const struct node *n)
                  "member cannot vote, because its log lost its tail. Start all "
                  "members. If the intact members do not form a quorum, as in a "
                  "two-member cluster, restart one of them with "
-                 "--force-new-cluster; see docs/recovery.md");
+                 "--force-new-cluster; see docs/recover/recovery.md");
     }
 }
 

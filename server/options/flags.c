@@ -197,7 +197,8 @@ static const struct flag flags[] = {
          NULL,
          "how much history to keep: a duration (1h30m; a plain number means "
          "hours), or a number of revisions; 0 disables automatic compaction "
-         "(default in periodic mode: at least an hour, see docs/compaction.md; "
+         "(default in periodic mode: at least an hour, see "
+         "docs/operate/compaction.md; "
          "in revision mode: 0)"),
     FLAG(STORAGE, quota_backend_bytes, "quota-backend-bytes", "BYTES", "0",
          "reject puts while the data in state.db exceeds this size; 0 means "
@@ -333,18 +334,18 @@ static const char exit_statuses[] =
 "   4  the member previously used a different data directory, another process\n"
 "      has the same member ID, or the member stopped to prevent a split brain:\n"
 "      keep this directory, and put the correct one back; see\n"
-"      docs/members.md\n"
+"      docs/recover/split-brain.md\n"
 "   5  the member's state has diverged from the majority: restart the member\n"
 "      to rebuild its state\n"
 "   6  a file is corrupt and no other member can repair it, or both copies\n"
 "      of the term and vote are lost: restore a backup, or replace the member,\n"
-"      as the last line of the log says; see docs/failures.md\n"
+"      as the last line of the log says; see docs/recover/failures.md\n"
 "   7  the cluster or the data directory has used a feature of a newer\n"
 "      version, or the data has a different format: start the version that\n"
 "      wrote it; see docs/operate/upgrading.md\n"
 "   8  the member is a learner, and the data does not fit into its memory,\n"
 "      quota or disk: raise the limit, or remove the member; see\n"
-"      docs/members.md\n"
+"      docs/operate/members.md\n"
 "A service manager may restart pawld after 1 and 5. Other failures need an\n"
 "operator.\n";
 /* clang-format on */

@@ -17,10 +17,10 @@
 #define BITNAMI_CONFIG_FILE "/opt/bitnami/etcd/conf/etcd.yaml"
 #define ENABLE_AUTH                                                            \
     "pawld would accept clients without a password. Remove the variable, and " \
-    "enable authentication with pawlctl (see docs/operating.md)"
+    "enable authentication with pawlctl (see docs/deploy/users.md)"
 #define USE_RESTORE                                                            \
     "pawld would start without the snapshot. Remove the variable, and use "    \
-    "--restore-from (see docs/recovery.md)"
+    "--restore-from (see docs/recover/restore.md)"
 
 const char *images_own_volume(void)
 {

@@ -17,7 +17,7 @@
 #define UNLISTED_ADVICE                                                        \
     "; if that member was added while this one was down, and no leader is "    \
     "elected, add it to this member's --initial-cluster and restart; see "     \
-    "docs/members.md, \"A member that missed a membership change\""
+    "docs/operate/members.md, \"A member that missed a membership change\""
 
 /* ---- Hello --------------------------------------------------------------- */
 
@@ -180,7 +180,7 @@ static void log_dropped(struct link *k, const struct raft_message *m,
                  raft_status_text(why),
                  why == RAFT_BAD_CHECKSUM || why == RAFT_TWO_LEADERS
                      ? ". If this message repeats, a disk was rolled back; see "
-                       "docs/recovery.md, \"Disk and VM snapshots\""
+                       "docs/recover/recovery.md, \"Disk and VM snapshots\""
                      : "");
     }
 }

@@ -32,7 +32,7 @@
 #define ETCD_DATABASE "snap/db"
 #define COW_ADVICE                                                             \
     "deleting keys may not free space on a full disk; see \"File systems\" "   \
-    "in docs/operating.md"
+    "in docs/operate/disks.md"
 
 /* The files that may be all that is left of a member, as shell patterns. */
 #define PAWL_FILES                                                             \

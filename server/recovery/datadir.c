@@ -142,7 +142,8 @@ static void advise_restore(struct datadir *d, const struct diagnosis *diag)
                            diag->kind == DIAG_SALVAGE_WITHOUT_END;
     char *for_copy = mem_printf(
         "If these files were copied while the member was running, run "
-        "'pawld --restore-from %s --data-dir NEW' (see docs/recovery.md). ",
+        "'pawld --restore-from %s --data-dir NEW' (see "
+        "docs/recover/recovery.md). ",
         d->state_path);
 
     (void)snprintf(d->error, sizeof(d->error),

@@ -181,7 +181,8 @@ static void log_discarded_tail(const struct datadir *d)
             "%s-wal: discarded an invalid transaction at the end of the file. "
             "If a crash interrupted its commit, nothing is lost. If the file "
             "was corrupt, this member may have lost its last acknowledged "
-            "writes; see docs/failures.md, \"Corruption that is not detected\"",
+            "writes; see docs/recover/failures.md, \"Corruption that is not "
+            "detected\"",
             d->raft_path);
     }
 }

@@ -346,13 +346,14 @@ static void warn(const struct repair *r)
                  s->last_error[0] != '\0' ? s->last_error : "no response");
     }
     if (n - n_corrupt <= n / 2) {
-        log_line(LOG_ERROR,
-                 "no quorum of intact logs: %zu of %zu members are being "
-                 "repaired. If this lasts longer than a minute, they cannot "
-                 "repair each other. Recover from one member's data: use "
-                 "--force-new-cluster if its log is intact, or else "
-                 "--restore-from with its state.db (see docs/recovery.md)",
-                 n_corrupt, n);
+        log_line(
+            LOG_ERROR,
+            "no quorum of intact logs: %zu of %zu members are being "
+            "repaired. If this lasts longer than a minute, they cannot "
+            "repair each other. Recover from one member's data: use "
+            "--force-new-cluster if its log is intact, or else "
+            "--restore-from with its state.db (see docs/recover/recovery.md)",
+            n_corrupt, n);
     }
 }
 

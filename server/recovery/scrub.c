@@ -143,7 +143,7 @@ static bool report_lost_file(const struct scrub *s, const struct statedb *db)
              "%s was deleted, moved or replaced, so this member is rejecting "
              "writes. The file is still open: run 'pawlctl snapshot save "
              "--stale FILE' against the member before you stop it, and then "
-             "see \"Deleted files\" in docs/failures.md",
+             "see \"Deleted files\" in docs/recover/failures.md",
              path);
     free(path);
     return true;

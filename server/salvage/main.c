@@ -16,7 +16,7 @@ static const char help[] =
     "usage: pawl-salvage [--accept-loss] --output DIR DATA-DIR...\n\n"
     "Combine the intact data in the corrupt data directories of stopped\n"
     "members into a backup for 'pawld --restore-from'. The data directories\n"
-    "are never changed. docs/recovery.md describes the procedure.\n\n"
+    "are never changed. docs/recover/salvage.md describes the procedure.\n\n"
     "flags:\n"
     "  --output DIR    write the result to this empty or new directory\n"
     "  --accept-loss   write a backup without the data that is reported lost\n"

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_full.sh - "A full disk" of docs/operating.md, on real file systems (F7).
+# test_full.sh - "A full disk" of docs/operate/disks.md, on real file systems (F7).
 #
 # Each member has an image of its own, on a loop device. The script needs root.
 # FILE_SYSTEMS, MEMBERS and SCENARIOS select a part: see the end of this file.
@@ -299,7 +299,7 @@ btrfs_files_were_copied() {
     must has_all_values n1
     must log_has 'state.db uses copy-on-write' n1
     must crash n1
-    must bash -ec "$(sed -n "/^cd .var.lib.pawl.member && chattr/,/^sync/{s,/var/lib/pawl/member,$data,;p}" docs/operating.md)"
+    must bash -ec "$(sed -n "/^cd .var.lib.pawl.member && chattr/,/^sync/{s,/var/lib/pawl/member,$data,;p}" docs/operate/disks.md)"
     must start n1
     must has_all_values n1
     must fails log_has copy-on-write n1

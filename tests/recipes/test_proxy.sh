@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_proxy.sh - with the nginx configuration of docs/operating.md, lock holders outlast a
+# test_proxy.sh - with the nginx configuration of docs/deploy/proxies.md, lock holders outlast a
 # follower that hangs.
 cd "$(dirname "$0")/../.." || exit
 . tests/lib.bash
@@ -12,7 +12,7 @@ read -r grpc json < <(free_ports 2 | xargs)
 {
     echo "daemon off; master_process off; pid nginx.id; events {} http { access_log off;"
     printf '%s_temp_path .;\n' client_body proxy fastcgi uwsgi scgi
-    guide operating.md 'Behind a proxy' 2 | sed "s/10.0.0.9:2379/127.0.0.1:$grpc/; s/10.0.0.9:8080/127.0.0.1:$json/
+    guide deploy/proxies.md nginx | sed "s/10.0.0.9:2379/127.0.0.1:$grpc/; s/10.0.0.9:8080/127.0.0.1:$json/
         s/10.0.0.1:2379/$(endpoint n1)/; s/10.0.0.2:2379/$(endpoint n2)/; s/10.0.0.3:2379/$(endpoint n3)/"
     echo "}"
 } >nginx.conf

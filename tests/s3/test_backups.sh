@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# test_backups.sh - "Encrypted backups in S3" of docs/operating.md, with a real S3 server. A pipe
+# test_backups.sh - "Encrypted backups in S3" of docs/operate/backups.md, with a real S3 server. A pipe
 # that fails or is truncated, in either direction, must never pass as a good backup.
 #
 # age and rclone are those of the system. The server is `rclone serve s3`, which the rclone
@@ -28,7 +28,7 @@ folder=$dir/objects/my-bucket/pawl
 backup=$dir/10.0.0.100/pawl/backup.db
 
 commands() {
-    guide operating.md 'Encrypted backups in S3' "$1" | sed "s,https://s3.example.com,http://$address,"
+    guide operate/backups.md 'Encrypted backups in S3' "$1" | sed "s,https://s3.example.com,http://$address,"
 }
 good_objects() { find "$folder" -name '*.age' | sort; }
 upload() { on n1 'systemctl start pawl-backup'; }

@@ -236,7 +236,7 @@ def start_proxy(program, lines, cluster, stack):
 
 @pytest.mark.parametrize("program", ["nginx", "haproxy"])
 def test_streams_pass_the_proxy_of_the_guide(start, name, cluster, stack, program):
-    lines = re.sub("default-server.*", "", example("docs/operating.md", program))
+    lines = re.sub("default-server.*", "", example("docs/deploy/proxies.md", program))
     front, json_front = start_proxy(program, lines, cluster, stack)
     until(lambda: cluster.run("get", "k", endpoints=front).returncode == 0)
     endpoint = front if name in ("c", "go") else json_front
@@ -251,7 +251,7 @@ def test_haproxy_of_the_guide_serves_members_with_mtls_and_rbac(start, cluster, 
     cluster.ctl("cert", "client", "haproxy")
     pem = (files / "haproxy.crt").read_text() + (files / "haproxy.key").read_text()
     (files / "haproxy.pem").write_text(pem)
-    lines = example("docs/operating.md", "haproxy").replace("/etc/haproxy", str(files))
+    lines = example("docs/deploy/proxies.md", "haproxy").replace("/etc/haproxy", str(files))
     front, _ = start_proxy("haproxy", lines, cluster, stack)
     cluster.ctl("cert", "add-host", "server.crt", front.split(":")[0])
     until(lambda: cluster.run("get", "k", endpoints=front).returncode == 0)

@@ -420,7 +420,7 @@ static inline bool replay(struct locks_spec *s, const struct request *r,
     return true;
 }
 
-/* ---- recoveries (docs/recovery.md) --------------------------------------- */
+/* ---- recoveries (docs/recover/restore.md) -------------------------------- */
 
 /*
  * The operator stops the cluster, and starts a new one with data of any earlier

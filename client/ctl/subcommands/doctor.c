@@ -406,7 +406,7 @@ static void add_endpoint_problems(struct doctor *d)
                                 first->endpoint, a->endpoint),
                            "Check the endpoints. If they should belong to the "
                            "same cluster, stop the member that has lost its "
-                           "data, and see docs/members.md."));
+                           "data, and see docs/recover/split-brain.md."));
         }
     }
 }

@@ -289,7 +289,7 @@ const struct ctl_subcommand ctl_snapshot_subcommands[] = {
      "Runs 'pawld --restore-from FILE' with the flags of etcdutl. The server\n"
      "must be beside this program or in PATH, as pawld or as etcd. Its\n"
      "variables, PAWL_* and ETCD_*, have no effect. A restore raises the\n"
-     "revision and orphans all leases; see docs/recovery.md.\n\n"
+     "revision and orphans all leases; see docs/recover/restore.md.\n\n"
      "Under the names etcdctl and etcdutl, the default directory is "
      "NAME.etcd.\n",
      .min = 1, .max = 1, .expected = "one FILE", .is_local = true,

@@ -61,7 +61,7 @@ def _():
     until(lambda: healthy_primary([old, new]) == new)
 
 
-@fact("a restore by the steps of docs/recovery.md keeps the primary and all rows")
+@fact("a restore by the steps of docs/recover/restore.md keeps the primary and all rows")
 def _():
     lose_store_while_old_primary_lags()
     until(lambda: new.state().get("role") == "replica")

@@ -154,7 +154,8 @@ TEST(data_directory_that_cannot_be_created_is_reported)
     free(peer);
 }
 
-/* The exit status of a single member that needs a backup (docs/recovery.md). */
+/* The exit status of a single member that needs a backup
+ * (docs/recover/recovery.md). */
 #define BEYOND_REPAIR 6
 
 /* The member must exit by itself, with the text in its log. */

@@ -61,7 +61,7 @@ done
 check "that restore works after the failed starts" \
     quietly pawld --restore-from "$dir/started/member/state.db" --data-dir "$dir/advised"
 check "the guide's command works" quietly env -C "$dir" \
-    bash -c "$(guide recovery.md 'Disk and VM snapshots') \"\$@\"" - "${command[@]:1:2}" "${command[@]:9}"
+    bash -c "$(guide recover/recovery.md 'Disk and VM snapshots') \"\$@\"" - "${command[@]:1:2}" "${command[@]:9}"
 restart n1 --data-dir "$dir/NEW"
 check "the restored member has the key" until_true value_is colour blue
 check "its revision is higher" test "$(revision)" -gt "$last"

@@ -28,7 +28,7 @@ member_has_the_data() {
     [[ $value == value ]]
 }
 
-# Before restoring.db exists, the directory still counts as empty: docs/recovery.md.
+# Before restoring.db exists, the directory still counts as empty: docs/recover/restore.md.
 recovers() {
     if [[ ! -e $data/member/state.db ]]; then
         if [[ -e $data/member/restoring.db ]]; then

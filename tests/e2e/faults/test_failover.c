@@ -18,9 +18,9 @@ struct timing {
 };
 
 /*
- * docs/failures.md promises two election timeouts, and a fifth of one is usual.
- * With a timeout of a second, the rest of the bound allows for a busy machine.
- * With a short timeout it would not, so there is no bound.
+ * docs/recover/failures.md promises two election timeouts, and a fifth of one
+ * is usual. With a timeout of a second, the rest of the bound allows for a busy
+ * machine. With a short timeout it would not, so there is no bound.
  */
 static const struct timing timings[] = {
     {"20", "150", 7, 0},

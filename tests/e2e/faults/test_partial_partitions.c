@@ -15,10 +15,10 @@
 static const char heartbeat_ms[] = "30", election_ms[] = "300";
 
 /*
- * docs/failures.md promises that writes resume within this number of election
- * timeouts, if an electable member reaches a majority. That is one timeout to
- * notice the partition, up to two for the timers, and the same again for a
- * split or lost election.
+ * docs/recover/failures.md promises that writes resume within this number of
+ * election timeouts, if an electable member reaches a majority. That is one
+ * timeout to notice the partition, up to two for the timers, and the same again
+ * for a split or lost election.
  */
 #define BOUND_ELECTIONS 6
 /* No election timer is longer than two timeouts. */

@@ -16,7 +16,7 @@
 #define ELECTION_MS 300
 static const char heartbeat_ms[] = "30", election_ms[] = "300";
 
-/* The bounds that docs/failures.md promises, in election timeouts. */
+/* The bounds that docs/recover/failures.md promises, in election timeouts. */
 #define STALL_ELECTIONS 5
 #define HAND_OVER_ELECTIONS 2
 #define UNRESPONSIVE_ELECTIONS 6

@@ -244,12 +244,12 @@ check "pawlctl.1: it creates the key" value_is colour blue
 
 mkdir "$dir/backup" && ctl snapshot save "$dir/backup/backup.db" >>"$dir/start.log" 2>&1
 cp "$dir/backup/backup.db" "$dir/backup/before"
-check "operating.md: a backup fails without a server" fails run backup \
-    'operating.md: Backups' "s/10.0.0.1[^ ]*/127.0.0.1:$(free_ports 1)/"
-check "operating.md: then the old one stays" cmp "$dir/backup/backup.db" "$dir/backup/before"
-check "operating.md: a backup" run backup 'operating.md: Backups' \
+check "backups.md: a backup fails without a server" fails run backup \
+    'backups.md: Backups' "s/10.0.0.1[^ ]*/127.0.0.1:$(free_ports 1)/"
+check "backups.md: then the old one stays" cmp "$dir/backup/backup.db" "$dir/backup/before"
+check "backups.md: a backup" run backup 'backups.md: Backups' \
     "s/10.0.0.1[^ ]*/$PAWLCTL_ENDPOINTS/"
-check "operating.md: regular backups" run backup 'operating.md: Regular backups' 's|/var/[^ ]*|.|'
+check "backups.md: regular backups" run backup 'backups.md: Regular backups' 's|/var/[^ ]*|.|'
 
 # ---- maintenance and members --------------------------------------------------
 kill -9 -- "-$(cat "$dir/$second/pid")" "-$(cat "$dir/leader2/pid")"
@@ -336,12 +336,12 @@ stop n1 n2 n3
 
 rm -r "$dir"/three/data?
 for n in 1 2 3; do
-    check "recovery.md: restore n$n" run three 'recovery.md: Restore a backup' \
+    check "restore.md: restore n$n" run three 'restore.md: Restore a backup' \
         "s,FILE,../backup/backup.db,; s/NEW --name n1/data$n --name n$n/
          /advertise/s/10.0.0.1/10.0.0.$n/; $machines"
 done
 start_three 'pawld.8: EXAMPLES'
-check "recovery.md: the restored cluster has the data" until_true value_is colour blue
+check "restore.md: the restored cluster has the data" until_true value_is colour blue
 stop n1 n2 n3
 rm -r "$dir"/three/data?
 
@@ -382,21 +382,21 @@ stop live
 
 start quick pawld
 until_true serves
-check "operating.md: sqlite3" run quick 'operating.md: Read the data with SQLite'
-check "operating.md: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/output"
+check "disks.md: sqlite3" run quick 'disks.md: Read the data with SQLite'
+check "disks.md: it prints the tables" grep -q 'CREATE TABLE' "$dir/quick/output"
 check "compaction.md: an alarm" run job 'compaction.md: Alarms' "$machines"
 check "compaction.md: it makes the cluster read-only" fails_with 'corrupt cluster' ctl put a b
 pawlctl --command-timeout 100s alarm disarm >>"$dir/start.log" 2>&1
-users='operating.md: Set up RBAC with users and roles'
-check "operating.md: users need passwords" fails run job "$users" </dev/null
-check "operating.md: authentication stays off then" serves
+users='users.md: Set up RBAC with users and roles'
+check "users.md: users need passwords" fails run job "$users" </dev/null
+check "users.md: authentication stays off then" serves
 # Each pawlctl reads all of its input, so each gets its own.
-check "operating.md: users" run job "$users" 's/^pawlctl/yes secret | &/'
-check "operating.md: app may write" pawlctl --user app:secret put app/a b >>"$dir/start.log"
-check "operating.md: others may not" fails_with 'user name is empty' ctl put a b
+check "users.md: users" run job "$users" 's/^pawlctl/yes secret | &/'
+check "users.md: app may write" pawlctl --user app:secret put app/a b >>"$dir/start.log"
+check "users.md: others may not" fails_with 'user name is empty' ctl put a b
 stop quick
-start quick bash -ec "$(recipe 'operating.md: Tokens')"
-check "operating.md: a login with JWT" \
+start quick bash -ec "$(recipe 'users.md: JSON Web Tokens')"
+check "users.md: a login with JWT" \
     until_true pawlctl --user app:secret put app/a b >>"$dir/start.log" 2>&1
 
 # ---- all recipes --------------------------------------------------------------
@@ -404,23 +404,23 @@ rm "$dir"/recipes/tutorial.md:* # test_tutorial.sh runs them
 cannot_run 'README.md: Install' 'it installs packages, and builds for minutes'
 cannot_run 'README.md: Test' 'make check runs for minutes'
 cannot_run 'upgrading.md: Check the restarted member' 'it needs TLS: test_upgrade_check.sh runs it'
-cannot_run 'operating.md: Unix sockets' 'it needs /run/pawl: test_unix_sockets.sh has such commands'
+cannot_run 'proxies.md: Unix sockets' 'it needs /run/pawl: test_unix_sockets.sh has such commands'
 cannot_run 'members.md: Numbered members' 'its hosts do not exist: test_pawlctl.sh has such commands'
-cannot_run 'recovery.md: Salvage corrupt files' 'it needs corruption: test_salvage.sh has such a command'
-cannot_run 'recovery.md: Patroni after a recovery' 'it needs Patroni: tests/clients/patroni runs it'
+cannot_run 'salvage.md: Salvage corrupt files' 'it needs corruption: test_salvage.sh has such a command'
+cannot_run 'restore.md: Patroni after a recovery' 'it needs Patroni: tests/clients/patroni runs it'
 rm "$dir"/recipes/{install.md:,machines.md:,upgrading.md:\ Upgrade}* # tests/packaging/test_install.sh runs them
 rm "$dir"/recipes/containers.md:* # they need Docker
 rm "$dir"/recipes/{locks,lock-protocol,migrating}.md:* # tests/clients runs them
 rm "$dir"/recipes/two-sites.md:* # the tests of sites/ run them
-rm "$dir"/recipes/operating.md:\ Encrypted* # make check-s3 runs them
+rm "$dir"/recipes/backups.md:\ Encrypted* # make check-s3 runs them
 rm "$dir"/recipes/{fencing.md:,recipes.md:\ A\ prefix}* # make check-recipes runs them
-rm "$dir"/recipes/operating.md:\ File* # make check-disks runs it
+rm "$dir"/recipes/disks.md:\ File* # make check-disks runs it
 rm "$dir"/recipes/tinylock.md:* # test_tinylock.sh runs them
 rm "$dir"/recipes/testing.md:* # test_testing.sh runs them
 rm "$dir"/recipes/{monitoring,web-ui}.md:* # test_guides.sh runs them
 rm "$dir"/recipes/building.md:* # tests/platforms tries what they do
 rm "$dir"/recipes/{kubernetes,scaling}.md:* # make check-kubernetes tries what they do
-cannot_run "recovery.md: A planned migration: \`--keep-revisions\`" 'it is incomplete: test_etcd_files.sh'
+cannot_run "restore.md: A planned migration: \`--keep-revisions\`" 'it is incomplete: test_etcd_files.sh'
 rm "$dir"/recipes/{tls,certificates}.md:* # test_certificate_changes.sh does
 check "each recipe of the documents is run here" \
     diff <(ls "$dir/recipes") <(ls "$dir/used")

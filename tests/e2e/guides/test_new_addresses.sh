@@ -37,8 +37,8 @@ quietly ctl put colour blue
 
 move_all 127.0.0.2
 start "${names[@]}"
-require "the log names the section of the guide" until_true logged n1 "docs/members.md, \"$heading\""
-check "that section exists" grep -qx "### $heading" docs/members.md
+require "the log names the section of the guide" until_true logged n1 "docs/operate/members.md, \"$heading\""
+check "that section exists" grep -qx "### $heading" docs/operate/members.md
 check "new flags alone give no quorum" until_true logged n1 'no quorum'
 
 # ---- a majority gets its old addresses back --------------------------------------

@@ -12,7 +12,7 @@ examples=(
     'history.md: View and undo changes'
     'kubernetes.md: Install 3'
     'lock-protocol.md: curl'
-    'operating.md: Unix sockets'
+    'proxies.md: Unix sockets'
     'recipes.md: A prefix as a configuration file'
     'recipes.md: Configuration with live reload'
     'recipes.md: Leader election for any service'

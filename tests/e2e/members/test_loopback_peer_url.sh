@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_loopback_peer_url.sh - pawlctl warns if a new member on another machine cannot reach the
-# peer URL of an existing one. See "Grow a single member into a cluster" in docs/members.md.
+# peer URL of an existing one. See "Grow a single member into a cluster" in docs/operate/members.md.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin

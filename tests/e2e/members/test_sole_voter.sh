@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # test_sole_voter.sh - a member is started from a disk image of a time at which it was the only
-# voter. See "Disk and VM snapshots" in docs/recovery.md.
+# voter. See "Rolled-back members" in docs/recover/split-brain.md.
 cd "$(dirname "$0")/../../.." || exit
 . tests/lib.bash
 test_begin

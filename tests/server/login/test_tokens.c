@@ -19,7 +19,7 @@
 #include "tests/suite.h"
 
 #define TTL_S 300
-#define EXPIRED_S (TTL_S * 5 / 4 + 2) /* docs/operating.md */
+#define EXPIRED_S (TTL_S * 5 / 4 + 2) /* docs/deploy/users.md */
 #define CLUSTER 7
 
 static struct state_machine m;

@@ -162,7 +162,7 @@ static size_t find_last(const uint8_t *wal, size_t size, size_t frame_size,
 /*
  * Where the last three transactions of a WAL begin: the last one cannot be
  * distinguished from a torn one, and sometimes neither can the one before it
- * (docs/failures.md, "Corrupt files"); state.db has no such check.
+ * (docs/recover/failures.md, "Corrupt files"); state.db has no such check.
  */
 static size_t end_of_promised(const uint8_t *wal, size_t size,
                               size_t frame_size)

@@ -300,8 +300,8 @@ static void request(struct cluster *c, struct op op, uint64_t bound_us,
 }
 
 /*
- * Follow the procedure of docs/operating.md for an exceeded quota. Only the
- * counter is kept.
+ * Follow the procedure of docs/operate/compaction.md for an exceeded quota.
+ * Only the counter is kept.
  */
 static void free_space(struct cluster *c, uint64_t bound_us)
 {

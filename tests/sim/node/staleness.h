@@ -1,7 +1,7 @@
 /*
  * staleness.h - E5: a member's liveness signals are never staler than the bound
- * of docs/failures.md. The oracle sees when entries are committed and applied,
- * and knows nothing of read indexes.
+ * of server/node/README.md. The oracle sees when entries are committed and
+ * applied, and knows nothing of read indexes.
  *
  * A member is behind if an entry was committed more than 3 election timeouts
  * ago, by the slowest clock, and the member

@@ -4,7 +4,8 @@
  *
  * Clients fill the volumes with bulk keys below z/, which have long keys or
  * large values. Sometimes another program takes all free space for a while.
- * After the faults, volumes_check_remedy() does what docs/operating.md says.
+ * After the faults, volumes_check_remedy() does what docs/operate/disks.md
+ * says.
  *
  * F7: a member exits, waits or fails to start for lack of space only while that
  * other program is there. Even then it starts if it still had its reserve.

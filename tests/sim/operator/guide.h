@@ -1,8 +1,8 @@
 /*
- * guide.h - the procedures of docs/members.md and docs/recovery.md. Each lets
- * simulated time pass until it is complete, and fails the run (R4) if its
- * result is not the one that the guide promises. After a failure they return
- * immediately.
+ * guide.h - the procedures of docs/operate/members.md and
+ * docs/recover/recovery.md. Each lets simulated time pass until it is complete,
+ * and fails the run (R4) if its result is not the one that the guide promises.
+ * After a failure they return immediately.
  */
 #ifndef TESTS_SIM_GUIDE_H
 #define TESTS_SIM_GUIDE_H
