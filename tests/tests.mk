@@ -199,7 +199,7 @@ UNIT_TESTS := $(filter-out $(if $(ALL)$(ONLY),,$(call tests_of,hostile)),$(call 
 # Every test runs, even if another one fails. count-tests then adds up the results, and
 # fails if a test has failed. The checks of the sources do not depend on a sanitizer.
 check: check-units $(if $(ONLY)$(SAN),,check-layers check-exports check-headers \
-	check-rules check-monitoring check-reference check-surface check-help)
+	check-pages check-rules check-monitoring check-reference check-surface check-help)
 check: ## build and run the unit tests (minutes); DIR=server/kv selects a folder; ALL=1 adds the slow and randomised tests
 	@$(call require_tests,$(TESTS))scripts/count-tests $(addsuffix .log,$(UNIT_TESTS))
 
@@ -285,6 +285,9 @@ check-surface: check-reference $(PAWL_SO) ## check that the public interface mat
 
 check-rules: ## check that each cited etcd rule is defined in docs/internals/etcd-behaviour.md
 	@scripts/check-rules
+
+check-pages: ## check that the pages and headings exist that messages, manuals and scripts name
+	@scripts/check-pages
 
 check-monitoring: ## check that each metric and each alert has a test, and that the documented log lines exist
 	@scripts/check-monitoring
@@ -566,7 +569,7 @@ bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure
 	build-e2e-asan build-e2e-tsan check-e2e-asan check-e2e-tsan \
 	check-clients check-differential check-disks check-e2e check-exports check-fuzz check-monitoring \
 	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
-	check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
+	check-pages check-recipes check-reference check-release check-rules check-s3 check-sdk check-sdk-quick \
 	check-sim check-spec check-stress check-surface check-syntax check-tsan check-ui check-units \
 	coverage e2e-programs fuzz fuzz-containers fuzz-hostile fuzz-parsers hazards screenshot replay-fuzz \
 	check-etcdctl check-findings check-floods check-musl fuzz-hostile-asan fuzz-unauthenticated search \

@@ -85,10 +85,12 @@ nav:
       - Metrics: docs/reference/metrics.md
       - pawl.v1 API: docs/reference/api.md
       - gRPC metadata: docs/reference/metadata.md
+      - Log messages: docs/reference/log-messages.md
       - Errors: docs/reference/errors.md
       - Differences from etcd: docs/reference/etcd-differences.md
       - Limits and corner cases: docs/reference/limits.md
   - About:
+      - Alternatives: docs/about/alternatives.md
       - Performance: docs/about/performance.md
       - How pawl is tested: docs/about/testing.md
       - Release notes: NEWS.md

@@ -15,7 +15,7 @@
 #     prints_on PATTERN MACHINE COMMANDS   checks their output, but not their status
 #     crash MACHINE              kills its pawld
 #     text GUIDE NAME            prints the first block under the heading NAME of
-#                                docs/GUIDE.md; "NAME 2" is the second block
+#                                the page GUIDE; "NAME 2" is the second block
 #     block GUIDE NAME           the same, as a part of a script that exits if the block fails
 #     create_certificates        steps 1 and 2 of install.md
 #     configure MACHINE          the first two blocks of step 3
