@@ -3,6 +3,7 @@
  */
 #include "proto/base/text.h"
 
+#include <openssl/asn1.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -42,6 +43,39 @@ bool text_to_number(struct slice text, unsigned base, uint64_t *number)
     }
     *number = n;
     return text.size > 0;
+}
+
+size_t text_printable_size(const char *data, size_t size)
+{
+    /* Unlike mbrtowc(), this works on a system without locales. */
+    unsigned long c = 0;
+    int n = UTF8_getc((const unsigned char *)data, (int)MIN(size, 4), &c);
+    bool is_control =
+        c < 0x20 || (c >= 0x7f && c < 0xa0) || c == 0x2028 || c == 0x2029;
+    bool is_character = c < 0xd800 || (c > 0xdfff && c <= 0x10ffff);
+
+    return n > 0 && is_character && !is_control ? (size_t)n : 0;
+}
+
+char *text_escape(char *to, const char *text)
+{
+    for (const char *end = text + strlen(text); text < end;) {
+        size_t n = text_printable_size(text, (size_t)(end - text));
+
+        to = n > 0 ? mempcpy(to, text, n)
+                   : to + snprintf(to, 5, "\\x%02x", (unsigned char)*text);
+        text += MAX(n, 1);
+    }
+    *to = '\0';
+    return to;
+}
+
+char *text_escaped(const char *text)
+{
+    char *escaped = mem_alloc(strlen(text) + 1, 4);
+
+    text_escape(escaped, text);
+    return escaped;
 }
 
 bool text_is_set(const char *text)

@@ -17,6 +17,15 @@ void text_printf(struct buffer *b, const char *format, ...)
  */
 bool text_to_number(struct slice text, unsigned base, uint64_t *number);
 
+/* Returns the size in bytes of the character at data, or 0 if it is not valid
+ * UTF-8, or is a control character or a line separator. */
+size_t text_printable_size(const char *data, size_t size);
+/* Copy text, with \xNN for each byte that is not printable. to needs 4 bytes
+ * for each byte of text, plus one. Returns the position of the final zero. */
+char *text_escape(char *to, const char *text);
+/* The same, as a new string that the caller frees. */
+char *text_escaped(const char *text);
+
 /* Returns false for NULL and for the empty string. */
 bool text_is_set(const char *text);
 bool text_begins_with(const char *text, const char *prefix);

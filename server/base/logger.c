@@ -15,7 +15,7 @@
 
 #include "proto/base/base.h"
 #include "proto/base/fdwrite.h"
-#include "server/base/utf8.h"
+#include "proto/base/text.h"
 
 #define TEXT_BYTES_MAX 2000
 /* A line adds time and level to the text; in JSON, one byte may become six. */
@@ -74,7 +74,7 @@ static char *escape(char *to, const char *text)
 {
     while (*text != '\0') {
         unsigned char c = (unsigned char)*text;
-        size_t n = utf8_plain_bytes(text);
+        size_t n = text_printable_size(text, strnlen(text, 4));
 
         if (n == 0) {
             to += snprintf(to, 7, "\\u%04x", c < 0x80 ? c : 0xfffdu);
@@ -98,8 +98,8 @@ static size_t format_line(char line[LINE_BYTES_MAX], const char *level,
 
     logger_format_time(time);
     if (!logger_is_json()) {
-        return (size_t)snprintf(line, LINE_BYTES_MAX, "%s %-5s %s\n", time,
-                                level, text);
+        end = line + snprintf(line, LINE_BYTES_MAX, "%s %-5s ", time, level);
+        return (size_t)(stpcpy(text_escape(end, text), "\n") - line);
     }
     end = line + snprintf(line, LINE_BYTES_MAX,
                           "{\"level\":\"%s\",\"ts\":\"%s\",\"msg\":\"", level,

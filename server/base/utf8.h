@@ -7,13 +7,9 @@
 #define PAWL_UTF8_H
 
 #include <stdbool.h>
-#include <stddef.h>
 
 /* Returns true if the string is valid UTF-8, without overlong encodings and
  * without control characters. */
 bool utf8_is_plain_text(const char *text);
-/* Returns the size of the first character if utf8_is_plain_text() would accept
- * it, and otherwise 0. */
-size_t utf8_plain_bytes(const char *text);
 
 #endif

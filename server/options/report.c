@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "proto/base/array.h"
+#include "proto/base/text.h"
 
 struct line {
     enum log_level level;
@@ -29,8 +30,11 @@ static void write_line(struct line line)
     if (logger_is_json()) {
         log_line(line.level, "%s", line.text);
     } else {
+        char *text = text_escaped(line.text);
+
         fprintf(stderr, "pawld: %s%s\n",
-                line.level == LOG_WARN ? "warning: " : "", line.text);
+                line.level == LOG_WARN ? "warning: " : "", text);
+        free(text);
     }
     free(line.text);
 }

@@ -151,6 +151,18 @@ TEST(sink_gets_every_line_including_the_last)
     ck_assert_str_eq(captured[1], "line 2");
 }
 
+TEST(text_line_has_no_control_characters)
+{
+    FILE *f = fdopen(take_over_stderr(), "r");
+    char line[100];
+
+    log_line(LOG_WARN, "%s", "a\n\x1b\xc2\x9b\xff\xc3\xa9");
+    ck_assert_ptr_nonnull(fgets(line, sizeof(line), f));
+    ck_assert_ptr_nonnull(
+        strstr(line, " a\\x0a\\x1b\\xc2\\x9b\\xff\xc3\xa9\n"));
+    fclose(f);
+}
+
 TEST(json_line_is_valid_whatever_the_text)
 {
     FILE *f = fdopen(take_over_stderr(), "r");
