@@ -16,8 +16,10 @@
 #include <openssl/x509v3.h>
 
 #include "proto/base/base.h"
+#include "proto/base/bytes.h"
 #include "proto/base/url.h"
 #include "proto/tls/internal.h"
+#include "proto/tls/pem.h"
 
 #define NAME_BYTES_MAX 64 /* the longest common name; RFC 5280, appendix A */
 #define HOST_BYTES_MAX 253
@@ -490,11 +492,12 @@ static X509_CRL *find_list(const char *lists, const X509_NAME *issuer,
 {
     BIO *bio = BIO_new_mem_buf(lists, -1);
     X509_CRL *found = NULL, *list;
-    bool is_whole = lists[0] == '\0';
+    size_t n = 0;
+    bool is_whole;
 
     ERR_clear_error();
     while ((list = PEM_read_bio_X509_CRL(bio, NULL, NULL, NULL)) != NULL) {
-        is_whole = true;
+        n++;
         if (found == NULL &&
             X509_NAME_cmp(X509_CRL_get_issuer(list), issuer) == 0) {
             found = list;
@@ -503,7 +506,9 @@ static X509_CRL *find_list(const char *lists, const X509_NAME *issuer,
             X509_CRL_free(list);
         }
     }
-    is_whole &= ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+    is_whole = (n > 0 || lists[0] == '\0') &&
+               n >= pem_count(slice_of_text(lists), PEM_CRL) &&
+               ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
     ERR_clear_error();
     BIO_free(bio);
     if (!is_whole) {

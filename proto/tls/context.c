@@ -5,6 +5,7 @@
 #include "proto/base/array.h"
 #include "proto/base/text.h"
 #include "proto/tls/internal.h"
+#include "proto/tls/pem.h"
 
 #include <arpa/inet.h>
 #include <errno.h>
@@ -13,6 +14,8 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+
+#include "proto/base/bytes.h"
 
 /* ---- certificates and keys ----------------------------------------------- */
 
@@ -70,23 +73,17 @@ static int no_passphrase(char *out, int size, int writes, void *context)
     return -1;
 }
 
-/* Open text, or the file if text is NULL. Returns NULL with *error set. */
-static BIO *open_pem(const char *file, const char *text, char **error)
+static bool is_at_end(void)
 {
-    BIO *bio =
-        text != NULL ? BIO_new_mem_buf(text, -1) : BIO_new_file(file, "r");
-
-    if (bio == NULL) {
-        *error = mem_printf("%s: %s", file, strerror(errno));
-    }
-    return bio;
+    return ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
 }
 
-static bool use_certificate(SSL_CTX *ctx, BIO *pem,
-                            struct tls_certificates *found)
+static size_t use_certificate(SSL_CTX *ctx, BIO *pem,
+                              struct tls_certificates *found)
 {
     X509 *cert = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL);
     bool ok = cert != NULL && SSL_CTX_use_certificate(ctx, cert) == 1;
+    size_t n = 1;
 
     if (ok) {
         record_expiry(found, cert);
@@ -96,11 +93,12 @@ static bool use_certificate(SSL_CTX *ctx, BIO *pem,
            (cert = PEM_read_bio_X509(pem, NULL, no_passphrase, NULL)) != NULL) {
         record_expiry(found, cert);
         ok = SSL_CTX_add0_chain_cert(ctx, cert) == 1;
+        n++;
     }
-    return ok && ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+    return ok && is_at_end() ? n : 0;
 }
 
-static bool use_key(SSL_CTX *ctx, BIO *pem, struct tls_certificates *found)
+static size_t use_key(SSL_CTX *ctx, BIO *pem, struct tls_certificates *found)
 {
     EVP_PKEY *key = PEM_read_bio_PrivateKey(pem, NULL, no_passphrase, NULL);
     const X509 *cert = SSL_CTX_get0_certificate(ctx);
@@ -114,7 +112,7 @@ static bool use_key(SSL_CTX *ctx, BIO *pem, struct tls_certificates *found)
 
     (void)found;
     EVP_PKEY_free(key);
-    return ok;
+    return ok ? 1 : 0;
 }
 
 /* Returns the last certificate of this side's chain, or NULL if it has none. */
@@ -127,8 +125,8 @@ static X509 *end_of_own_chain(SSL_CTX *ctx)
                                   : SSL_CTX_get0_certificate(ctx);
 }
 
-static bool use_authorities(SSL_CTX *ctx, BIO *pem,
-                            struct tls_certificates *found)
+static size_t use_authorities(SSL_CTX *ctx, BIO *pem,
+                              struct tls_certificates *found)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(ctx);
     X509 *ca, *own = end_of_own_chain(ctx);
@@ -153,12 +151,11 @@ static bool use_authorities(SSL_CTX *ctx, BIO *pem,
     if (found->usable_until == 0 || until < found->usable_until) {
         found->usable_until = until;
     }
-    return n > 0 &&
-           ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+    return is_at_end() ? n : 0;
 }
 
-static bool use_revocations(SSL_CTX *ctx, BIO *in,
-                            struct tls_certificates *found)
+static size_t use_revocations(SSL_CTX *ctx, BIO *in,
+                              struct tls_certificates *found)
 {
     X509_STORE *store = SSL_CTX_get_cert_store(ctx);
     X509_CRL *list;
@@ -166,42 +163,116 @@ static bool use_revocations(SSL_CTX *ctx, BIO *in,
 
     (void)found;
     while ((list = PEM_read_bio_X509_CRL(in, NULL, no_passphrase, NULL)) !=
-               NULL ||
-           /* Try DER too, the only format that etcd reads. */
-           (n == 0 && BIO_reset(in) == 0 &&
-            (list = d2i_X509_CRL_bio(in, NULL)) != NULL)) {
+           NULL) {
         n += X509_STORE_add_crl(store, list) == 1;
         X509_CRL_free(list);
     }
-    return n > 0 &&
-           ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
+    return is_at_end() ? n : 0;
 }
 
-/* Load a file or text with use(). Returns false with *error set. */
-static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
-                    bool (*use)(SSL_CTX *ctx, BIO *pem,
-                                struct tls_certificates *found),
-                    struct tls_certificates *found, char **error)
+/* Revocation lists may be in DER, the only format that etcd reads. */
+static bool use_der_revocations(SSL_CTX *ctx, struct slice der)
 {
-    BIO *pem;
-    bool ok;
+    const uint8_t *at = der.data, *end = at + der.size;
+    X509_CRL *list;
+    bool ok = true;
 
-    if (file == NULL && text == NULL) {
-        return true;
+    while (ok && at < end) {
+        list = d2i_X509_CRL(NULL, &at, end - at);
+        ok = list != NULL &&
+             X509_STORE_add_crl(SSL_CTX_get_cert_store(ctx), list) == 1;
+        X509_CRL_free(list);
+        while (at < end && *at <= ' ') {
+            at++;
+        }
     }
-    pem = open_pem(file, text, error);
-    if (pem == NULL) {
-        return false;
+    return ok;
+}
+
+/* Loads the blocks of one kind, and returns their number, or 0 on failure. */
+typedef size_t use_blocks(SSL_CTX *ctx, BIO *pem,
+                          struct tls_certificates *found);
+
+/* Returns NULL if use() has loaded all blocks of its kind, or else the cause.
+ */
+static const char *use_all(SSL_CTX *ctx, struct slice text, use_blocks *use,
+                           struct tls_certificates *found)
+{
+    size_t n,
+        expected = pem_count(text, use == use_key           ? PEM_PRIVATE_KEY
+                                   : use == use_revocations ? PEM_CRL
+                                                            : PEM_CERTIFICATE);
+    BIO *pem;
+
+    if (expected == 0) {
+        return use == use_key           ? "no PEM private key found"
+               : use == use_revocations ? "no revocation list found"
+                                        : "no PEM certificate found";
+    }
+    if (expected == PEM_BINARY && use == use_revocations) {
+        return use_der_revocations(ctx, text)
+                   ? NULL
+                   : "expected revocation lists, either all in PEM or all in "
+                     "DER";
+    }
+    if (expected == PEM_BINARY) {
+        return "expected PEM text, but found binary data such as DER or UTF-16";
     }
     ERR_clear_error();
-    ok = use(ctx, pem, found);
-    if (!ok) {
-        *error =
-            mem_printf("%s: %s", file != NULL ? file : "in-memory PEM data",
-                       tls_last_error());
-    }
+    pem = BIO_new_mem_buf(text.data, (int)text.size);
+    n = use(ctx, pem, found);
     BIO_free(pem);
-    return ok;
+    if (n == 0 && use == use_key &&
+        memmem(text.data, text.size, "ENCRYPTED", 9) != NULL) {
+        return "the private key is encrypted; remove its passphrase with "
+               "'openssl pkey'";
+    }
+    if (n == 0 && !is_at_end()) {
+        return tls_last_error();
+    }
+    return n >= expected ? NULL
+                         : "a PEM block would be ignored: it is indented or "
+                           "malformed, or is a second private key";
+}
+
+/* Append a file to b. Returns NULL, or the cause of a failure. */
+static const char *read_file(const char *file, struct buffer *b)
+{
+    const size_t step = 1 << 16, bytes_max = 1 << 28;
+    FILE *in = fopen(file, "re");
+    int error = in == NULL ? errno : 0;
+
+    while (error == 0 && !feof(in)) {
+        buffer_reserve(b, step);
+        b->size += fread(b->data + b->size, 1, step, in);
+        error = ferror(in) ? errno : b->size > bytes_max ? EFBIG : 0;
+    }
+    if (in != NULL) {
+        (void)fclose(in); /* it was only read */
+    }
+    return error != 0 ? strerror(error) : NULL;
+}
+
+/* Load text, or the file if text is NULL. Returns false with *error set. */
+static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
+                    use_blocks *use, struct tls_certificates *found,
+                    char **error)
+{
+    struct buffer b = {0};
+    const char *why = NULL;
+
+    if (text != NULL) {
+        why = use_all(ctx, slice_of_text(text), use, found);
+    } else if (file != NULL && (why = read_file(file, &b)) == NULL) {
+        why = use_all(ctx, slice_of_buffer(&b), use, found);
+        explicit_bzero(b.data, b.size);
+    }
+    buffer_release(&b);
+    if (why != NULL) {
+        *error = mem_printf("%s: %s",
+                            file != NULL ? file : "in-memory PEM data", why);
+    }
+    return why == NULL;
 }
 
 /*
