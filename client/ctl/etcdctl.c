@@ -99,7 +99,7 @@ int ctl_etcdctl_read_variables(struct ctl *ctl)
             continue;
         }
         if (!ctl->options.as_etcdctl) {
-            fprintf(ctl->err, "Warning: pawlctl ignores %s\n", name);
+            ctl_say(ctl->err, "Warning: pawlctl ignores %s", name);
         } else if (variables[i].flag == NULL) {
             return ctl_usage(ctl, NULL, "%s is not supported", name);
         } else if (!ctl_set_flag(&ctl->options, variables[i].flag, value)) {

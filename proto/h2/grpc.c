@@ -162,6 +162,17 @@ size_t grpc_base64_encode(char *out, const uint8_t *data, size_t size)
     return n;
 }
 
+void grpc_base64_append(struct buffer *text, struct slice bytes)
+{
+    size_t n;
+
+    buffer_reserve(text, GRPC_BASE64_BYTES(bytes.size) + 1);
+    n = grpc_base64_encode((char *)text->data + text->size, bytes.data,
+                           bytes.size);
+    text->size += n;
+    buffer_append(text, "==", GRPC_BASE64_BYTES(bytes.size) - n);
+}
+
 /* The values of the characters '+' to 'z', including '-' and '_' for URLs. */
 static const int8_t base64_values[] = {
     62, -1, 62, -1, 63, 52, 53, 54, 55, 56, 57, 58, 59, 60, 61, -1,
@@ -177,29 +188,27 @@ static int base64_value(uint8_t c)
 
 bool grpc_base64_decode(uint8_t *out, size_t *out_size, struct slice text)
 {
-    size_t n = 0, digits = text.size;
+    size_t n = 0, digits = 0, padding = 0;
     unsigned bits = 0;
 
-    while (digits > 0 && text.size - digits < 2 &&
-           text.data[digits - 1] == '=') {
-        digits--;
-    }
-    if (digits % 4 == 1 || (digits != text.size && text.size % 4 != 0)) {
-        return false;
-    }
-    for (size_t i = 0; i < digits; i++) {
-        int value = base64_value(text.data[i]);
+    for (size_t i = 0; i < text.size; i++) {
+        uint8_t c = text.data[i];
+        int value = base64_value(c);
 
-        if (value < 0) {
+        if (value >= 0 && padding == 0) {
+            bits = bits << 6 | (unsigned)value;
+            if (digits % 4 != 0) {
+                out[n++] = (uint8_t)(bits >> (6 - 2 * (digits % 4)));
+            }
+            digits++;
+        } else if (c == '=') {
+            padding++;
+        } else if (c != '\n' && c != '\r') {
             return false;
-        }
-        bits = bits << 6 | (unsigned)value;
-        if (i % 4 != 0) {
-            out[n++] = (uint8_t)(bits >> (6 - 2 * (i % 4)));
         }
     }
     *out_size = n;
-    return true;
+    return digits % 4 != 1 && (padding == 0 || padding == (0 - digits) % 4);
 }
 
 bool grpc_is_content_type(struct slice value)

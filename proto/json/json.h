@@ -50,7 +50,7 @@ size_t json_scan(struct json_scan *s, const uint8_t *data, size_t size);
 /*
  * Append the packed message to out. text is one JSON object. Unknown fields and
  * unknown names of enums are ignored. Returns false if text is not valid JSON,
- * or has a value of the wrong type; error gets the reason.
+ * or has a duplicate field or a value of the wrong type; error gets the reason.
  */
 bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
                struct buffer *out, char *error);

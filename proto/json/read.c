@@ -2,6 +2,7 @@
  * read.c - converts JSON to serialized protobuf messages.
  */
 #include <errno.h>
+#include <float.h>
 #include <json-c/json.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -144,18 +145,25 @@ static bool to_integer(struct json_object *value, bool is_signed, unsigned bits,
     bool is_negative = text != NULL && text[0] == '-';
     uint64_t max = UINT64_MAX >> (64 - bits + (is_signed ? 1 : 0));
     char *end = NULL;
-    double number;
+    long double number;
 
     if (text == NULL || text[0] == '+' || text[0] == '\0' ||
         text[strspn(text, "-0123456789.eE+")] != '\0') {
         return false;
     }
+    /* json-c replaces an integer beyond these limits by the limit. */
+    if (json_object_is_type(value, json_type_int) &&
+        (json_object_get_int64(value) == INT64_MIN ||
+         json_object_get_uint64(value) == UINT64_MAX)) {
+        return false;
+    }
     errno = 0;
     *integer = strtoull(text + is_negative, &end, 10);
     if (*end != '\0') {
-        number = strtod(text + is_negative, &end);
-        if (*end != '\0' || number < 0 || number >= 9007199254740992.0 ||
-            number != (double)(uint64_t)number) {
+        number = strtold(text + is_negative, &end);
+        if (*end != '\0' || number < 0 ||
+            number >= MIN(0x1p64L, 2 / LDBL_EPSILON) ||
+            number != (long double)(uint64_t)number) {
             return false;
         }
         *integer = (uint64_t)number;
@@ -178,12 +186,9 @@ static bool read_integer(struct reader *r, const ProtobufCFieldDescriptor *f,
         f->type == PROTOBUF_C_TYPE_INT32 || f->type == PROTOBUF_C_TYPE_INT64;
     bool is_32 =
         f->type == PROTOBUF_C_TYPE_INT32 || f->type == PROTOBUF_C_TYPE_UINT32;
-    enum json_type type = json_object_get_type(value);
     uint64_t integer;
 
-    if ((type != json_type_int && type != json_type_double &&
-         type != json_type_string) ||
-        !to_integer(value, is_signed, is_32 ? 32 : 64, &integer)) {
+    if (!to_integer(value, is_signed, is_32 ? 32 : 64, &integer)) {
         return fail(r, f, value);
     }
     put_tag(r->out, f, 0);
@@ -205,8 +210,7 @@ static bool read_enum(struct reader *r, const ProtobufCFieldDescriptor *f,
             return true;
         }
         number = (uint64_t)named->value;
-    } else if (!json_object_is_type(value, json_type_int) ||
-               !to_integer(value, true, 32, &number)) {
+    } else if (!to_integer(value, true, 32, &number)) {
         return fail(r, f, value);
     }
     put_tag(r->out, f, 0);
@@ -365,6 +369,12 @@ static bool read_fields(struct reader *r,
         if (f == NULL || value == NULL) {
             continue;
         }
+        if (strcmp(key, f->name) != 0 &&
+            json_object_object_get(object, f->name) != NULL) {
+            snprintf(r->error, JSON_ERROR_BYTES, "proto: duplicate field %s",
+                     key);
+            return false;
+        }
         if ((f->flags & PROTOBUF_C_FIELD_FLAG_ONEOF) != 0) {
             /* One variable is enough: no message of etcd has two oneofs. */
             if (variant != NULL) {
@@ -387,23 +397,17 @@ static bool read_fields(struct reader *r,
 bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
                struct buffer *out, char *error)
 {
-    struct json_tokener *tokener = json_tokener_new_ex(DEPTH_MAX);
     struct reader r = {.out = out, .error = error};
-    struct json_object *object;
-    enum json_tokener_error result;
+    struct json_failure failure;
+    struct json_object *object = json_parse_strictly(
+        text, DEPTH_MAX, JSON_TOKENER_VALIDATE_UTF8, &failure);
     bool is_read = false;
 
-    if (tokener == NULL) {
-        abort(); /* out of memory */
-    }
-    object = json_parse_strictly(tokener, text, JSON_TOKENER_VALIDATE_UTF8);
-    result = json_tokener_get_error(tokener);
-    if (result == json_tokener_continue) {
+    if (failure.is_incomplete) {
         snprintf(error, JSON_ERROR_BYTES, "unexpected EOF");
-    } else if (result != json_tokener_success) {
+    } else if (failure.what != NULL) {
         snprintf(error, JSON_ERROR_BYTES, "proto: syntax error at byte %zu: %s",
-                 json_tokener_get_parse_end(tokener),
-                 json_tokener_error_desc(result));
+                 failure.at, failure.what);
     } else if (!json_object_is_type(object, json_type_object)) {
         snprintf(error, JSON_ERROR_BYTES,
                  "proto: the message is not a JSON object");
@@ -411,6 +415,5 @@ bool json_read(const ProtobufCMessageDescriptor *type, struct slice text,
         is_read = read_fields(&r, type, object);
     }
     json_object_put(object);
-    json_tokener_free(tokener);
     return is_read;
 }

@@ -1,12 +1,10 @@
 /*
- * strict.c - works around a bug in json-c 0.18, the version of Debian 13. Where
- * char is signed, its strict mode rejects every byte above 127 as a control
- * character. So the syntax of such a text is checked on a copy without these
- * bytes, and the text itself is then parsed in the lenient mode.
+ * strict.c - see strict.h.
  */
 #include "proto/json/strict.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 static bool is_ascii(struct slice text)
 {
@@ -26,8 +24,14 @@ static struct json_object *parse(struct json_tokener *tokener,
                                  (int)text.size);
 }
 
-struct json_object *json_parse_strictly(struct json_tokener *tokener,
-                                        struct slice text, int flags)
+/*
+ * This works around a bug in json-c 0.18, the version of Debian 13. Where char
+ * is signed, its strict mode rejects every byte above 127 as a control
+ * character. So the syntax of such a text is checked on a copy without these
+ * bytes, and the text itself is then parsed in the lenient mode.
+ */
+static struct json_object *parse_any_text(struct json_tokener *tokener,
+                                          struct slice text, int flags)
 {
     uint8_t *copy;
 
@@ -47,4 +51,78 @@ struct json_object *json_parse_strictly(struct json_tokener *tokener,
     }
     json_tokener_reset(tokener);
     return parse(tokener, text, flags);
+}
+
+/* Move *at past the next '{', ':' or '}' outside of strings, and return that
+ * character. Returns 0 if there is none. */
+static uint8_t next_mark(struct slice text, size_t *at)
+{
+    bool is_in_string = false;
+
+    while (*at < text.size) {
+        const uint8_t *c = text.data + *at;
+        size_t escapes = 0;
+
+        if (is_in_string && (c = memchr(c, '"', text.size - *at)) == NULL) {
+            break;
+        }
+        *at = (size_t)(c + 1 - text.data);
+        while (is_in_string && *(c - 1 - escapes) == '\\') {
+            escapes++;
+        }
+        if (*c == '{' || *c == ':' || *c == '}') {
+            return *c;
+        }
+        is_in_string ^= *c == '"' && escapes % 2 == 0;
+    }
+    return 0;
+}
+
+/* Returns false if an object has more fields in the text than in value, for
+ * which json-c has kept only the last of each name. *at is then in that object.
+ */
+static bool has_all_fields(struct json_object *value, struct slice text,
+                           size_t *at)
+{
+    bool ok = true;
+
+    if (json_object_is_type(value, json_type_array)) {
+        for (size_t i = 0; ok && i < json_object_array_length(value); i++) {
+            ok = has_all_fields(json_object_array_get_idx(value, i), text, at);
+        }
+    } else if (json_object_is_type(value, json_type_object)) {
+        ok = next_mark(text, at) == '{';
+        json_object_object_foreach(value, name, field)
+        {
+            (void)name;
+            ok = ok && next_mark(text, at) == ':' &&
+                 has_all_fields(field, text, at);
+        }
+        ok = ok && next_mark(text, at) == '}';
+    }
+    return ok;
+}
+
+struct json_object *json_parse_strictly(struct slice text, int depth_max,
+                                        int flags, struct json_failure *failure)
+{
+    struct json_tokener *tokener = json_tokener_new_ex(depth_max);
+    struct json_object *value;
+    enum json_tokener_error error;
+
+    ASSERT(tokener != NULL); /* fails only without memory */
+    value = parse_any_text(tokener, text, flags);
+    error = json_tokener_get_error(tokener);
+    *failure =
+        (struct json_failure){.is_incomplete = error == json_tokener_continue};
+    if (error != json_tokener_success) {
+        failure->what = json_tokener_error_desc(error);
+        failure->at = json_tokener_get_parse_end(tokener);
+    } else if (!has_all_fields(value, text, &failure->at)) {
+        failure->what = "an object has a duplicate field";
+        json_object_put(value);
+        value = NULL;
+    }
+    json_tokener_free(tokener);
+    return value;
 }

@@ -9,12 +9,19 @@
 
 #include "proto/base/base.h"
 
+struct json_failure {
+    const char *what; /* a static string; NULL if the text is valid */
+    size_t at;        /* an offset into the text */
+    bool is_incomplete;
+};
+
 /*
- * Like json_tokener_parse_ex() with JSON_TOKENER_STRICT and these other flags.
- * The tokener must be new, and has the error afterwards. The caller owns the
- * result.
+ * Like json_tokener_parse_ex() with JSON_TOKENER_STRICT and these other flags,
+ * but a duplicate field is an error too. The caller owns the result, which is
+ * NULL after a failure and for the text "null".
  */
-struct json_object *json_parse_strictly(struct json_tokener *tokener,
-                                        struct slice text, int flags);
+struct json_object *json_parse_strictly(struct slice text, int depth_max,
+                                        int flags,
+                                        struct json_failure *failure);
 
 #endif

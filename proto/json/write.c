@@ -29,18 +29,6 @@ void json_write_string(struct buffer *text, const char *string, size_t size)
     json_object_put(o);
 }
 
-static void write_base64(struct buffer *text, struct slice bytes)
-{
-    size_t size = GRPC_BASE64_BYTES(bytes.size), n;
-    char *out;
-
-    buffer_reserve(text, size);
-    out = (char *)text->data + text->size;
-    n = grpc_base64_encode(out, bytes.data, bytes.size);
-    memset(out + n, '=', size - n);
-    text->size += size;
-}
-
 /* Write the next part of a bytes field. */
 static void write_bytes(struct json_writer *w, const uint8_t *message,
                         struct buffer *text)
@@ -48,7 +36,7 @@ static void write_bytes(struct json_writer *w, const uint8_t *message,
     size_t size = w->bytes_end - w->at;
 
     size = size < PART_BYTES ? size : PART_BYTES;
-    write_base64(text, (struct slice){message + w->at, size});
+    grpc_base64_append(text, (struct slice){message + w->at, size});
     w->at += size;
     if (w->at == w->bytes_end) {
         w->bytes_end = 0;

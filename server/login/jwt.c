@@ -14,7 +14,9 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/h2/grpc.h"
 #include "proto/json/strict.h"
+#include "proto/tls/pem.h"
 
 #define SIGNATURE_BYTES_MAX 1024 /* RSA with 8192 bits */
 
@@ -54,25 +56,17 @@ struct jwt_key {
 
 /* ---- base64url, without padding ------------------------------------------ */
 
-static const char digits[] =
-    "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
-
 static void append_base64(struct buffer *b, const void *data, size_t size)
 {
-    const uint8_t *bytes = data;
+    size_t i = b->size;
 
-    for (size_t i = 0; i < size; i += 3) {
-        size_t n = size - i < 3 ? size - i : 3;
-        uint32_t word = (uint32_t)bytes[i] << 16;
-        char text[4];
+    grpc_base64_append(b, (struct slice){data, size});
+    for (; i < b->size && b->data[i] != '='; i++) {
+        uint8_t c = b->data[i];
 
-        word |= n > 1 ? (uint32_t)bytes[i + 1] << 8 : 0;
-        word |= n > 2 ? bytes[i + 2] : 0;
-        for (int j = 0; j < 4; j++) {
-            text[j] = digits[word >> (18 - 6 * j) & 63];
-        }
-        buffer_append(b, text, n + 1);
+        b->data[i] = c == '+' ? '-' : c == '/' ? '_' : c;
     }
+    b->size = i;
 }
 
 /*
@@ -82,34 +76,32 @@ static void append_base64(struct buffer *b, const void *data, size_t size)
 static struct slice decode_base64(struct slice text, struct arena *arena)
 {
     uint8_t *bytes = arena_alloc(arena, text.size / 4 * 3 + 4);
-    uint32_t word = 0;
     size_t n = 0;
 
     for (size_t i = 0; i < text.size; i++) {
-        const char *digit =
-            text.data[i] != 0 ? strchr(digits, text.data[i]) : NULL;
-
-        if (digit == NULL) {
-            return (struct slice){0};
-        }
-        word = word << 6 | (uint32_t)(digit - digits);
-        if (i % 4 > 0) { /* this digit completes a byte */
-            bytes[n++] = (uint8_t)(word >> (6 - 2 * (i % 4)));
+        if (strchr("+/=\r\n", text.data[i]) != NULL) {
+            return (struct slice){0}; /* RFC 7515 §2 allows none of these */
         }
     }
-    return (struct slice){text.size % 4 != 1 ? bytes : NULL, n};
+    bytes = grpc_base64_decode(bytes, &n, text) ? bytes : NULL;
+    return (struct slice){bytes, n};
 }
 
 /* ---- keys ---------------------------------------------------------------- */
+
+/* Without a passphrase, OpenSSL would ask for one on the terminal. */
+#define NO_PASSPHRASE ((char[]){""})
 
 static EVP_PKEY *read_pem(struct slice pem, bool is_private)
 {
     BIO *in = BIO_new_mem_buf(pem.data, (int)pem.size);
     EVP_PKEY *key = NULL;
 
-    if (in != NULL) {
-        key = is_private ? PEM_read_bio_PrivateKey(in, NULL, NULL, NULL)
-                         : PEM_read_bio_PUBKEY(in, NULL, NULL, NULL);
+    if (in != NULL &&
+        pem_count(pem, is_private ? PEM_PRIVATE_KEY : PEM_PUBLIC_KEY) == 1) {
+        key = is_private
+                  ? PEM_read_bio_PrivateKey(in, NULL, NULL, NO_PASSPHRASE)
+                  : PEM_read_bio_PUBKEY(in, NULL, NULL, NO_PASSPHRASE);
     }
     BIO_free(in);
     return key;
@@ -121,7 +113,7 @@ static EVP_PKEY *read_public_key(struct slice pem)
 {
     BIO *in = BIO_new_mem_buf(pem.data, (int)pem.size);
     X509 *certificate =
-        in != NULL ? PEM_read_bio_X509(in, NULL, NULL, NULL) : NULL;
+        in != NULL ? PEM_read_bio_X509(in, NULL, NULL, NO_PASSPHRASE) : NULL;
     EVP_PKEY *key = certificate != NULL ? X509_get_pubkey(certificate)
                                         : read_pem(pem, false);
 
@@ -159,14 +151,15 @@ static const char *read_keys(struct jwt_key *k, struct slice private_key,
     if (private_key.size > 0) {
         k->key = read_pem(private_key, true);
         if (k->key == NULL || !fits(k->method, k->key)) {
-            return "priv-key is not a private key for this sign-method";
+            return "priv-key is not one unencrypted PEM private key for this "
+                   "sign-method";
         }
     }
     if (public_key.size > 0) {
         public = read_public_key(public_key);
         if (public == NULL || !fits(k->method, public)) {
             EVP_PKEY_free(public);
-            return "pub-key is not a public key or certificate for this "
+            return "pub-key is not one PEM public key or certificate for this "
                    "sign-method";
         }
         if (k->key == NULL) {
@@ -386,20 +379,13 @@ static bool has_zero_byte(struct slice json)
 static struct json_object *parse(struct slice text, struct arena *arena)
 {
     struct slice json = decode_base64(text, arena);
-    struct json_tokener *tokener;
-    struct json_object *value;
+    struct json_failure failure;
 
     if (json.data == NULL || has_zero_byte(json)) {
         return NULL;
     }
-    tokener = json_tokener_new();
-    if (tokener == NULL) {
-        abort(); /* out of memory */
-    }
     json.size++; /* the final zero byte tells json-c that the text has ended */
-    value = json_parse_strictly(tokener, json, 0);
-    json_tokener_free(tokener);
-    return value;
+    return json_parse_strictly(json, JSON_TOKENER_DEFAULT_DEPTH, 0, &failure);
 }
 
 /* Returns true for a number that fits into int64_t, and so not for NaN. */

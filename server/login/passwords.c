@@ -8,12 +8,13 @@
 #include "server/login/passwords.h"
 
 #include <crypt.h>
-#include <openssl/evp.h>
 #include <stdatomic.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "proto/base/base.h"
+#include "proto/base/bytes.h"
+#include "proto/h2/grpc.h"
 #include "server/base/worker.h"
 
 /* The maximum number of queued logins, which is about two seconds of work. */
@@ -305,16 +306,10 @@ void passwords_cancel(struct password_task *t)
 
 char *password_decode_hash(const char *text, struct arena *arena)
 {
-    size_t size = strlen(text), padding = 0;
-    char *hash = arena_alloc(arena, size / 4 * 3 + 1);
+    size_t size = strlen(text);
+    uint8_t *hash = arena_alloc(arena, size + 1); /* filled with zeros */
 
-    while (padding < 2 && padding < size && text[size - padding - 1] == '=') {
-        padding++;
-    }
-    if (size % 4 != 0 || EVP_DecodeBlock((uint8_t *)hash, (const uint8_t *)text,
-                                         (int)size) < 0) {
-        return NULL;
-    }
-    hash[size / 4 * 3 - padding] = '\0';
-    return hash;
+    return size % 4 == 0 && grpc_base64_decode(hash, &size, slice_of_text(text))
+               ? (char *)hash
+               : NULL;
 }

@@ -4,6 +4,7 @@
  */
 #include "server/login/tokens.h"
 
+#include <errno.h>
 #include <openssl/crypto.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,7 +28,7 @@
 #define RENEWALS_PER_TTL 16
 
 #define JWT_TTL_S 300
-#define KEY_BYTES_MAX 16384
+#define KEY_BYTES_MAX (16384 + 1) /* one more shows that a file is too long */
 
 struct known {
     /* The hash of text, which selects the token's set in the table. */
@@ -97,7 +98,7 @@ static int read_key(const char *path, char *bytes, size_t capacity,
     int error = path != NULL ? files_read(path, bytes, capacity, &size) : 0;
 
     *key = (struct slice){(const uint8_t *)bytes, size};
-    return error;
+    return size == capacity ? EFBIG : error;
 }
 
 static bool read_jwt_options(struct tokens *t, char *text, char *error,

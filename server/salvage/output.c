@@ -9,6 +9,7 @@
 
 #include "proto/base/outfile.h"
 #include "proto/base/text.h"
+#include "proto/h2/grpc.h"
 #include "server/backup/export.h"
 #include "server/base/logger.h"
 
@@ -76,9 +77,7 @@ static void add_field(struct buffer *json, const char *name, struct slice s)
             buffer_append(json, &s.data[i], 1);
         }
     } else {
-        buffer_reserve(json, (s.size + 2) / 3 * 4 + 1);
-        json->size += (size_t)EVP_EncodeBlock(json->data + json->size, s.data,
-                                              (int)s.size);
+        grpc_base64_append(json, s);
     }
     text_add(json, "\"");
 }

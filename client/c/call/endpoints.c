@@ -79,6 +79,9 @@ static bool parse_item(char *s, bool tls, char **out, char *error)
         return *out != NULL ||
                fail(error, "a Unix socket requires " URL_PATH_RULE, s);
     }
+    if (strpbrk(s, " \t\r\n") != NULL) {
+        return fail(error, "separate endpoints with commas, not spaces", s);
+    }
     if (text_begins_with(s, HTTPS) || text_begins_with(s, "http://")) {
         tls = text_begins_with(s, HTTPS);
         s += strlen(tls ? HTTPS : "http://");

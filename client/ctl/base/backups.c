@@ -132,9 +132,9 @@ int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
         /* Another user's files must not displace the real backups. */
         if (is_backup && (parent.st_mode & S_IWOTH) != 0 &&
             st.st_uid != own.st_uid) {
-            fprintf(ctl->err,
+            ctl_say(ctl->err,
                     "Warning: ignoring %s, because it belongs to user %u and "
-                    "everyone can write to its directory\n",
+                    "everyone can write to its directory",
                     path, (unsigned)st.st_uid);
         } else if (is_backup) {
             ARRAY_APPEND(paths, n, path);
@@ -145,9 +145,9 @@ int ctl_backups_remove_old(struct ctl *ctl, const char *directory,
     ok = may_remove = revisions_are_monotonic(ctl, paths, n);
     for (size_t i = 0; may_remove && i < n && (int64_t)(n - i) > keep; i++) {
         if (is_last_of_cluster(paths + i, n - i)) {
-            fprintf(ctl->err,
+            ctl_say(ctl->err,
                     "Warning: keeping %s, the last backup of a cluster with "
-                    "another ID; delete it if the current data is correct\n",
+                    "another ID; delete it if the current data is correct",
                     paths[i]);
         } else {
             ok = remove_backup(ctl, paths[i]) && ok;

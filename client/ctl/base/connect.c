@@ -200,10 +200,10 @@ static void warn_of_repeated_endpoints(const struct ctl *ctl)
 
         for (size_t j = 0; j < i; j++) {
             if (strcmp(url, pawl_endpoint(ctl->pawl, j)) == 0) {
-                fprintf(ctl->err,
+                ctl_say(ctl->err,
                         "Warning: several members advertise %s, so --cluster "
                         "cannot reach all of them; give each member its own "
-                        "--advertise-client-urls\n",
+                        "--advertise-client-urls",
                         url);
                 return;
             }
@@ -303,7 +303,7 @@ int ctl_find_member(struct ctl *ctl)
               n_found == 0 ? "no member is named" : "several members match",
               word);
     for (size_t i = 0; i < r->n_members; i++) {
-        fprintf(ctl->err, "  %" PRIx64 " %s\n", r->members[i]->id,
+        ctl_say(ctl->err, "  %" PRIx64 " %s", r->members[i]->id,
                 r->members[i]->name);
     }
     return n_found == 0 ? CTL_NOT_FOUND : CTL_FAILED;
@@ -514,7 +514,7 @@ void ctl_explain_failure(const struct ctl *ctl, const struct pawl *p)
     for (size_t i = 0; i < all.n; i++) {
         has_response |= all.list[i].status != NULL;
         if (ctl_record_if_no_leader(&all.list[i])) {
-            fprintf(ctl->err, "%s: %s\n", all.list[i].endpoint,
+            ctl_say(ctl->err, "%s: %s", all.list[i].endpoint,
                     all.list[i].error);
         }
     }

@@ -93,26 +93,11 @@ void ctl_print_usage(FILE *out, const struct ctl_subcommand *sub)
 
 int ctl_error(const struct ctl *ctl, const char *format, ...)
 {
-    char *text = NULL;
     va_list ap;
-    int size;
 
     va_start(ap, format);
-    size = vasprintf(&text, format, ap);
+    ctl_vsay(ctl->err, "Error: ", format, ap);
     va_end(ap);
-    ASSERT(size >= 0);
-    /* The message may quote stored bytes, such as the reason for a break. */
-    if (!ctl_is_text(pawl_text(text))) {
-        char *raw = text;
-        size_t escaped_size;
-        FILE *out = ctl_memstream(&text, &escaped_size);
-
-        ctl_print_escaped(out, pawl_text(raw));
-        fclose(out);
-        free(raw);
-    }
-    fprintf(ctl->err, "Error: %s\n", text); /* Print the line in one write. */
-    free(text);
     return CTL_FAILED;
 }
 
@@ -127,14 +112,12 @@ int ctl_usage(struct ctl *ctl, const struct ctl_subcommand *sub,
         fprintf(ctl->err, "%s: ", ctl_subcommand_name(sub, name));
     }
     va_start(ap, format);
-    vfprintf(ctl->err, format, ap);
+    ctl_vsay(ctl->err, "", format, ap);
     va_end(ap);
-    fputc('\n', ctl->err);
     if (sub != NULL) {
         ctl_print_usage(ctl->err, sub);
     }
-    fprintf(ctl->err, "try 'pawlctl %s%s--help'\n", name,
-            sub != NULL ? " " : "");
+    ctl_say(ctl->err, "try 'pawlctl %s%s--help'", name, sub != NULL ? " " : "");
     return CTL_USAGE;
 }
 
@@ -149,7 +132,7 @@ int ctl_wrong_arguments(struct ctl *ctl)
 }
 
 /* An unknown flag is often a negative number, or a flag of the command that the
- * subcommand runs. Returns a line that explains this, or an empty string. */
+ * subcommand runs. Returns a clause that explains this, or an empty string. */
 static const char *hint_of(const struct ctl_subcommand *sub, const char *error)
 {
     if (sub == NULL || sub->max == 0 ||
@@ -157,12 +140,12 @@ static const char *hint_of(const struct ctl_subcommand *sub, const char *error)
         return "";
     }
     if (strstr(sub->arguments, "-- COMMAND") != NULL) {
-        return "\nif the flag belongs to COMMAND, put -- before COMMAND: ... "
+        return "; if the flag belongs to COMMAND, put -- before COMMAND: ... "
                "-- sh -c date";
     }
     return strstr(error, " --") != NULL
                ? ""
-               : "\nif it is an argument, put -- before it: ... -- -5";
+               : "; if it is an argument, put -- before it: ... -- -5";
 }
 
 int ctl_parse(struct ctl *ctl, bool is_global, int argc, char **argv)

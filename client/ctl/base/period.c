@@ -150,9 +150,9 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
                          text, key);
     }
     if (periods_ahead >= 0) {
-        fprintf(ctl->err,
+        ctl_say(ctl->err,
                 "Skipping the command: a run that started at %s already "
-                "succeeded; to run the command again, delete the key '%s'\n",
+                "succeeded; to run the command again, delete the key '%s'",
                 text, key);
         return CTL_OK;
     }

@@ -8,15 +8,16 @@
 #include <json-c/json.h>
 #include <libsmartcols/libsmartcols.h>
 #include <locale.h>
-#include <openssl/asn1.h>
-#include <openssl/evp.h>
 #include <protobuf-c/protobuf-c.h>
+#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "proto/base/text.h"
+#include "proto/h2/grpc.h"
 
 #define COLUMNS_MAX 16
 
@@ -26,20 +27,6 @@ FILE *ctl_memstream(char **text, size_t *size)
 
     ASSERT(f != NULL); /* fails only without memory */
     return f;
-}
-
-/* Returns the size in bytes of the character at data, or 0 if it is not
- * printable. */
-static size_t printable_size(const char *data, size_t size)
-{
-    /* Unlike mbrtowc(), this works on a system without locales. */
-    unsigned long c = 0;
-    int n = UTF8_getc((const unsigned char *)data, (int)MIN(size, 4), &c);
-    bool is_control =
-        c < 0x20 || (c >= 0x7f && c < 0xa0) || c == 0x2028 || c == 0x2029;
-    bool is_character = c < 0xd800 || (c > 0xdfff && c <= 0x10ffff);
-
-    return n > 0 && is_character && !is_control ? (size_t)n : 0;
 }
 
 /* Prints each byte as \xNN. */
@@ -78,7 +65,7 @@ static size_t run_size(const char *data, size_t size)
 {
     size_t n = plain_size(data, size);
 
-    return n > 0 ? n : printable_size(data, size);
+    return n > 0 ? n : text_printable_size(data, size);
 }
 
 void ctl_print_escaped(FILE *out, struct pawl_bytes b)
@@ -101,6 +88,27 @@ void ctl_print_escaped(FILE *out, struct pawl_bytes b)
             i += n;
         }
     }
+}
+
+void ctl_vsay(FILE *out, const char *prefix, const char *format, va_list ap)
+{
+    char *raw, *text;
+    int size = vasprintf(&raw, format, ap);
+
+    ASSERT(size >= 0);
+    text = text_escaped(raw);
+    fprintf(out, "%s%s\n", prefix, text); /* Print the line in one write. */
+    free(text);
+    free(raw);
+}
+
+void ctl_say(FILE *out, const char *format, ...)
+{
+    va_list ap;
+
+    va_start(ap, format);
+    ctl_vsay(out, "", format, ap);
+    va_end(ap);
 }
 
 bool ctl_is_text(struct pawl_bytes b)
@@ -323,11 +331,11 @@ void ctl_json_text(FILE *out, struct pawl_bytes b)
 
 void ctl_json_base64(FILE *out, struct pawl_bytes b)
 {
-    unsigned char *text = mem_alloc(b.size / 3 + 2, 4);
+    struct buffer text = {0};
 
-    EVP_EncodeBlock(text, b.data, (int)b.size);
-    fprintf(out, "\"%s\"", text);
-    free(text);
+    grpc_base64_append(&text, (struct slice){b.data, b.size});
+    fprintf(out, "\"%.*s\"", (int)text.size, (const char *)text.data);
+    buffer_release(&text);
 }
 
 static bool is_in_json(const struct ctl_field *f)

@@ -27,6 +27,7 @@
 #define PAWL_CTL_PRINT_H
 
 #include <locale.h>
+#include <stdarg.h>
 #include <stdio.h>
 
 #include "client/ctl/base/options.h"
@@ -141,6 +142,12 @@ ctl_describe ctl_list;
 /* Prints printable UTF-8 unchanged, and control characters and other bytes as
  * \x1f. */
 void ctl_print_escaped(FILE *out, struct pawl_bytes b);
+/* These two print a message as one line, with escapes for control characters,
+ * because it may quote arguments or stored bytes. */
+void ctl_say(FILE *out, const char *format, ...)
+    __attribute__((format(printf, 2, 3)));
+void ctl_vsay(FILE *out, const char *prefix, const char *format, va_list ap)
+    __attribute__((format(printf, 3, 0)));
 /* Prints b in double quotes, with the escapes of Go's %q, as etcdctl does. */
 void ctl_print_quoted(FILE *out, struct pawl_bytes b);
 /* Writes a time as in RFC 3339 to text, and returns text: in UTC, or in local

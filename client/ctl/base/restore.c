@@ -52,9 +52,9 @@ static bool is_trusted(const struct ctl *ctl, const char *path, uid_t owner)
         (stat("/proc/self/exe", &self) == 0 && owner == self.st_uid)) {
         return true;
     }
-    fprintf(ctl->err,
+    ctl_say(ctl->err,
             "Not running %s: it belongs to user %u, and not to root, to you "
-            "or to the owner of this program\n",
+            "or to the owner of this program",
             path, (unsigned)owner);
     return false;
 }

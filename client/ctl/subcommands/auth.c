@@ -428,7 +428,9 @@ static enum pawl_status revoke_others(struct ctl *ctl,
         }
         m.key = r->perm[i]->key;
         m.range_end = r->perm[i]->range_end;
-        fprintf(ctl->err, "Revoking from role %s the permission for ", user);
+        fputs("Revoking from role ", ctl->err);
+        ctl_print_escaped(ctl->err, pawl_text(user));
+        fputs(" the permission for ", ctl->err);
         ctl_print_quoted(ctl->err, ctl_bytes_of(m.key));
         fputs(", which is not listed.\n", ctl->err);
         st = ctl_call(ctl->pawl, "Auth/RoleRevokePermission", &m, NULL);

@@ -171,7 +171,7 @@ static bool is_free(struct ctl *ctl, const char *name)
 
     if (access(crt, F_OK) == 0) {
         ctl_error(ctl,
-                  "%s already exists\n"
+                  "%s already exists; "
                   "to extend its validity, run 'pawlctl cert renew %s'",
                   crt, crt);
         return false;

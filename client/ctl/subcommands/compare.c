@@ -105,7 +105,7 @@ static void show_progress(struct comparison *c, const char *noun, size_t done,
 {
     if (clock_ms() - c->progress_ms >= PROGRESS_MS) {
         c->progress_ms = clock_ms();
-        fprintf(c->ctl->err, "compared %zu of %zu %ss\n", done, all, noun);
+        ctl_say(c->ctl->err, "compared %zu of %zu %ss", done, all, noun);
     }
 }
 

@@ -67,13 +67,16 @@ static bool read_string(struct json_object *item, const char *name,
 }
 
 /* Reads a field of Consul or etcdctl, whose name does not say that it is in
- * base64. Both write padding, so a string without it was probably typed in. */
+ * base64. Both write padding and no line breaks, so any other string is
+ * probably text. */
 static bool read_padded(struct json_object *item, const char *name,
                         struct arena *arena, struct pawl_bytes *b)
 {
-    int size = json_object_get_string_len(json_object_object_get(item, name));
+    struct json_object *s = json_object_object_get(item, name);
 
-    return size % 4 == 0 && read_string(item, name, true, arena, b);
+    return json_object_get_string_len(s) % 4 == 0 &&
+           read_string(item, name, true, arena, b) &&
+           strpbrk(json_object_get_string(s), "\r\n") == NULL;
 }
 
 static bool has(struct json_object *object, const char *name)
@@ -250,9 +253,8 @@ static int decode_surrogates(struct ctl *ctl)
  * byte. */
 static int read_export(struct ctl *ctl)
 {
-    struct json_tokener *t;
     struct json_object *root;
-    enum json_tokener_error error;
+    struct json_failure failure;
     size_t line = 1;
     int code;
 
@@ -267,25 +269,21 @@ static int read_export(struct ctl *ctl)
     if (decode_surrogates(ctl) != CTL_OK) {
         return CTL_FAILED;
     }
-    t = json_tokener_new();
     root = json_parse_strictly(
-        t, (struct slice){(const uint8_t *)ctl->input, ctl->input_size},
-        JSON_TOKENER_VALIDATE_UTF8);
-    error = json_tokener_get_error(t);
-    for (size_t i = 0; i < json_tokener_get_parse_end(t); i++) {
+        (struct slice){(const uint8_t *)ctl->input, ctl->input_size},
+        JSON_TOKENER_DEFAULT_DEPTH, JSON_TOKENER_VALIDATE_UTF8, &failure);
+    for (size_t i = 0; failure.what != NULL && i < failure.at; i++) {
         line += ctl->input[i] == '\n';
     }
-    code = error == json_tokener_success
+    code = failure.what == NULL
                ? read_items(ctl, root)
                : ctl_error(ctl,
                            "nothing was changed: line %zu: %s; expected a JSON "
                            "export or a directory",
                            line,
-                           error == json_tokener_continue
-                               ? "the input is incomplete"
-                               : json_tokener_error_desc(error));
+                           failure.is_incomplete ? "the input is incomplete"
+                                                 : failure.what);
     json_object_put(root);
-    json_tokener_free(t);
     return code;
 }
 

@@ -136,8 +136,7 @@ static void print_change(void *context, bool is_registered)
     if (why[0] != '\0') {
         state = "permanently lost: ";
     }
-    fprintf(s->ctl->err, "Key '%s' is %s%s\n", s->ctl->arguments[0], state,
-            why);
+    ctl_say(s->ctl->err, "Key '%s' is %s%s", s->ctl->arguments[0], state, why);
     fflush(s->ctl->err);
 }
 
@@ -170,8 +169,8 @@ static int run_register(struct ctl *ctl)
     code = ctl_child_run(ctl, ctl->command, environ, -1, true);
     ctl->has_run_command = true;
     if (pawl_registration_close(ctl->pawl, s.registration) != PAWL_OK) {
-        fprintf(ctl->err,
-                "Warning: the key may remain until its lease expires: %s\n",
+        ctl_say(ctl->err,
+                "Warning: the key may remain until its lease expires: %s",
                 pawl_error(ctl->pawl));
     }
     ctl_child_unblock();

@@ -81,7 +81,9 @@ static void print_holder(const struct notice *n,
 {
     FILE *err = n->ctl->err;
 
-    fprintf(err, "Waiting for lock '%s': held by ", n->name);
+    fputs("Waiting for lock '", err);
+    ctl_print_escaped(err, pawl_text(n->name));
+    fputs("': held by ", err);
     ctl_print_escaped(err, r->holder);
     fprintf(err, " (token %" PRId64 "%s", r->holder_token,
             r->owner.size > 0 ? ", owner " : "");
@@ -97,7 +99,7 @@ static void print_state(const struct notice *n)
     struct pawl_queue_result *queue;
 
     if (pawl_lock_check(n->pawl, name, 0, &r) != PAWL_OK) {
-        fprintf(err, "Waiting for lock '%s': no server is available: %s\n",
+        ctl_say(err, "Waiting for lock '%s': no server is available: %s",
                 n->name, pawl_error(n->pawl));
         ctl_explain_failure(n->ctl, n->pawl);
     } else if (r->holder_token != 0) {
@@ -234,7 +236,7 @@ static enum pawl_status acquire(struct ctl *ctl, const char *name,
      * second call too. */
     is_rejected = st == PAWL_LIMIT_EXCEEDED || st == PAWL_REJECTED;
     if (is_rejected && waits && !o->quiet) {
-        fprintf(ctl->err, "Waiting for lock '%s': %s\n", name,
+        ctl_say(ctl->err, "Waiting for lock '%s': %s", name,
                 pawl_error(ctl->pawl));
         fflush(ctl->err);
     }
@@ -269,9 +271,9 @@ static void release_lock(struct ctl *ctl, struct pawl_hold *hold, bool lost)
     }
     st = pawl_hold_release(ctl->pawl, hold);
     if (st != PAWL_OK && st != PAWL_LOST) {
-        fprintf(ctl->err,
+        ctl_say(ctl->err,
                 "Warning: the lock or its lease may remain until the lease "
-                "expires: %s\n",
+                "expires: %s",
                 pawl_error(ctl->pawl));
     }
 }
@@ -551,7 +553,7 @@ static bool print_leader(void *context, const struct pawl_leader_result *leader)
     };
 
     if (!exists) {
-        fprintf(ctl->err, "Election '%s' has no leader\n", ctl->arguments[0]);
+        ctl_say(ctl->err, "Election '%s' has no leader", ctl->arguments[0]);
     }
     ctl_print(ctl->out, &ctl->options, ctl_get_result, &r);
     return fflush(ctl->out) == 0;

@@ -236,9 +236,9 @@ static void wait_for_endpoints(struct ctl *ctl)
 
     for (size_t i = 0; i < all.n; i++) {
         if (all.list[i].code != PAWL_OK) {
-            fprintf(ctl->err,
+            ctl_say(ctl->err,
                     "Warning: %s may be missing the latest writes, so do not "
-                    "save a snapshot from it: %s\n",
+                    "save a snapshot from it: %s",
                     all.list[i].endpoint, all.list[i].error);
         }
     }

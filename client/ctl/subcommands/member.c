@@ -5,6 +5,7 @@
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/base.h"
 #include "proto/base/net.h"
+#include "proto/base/text.h"
 #include "proto/base/url.h"
 #include <errno.h>
 #include <inttypes.h>
@@ -31,12 +32,24 @@ static int check_urls(struct ctl *ctl)
 
 /* ---- the flags for starting the new member ------------------------------- */
 
+/* Prints text so that a shell takes it literally within double quotes. */
+static void print_literal(FILE *out, const char *before, const char *text)
+{
+    char *escaped = text_escaped(text);
+
+    fputs(before, out);
+    for (const char *c = escaped; *c != '\0'; c++) {
+        fprintf(out, strchr("\"$\\`", *c) != NULL ? "\\%c" : "%c", *c);
+    }
+    free(escaped);
+}
+
 static void print_urls(FILE *out, const char *prefix, const char *variable,
                        const Etcdserverpb__Member *m)
 {
     fprintf(out, "%s_%s=\"", prefix, variable);
     for (size_t i = 0; i < m->n_peerurls; i++) {
-        fprintf(out, "%s%s", i > 0 ? "," : "", m->peerurls[i]);
+        print_literal(out, i > 0 ? "," : "", m->peerurls[i]);
     }
     fputs("\"\n", out);
 }
@@ -52,13 +65,14 @@ static void print_environment(const struct ctl *ctl, const char *name,
     const char *comma = "";
     FILE *out = ctl->out;
 
-    fprintf(out, "\n%s_NAME=\"%s\"\n", prefix, name);
-    fprintf(out, "%s_INITIAL_CLUSTER=\"", prefix);
+    fprintf(out, "\n%s_NAME=", prefix);
+    print_literal(out, "\"", name);
+    fprintf(out, "\"\n%s_INITIAL_CLUSTER=\"", prefix);
     for (size_t i = 0; i < members.n; i++) {
         for (size_t j = 0; j < all[i]->n_peerurls; j++, comma = ",") {
-            fprintf(out, "%s%s=%s", comma,
-                    all[i]->id == added->id ? name : all[i]->name,
-                    all[i]->peerurls[j]);
+            print_literal(out, comma,
+                          all[i]->id == added->id ? name : all[i]->name);
+            print_literal(out, "=", all[i]->peerurls[j]);
         }
     }
     fputs("\"\n", out);
@@ -106,14 +120,14 @@ static void warn_of_local_urls(const struct ctl *ctl,
 
     for (size_t i = 0; i < members.n; i++) {
         if (has_local_url(all[i], false) && !has_local_url(added, true)) {
-            fprintf(ctl->err,
+            ctl_say(ctl->err,
                     "Warning: other machines cannot reach member %" PRIx64
                     " at its peer URL %s, which is a loopback or wildcard "
                     "address. Run 'pawlctl member update %" PRIx64
                     " --peer-urls=URL' with a reachable URL, restart that "
                     "member with the URL in --listen-peer-urls and "
                     "--initial-advertise-peer-urls, and use it in the new "
-                    "member's --initial-cluster.\n",
+                    "member's --initial-cluster.",
                     all[i]->id, all[i]->peerurls[0], all[i]->id);
         }
     }
@@ -167,7 +181,7 @@ static int run_add(struct ctl *ctl)
                            ? "added as learner to"
                            : "added to";
 
-    m.peerurls = ctl_split(ctl, ctl->options.peer_urls, ",", &m.n_peerurls);
+    m.peerurls = ctl_split(ctl, ctl->options.peer_urls, ", ", &m.n_peerurls);
     own.peer_urls = m.peerurls;
     own.n_peer_urls = m.n_peerurls;
     m.islearner = own.is_learner = ctl->options.learner;
@@ -201,7 +215,7 @@ static int run_update(struct ctl *ctl)
         ETCDSERVERPB__MEMBER_UPDATE_REQUEST__INIT;
 
     m.id = (uint64_t)ctl->number;
-    m.peerurls = ctl_split(ctl, ctl->options.peer_urls, ",", &m.n_peerurls);
+    m.peerurls = ctl_split(ctl, ctl->options.peer_urls, ", ", &m.n_peerurls);
     return change(ctl, "Cluster/MemberUpdate", &m, "updated in", NULL);
 }
 
@@ -210,7 +224,7 @@ static int run_replace(struct ctl *ctl)
     Pawl__V1__ReplaceRequest m = PAWL__V1__REPLACE_REQUEST__INIT;
 
     m.id = (uint64_t)ctl->number;
-    m.peer_urls = ctl_split(ctl, ctl->options.peer_urls, ",", &m.n_peer_urls);
+    m.peer_urls = ctl_split(ctl, ctl->options.peer_urls, ", ", &m.n_peer_urls);
     return change(ctl, "Cluster/Replace", &m, "added to",
                   ctl->n > 1 ? ctl->arguments[1] : "new");
 }
@@ -309,7 +323,7 @@ static int read_deployed(struct ctl *ctl, int64_t *n)
 {
     const char *path = ctl->options.deployed;
     FILE *file = fopen(path, "r");
-    char text[32];
+    char text[32], more;
     bool is_number;
 
     if (file == NULL) {
@@ -317,11 +331,11 @@ static int read_deployed(struct ctl *ctl, int64_t *n)
                                : ctl_error(ctl, "cannot read %s: %s", path,
                                            strerror(errno));
     }
-    is_number =
-        fscanf(file, "%31s", text) == 1 && ctl_parse_int(text, 0, SCALE_MAX, n);
+    is_number = fscanf(file, "%31s %c", text, &more) == 1 &&
+                ctl_parse_int(text, 0, SCALE_MAX, n);
     (void)fclose(file); /* it was only read */
     return is_number ? CTL_OK
-                     : ctl_error(ctl, "%s does not contain a number", path);
+                     : ctl_error(ctl, "%s must contain only a number", path);
 }
 
 /*
@@ -409,7 +423,7 @@ static int run_list(struct ctl *ctl)
          i++) {
         if (ctl_call_endpoint(ctl->pawl, i, "Cluster/MemberList", NULL, &r) ==
             PAWL_OK) {
-            fprintf(ctl->err, "This member list from %s may be stale:\n",
+            ctl_say(ctl->err, "This member list from %s may be stale:",
                     pawl_endpoint(ctl->pawl, i));
         }
     }

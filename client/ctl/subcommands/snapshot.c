@@ -67,9 +67,9 @@ static int print_status(struct ctl *ctl, const char *path,
         code = ctl_error(ctl, "%s: %s", path, f.error);
     } else {
         if (f.hash.size == 0) {
-            fprintf(ctl->err,
+            ctl_say(ctl->err,
                     "Warning: %s has no SHA-256 checksum, so its values cannot "
-                    "be verified\n",
+                    "be verified",
                     path);
         }
         c.revision = f.revision;
@@ -173,7 +173,7 @@ static int save_to_directory(struct ctl *ctl, const char *directory)
         return code;
     }
     if (report_saved(ctl, path) != CTL_OK) {
-        fprintf(ctl->err, "Removed %s; older backups were kept\n", path);
+        ctl_say(ctl->err, "Removed %s; older backups were kept", path);
         /* Remove the file, or the next run would count it as a backup. */
         (void)unlink(path);
         return CTL_FAILED;

@@ -3,6 +3,7 @@
  * standard input, in etcdctl's syntax.
  */
 #include <ctype.h>
+#include <openssl/asn1.h>
 #include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
@@ -55,6 +56,20 @@ static char take_escaped(const char **at)
     return (char)(octal <= UINT8_MAX ? octal : 0);
 }
 
+/* Reads the rest of \uXXXX or \UXXXXXXXX, and writes the character to `to` in
+ * UTF-8. Returns its size, or 0 if it is not valid. */
+static int take_character(const char **at, char *to)
+{
+    const int n_digits = **at == 'u' ? 4 : 8;
+    const char *start = ++*at;
+    unsigned c = take_digits(at, n_digits, 16);
+
+    return *at - start == n_digits && c != 0 && c <= 0x10ffff &&
+                   (c < 0xd800 || c > 0xdfff)
+               ? UTF8_putc((unsigned char *)to, 4, c)
+               : 0;
+}
+
 /*
  * Unquotes the next word at *at in place, and returns it; returns NULL at the
  * end of the line. In double quotes a backslash works as in C, and in single
@@ -78,7 +93,15 @@ static char *take_word(char **at, bool *bad)
         return word;
     }
     for (from++; *from != quote; to++) {
-        if (*from == '\\' && quote == '"') {
+        if (*from == '\\' && quote == '"' &&
+            (from[1] == 'u' || from[1] == 'U')) {
+            int size;
+
+            from++;
+            size = take_character(&from, to);
+            *bad = *bad || size == 0;
+            to += MAX(size, 1) - 1;
+        } else if (*from == '\\' && quote == '"') {
             from++;
             *to = take_escaped(&from);
             *bad = *bad || *to == '\0';
@@ -185,9 +208,7 @@ reject(struct ctl *ctl, const char *format, ...)
     va_list ap;
 
     va_start(ap, format);
-    fputs("pawlctl: txn: ", ctl->err);
-    vfprintf(ctl->err, format, ap);
-    fputc('\n', ctl->err);
+    ctl_vsay(ctl->err, "pawlctl: txn: ", format, ap);
     va_end(ap);
     return false;
 }
@@ -341,8 +362,12 @@ static bool read_part(struct ctl *ctl, FILE *in, struct pawl_txn *t,
             break;
         }
         if (strlen(line) < (size_t)size) {
-            ok = reject(ctl, "the input contains a NUL byte");
+            ok = reject(ctl, "the input contains a NUL byte; if it is UTF-16, "
+                             "convert it to UTF-8");
             break;
+        }
+        if (part == COMPARISONS && strncmp(line, "\xef\xbb\xbf", 3) == 0) {
+            memset(line, ' ', 3); /* the byte order mark of UTF-8 */
         }
         while (size > 0 && strchr(" \t\r\n", line[size - 1]) != NULL) {
             line[--size] = '\0';

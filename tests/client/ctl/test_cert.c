@@ -132,7 +132,7 @@ TEST(existing_files_are_not_replaced)
     before = text_of("ca.key");
     ck_assert_int_eq(CERT(W("ca")), CTL_FAILED);
     ck_assert_str_eq(
-        err, "Error: ca.crt already exists\n"
+        err, "Error: ca.crt already exists; "
              "to extend its validity, run 'pawlctl cert renew ca.crt'\n");
     ck_assert_int_eq(CERT(W("all"), W("localhost")), CTL_OK); /* with this CA */
     ck_assert_int_eq(unlink("server.crt") + unlink("server.key"), 0);

@@ -199,6 +199,17 @@ static int run_txn(const char *input, char *flag)
     return code;
 }
 
+TEST(txn_may_have_a_byte_order_mark_and_unicode_escapes)
+{
+    ck_assert_int_eq(
+        run_txn(
+            "\xef\xbb\xbf\r\nput '\\u00e9' \"\\u00E9x\\U0001f600\"\r\n\r\n\r\n",
+            NULL),
+        CTL_OK);
+    ck_assert_ptr_nonnull(
+        strstr(fake.txn, "put \\u00e9 \xc3\xa9x\xf0\x9f\x98\x80"));
+}
+
 TEST(txn_reads_comparisons_and_two_lists_of_commands)
 {
     ck_assert_int_eq(RUN(W("put"), W("k"), W("v")), CTL_OK);
@@ -222,6 +233,11 @@ TEST(txn_reads_comparisons_and_two_lists_of_commands)
 static const struct {
     const char *input, *error;
 } bad_txns[] = {
+    {"\nput k \"\\u00e\"\n\n\n", "invalid escape"},
+    {"\nput k \"\\u0000\"\n\n\n", "invalid escape"},
+    {"\nput k \"\\ud800\"\n\n\n", "invalid escape"},
+    {"\nput k \"\\U00110000\"\n\n\n", "invalid escape"},
+    {"\n\x1b[2J k\n\n\n", "\\x1b[2J: expected get"},
     {"size(\"a\") = \"1\"\n\n\n\n", "only create, mod, ver, lease and value"},
     {"mod(a) = \"1\"\n\n\n\n", "the key must be in double quotes"},
     {"mod(\"a\") == \"1\"\n\n\n\n", "the operator must be"},

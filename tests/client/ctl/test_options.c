@@ -213,7 +213,7 @@ static const struct {
     {"pawlctl get --lim=5 k", "unknown flag --lim;"},
     {"pawlctl --write json get k", "unknown flag --write "},
     {"pawlctl get -x k", "unknown flag -x"},
-    {"pawlctl put temperature -15", "-1\nif it is an argument, put -- before"},
+    {"pawlctl put temperature -15", "-1; if it is an argument, put -- before"},
     {"pawlctl get --limit", "--limit requires a value"},
     {"pawlctl get -w", "-w requires a value"},
     {"pawlctl get -w xml k", "--write-out: 'xml' is not simple, json,"},

@@ -76,6 +76,17 @@ END
 for escaped in '\ud800' '\udc00\udc00' '\ud800\ud800' '\ud800x\udc00'; do
     check "$escaped is rejected" changes_nothing 1 'line 2*surrogate' import_value "$escaped"
 done
+check "a duplicate field is rejected" changes_nothing 1 'line 2*duplicate' import_value 'a", "key": "l'
+quietly ctl import - <<<'[{"key": "k", "value": "YWI\n"}]'
+check "text with a line break is not taken for base64" value_is k '\x59\x57\x49\x0a' --hex
+check "a usage error has no control character" exits_with 2 'x0d' ctl lease revoke $'1\r'
+check "endpoints need commas" exits_with 2 commas pawlctl --endpoints '127.0.0.1:1 127.0.0.1:2' get k
+# shellcheck disable=SC2016 # this must stay text
+name='a"$(echo b)`echo c`\d'
+ctl member add "$name" --learner --peer-urls 'http://127.0.0.1:1, http://127.0.0.1:2' | grep ^PAWL_ >variables
+# shellcheck disable=SC2016
+check "a shell reads the output of member add literally" prints_exactly "$name" \
+    bash -c '. ./variables && [[ $PAWL_INITIAL_CLUSTER == *"$PAWL_NAME=http"* ]] && echo "$PAWL_NAME"'
 
 # strace stops the import at its second file, while the volume is updated.
 mkdir -p volume/..{1,2}

@@ -191,12 +191,24 @@ TEST(base64_may_have_the_alphabet_of_urls)
     ck_assert(memcmp(raw, "\xfb\xff\xfe", 3) == 0);
 }
 
+TEST(line_breaks_in_base64_are_skipped, .runs = 4)
+{
+    static const char *const rows[] = {"Zm9vYg==\n", "Zm9v\r\nYg",
+                                       "\nZm\n9vYg\n==", "Zm9vYg=\n="};
+    uint8_t raw[16];
+    size_t n;
+
+    ck_assert(grpc_base64_decode(raw, &n, text_of(rows[_i])));
+    ck_assert_uint_eq(n, 4);
+    ck_assert_mem_eq(raw, "foob", 4);
+}
+
 TEST(malformed_base64_is_rejected, .runs = 15)
 {
     static const char *const rows[] = {
-        "A",   "AAAAA", "!AAA",   "AA A",   "=",
-        "==",  "A===",  "AA=A",   "AAA==",  "AAAA=",
-        "AA=", "-*-*",  "AAAA==", "AAAA\n", "\xff\xff\xff\xff"};
+        "A",   "AAAAA", "!AAA",   "AA A",  "=",
+        "==",  "A===",  "AA=A",   "AAA==", "AAAA=",
+        "AA=", "-*-*",  "AAAA==", "AA=\n", "\xff\xff\xff\xff"};
     uint8_t raw[16];
     size_t n;
 
