@@ -21,30 +21,48 @@ static const char *given(const char *value)
 /* The secret must be long and random, because anybody who can connect can try
  * to guess it. */
 #define SECRET_CHARACTERS_MIN 32
+#define SECRET_CHARACTERS_MAX 1023
 
 /*
- * Returns the first line of the file, which the caller frees, or NULL and an
+ * Returns the only line of the file, which the caller frees, or NULL and an
  * error.
  */
 static char *read_secret(const char *path, char **error)
 {
-    char text[1024], *secret = NULL;
-    size_t size = 0;
+    char text[16384], *secret = NULL;
+    size_t size = 0, end = 0;
     int failed = files_read(path, text, sizeof(text) - 1, &size);
+    bool has_more;
 
     text[size] = '\0';
-    text[strcspn(text, "\r\n")] = '\0';
+    while (end < size && text[end] != '\r' && text[end] != '\n') {
+        end++;
+    }
+    has_more = end + strspn(text + end, " \t\r\n") < size;
+    text[MIN(end, SECRET_CHARACTERS_MAX)] = '\0';
     if (failed != 0) {
         *error = mem_printf("cannot read --cluster-secret-file %s: %s", path,
                             strerror(failed));
-    } else if (strlen(text) < SECRET_CHARACTERS_MIN) {
+    } else if (has_more) {
         *error =
-            mem_printf("--cluster-secret-file %s: the first line must have "
-                       "at least %d characters; create it with 'openssl "
-                       "rand -hex 32'",
-                       path, SECRET_CHARACTERS_MIN);
+            mem_printf("--cluster-secret-file %s has more than one line. A "
+                       "running cluster keeps its secret if you delete all "
+                       "lines but the first; if that line is a comment or a "
+                       "header, change the secret as in docs/tls.md",
+                       path);
+    } else if (strlen(text) < SECRET_CHARACTERS_MIN) {
+        *error = mem_printf("--cluster-secret-file %s: the secret must have "
+                            "at least %d characters; create it with 'openssl "
+                            "rand -hex 32'",
+                            path, SECRET_CHARACTERS_MIN);
     } else {
         secret = mem_strdup(text);
+        if (strlen(secret) < end) {
+            log_line(
+                LOG_WARN,
+                "--cluster-secret-file %s: only the first %zu bytes are used",
+                path, strlen(secret));
+        }
     }
     explicit_bzero(text, sizeof(text));
     return secret;

@@ -176,7 +176,7 @@ static void check_members(struct health_check *c)
                 TEXT("%s cannot connect to %s: %s",
                      c->service->config.self->name, name,
                      c->reports[i]->failure),
-                "Use the same secret (the first line of --cluster-secret-file) "
+                "Use the same secret (the content of --cluster-secret-file) "
                 "on all members, and restart each member whose file or flag "
                 "you change.");
         } else if (m->n_client_urls == 0) {

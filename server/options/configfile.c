@@ -12,7 +12,9 @@
 #include <yaml.h>
 
 #include "proto/base/base.h"
+#include "proto/base/text.h"
 #include "server/options/report.h"
+#include "server/options/unknown.h"
 
 /* Sections, and the prefix of the flags in them. */
 static const char *const sections[][2] = {
@@ -27,6 +29,7 @@ struct reader {
     yaml_document_t document;
     configfile_set set;
     void *context;
+    bool has_content; /* an earlier document was not empty */
 };
 
 static bool bad(const struct reader *r, const yaml_node_t *node,
@@ -95,7 +98,12 @@ static char *name_of(const char *prefix, const char *key)
     bool allowed = strncasecmp(key, "allowed-", 8) == 0;
     bool of_client =
         prefix[0] == '\0' && (allowed || strcasecmp(key, "crl-file") == 0);
-    char *name = mem_printf("%s%s%s", of_client ? "client-" : prefix,
+    /* etcd 3.3's sample has peer-client-cert-auth in the peer section. */
+    bool has_prefix = text_begins_with(key, prefix);
+    char *name = mem_printf("%s%s%s",
+                            of_client    ? "client-"
+                            : has_prefix ? ""
+                                         : prefix,
                             allowed ? "cert-" : "", key);
 
     for (char *c = name; *c != '\0'; c++) {
@@ -114,6 +122,32 @@ static const char *prefix_of(const char *key)
     return NULL;
 }
 
+/*
+ * Reject a security setting anywhere within parent, whose content is not read.
+ * Positions find the nested mappings, because aliases can form a cycle.
+ */
+static bool check_unread(struct reader *r, const yaml_node_t *parent)
+{
+    for (const yaml_node_t *m = parent;
+         m < r->document.nodes.top &&
+         m->start_mark.index < parent->end_mark.index;
+         m++) {
+        for (const yaml_node_pair_t *pair = m->data.mapping.pairs.start;
+             m->type == YAML_MAPPING_NODE && pair < m->data.mapping.pairs.top;
+             pair++) {
+            yaml_node_t *key = yaml_document_get_node(&r->document, pair->key);
+
+            if (key->type == YAML_SCALAR_NODE &&
+                unknown_is_about_security(text_of(key))) {
+                return bad(r, key,
+                           "a security setting below an unknown key has no "
+                           "effect: move or remove it");
+            }
+        }
+    }
+    return true;
+}
+
 static bool read_value(struct reader *r, const char *section, const char *key,
                        const yaml_node_t *node)
 {
@@ -121,8 +155,9 @@ static bool read_value(struct reader *r, const char *section, const char *key,
     char *value = node->type == YAML_SCALAR_NODE     ? value_of(node)
                   : node->type == YAML_SEQUENCE_NODE ? join(r, node)
                                                      : NULL;
-    bool ok = (value != NULL && value[0] == '\0') ||
-              r->set(r->context, section, name, value);
+    bool ok =
+        (value != NULL && value[0] == '\0') ||
+        (r->set(r->context, section, name, value) && check_unread(r, node));
 
     free(name);
     free(value);
@@ -148,6 +183,17 @@ static bool read_mapping(struct reader *r, const char *section,
         if (strcmp(text_of(key), "<<") == 0) {
             return bad(r, key, "merge keys are not supported");
         }
+        for (const yaml_node_pair_t *p = mapping->data.mapping.pairs.start;
+             p < pair; p++) {
+            if (strcasecmp(
+                    text_of(yaml_document_get_node(&r->document, p->key)),
+                    text_of(key)) == 0) {
+                report_line(LOG_WARN,
+                            "--config-file '%s': line %zu: %s is repeated; "
+                            "later values override earlier ones",
+                            r->path, key->start_mark.line + 1, text_of(key));
+            }
+        }
         if (section == NULL && prefix_of(text_of(key)) != NULL &&
             node->type == YAML_MAPPING_NODE) {
             ok = read_mapping(r, text_of(key), node) && ok;
@@ -158,16 +204,41 @@ static bool read_mapping(struct reader *r, const char *section,
     return ok;
 }
 
-static bool read_document(struct reader *r)
+/* Only one of the documents in a file may have content. */
+static bool read_document(struct reader *r, const yaml_node_t *root)
 {
-    yaml_node_t *root = yaml_document_get_root_node(&r->document);
-
-    if (root == NULL) {
-        return true; /* an empty file */
+    if (root->type == YAML_SCALAR_NODE && root->data.scalar.length == 0) {
+        return true;
     }
+    if (r->has_content) {
+        return bad(r, root, "a second YAML document begins; remove the '---'");
+    }
+    r->has_content = true;
     return root->type == YAML_MAPPING_NODE
                ? read_mapping(r, NULL, root)
                : bad(r, root, "expected lines of the form 'FLAG: VALUE'");
+}
+
+static bool read_documents(struct reader *r, yaml_parser_t *parser)
+{
+    bool has_line; /* an error in the encoding has only an offset */
+
+    while (yaml_parser_load(parser, &r->document)) {
+        const yaml_node_t *root = yaml_document_get_root_node(&r->document);
+        bool is_end = root == NULL, ok = is_end || read_document(r, root);
+
+        yaml_document_delete(&r->document);
+        if (is_end || !ok) {
+            return ok;
+        }
+    }
+    has_line = parser->error != YAML_READER_ERROR;
+    report_line(LOG_ERROR, "--config-file '%s': %s %zu: %s", r->path,
+                has_line ? "line" : "byte",
+                has_line ? parser->problem_mark.line + 1
+                         : parser->problem_offset,
+                parser->problem != NULL ? parser->problem : "invalid YAML");
+    return false;
 }
 
 bool configfile_read(const char *path, configfile_set set, void *context)
@@ -185,15 +256,7 @@ bool configfile_read(const char *path, configfile_set set, void *context)
         abort(); /* no memory */
     }
     yaml_parser_set_input_file(&parser, file);
-    ok = yaml_parser_load(&parser, &r.document);
-    if (!ok) {
-        report_line(LOG_ERROR, "--config-file '%s': line %zu: %s", path,
-                    parser.problem_mark.line + 1,
-                    parser.problem != NULL ? parser.problem : "invalid YAML");
-    } else {
-        ok = read_document(&r);
-        yaml_document_delete(&r.document);
-    }
+    ok = read_documents(&r, &parser);
     yaml_parser_delete(&parser);
     (void)fclose(file); /* ignore errors: the file was only read */
     return ok;

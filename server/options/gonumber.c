@@ -17,7 +17,14 @@ bool gonumber_parse(const char *text, unsigned long *out)
     size_t n = 0;
     char *end;
     int base = 0;
+    double number = strtod(text, &end);
 
+    /* YAML has numbers such as 8e9. A double is exact below 2^53. */
+    if (isdigit((unsigned char)text[0]) && *end == '\0' &&
+        tolower(text[strspn(text, "0123456789.")]) == 'e') {
+        *out = number < 0x1p53 ? (unsigned long)number : 0;
+        return (double)*out == number;
+    }
     for (; *text != '\0'; text++) {
         if (n == sizeof(digits) - 1 || !isalnum((unsigned char)*text)) {
             if (*text != '_' || n == 0) {

@@ -22,7 +22,7 @@ bool unknown_is_about_security(const char *name)
         "ssl",   "transport-", "tls",      "whitelist"};
 
     for (size_t i = 0; i < ARRAY_LENGTH(words); i++) {
-        if (strstr(name, words[i]) != NULL) {
+        if (strcasestr(name, words[i]) != NULL) {
             return true;
         }
     }

@@ -5,10 +5,13 @@
 
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "proto/base/array.h"
 #include "proto/base/duration.h"
+#include "proto/base/text.h"
 #include "proto/base/url.h"
+#include "server/base/files.h"
 #include "server/base/utf8.h"
 #include "server/login/passwords.h"
 #include "server/login/tokens.h"
@@ -439,6 +442,36 @@ static bool check_name(const char *name)
                "expected a UTF-8 name without ',', '=' or control characters");
 }
 
+/* SQLite's limit for a path is 512 bytes, including the names of our files. */
+#define DATA_DIR_BYTES_MAX 400
+
+/*
+ * Environment files and YAML keep what a shell would remove or expand. Such a
+ * path would start an empty store next to the real one.
+ */
+static bool check_data_dir(const struct options *o)
+{
+    const char *path = o->data_dir;
+    char cwd[DATA_DIR_BYTES_MAX] = "";
+
+    if (files_exist(o->member_dir)) {
+        return true;
+    }
+    if (strchr("\"'~$ ", path[0]) != NULL || text_begins_with(path, "file:") ||
+        strchr(" \t\r\n", path[strlen(path) - 1]) != NULL) {
+        return report_bad(
+            "data-dir", path,
+            "expected a plain path, without quotes or white space around it, "
+            "and without a leading ~, $ or file:");
+    }
+    if ((path[0] != '/' && getcwd(cwd, sizeof(cwd)) == NULL) ||
+        strlen(cwd) + strlen(path) > DATA_DIR_BYTES_MAX) {
+        return report_bad("data-dir", path,
+                          "the absolute path must have at most 400 bytes");
+    }
+    return true;
+}
+
 /*
  * A restore creates a new cluster. Flags that ask for something else must not
  * be ignored.
@@ -533,7 +566,7 @@ bool values_parse(struct options *o)
         return false;
     }
     initialcluster_replace_peer_sockets(o);
-    return check_name(o->name) &&
+    return check_name(o->name) && check_data_dir(o) &&
            check_urls("listen-client-urls", &o->listen_client_urls,
                       FOR_CLIENTS) &&
            check_urls("advertise-client-urls", &o->advertise_client_urls,

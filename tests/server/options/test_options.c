@@ -708,7 +708,84 @@ static const char *const bad_files[] = {
     "name: {a: b}\n",
     "name: 'a\n",
     "- name\n",
+    "---\nname: a\n---\nheartbeat-interval: 20\n",
+    "name: a\n---\n---\n'",
+    "server:\n  Trusted-CA-File: a\n",
+    "server: [{a: {b: c, client-cert-auth: true}}]\n",
+    "quota-backend-bytes: 15e-1\n",
+    "quota-backend-bytes: 1e99\n",
 };
+
+static const struct {
+    const char *text, *printed;
+    enum options_result result;
+} files[] = {
+    {"---\n# empty\n---\nname: a\n---\n", "", OPTIONS_RUN},
+    {"a: &a {b: *a}\nsocket-options: {}\nclient-transport-security: {auto-tls: "
+     "false}\n",
+     "key a", OPTIONS_RUN},
+    {"peer-transport-security: {peer-client-cert-auth: false}\n", "",
+     OPTIONS_RUN},
+    {"name: a\nName: b\n", "line 2: Name is repeated", OPTIONS_RUN},
+    {"name: a\n# caf\xe9 au lait\n", "byte 14", OPTIONS_BAD},
+    {"log-level: \"info\\r\"\n", "'info\\x0d'", OPTIONS_BAD},
+};
+
+TEST(a_configuration_file_works_or_the_message_names_the_cause,
+     .runs = ARRAY_LENGTH(files))
+{
+    struct options o;
+
+    ck_assert_int_eq(parse_file(&o, files[_i].text), files[_i].result);
+    ck_assert_msg(strstr(printed, files[_i].printed) != NULL, "%s", printed);
+    options_release(&o);
+}
+
+TEST(an_exponent_is_expanded_in_a_number_but_not_in_a_name)
+{
+    struct options o;
+
+    ck_assert_int_eq(parse_file(&o, "name: 1e3\nquota-backend-bytes: "
+                                    "8.5e9\nheartbeat-interval: 0x1e\n"),
+                     OPTIONS_RUN);
+    ck_assert_str_eq(o.name, "1e3");
+    ck_assert_uint_eq(o.quota_bytes, 8500000000);
+    ck_assert_uint_eq(o.heartbeat_ms, 30);
+    options_release(&o);
+}
+
+static const char *const odd_directories[] = {"\"a\"", "'a'", "~",   "$HOME",
+                                              " a",    "a ",  "a\r", "file:a"};
+
+TEST(an_odd_data_directory_is_opened_but_not_created,
+     .runs = ARRAY_LENGTH(odd_directories))
+{
+    const char *path = odd_directories[_i];
+    char *member = options_member_dir(path);
+    struct options o;
+
+    ck_assert_int_eq(chdir(suite_directory()), 0);
+    ck_assert_int_eq(PARSE(&o, "--data-dir", path, ), OPTIONS_BAD);
+    ck_assert_ptr_nonnull(strstr(printed, "expected a plain path"));
+    options_release(&o);
+    ck_assert(mkdir(path, 0700) == 0 && mkdir(member, 0700) == 0);
+    ck_assert_int_eq(PARSE(&o, "--data-dir", path, ), OPTIONS_RUN);
+    options_release(&o);
+    free(member);
+    suite_cleanup();
+}
+
+TEST(a_data_directory_has_at_most_400_bytes, .runs = 3)
+{
+    char path[402] = "";
+    struct options o;
+
+    memset(path, 'a', _i == 1 ? 401 : 400);
+    path[0] = _i == 2 ? 'a' : '/'; /* the working directory counts too */
+    ck_assert_int_eq(PARSE(&o, "--data-dir", path, ),
+                     _i == 0 ? OPTIONS_RUN : OPTIONS_BAD);
+    options_release(&o);
+}
 
 TEST(a_bad_configuration_file_is_rejected, .runs = ARRAY_LENGTH(bad_files))
 {
