@@ -235,22 +235,24 @@ static const char *use_all(SSL_CTX *ctx, struct slice text, use_blocks *use,
                            "malformed, or is a second private key";
 }
 
-/* Append a file to b. Returns NULL, or the cause of a failure. */
-static const char *read_file(const char *file, struct buffer *b)
+/* Append a file to b. Returns false and sets errno on failure. */
+static bool read_file(const char *file, struct buffer *b)
 {
     const size_t step = 1 << 16, bytes_max = 1 << 28;
     FILE *in = fopen(file, "re");
-    int error = in == NULL ? errno : 0;
+    int error;
 
-    while (error == 0 && !feof(in)) {
+    if (in == NULL) {
+        return false;
+    }
+    do {
         buffer_reserve(b, step);
         b->size += fread(b->data + b->size, 1, step, in);
         error = ferror(in) ? errno : b->size > bytes_max ? EFBIG : 0;
-    }
-    if (in != NULL) {
-        (void)fclose(in); /* it was only read */
-    }
-    return error != 0 ? strerror(error) : NULL;
+    } while (error == 0 && !feof(in));
+    (void)fclose(in); /* it was only read */
+    errno = error;
+    return error == 0;
 }
 
 /* Load text, or the file if text is NULL. Returns false with *error set. */
@@ -263,7 +265,9 @@ static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
 
     if (text != NULL) {
         why = use_all(ctx, slice_of_text(text), use, found);
-    } else if (file != NULL && (why = read_file(file, &b)) == NULL) {
+    } else if (file != NULL && !read_file(file, &b)) {
+        why = strerror(errno);
+    } else if (file != NULL) {
         why = use_all(ctx, slice_of_buffer(&b), use, found);
         explicit_bzero(b.data, b.size);
     }
