@@ -200,7 +200,7 @@ static struct ctl_field item_of(const struct ctl_field *list, size_t i)
 const char *ctl_time_text(char text[CTL_TIME_BYTES], int64_t time_s,
                           bool is_local)
 {
-    struct tm tm;
+    struct tm tm = {0};
     size_t n;
     long minutes;
 
