@@ -194,7 +194,7 @@ typedef size_t use_blocks(SSL_CTX *ctx, BIO *pem,
                           struct tls_certificates *found);
 
 /* Returns NULL if use() has loaded all blocks of its kind, or else the cause.
- */
+ * A file of CAs may also have their revocation lists. */
 static const char *use_all(SSL_CTX *ctx, struct slice text, use_blocks *use,
                            struct tls_certificates *found)
 {
@@ -229,6 +229,10 @@ static const char *use_all(SSL_CTX *ctx, struct slice text, use_blocks *use,
     }
     if (n == 0 && !is_at_end()) {
         return tls_last_error();
+    }
+    if (n >= expected && use == use_authorities &&
+        pem_count(text, PEM_CRL) > 0) {
+        return use_all(ctx, text, use_revocations, found);
     }
     return n >= expected ? NULL
                          : "a PEM block would be ignored: it is indented or "

@@ -294,6 +294,30 @@ static char *try_client(struct tls *server, const struct cert *client)
         free(error_);                                                          \
     } while (0)
 
+TEST(list_in_the_file_of_the_cas_takes_effect)
+{
+    struct cert ca = new_ca();
+    struct cert a = new_client(&ca, "a", "a"), b = new_client(&ca, "b", "b");
+    char *file = write_file("");
+    FILE *out;
+    struct tls *s;
+
+    replace_list(file, &ca, a.certificate, false);
+    out = fopen(file, "a");
+    ck_assert(fputs(ca.certificate, out) >= 0 && fclose(out) == 0);
+    s = new_tls(&(struct tls_config){.check = TLS_CHECK_CA,
+                                     .cert = b.certificate,
+                                     .key = b.key,
+                                     .ca_file = file});
+    REJECTED(s, &a, "has been revoked");
+    ACCEPTED(s, &b);
+    tls_context_free(s);
+    remove_file(file);
+    cert_release(&a);
+    cert_release(&b);
+    cert_release(&ca);
+}
+
 /* _i: the broken file is the key, or the CAs. */
 TEST(new_list_takes_effect_although_another_file_is_broken, .runs = 2)
 {
