@@ -44,12 +44,12 @@ static char *read_secret(const char *path, char **error)
         *error = mem_printf("cannot read --cluster-secret-file %s: %s", path,
                             strerror(failed));
     } else if (has_more) {
-        *error =
-            mem_printf("--cluster-secret-file %s has more than one line. A "
-                       "running cluster keeps its secret if you delete all "
-                       "lines but the first; if that line is a comment or a "
-                       "header, change the secret as in docs/tls.md",
-                       path);
+        *error = mem_printf(
+            "--cluster-secret-file %s has more than one line. A "
+            "running cluster keeps its secret if you delete all "
+            "lines but the first; if that line is a comment or a "
+            "header, change the secret as in docs/operate/certificates.md",
+            path);
     } else if (strlen(text) < SECRET_CHARACTERS_MIN) {
         *error = mem_printf("--cluster-secret-file %s: the secret must have "
                             "at least %d characters; create it with 'openssl "
