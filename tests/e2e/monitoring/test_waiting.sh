@@ -25,7 +25,8 @@ writes_succeed() {
 # ---- it waits for the other initial members ---------------------------------
 
 cluster_use_tls "$dir"
-member_flags+=(--snapshot-catchup-entries 15 --snapshot-bytes-per-second 1024)
+openssl rand -hex 32 >"$dir/secret" # for the rejoin
+member_flags+=(--cluster-secret-file "$dir/secret" --snapshot-catchup-entries 15 --snapshot-bytes-per-second 1024)
 cluster_start "$dir" true n1 n2 n3 # only writes the flags
 sed -i "1c $build/pawld" "$dir"/n?.command
 IFS=, read -r n1 n2 n3 <"$dir/endpoints"
