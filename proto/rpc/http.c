@@ -169,7 +169,7 @@ size_t rpc_http_message_bytes_max(const struct rpc_call *c)
     return c->message_bytes_max;
 }
 
-const char *rpc_http_detail(const struct rpc_call *c)
+const char *rpc_http_detail(const struct rpc_call *c, enum grpc_code code)
 {
-    return c->detail;
+    return server_call_detail(c, code);
 }

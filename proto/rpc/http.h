@@ -110,8 +110,8 @@ void rpc_http_half_close(struct rpc_call *c);
  */
 void rpc_http_set_unparsed_bytes(struct rpc_call *c, size_t size);
 size_t rpc_http_message_bytes_max(const struct rpc_call *c);
-/* For on_finish: the text of rpc_call_set_detail(); NULL: there is none. */
-const char *rpc_http_detail(const struct rpc_call *c);
+/* For on_finish: what gRPC sends as pawl-detail; NULL: there is none. */
+const char *rpc_http_detail(const struct rpc_call *c, enum grpc_code code);
 
 /*
  * For translate(): the next message of the response. Its first fields are in

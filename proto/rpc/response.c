@@ -41,6 +41,15 @@ static size_t add_text(struct rpc_call *c, struct h2_header *trailer,
     return 1;
 }
 
+const char *server_call_detail(const struct rpc_call *c, enum grpc_code code)
+{
+    const struct rpc_server *s = c->connection->server;
+
+    return c->detail == NULL && code == GRPC_UNAVAILABLE && s->detail != NULL
+               ? s->detail(s->detail_context)
+               : c->detail;
+}
+
 /*
  * Fill in grpc-status and, if they are not empty, grpc-message, pawl-error,
  * pawl-retry, pawl-outcome and pawl-detail. Returns their number.
@@ -50,7 +59,6 @@ static size_t make_trailers(struct rpc_call *c, struct h2_header *trailers,
 {
     const struct rpc_server *s = c->connection->server;
     size_t n = 1;
-    const char *detail = c->detail;
 
     if (code == GRPC_UNAVAILABLE && s->unavailable_text != NULL) {
         text = s->unavailable_text(c, c->status, c->outcome, text);
@@ -68,10 +76,8 @@ static size_t make_trailers(struct rpc_call *c, struct h2_header *trailers,
         n += add_text(c, trailers + n, SLICE_LITERAL("pawl-outcome"),
                       call_outcome_text(c->outcome));
     }
-    if (detail == NULL && code == GRPC_UNAVAILABLE && s->detail != NULL) {
-        detail = s->detail(s->detail_context);
-    }
-    n += add_text(c, trailers + n, SLICE_LITERAL("pawl-detail"), detail);
+    n += add_text(c, trailers + n, SLICE_LITERAL("pawl-detail"),
+                  server_call_detail(c, code));
     return n;
 }
 

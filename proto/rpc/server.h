@@ -196,6 +196,9 @@ enum call_ending {
  */
 void server_call_end(struct rpc_call *c, enum call_ending ending,
                      enum grpc_code code, const char *text);
+/* Returns the detail of a call that ends with this code, or NULL. It is valid
+ * until another call ends. */
+const char *server_call_detail(const struct rpc_call *c, enum grpc_code code);
 /* See struct call_side. */
 void server_call_abort(struct rpc_call *c, enum grpc_code code,
                        const char *text);

@@ -223,7 +223,7 @@ static void append_stream_error(struct buffer *b, enum status st,
 static void respond_with_error(struct http_request *r, int status,
                                enum grpc_code code, const char *text)
 {
-    const char *detail = rpc_http_detail(r->call);
+    const char *detail = rpc_http_detail(r->call, code);
     struct buffer body = {0};
 
     text_add(&body, "{\"error\":");
