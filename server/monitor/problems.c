@@ -114,6 +114,10 @@ static const char *missing_quorum(const struct health_check *c)
     return q != NULL ? quorum_problem(q) : NULL;
 }
 
+/*
+ * A member without a quorum cannot tell whether the others are down, or are
+ * working without it. In the second case, disaster recovery splits the cluster.
+ */
 static void check_quorum(struct health_check *c)
 {
     const char *problem = missing_quorum(c);
@@ -128,10 +132,12 @@ static void check_quorum(struct health_check *c)
         add(c, SEVERITY(ERROR), "quorum", 0,
             TEXT("%s has %.*s", c->service->config.self->name,
                  (int)strcspn(problem, ";"), problem),
-            "Reads and writes fail until a majority of the voting members are "
-            "running and can reach each other. Restart the members that are "
-            "down, with their existing data. If they are permanently lost, see "
-            "docs/recover/recovery.md.");
+            "This member cannot serve reads or writes, but the others may "
+            "still have a quorum. Before you change anything, run 'pawlctl "
+            "doctor' with the endpoints of all members. Restart those that are "
+            "down, with their existing data. Follow docs/recover/recovery.md only if a "
+            "majority is permanently lost, because it would split a cluster "
+            "that is still working.");
     } else if (n_up < n_voters && n_up <= quorum) {
         add(c, SEVERITY(ERROR), "redundancy", 0,
             "The cluster cannot tolerate another failure",
@@ -159,10 +165,6 @@ static void check_state(struct health_check *c)
 
 static void check_members(struct health_check *c)
 {
-    const char *if_lost = missing_quorum(c) != NULL
-                              ? "docs/recover/recovery.md"
-                              : "'pawlctl member replace --help'";
-
     for (size_t i = 0; i < c->n; i++) {
         const struct member *m = &c->members[i];
         const char *name = name_of(c, m->id);
@@ -184,13 +186,20 @@ static void check_members(struct health_check *c)
                 TEXT("Member %s at %s has not started yet", name, url),
                 TEXT("Start it, or remove it with 'pawlctl member remove %s'.",
                      name));
+        } else if (missing_quorum(c) != NULL) {
+            add(c, SEVERITY(WARNING), "member", m->id,
+                TEXT("%s is not responding to %s: %s", name,
+                     c->service->config.self->name, c->reports[i]->failure),
+                TEXT("Start the member if it is down. If it is running, check "
+                     "the network path from %s to %s.",
+                     c->service->config.self->name, url));
         } else {
             add(c, SEVERITY(WARNING), "member", m->id,
                 TEXT("%s is not responding: %s", name, c->reports[i]->failure),
                 TEXT("Start the member if it is down. If it is running, read "
                      "its log, and check the network path to %s. If it is "
-                     "permanently lost, see %s.",
-                     url, if_lost));
+                     "permanently lost, see 'pawlctl member replace --help'.",
+                     url));
         }
     }
 }

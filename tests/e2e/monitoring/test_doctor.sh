@@ -259,6 +259,8 @@ cluster_kill "$dir" n2
 cluster_kill "$dir" n3
 finds_only 9 'quorum member member backup'
 check "no advice needs a quorum then" reports 9 'all(.problems[]; .advice | test("replace") | not)'
+check "only advice that warns of a working quorum mentions recovery" \
+    reports 9 'all(.problems[].advice; test("recovery") == test("may still have a quorum"))'
 check "the text fits 80 columns" test "$(pawlctl doctor | wc -L)" -le 80
 unset ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY
 cluster_stop "$dir"
