@@ -22,8 +22,9 @@
 /* The files NAME.js of the web UI. */
 /* clang-format off */
 #define SCRIPTS(X) \
-    X(main) X(api) X(text) X(dom) X(table) X(cluster) X(health) X(links) \
-    X(keys) X(history) X(diff) X(edit) X(locks) X(access)
+    X(main) X(transport) X(failover) X(login) X(api) X(poll) X(text) X(dom) \
+    X(table) X(cluster) X(health) X(links) X(keys) X(history) X(compare) \
+    X(diff) X(edit) X(locks) X(access)
 /* clang-format on */
 #define EMBED_SCRIPT(name) EMBED(ui_##name, #name ".js");
 #define SCRIPT_ROW(name)                                                       \
@@ -62,11 +63,15 @@ static bool is_source(const char *url)
                            "ABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-.:/")] == '\0';
 }
 
-/* Appends the client URLs of all members, separated by spaces. If the policy
- * cannot list them, it allows all addresses. */
-static void append_addresses(const struct members *ms, struct buffer *out)
+/*
+ * Appends each client URL of the members, between the texts before and after.
+ * Returns false, and appends nothing, if the policy cannot list them.
+ */
+static bool append_addresses(const struct http_request *r, struct buffer *out,
+                             const char *before, const char *after)
 {
-    size_t begin = out->size;
+    const struct members *ms = applier_member_set(r->service->applier);
+    size_t begin = out->size, address_bytes = 0;
 
     for (size_t i = 0; i < ms->n; i++) {
         for (size_t j = 0; j < ms->list[i].n_client_urls; j++) {
@@ -78,15 +83,15 @@ static void append_addresses(const struct members *ms, struct buffer *out)
                  */
                 continue;
             }
-            if (!is_source(url) ||
-                out->size - begin + strlen(url) > ADDRESS_BYTES_MAX) {
+            address_bytes += strlen(url) + 1;
+            if (!is_source(url) || address_bytes > ADDRESS_BYTES_MAX) {
                 out->size = begin;
-                text_add(out, " http: https:");
-                return;
+                return false;
             }
-            text_printf(out, " %s", url);
+            text_printf(out, "%s%s%s", before, url, after);
         }
     }
+    return true;
 }
 
 /*
@@ -103,7 +108,9 @@ static const char *make_policy(const struct http_request *r)
     const char *copy;
 
     text_add(&value, policy);
-    append_addresses(applier_member_set(r->service->applier), &value);
+    if (!append_addresses(r, &value, " ", "")) {
+        text_add(&value, " http: https:");
+    }
     copy = arena_printf(rpc_call_arena(r->call), "%.*s", (int)value.size,
                         (char *)value.data);
     buffer_release(&value);
@@ -153,6 +160,8 @@ static const char *certificate_user(const struct http_request *r)
                : "";
 }
 
+/* ui/flags.d.ts declares the exports. They need no login, so clientUrls has
+ * only the addresses that the policy shows too. */
 static void respond_with_flags(struct http_request *r)
 {
     const char *user = certificate_user(r);
@@ -162,7 +171,9 @@ static void respond_with_flags(struct http_request *r)
                 "export const mayWrite = %s;\nexport const certificateUser = ",
                 r->config->ui_can_write ? "true" : "false");
     json_write_string(&b, user, strlen(user));
-    text_add(&b, ";\n");
+    text_add(&b, ";\nexport const clientUrls = [");
+    (void)append_addresses(r, &b, "\"", "\","); /* the list may stay empty */
+    text_add(&b, "];\n");
     respond(r, &(struct file){r->path, JAVASCRIPT, (const char *)b.data,
                               (const char *)b.data + b.size});
     buffer_release(&b);

@@ -1,7 +1,8 @@
 // access.js - who may write what: shows guarded prefixes, and users with their permissions.
 
-import {call, readEach, user} from './api.js';
+import {readEach} from './api.js';
 import {h} from './dom.js';
+import {call, user} from './login.js';
 import {showList} from './table.js';
 import {endOf, pathOf, textOf} from './text.js';
 

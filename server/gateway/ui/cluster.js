@@ -1,8 +1,10 @@
 // cluster.js - polls the members, and shows them.
 
-import {call, loadPageAgain, loginTime, repeat, setClientUrls, withFailover} from './api.js';
 import {h, setClock, timeAgo} from './dom.js';
+import {loadPageAgain, setClientUrls, withFailover} from './failover.js';
 import {drawLinks} from './links.js';
+import {call, hasPassword, loginTime} from './login.js';
+import {repeat} from './poll.js';
 import {drawRow, drawTable} from './table.js';
 import {count, idOf, milliseconds, number, size} from './text.js';
 
@@ -15,6 +17,7 @@ export const cluster = {
   isOutdated: false, // the page was hidden, and has not read the stats since
   readsMs: [], // the durations of the last linearizable reads
   failure: undefined, // the error of the last linearizable read
+  statsFailure: undefined, // the error with which a running member has withheld the stats
 };
 
 // Polls the members and their stats until the page is closed. changed() is called after each
@@ -58,8 +61,8 @@ let allowedUrls; // the Content-Security-Policy allows only the addresses known 
 function setMembers(list) {
   const urls = list.flatMap(m => m.clientURLs ?? []);
   allowedUrls ??= urls;
-  // An open dialog may have an unsaved edit, so the reload waits for it.
-  if (urls.some(url => !allowedUrls.includes(url)) && !document.querySelector('dialog')) {
+  // The reload would lose an unsaved edit, or a password, so it waits while there is one.
+  if (urls.some(url => !allowedUrls.includes(url)) && !document.querySelector('dialog') && !hasPassword()) {
     allowedUrls = urls;
     loadPageAgain();
   }
@@ -78,10 +81,12 @@ async function readStats() {
     const response = await withFailover(url => call('pawl/maintenance/clusterstats', {}, url));
     reports = response.members ?? [];
     cluster.problems = response.problems ?? [];
+    cluster.statsFailure = undefined;
     cluster.reporter = response.header.member_id;
     setClock(Number(reports.find(({id}) => id === cluster.reporter)?.stats?.time_ms ?? Date.now()));
   } catch (failure) {
-    reports = cluster.members.map(({ID}) => ({id: ID, failure: failure.message}));
+    cluster.statsFailure = failure.lacksQuorum || failure.isFromLogin ? failure : undefined;
+    reports = cluster.statsFailure ? [] : cluster.members.map(({ID}) => ({id: ID, failure: failure.message}));
     cluster.problems = [];
   }
   cluster.isOutdated = false;
@@ -176,7 +181,7 @@ const nameOf = member => member.name || idOf(member.ID);
 const rateText = rate => rate === undefined ? '–' : `${number(rate)}/s`;
 
 function roleOf(member) {
-  return !isUp(member) ? (member.failure ? 'no response' : 'connecting')
+  return !isUp(member) ? (member.failure ? 'no response' : 'unknown')
     : member === leader() ? 'leader' : member.isLearner ? 'learner' : 'follower';
 }
 

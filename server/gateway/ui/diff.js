@@ -1,97 +1,91 @@
-// diff.js - shows a value, and the difference of two values by lines.
+// diff.js - shows a value, and the difference of two values by lines. It says what it leaves out.
 
+import {compare, EDITS_MAX} from './compare.js';
 import {h} from './dom.js';
-import {count, lines, size, textOf} from './text.js';
+import {count, formatJson, number, partsOf, size, textOf} from './text.js';
 
-const TEXT_MAX = 100000, CONTEXT_LINES = 3;
+// These limits keep the page responsive. The first one is for a value, or for a line of a difference.
+const TEXT_BYTES_MAX = 100000, DIFFERENCE_BYTES_MAX = 400000, ROWS_MAX = 5000;
+const CONTEXT_LINES = 3;
 
 // A version of a key is a pair (api.js), or has `deleted`. It is undefined if there is none.
 export const exists = version => version !== undefined && !version.deleted;
 
-// A cut inside a UTF-8 character would make the whole text invalid, so that character is left out.
-const truncate = value => value.length <= TEXT_MAX ? value
-  : value.slice(0, TEXT_MAX).replace(/[\xc0-\xff][\x80-\xbf]{0,2}$/, '');
+const hint = (...children) => h('p', {class: 'hint'}, children);
 
-const textOfVersion = version => exists(version) ? lines(textOf(truncate(version.value))) : undefined;
+// A UTF-8 character that the cut would split is left out.
+const truncate = bytes => bytes.length <= TEXT_BYTES_MAX ? bytes
+  : bytes.slice(0, TEXT_BYTES_MAX).replace(/[\xc0-\xff][\x80-\xbf]{0,2}$/, '');
 
-const drawLimit = (...versions) => versions.some(version => exists(version) && version.value.length > TEXT_MAX) &&
-  h('p', {class: 'hint'}, `Only the first ${size(TEXT_MAX)} of the value are shown.`);
+// An escape has its own style, so that it differs from the same characters in the value.
+const drawEscape = text => h('span', {class: 'escape'}, text);
+const drawBytes = bytes => partsOf(bytes).map(({text, isEscape}) => isEscape ? drawEscape(text) : text);
 
-export const drawValue = version => [
-  h('pre', {class: 'value', tabindex: 0, 'aria-label': 'Value'}, textOfVersion(version) || '(empty)'),
-  drawLimit(version),
-];
+const bytesToShow = (version, isFormatted) =>
+  !exists(version) ? '' : isFormatted && formatJson(version.value) || version.value;
 
-// Shows the changed lines with their numbers, and a few lines around them.
-export function drawDifference(from, to) {
-  const edits = difference(textOfVersion(from), textOfVersion(to));
-  if (edits.every(([sign]) => sign === ' ')) {
-    return drawLimit(from, to) || h('p', {class: 'hint'}, exists(from) && from.value !== to.value
-      ? 'The values differ only in JSON whitespace or escaping.' : 'No differences.');
-  }
-  const isChanged = edit => edit[0] !== ' ';
-  const isNear = i => i >= edits.length || edits.slice(Math.max(i - CONTEXT_LINES, 0), i + CONTEXT_LINES + 1).some(isChanged);
-  const rows = [];
-  let old = 0, next = 0, skipped = 0;
-  edits.forEach(([sign, line], i) => {
-    const numbers = {'data-old': sign !== '+' && ++old, 'data-new': sign !== '-' && ++next};
-    if (isNear(i)) {
-      rows.push(h({' ': 'span', '-': 'del', '+': 'ins'}[sign], numbers, `${sign} ${line}`));
-      skipped = 0;
-    } else {
-      skipped++;
-      if (isNear(i + 1)) {
-        rows.push(h('span', {class: 'skipped'}, count(skipped, 'unchanged line')));
-      }
-    }
-  });
-  return [h('pre', {class: 'difference', tabindex: 0}, rows), drawLimit(from, to)];
+function download({key, value, revision}) {
+  const href = URL.createObjectURL(
+    new Blob([Uint8Array.from(value, c => c.charCodeAt(0))], {type: 'application/octet-stream'}));
+  h('a', {href, download: `${textOf(key).split('/').at(-1) || 'value'}-${revision}`}).click();
+  URL.revokeObjectURL(href);
 }
 
-// difference() compares the lines of two texts by their longest common subsequence, and returns [['
-// ' | '-' | '+', line]...]. Large texts with many changes are shown as replaced. An undefined input
-// has no lines.
-const CELLS_MAX = 4e6;
-function difference(from, to) {
-  const a = from?.split('\n') ?? [], b = to?.split('\n') ?? [];
-  let start = 0, end = 0;
-  while (start < a.length && start < b.length && a[start] === b[start]) {
-    start++;
-  }
-  while (end < a.length - start && end < b.length - start &&
-         a[a.length - 1 - end] === b[b.length - 1 - end]) {
-    end++;
-  }
+// `about` is shown above the value, beside its download button.
+export function drawValue(version, isFormatted, about) {
+  const bytes = bytesToShow(version, isFormatted);
   return [
-    ...a.slice(0, start).map(line => [' ', line]),
-    ...changes(a.slice(start, a.length - end), b.slice(start, b.length - end)),
-    ...a.slice(a.length - end).map(line => [' ', line]),
+    h('div', {class: 'about'}, about, h('button', {class: 'small', onclick: () => download(version)}, 'Download')),
+    h('pre', {class: 'value', tabindex: 0, 'aria-label': 'Value'}, bytes === '' ? drawEscape('empty') : drawBytes(truncate(bytes))),
+    bytes !== version.value && hint('This is formatted JSON, not the stored text.'),
+    bytes.length > TEXT_BYTES_MAX && hint(`Only the first ${size(TEXT_BYTES_MAX)} are shown. The download has the whole value.`),
   ];
 }
 
-function changes(a, b) {
-  const width = b.length + 1;
-  const out = [];
-  let i = 0, j = 0;
-  if (a.length * b.length > 0 && a.length * b.length <= CELLS_MAX) {
-    // common[i * width + j]: how many lines a[i...] and b[j...] have in common.
-    const common = new Uint32Array((a.length + 1) * width);
-    for (let y = a.length - 1; y >= 0; y--) {
-      for (let x = b.length - 1; x >= 0; x--) {
-        common[y * width + x] = a[y] === b[x] ? common[(y + 1) * width + x + 1] + 1
-          : Math.max(common[(y + 1) * width + x], common[y * width + x + 1]);
+// Shows the changed lines with their numbers, and a few lines around them.
+export function drawDifference(from, to, isFormatted = false) {
+  const a = bytesToShow(from, isFormatted), b = bytesToShow(to, isFormatted);
+  if (a === b) {
+    return hint(exists(from) !== exists(to) ? 'The value is empty.'
+      : exists(from) && from.value !== to.value ? 'The values differ only in JSON whitespace.' : 'No differences.');
+  }
+  const {rows, isReplaced} = compare(a, b);
+  const {elements, omitted} = drawRows(rows, a.includes('\n') || b.includes('\n'));
+  return [
+    h('pre', {class: 'difference', tabindex: 0}, elements),
+    (a !== bytesToShow(from) || b !== bytesToShow(to)) && hint('This compares formatted JSON, not the stored text.'),
+    isReplaced && hint(`More than ${number(EDITS_MAX)} lines differ, so the whole value is shown as replaced.`),
+    omitted > 0 && h('p', {class: 'note warn'}, `This leaves out ${count(omitted, 'more changed line')}. `,
+      h('code', {}, 'pawlctl diff'), ' prints all of them.'),
+  ];
+}
+
+// Returns the elements for the rows that fit, and the number of changed rows that do not.
+function drawRows(rows, hasLines) {
+  const isChanged = ({sign}) => sign !== ' ';
+  const isNear = new Uint8Array(rows.length + 1).fill(1, -1);
+  rows.forEach((row, i) => isChanged(row) && isNear.fill(1, Math.max(i - CONTEXT_LINES, 0), i + CONTEXT_LINES + 1));
+  const elements = [], remark = text => elements.push(h('span', {class: 'skipped'}, text));
+  let i = 0, old = 0, next = 0, skipped = 0, bytes = 0;
+  for (; i < rows.length && elements.length < ROWS_MAX && bytes < DIFFERENCE_BYTES_MAX; i++) {
+    const {sign, line} = rows[i];
+    const numbers = {'data-old': sign !== '+' && ++old, 'data-new': sign !== '-' && ++next};
+    skipped = isNear[i] ? 0 : skipped + 1;
+    if (skipped > 0) {
+      if (isNear[i + 1]) {
+        remark(count(skipped, 'unchanged line'));
       }
+      continue;
     }
-    while (i < a.length && j < b.length) {
-      if (a[i] === b[j]) {
-        out.push([' ', a[i++]]);
-        j++;
-      } else if (common[(i + 1) * width + j] >= common[i * width + j + 1]) {
-        out.push(['-', a[i++]]);
-      } else {
-        out.push(['+', b[j++]]);
-      }
+    const text = line.replace(/\n$/, ''), shown = truncate(text);
+    bytes += shown.length;
+    elements.push(h({' ': 'span', '-': 'del', '+': 'ins'}[sign], numbers, `${sign} `, drawBytes(shown)));
+    if (shown.length < text.length) {
+      remark(`The last ${size(text.length - shown.length)} of this line are not shown`);
+    }
+    if (hasLines && !line.endsWith('\n')) {
+      remark('No newline at the end');
     }
   }
-  return [...out, ...a.slice(i).map(line => ['-', line]), ...b.slice(j).map(line => ['+', line])];
+  return {elements, omitted: rows.slice(i).filter(isChanged).length};
 }

@@ -1,6 +1,6 @@
 // dom.js - builds elements, and updates a part of the page to a new description.
 
-import {ago} from './text.js';
+import {ago, timeOf} from './text.js';
 
 const SVG = new Set(['svg', 'g', 'title', 'path', 'line', 'rect', 'text', 'circle']);
 const HANDLERS = ['onclick', 'oninput', 'onchange', 'ontoggle'];
@@ -36,7 +36,7 @@ const ageOf = date => ago(now() - date / 1000);
 // tooltip has the date.
 export function timeAgo(s) {
   const date = new Date(1000 * s);
-  return h('time', {datetime: date.toISOString(), title: date.toLocaleString()}, ageOf(date));
+  return h('time', {datetime: date.toISOString(), title: timeOf(date)}, ageOf(date));
 }
 
 export function updateTimes() {

@@ -2,18 +2,22 @@
 // checks the cluster (server/monitor/problems.c). This file adds the problems that only the
 // browser can detect.
 
-import {adviseOtherMembers, hasPassword} from './api.js';
 import {cluster, isUp, leader} from './cluster.js';
 import {h} from './dom.js';
+import {adviseOtherMembers, user} from './login.js';
 import {count} from './text.js';
 
 // Returns [{title, advice, serious}...], with the most important problem first.
 function findProblems() {
-  const {members, problems, failure} = cluster;
+  const {members, problems, failure, statsFailure} = cluster;
   const found = problems.filter(({severity}) => severity === 'ERROR' || severity === 'WARNING')
-    .map(({check, title, advice, severity}) =>
-      ({title, advice, serious: severity === 'ERROR', ...lacksQuorum() && asOneView(check, title)}));
+    .map(({title, advice, severity}) => ({title, advice, serious: severity === 'ERROR'}));
 
+  if (statsFailure) {
+    return [{serious: true, title: `${statsFailure.lacksQuorum ? '' : 'Your login cannot be renewed: '}${statsFailure.message}`,
+             advice: 'This page can show no more until the member accepts your login. Before you change anything, ' +
+        `run 'pawlctl doctor' with the endpoints of all members. ${adviseOtherMembers() || ''}`}];
+  }
   if (failure?.code === 12) {
     return [{serious: true, title: 'This address serves only health checks and metrics',
              advice: 'Open a member’s client URL instead.'}];
@@ -36,35 +40,22 @@ function findProblems() {
 }
 
 // The page has failed, and has not tried all members, so the cluster may well be working.
-const isConfined = () => cluster.failure && hasPassword() && adviseOtherMembers();
+const isConfined = () => cluster.failure && user !== undefined && adviseOtherMembers();
 
-const lacksQuorum = () => cluster.problems.some(({check}) => check === 'quorum');
+const lacksQuorum = () => cluster.statsFailure?.lacksQuorum || cluster.problems.some(({check}) => check === 'quorum');
 
-const reporterName = () => cluster.members.find(({ID}) => ID === cluster.reporter)?.name ?? 'this member';
-
-// A member without a quorum cannot tell whether the others are down, or are working without it. Its
-// advice mentions disaster recovery, which would split a working cluster, so these texts replace it.
-function asOneView(check, title) {
-  const name = reporterName();
-  return {
-    quorum: {advice: `This is only the view of ${name}. The other members may still have a quorum and accept ` +
-      'writes, even if this browser cannot use them. Before you change anything, run \'pawlctl doctor\' with the ' +
-      'endpoints of all members.'},
-    member: {title: `As seen from ${name}, ${title}`,
-             advice: `Start the member if it is down. If it is running, check the network between it and ${name}.`},
-  }[check];
-}
+const reporterName = () => cluster.members.find(m => m.ID === cluster.reporter && isUp(m))?.name ?? 'this member';
 
 const CONNECTING = ['unknown', 'Connecting…', 'Connecting…'];
 
 // Returns {level, word, title, problems}. `level` is a class of style.css, and `word` is the
 // short form of `title`.
 export function findHealth() {
-  const {members, failure} = cluster, problems = findProblems();
+  const {members, failure, statsFailure} = cluster, problems = findProblems();
   const warnings = count(problems.length, 'warning');
   const [level, word, title] =
     cluster.isOutdated ? CONNECTING
-      : failure && !members.some(isUp) ? ['bad', 'Unreachable', `${isConfined() ? 'This member' : 'The cluster'} is unreachable`]
+      : failure && !statsFailure && !members.some(isUp) ? ['bad', 'Unreachable', `${isConfined() ? 'This member' : 'The cluster'} is unreachable`]
         : lacksQuorum() ? ['bad', 'Member has no quorum', `There is no quorum on ${reporterName()}`]
           : problems.some(({serious}) => serious) ? ['bad', 'Needs attention', 'The cluster needs attention']
             : !members.some(isUp) ? CONNECTING

@@ -1,11 +1,13 @@
 // history.js - shows the value of a key and its changes, and follows them while the view is
 // open.
 
-import {changes, range, refresh, repeat} from './api.js';
+import {changes, range} from './api.js';
 import {drawDifference, drawValue, exists} from './diff.js';
 import {h, perFrame, timeAgo, update} from './dom.js';
-import {changeButtons, revertButton} from './edit.js';
-import {count, idOf, size, textOf} from './text.js';
+import {changeButtons, leaseToRestore, revertButton} from './edit.js';
+import {call} from './login.js';
+import {refresh, repeat} from './poll.js';
+import {count, isJson, leaseIdOf, size, textOf} from './text.js';
 
 // One page of the history ends at the first of these limits, but has at least two versions.
 const PAGE_VERSIONS = 500, PAGE_BYTES = 1e6;
@@ -17,21 +19,27 @@ export function showHistory(element, key, signal) {
     more: false, // the store has older versions
     pages: 1, pagesRead: 0,
     clusterId: undefined, first: undefined, // where the versions come from, and the compacted revision
-    base: 'before', open: new Set(), failure: undefined, historyFailure: undefined,
+    liveLeases: {}, // see revertButton()
+    base: 'before', isFormatted: false, open: new Set(), failure: undefined, historyFailure: undefined,
   };
   const draw = perFrame(() => signal.aborted || update(element, describe(key, state, draw)));
   let reading; // the history is read in the background, so that it never delays a new value
+  let drawn; // the result of the last poll that was drawn; a large value takes long to draw
 
   draw();
   repeat(signal, async () => {
-    state.failure = await readCurrent(key, state).catch(failure => failure);
+    state.failure = await readCurrent(key, state).then(() => readLeases(state)).catch(failure => failure);
     if (!state.failure && (state.versions[0]?.revision !== state.current?.revision || state.pagesRead < state.pages)) {
       reading ??= readVersions(key, state).catch(failure => failure).then(failure => {
         [reading, state.historyFailure] = [undefined, failure];
         draw();
       });
     }
-    draw();
+    const result = JSON.stringify([state.clusterId, state.current?.revision, state.first, state.liveLeases, state.failure?.message]);
+    if (result !== drawn) {
+      drawn = result;
+      draw();
+    }
   });
 }
 
@@ -45,6 +53,18 @@ async function readCurrent(key, state) {
     const {list, compacted} = await changes(key, 0, 1);
     Object.assign(state, {current: list[0], first: compacted});
   }
+}
+
+// The button of the newest version undoes its change. Each other button goes back to its version.
+const targetOf = (versions, i) => versions[Math.max(i, 1)];
+
+async function readLeases(state) {
+  const {versions, open} = state, liveLeases = {};
+  const ids = versions.map(({revision}, i) => open.has(revision) && leaseToRestore(versions[0], targetOf(versions, i)));
+  for (const ID of new Set(ids.filter(Boolean))) {
+    liveLeases[ID] = (await call('lease/timetolive', {ID})).TTL !== '-1';
+  }
+  state.liveLeases = liveLeases;
 }
 
 // Replaces state.versions with the history that begins with state.current. The old versions are reused only
@@ -82,6 +102,7 @@ function describe(key, state, draw) {
   const {current, versions, failure = state.historyFailure, first} = state;
   const showMore = () => {
     state.pages++;
+    draw();
     refresh();
   };
   return [
@@ -89,8 +110,10 @@ function describe(key, state, draw) {
     h('div', {key: 'value', class: 'card'},
       h('h2', {tabindex: -1}, textOf(key)),
       failure && h('p', {class: 'failure'}, failure.message, first !== undefined && '. What is shown below may be out of date.'),
-      exists(current) ? [drawMetadata(current), drawValue(current), changeButtons(current)]
-        : first !== undefined && h('p', {class: 'hint'}, current ? `Deleted at revision ${current.revision}.` : 'Key not found.')),
+      exists(current) ? [drawValue(current, state.isFormatted, [drawMetadata(current), drawFormatChoice(state, draw)]), changeButtons(current)]
+        : h('p', {class: 'hint'}, first === undefined ? !failure && 'Loading…' : current ? `Deleted at revision ${current.revision}.`
+          : ['Key not found.', first > 0 && ` If it was deleted at or before revision ${first}, its history has been compacted.`])),
+    current && versions.length === 0 && !failure && h('p', {key: 'loading', class: 'card hint'}, 'Loading the history…'),
     versions.length > 0 && h('div', {key: 'history', class: 'card'},
       h('div', {class: 'choice'},
         h('h3', {}, 'History'),
@@ -99,15 +122,22 @@ function describe(key, state, draw) {
           h('option', {value: 'now'}, 'Compare with current'),
           h('option', {value: 'none'}, 'Full value'))),
       h('ol', {class: 'history'}, versions.map((version, i) => drawVersion(state, version, i, draw))),
-      state.more ? h('button', {onclick: showMore}, 'Show older changes')
-        : first > 0 && h('p', {class: 'hint'}, `Revisions before ${first} were compacted.`)),
+      state.pagesRead < state.pages ? h('p', {class: 'hint'}, 'Loading older changes…')
+        : state.more ? h('button', {onclick: showMore}, 'Show older changes')
+          : first > 0 && versions.at(-1).version !== 1 && h('p', {class: 'hint'}, `Revisions before ${first} were compacted.`)),
   ];
 }
+
+const drawFormatChoice = (state, draw) => (state.isFormatted || isJson(state.current.value)) &&
+  h('label', {}, h('input', {type: 'checkbox', id: 'format', checked: state.isFormatted, onchange: event => {
+    state.isFormatted = event.target.checked;
+    draw();
+  }}), 'Format JSON');
 
 const drawMetadata = ({value, created, version, lease}) => h('p', {class: 'hint'},
   `${size(value.length)} · created at revision ${created}`,
   version > 1 && ` · changed ${count(version - 1, 'time')} since then`,
-  lease !== '0' && [' · attached to lease ', h('a', {href: `#/leases/${idOf(lease)}`}, idOf(lease))]);
+  lease !== '0' && [' · attached to lease ', h('a', {href: `#/leases/${leaseIdOf(lease)}`}, leaseIdOf(lease))]);
 
 function drawVersion(state, version, i, draw) {
   const {open, versions} = state, [now] = versions;
@@ -123,20 +153,20 @@ function drawVersion(state, version, i, draw) {
     h('summary', {}, h('strong', {}, `Revision ${version.revision}`), h('span', {class: `badge change ${what}`}, what),
       h('span', {class: 'hint'}, version.time > 0 && timeAgo(version.time), version.user && ` by ${version.user}`)),
     isOpen && [
-      drawChange(state.base, version, versions[i + 1], now),
-      i === 0 ? revertButton('Revert this change', now, versions[1]) : revertButton('Revert to this revision', now, version),
+      drawChange(state, version, versions[i + 1], now),
+      revertButton(i === 0 ? 'Revert this change' : 'Revert to this revision', now, targetOf(versions, i), state.liveLeases),
     ]));
 }
 
-function drawChange(base, version, before, now) {
+function drawChange({base, isFormatted}, version, before, now) {
   if (base === 'now') {
-    return drawDifference(version, now);
+    return drawDifference(version, now, isFormatted);
   }
   if (base === 'before' && (before !== undefined || version.version === 1)) {
-    return drawDifference(before, version);
+    return drawDifference(before, version, isFormatted);
   }
   return [
     base === 'before' && h('p', {class: 'hint'}, 'The previous revision is not loaded or has been compacted.'),
-    exists(version) ? drawValue(version) : h('p', {class: 'hint'}, 'The key has no value at this revision.'),
+    exists(version) ? drawValue(version, isFormatted) : h('p', {class: 'hint'}, 'The key has no value at this revision.'),
   ];
 }

@@ -1,54 +1,84 @@
 // keys.js - the tree of all keys, and the search. Only the open folders of the tree are read.
 
-import {intersect, keysOf, range, readableRanges, readEach, repeat, sleep, user} from './api.js';
+import {intersect, keysOf, range, readableRanges, readEach} from './api.js';
 import {h, now, timeAgo, update} from './dom.js';
 import {createButton} from './edit.js';
 import {showHistory} from './history.js';
+import {user} from './login.js';
+import {refresh, repeat, sleep} from './poll.js';
+import {matches} from './table.js';
 import {count, endOf, keyOf, number, pathOf, textOf} from './text.js';
 
-const PAGE_KEYS = 500, CHILDREN = 200, MATCHES_MAX = 100, SEARCH_PAGE_KEYS = 5000;
+const PAGE_KEYS = 500, CHILDREN = 200, MATCHES = 100, SEARCH_PAGE_KEYS = 5000;
 const SEARCH_PERIOD_MS = 60000, SEARCH_RETRY_MS = 2000; // a search reads all keys
 
-// The open folders and the search text stay when another key is selected, but not for another user.
+// The open folders and the search text stay during a visit to another view, but not for another user.
 let folders, searched, owner;
 
 export function showKeys(view, path, signal) {
   if (folders === undefined || owner !== user) {
     [folders, searched, owner] = [new Map([['', {children: CHILDREN}]]), '', user];
   }
-  const selected = path === '' ? undefined : keyOf(path);
   const tree = h('div', {class: 'tree'}), results = h('div');
   const search = h('input', {type: 'search', id: 'search', autocomplete: 'off', spellcheck: 'false',
                              placeholder: 'Search keys', 'aria-label': 'Search keys'});
   const detail = h('section', {class: 'detail', 'aria-label': 'Key'});
-  let searching = new AbortController();
+  const both = h('div', {class: 'keys'},
+    h('section', {class: 'card browse', 'aria-label': 'All keys'},
+      h('div', {class: 'tools'}, search, createButton()), results, tree),
+    detail);
+  const selection = {key: undefined};
+  const selectInTree = showTree(tree, folders, selection, signal);
+  const nextSearch = succession(signal), nextDetail = succession(signal);
+  let drawResults;
 
   search.value = searched;
   search.oninput = () => {
-    searching.abort();
-    searching = new AbortController();
     searched = search.value;
-    tree.hidden = searched !== '';
-    const stop = AbortSignal.any([signal, searching.signal]);
-    repeat(stop, () => searchKeys(results, search.value, selected, stop), SEARCH_PERIOD_MS);
+    tree.hidden = searched.trim() !== '';
+    drawResults = showSearch(results, searched.trim(), selection, nextSearch());
   };
+  const setPath = next => {
+    const stop = nextDetail();
+    selection.key = next === '' ? undefined : keyOf(next);
+    both.classList.toggle('selected', next !== '');
+    drawResults();
+    selectInTree();
+    detail.replaceChildren();
+    if (next === '') {
+      detail.append(h('p', {class: 'card empty'}, 'Select a key to see its value and its history.'));
+    } else {
+      showHistory(detail, selection.key, stop);
+    }
+  };
+  view.replaceChildren(both);
   search.oninput();
-  view.replaceChildren(h('div', {class: selected === undefined ? 'keys' : 'keys selected'},
-    h('section', {class: 'card browse', 'aria-label': 'All keys'},
-      h('div', {class: 'tools'}, search, createButton()), results, tree),
-    detail));
-  showTree(tree, folders, selected, signal);
-  if (selected === undefined) {
-    detail.append(h('p', {class: 'card empty'}, 'Select a key to see its value and its history.'));
-  } else {
-    showHistory(detail, selected, signal);
-  }
+  setPath(path);
+  return {setPath};
+}
+
+// Returns a function that aborts the signal of its previous call, and returns a new one. `signal` aborts all.
+function succession(signal) {
+  let current;
+  return () => {
+    current?.abort();
+    current = new AbortController();
+    return AbortSignal.any([signal, current.signal]);
+  };
 }
 
 const link = (key, name, selected) =>
   h('a', {href: `#/keys/${pathOf(key)}`, 'aria-current': key === selected && 'true'}, name);
 
 // ---- the tree --------------------------------------------------------------
+
+// Returns the key itself if it is directly below the prefix, and otherwise its folder there.
+function entryOf(prefix, key) {
+  const slash = key.indexOf('/', prefix.length);
+  return slash < 0 ? {key} : {folder: key.slice(0, slash + 1)};
+}
+
+const pathOfEntry = ({key, folder}) => folder ?? key;
 
 // Lists what is directly below a prefix: keys, and folders, which end with '/'. Each request
 // skips the rest of the folder in which the previous page ended, so folders may have any size.
@@ -63,10 +93,8 @@ async function listRange(prefix, [from, end], children, revision) {
       folder.size -= page.count;
     }
     page.pairs.forEach(({key}, i) => {
-      const slash = key.indexOf('/', prefix.length);
-      const path = slash < 0 ? key : key.slice(0, slash + 1);
-      const last = entries.at(-1);
-      if (slash < 0) {
+      const {folder: path} = entryOf(prefix, key), last = entries.at(-1);
+      if (path === undefined) {
         entries.push({key});
       } else if (last?.folder !== path) {
         entries.push({folder: path, size: 1, left: page.count - i});
@@ -118,23 +146,52 @@ async function readStore() {
   return {readable, version: JSON.stringify([clusterId, revision, readable])};
 }
 
-function showTree(element, folders, selected = '', signal) {
-  for (let at = selected.indexOf('/'); at >= 0; at = selected.indexOf('/', at + 1)) {
-    const folder = selected.slice(0, at + 1);
-    folders.set(folder, folders.get(folder) ?? {children: CHILDREN});
-  }
+// Returns true if the key is below the prefix, but after the entries that were listed.
+const isLate = (key, prefix, {entries, more}) => Boolean(more && key?.startsWith(prefix) &&
+  pathOfEntry(entryOf(prefix, key)) > pathOfEntry(entries.at(-1)));
 
+// Like list(). `late` has the entry that leads to the selected key, if the list ends before it.
+async function listWith(selected, prefix, children, readable) {
+  const listed = await list(prefix, children, readable);
+  if (!isLate(selected, prefix, listed)) {
+    return {...listed, late: []};
+  }
+  const {key, folder} = entryOf(prefix, selected);
+  const ranges = intersect(readable, folder ?? key, folder ? endOf(folder) : `${key}\0`);
+  return {...listed, late: (await list(prefix, 1, ranges)).entries};
+}
+
+// Returns a function to call after each change of selection.key. It opens the folders of that key, and
+// scrolls to it.
+function showTree(element, folders, selection, signal) {
   let store, storeFailure; // the outcome of the last readStore()
+  let needsScroll = false;
+  const isOutdated = prefix => {
+    const folder = folders.get(prefix);
+    return folder.version !== store?.version || isLate(selection.key, prefix, folder) && folder.listedFor !== selection.key;
+  };
   const load = async prefix => {
     const folder = folders.get(prefix);
     if (store === undefined || folder === undefined) {
       return; // the next poll reads the folder, unless it was closed
     }
-    const {readable, version} = store;
-    Object.assign(folder, await list(prefix, folder.children, readable).then(
-      listed => ({...listed, version, failure: undefined}), failure => ({version: undefined, failure})));
+    const {readable, version} = store, {children} = folder, listedFor = selection.key;
+    const outcome = await listWith(listedFor, prefix, children, readable).then(
+      listed => ({...listed, version, listedFor, failure: undefined}), failure => ({version: undefined, failure}));
+    if (folder.children === children) { // otherwise a longer list has been requested meanwhile
+      Object.assign(folder, outcome);
+    }
   };
-  const draw = () => signal.aborted || update(element, drawFolder(''));
+  const draw = () => {
+    if (!signal.aborted) {
+      update(element, drawFolder(''));
+      const selected = needsScroll && element.querySelector('[aria-current]');
+      if (selected) {
+        needsScroll = false;
+        selected.scrollIntoView({block: 'nearest'});
+      }
+    }
+  };
   const toggle = async (prefix, open) => {
     if (open && !folders.has(prefix)) {
       folders.set(prefix, {children: CHILDREN});
@@ -145,72 +202,94 @@ function showTree(element, folders, selected = '', signal) {
     }
   };
   const nameOf = (path, prefix) => textOf(path.slice(prefix.length)) || '(empty)';
+  const drawEntries = (entries, prefix) => h('ul', {}, entries.map(entry => h('li', {key: entry.folder ?? `=${entry.key}`}, entry.folder
+    ? h('details', {open: folders.has(entry.folder), ontoggle: event => toggle(entry.folder, event.target.open)},
+        h('summary', {}, nameOf(entry.folder, prefix), ' ',
+          h('span', {class: 'count'}, count(entry.size, 'key'))),
+        folders.has(entry.folder) && drawFolder(entry.folder))
+    : link(entry.key, nameOf(entry.key, prefix), selection.key))));
   const drawFolder = prefix => {
-    const {entries = [], failure = storeFailure, more, revision} = folders.get(prefix) ?? {};
+    const {entries = [], late = [], failure = storeFailure, more, revision} = folders.get(prefix) ?? {};
     if (failure) {
       return h('p', {class: 'failure'}, failure.message);
     }
     return [
       entries.length === 0 && h('p', {class: 'hint'}, store?.readable.length === 0
         ? 'You do not have permission to read any keys.' : revision && 'There are no keys.'),
-      h('ul', {}, entries.map(entry => h('li', {key: entry.folder ?? `=${entry.key}`}, entry.folder
-        ? h('details', {open: folders.has(entry.folder), ontoggle: event => toggle(entry.folder, event.target.open)},
-            h('summary', {}, nameOf(entry.folder, prefix), ' ',
-              h('span', {class: 'count'}, count(entry.size, 'key'))),
-            folders.has(entry.folder) && drawFolder(entry.folder))
-        : link(entry.key, nameOf(entry.key, prefix), selected)))),
+      drawEntries(entries, prefix),
       more && h('button', {onclick: async () => {
-        folders.get(prefix).children += CHILDREN;
+        folders.get(prefix).children = entries.length + CHILDREN;
         await load(prefix);
         draw();
       }}, 'Show more'),
+      late.length > 0 && drawEntries(late, prefix),
     ];
   };
 
-  draw();
   repeat(signal, async () => {
     [store, storeFailure] = await readStore().then(value => [value], failure => [undefined, failure]);
     if (!signal.aborted) {
-      await readEach([...folders.keys()].filter(prefix => folders.get(prefix).version !== store?.version), load);
+      await readEach([...folders.keys()].filter(isOutdated), load);
     }
     draw();
   });
+  return () => {
+    const {key = ''} = selection;
+    for (let at = key.indexOf('/'); at >= 0; at = key.indexOf('/', at + 1)) {
+      const folder = key.slice(0, at + 1);
+      folders.set(folder, folders.get(folder) ?? {children: CHILDREN});
+    }
+    for (const details of element.querySelectorAll('details')) { // update() leaves `open` to the user
+      details.open ||= key.startsWith(details.parentNode.key);
+    }
+    needsScroll = true;
+    draw();
+    if (store !== undefined && [...folders.keys()].some(isOutdated)) {
+      refresh();
+    }
+  };
 }
 
 // ---- the search ------------------------------------------------------------
 
-// Shows the keys that contain the text, among those that the user may read.
-async function searchKeys(element, text, selected, signal) {
-  const found = [], wanted = text.toLowerCase();
-  let total = 0, isComplete = true, failure;
-
-  await sleep(200); // debounce typing
-  if (signal.aborted || text === '') {
-    update(element);
-    return;
-  }
-  const start = now();
-  try {
-    for await (const {pairs} of keysOf(await readableRanges(), SEARCH_PAGE_KEYS)) {
-      found.push(...pairs.filter(({key}) => textOf(key).toLowerCase().includes(wanted)));
-      total += pairs.length;
-      isComplete = found.length <= MATCHES_MAX;
-      if (signal.aborted || !isComplete) {
-        break;
-      }
+// Returns the keys that contain the text, among those that the user may read. It stops once it has
+// found more than `limit`.
+async function searchKeys(text, limit, signal) {
+  const found = [], start = now();
+  let total = 0;
+  for await (const {pairs} of keysOf(await readableRanges(), SEARCH_PAGE_KEYS)) {
+    found.push(...pairs.map(({key}) => key).filter(key => matches(textOf(key), text)));
+    total += pairs.length;
+    if (signal.aborted || found.length > limit) {
+      break;
     }
-  } catch (error) {
-    failure = error;
   }
-  if (signal.aborted) {
-    return;
+  return {keys: found.slice(0, limit), more: found.length > limit, total, start};
+}
+
+// Shows the results of a search until the signal aborts it. Returns the function that draws them.
+function showSearch(element, text, selection, signal) {
+  let limit = MATCHES, result, failure;
+  const drawResult = ({keys, more, total, start}) => [
+    h('p', {role: 'status', class: 'hint'},
+      more ? `The first ${number(keys.length)} matches:` : `${count(keys.length, 'match', 'matches')} in ${count(total, 'key')}`),
+    h('p', {class: 'hint'}, 'Searched ', timeAgo(start)),
+    h('ul', {}, keys.map(key => h('li', {key}, link(key, textOf(key), selection.key)))),
+    more && h('button', {onclick: () => {
+      limit = 2 * keys.length;
+      refresh();
+    }}, 'Show more'),
+  ];
+  const draw = () => signal.aborted || update(element, result ? drawResult(result)
+    : text !== '' && h('p', {role: 'status', class: failure ? 'failure' : 'hint'}, failure?.message ?? 'Searching…'));
+
+  draw();
+  if (text !== '') {
+    sleep(200).then(() => repeat(signal, async () => { // the delay debounces typing
+      [result, failure] = await searchKeys(text, limit, signal).then(value => [value], error => [undefined, error]);
+      draw();
+      return failure && SEARCH_RETRY_MS;
+    }, SEARCH_PERIOD_MS));
   }
-  const shown = found.slice(0, MATCHES_MAX);
-  update(element,
-    h('p', {role: 'status', class: failure ? 'failure' : 'hint'}, failure ? failure.message
-      : isComplete ? `${count(found.length, 'match', 'matches')} in ${count(total, 'key')}`
-        : `The first ${number(shown.length)} matches:`),
-    !failure && h('p', {class: 'hint'}, 'Searched ', timeAgo(start)),
-    h('ul', {}, shown.map(({key}) => h('li', {key}, link(key, textOf(key), selected)))));
-  return failure && SEARCH_RETRY_MS;
+  return draw;
 }

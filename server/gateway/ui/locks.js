@@ -1,13 +1,14 @@
 // locks.js - locks and elections with their queues, and leases.
 
-import {ALL_KEYS, call, keysOf, readableRanges, readEach} from './api.js';
+import {ALL_KEYS, intersect, keysOf, readableRanges, readEach} from './api.js';
 import {h, timeAgo} from './dom.js';
 import {breakButton} from './edit.js';
-import {drawRow, showList} from './table.js';
-import {bytesOf, count, idOf, number, pathOf, seconds, textOf} from './text.js';
+import {call} from './login.js';
+import {drawRow, matches, showList} from './table.js';
+import {bytesOf, count, endOf, leaseIdOf, number, pathOf, seconds, textOf} from './text.js';
 
-const LOCKS_MAX = 2000, LOCK_KEYS_MAX = 20;
-const LEASES_MAX = 1000, KEYS_SHOWN = 5;
+const LOCKS_MAX = 2000, QUEUES_SEARCHED_MAX = 100;
+const LOCK_KEYS_SHOWN = 50, KEYS_SHOWN = 10; // until the user asks for more
 const SEARCH_PAGE_KEYS = 5000, SEARCHED_MAX = 50000;
 
 const keyLink = (key, name = textOf(key)) => h('a', {href: `#/keys/${pathOf(key)}`}, name);
@@ -16,31 +17,51 @@ const remaining = ({left, granted}) => h('span', {class: 'remaining'},
   h('svg', {'aria-hidden': 'true'}, h('rect', {width: `${100 * left / (granted || 1)}%`, height: '100%'})),
   `${seconds(left)} of ${seconds(granted)}`);
 
+// Returns {left, granted, keys}. `left` is -1 if the lease has ended.
+async function readLease(ID, withKeys) {
+  const {TTL = 0, grantedTTL = 0, keys = []} = await call('lease/timetolive', {ID, keys: withKeys});
+  return {left: Number(TTL), granted: Number(grantedTTL), keys: keys.map(atob)};
+}
+
 // ---- locks -----------------------------------------------------------------
 
-// One request returns all rows of the table. The queue and the lease of a lock are read only
-// while its details are open.
-async function readLocks({filter, open}) {
+const readQueue = async (name, limit) => (await call('pawl/lock/inspect', {name, limit})).keys ?? [];
+
+const textOfLock = ({name, holder}) => [name, kindOf(holder), clientOf(holder)].join('\n');
+
+// One request returns all rows of the table, with the oldest holder of each lock. If the filter
+// matches only a later holder, the row shows that one instead.
+async function readLocks(filter) {
   let {locks = [], more} = await call('pawl/lock/list', {limit: LOCKS_MAX});
-  if (more && filter.trim() !== '') {
-    const response = await call('pawl/lock/list', {prefix: btoa(bytesOf(filter.trim())), limit: LOCKS_MAX});
+  if (more && filter !== '') {
+    const response = await call('pawl/lock/list', {prefix: btoa(bytesOf(filter)), limit: LOCKS_MAX});
     locks = [...new Map([...locks, ...response.locks ?? []].map(lock => [lock.name, lock])).values()];
   }
-  const items = locks.map(({name: id = '', holder, holders, waiters = 0}, place) => {
-    const name = textOf(atob(id));
-    return {id, place, name, holder, holders: Number(holders), waiters: Number(waiters),
-            text: [name, kindOf(holder), clientOf(holder)].join('\n')};
+  const items = locks.map(({name: id = '', holder, holders, waiters = 0}, place) =>
+    ({id, place, name: textOf(atob(id)), holder, holders: Number(holders), waiters: Number(waiters)}));
+  const queues = items.filter(lock => lock.holders > 1 && !matches(textOfLock(lock), filter));
+  await readEach(queues.slice(0, QUEUES_SEARCHED_MAX), async lock => {
+    const found = (await readQueue(lock.id, lock.holders)).find(lockKey => lockKey.holds && matches(clientOf(lockKey), filter));
+    Object.assign(lock, found && {holder: found, isFound: true});
   });
-  await readEach(items.filter(({id}) => open.has(id)), async lock => {
-    lock.lockKeys = (await call('pawl/lock/inspect', {name: lock.id, limit: LOCK_KEYS_MAX})).keys ?? [];
-    const {TTL = '0', grantedTTL = '0'} = await call('lease/timetolive', {ID: lock.holder.lease});
-    lock.lease = {left: Math.max(0, TTL), granted: Number(grantedTTL)};
-  });
+  const hasMoreQueues = queues.length > QUEUES_SEARCHED_MAX;
   return {
-    items,
-    note: more && `Only the first ${number(LOCKS_MAX)} locks are shown. Filter by name prefix to find others.`,
+    items: items.map(lock => ({...lock, text: textOfLock(lock)})),
+    isPartial: more || hasMoreQueues,
+    note: [
+      more && `Only the first ${number(LOCKS_MAX)} locks are shown. Filter by name prefix to find others.`,
+      hasMoreQueues && `Later holders were searched in only ${QUEUES_SEARCHED_MAX} of the locks that have several.`,
+    ].filter(Boolean).join(' '),
     empty: 'No active locks or elections are visible to you.',
   };
+}
+
+async function readDetails(lock, {open, limitOf}) {
+  if (open.has(lock.id)) {
+    lock.limit = limitOf(lock.id, LOCK_KEYS_SHOWN);
+    lock.lockKeys = await readQueue(lock.id, lock.limit);
+    lock.lease = await readLease(lock.holder.lease, false);
+  }
 }
 
 const kindOf = ({campaign, shared, permits}) => campaign ? 'election'
@@ -48,7 +69,7 @@ const kindOf = ({campaign, shared, permits}) => campaign ? 'election'
 
 // A client is identified by the value that it stored with its campaign or lock. Many clients store
 // no value; then the lease is shown.
-const clientOf = ({owner, lease}) => owner ? textOf(atob(owner)) : `lease ${idOf(lease)}`;
+const clientOf = ({owner, lease}) => owner ? textOf(atob(owner)) : `lease ${leaseIdOf(lease)}`;
 
 const clientLink = lockKey => keyLink(atob(lockKey.key), clientOf(lockKey));
 
@@ -68,11 +89,11 @@ const LOCK_COLUMNS = [
   {name: 'Waiting', isNumber: true, order: (a, b) => b.waiters - a.waiters,
    cell: ({waiters}) => h('span', {class: waiters > 0 ? 'badge warn waiters' : 'hint waiters'}, number(waiters))},
   // With several holders, each has its button in the details.
-  {name: '', isNumber: true, cell: ({name, holder, holders}) => holders === 1 && breakButton(name, holder)},
+  {name: '', isNumber: true, cell: ({name, holder, holders, isFound = false}) =>
+    (holders === 1 || isFound) && breakButton(name, holder, clientOf(holder))},
 ];
 
-function drawQueue({name, holder, holders, waiters, lockKeys, lease}) {
-  const unread = holders + waiters - lockKeys.length;
+function drawQueue({id, name, holder, holders, waiters, lockKeys, limit, lease, state}) {
   return [
     h('ol', {class: 'queue'}, lockKeys.map(lockKey => h('li',
       {key: lockKey.token, class: lockKey.holds ? 'holds' : 'waits'},
@@ -81,85 +102,89 @@ function drawQueue({name, holder, holders, waiters, lockKeys, lease}) {
       clientLink(lockKey),
       h('span', {class: 'hint'}, kindOf(lockKey) !== kindOf(holder) && `${kindOf(lockKey)} · `,
         `token ${lockKey.token} · `, sinceOf(lockKey)),
-      lockKey.holds && holders > 1 && breakButton(name, lockKey)))),
-    lockKeys.length === LOCK_KEYS_MAX && unread > 0 &&
-      h('p', {class: 'hint'}, `${number(unread)} more: see `, h('code', {}, 'pawlctl lock-check'), '.'),
-    h('p', {class: 'hint'}, `The ${holders > 1 ? 'first ' : ''}holder’s lease expires in ${seconds(lease.left)} ` +
-      `unless it is renewed. Its TTL is ${seconds(lease.granted)}.`),
+      lockKey.holds && holders > 1 && breakButton(name, lockKey, clientOf(lockKey))))),
+    state.moreButton(id, holders + waiters - limit),
+    h('p', {class: 'hint'}, `The lease of the holder${holders > 1 ? ` with token ${holder.token}` : ''} `, lease.left < 0 ? 'has ended.'
+      : `expires in ${seconds(lease.left)} unless it is renewed. Its TTL is ${seconds(lease.granted)}.`),
     holder.orphaned && h('p', {class: 'hint'},
       'The holder’s lease was granted before disaster recovery and cannot be renewed. Its fencing token is rejected.'),
   ];
 }
 
 export const showLocks = (view, path, signal) => showList(view, path, signal, {
-  title: 'Locks and elections', noun: 'lock', columns: LOCK_COLUMNS, read: readLocks,
+  title: 'Locks and elections', noun: 'lock', columns: LOCK_COLUMNS, read: readLocks, readRow: readDetails,
   about: 'Select a lock or election to see its queue and lease.',
-  rows: (lock, state) => [
-    drawRow(LOCK_COLUMNS, {...lock, state}, {key: lock.id, 'data-lock': lock.name}),
-    state.open.has(lock.id) && h('tr', {key: `${lock.id} details`, class: 'details'},
+  rows: lock => [
+    drawRow(LOCK_COLUMNS, lock, {key: lock.id, 'data-lock': lock.name}),
+    lock.state.open.has(lock.id) && h('tr', {key: `${lock.id} details`, class: 'details'},
       h('td', {colspan: LOCK_COLUMNS.length}, lock.lockKeys ? drawQueue(lock) : h('p', {class: 'hint'}, 'Loading…'))),
   ],
 });
 
 // ---- leases ----------------------------------------------------------------
 
-// Returns `found`, a Map from the ID of each lease to its keys, and whether it is complete. It searches the
-// keys that the user may read.
-async function findLeases(readable) {
-  const found = new Map();
+// Adds the keys of the ranges to `found`, a Map from the ID of each lease to a Set of its keys. Returns
+// false if there are too many keys.
+async function findLeases(ranges, found) {
   let searched = 0;
-  for await (const {pairs} of keysOf(readable, SEARCH_PAGE_KEYS)) {
+  for await (const {pairs} of keysOf(ranges, SEARCH_PAGE_KEYS)) {
     if (searched >= SEARCHED_MAX) {
-      return {found, isComplete: false};
+      return false;
     }
     for (const {key, lease} of pairs.filter(pair => pair.lease !== '0')) {
-      found.set(lease, found.get(lease) ?? []).get(lease).push(key);
+      found.set(lease, found.get(lease) ?? new Set()).get(lease).add(key);
     }
     searched += pairs.length;
   }
-  return {found, isComplete: true};
+  return true;
 }
 
-async function listLeases() {
-  const {leases = []} = await call('lease/leases');
-  return {found: new Map(leases.map(({ID}) => [ID])), isComplete: true};
-}
-
-// Only root may list all leases. For other users, the leases are found through their keys.
-async function readLeases({filter}) {
-  const readable = await readableRanges(), isAll = readable === ALL_KEYS;
-  const {found, isComplete} = await (isAll ? listLeases() : findLeases(readable));
-  // A link from a key puts the ID of its lease into the filter, so matching leases are read first.
-  const wanted = filter.trim().toLowerCase(), matches = ([id]) => idOf(id).includes(wanted);
-  const ordered = [...[...found].filter(matches), ...[...found].filter(lease => !matches(lease))];
-  const leases = [];
-  await readEach(ordered.slice(0, LEASES_MAX), async ([id, known]) => {
-    const {TTL = '0', grantedTTL = '0', keys = []} =
-      await call('lease/timetolive', {ID: id, keys: isAll});
-    if (Number(TTL) >= 0) { // -1: it expired meanwhile
-      const names = known ?? keys.map(atob);
-      leases.push({id: idOf(id), left: Number(TTL), granted: Number(grantedTTL), keys: names,
-                   text: [idOf(id), ...names.map(textOf)].join('\n')});
-    }
-  });
+// Only root may list all leases. For other users, and for a filter that may be a key's name, the leases
+// are found through their keys.
+async function readLeases(filter) {
+  const readable = await readableRanges(), isAll = readable === ALL_KEYS, prefix = bytesOf(filter);
+  const {leases = []} = isAll ? await call('lease/leases') : {};
+  const found = new Map(leases.map(({ID}) => [ID, undefined]));
+  const needsKeys = !isAll || filter !== '' && !leases.some(({ID}) => leaseIdOf(ID) === filter);
+  const isComplete = !needsKeys || await findLeases(readable, found);
+  if (!isComplete && filter !== '') {
+    await findLeases(intersect(readable, prefix, endOf(prefix)), found);
+  }
+  const items = [...found].map(([ID, known = []]) =>
+    ({ID, id: leaseIdOf(ID), isAll, keys: [...known], text: [leaseIdOf(ID), ...[...known].map(textOf)].join('\n')}));
   return {
-    items: leases.sort((a, b) => a.id < b.id ? -1 : 1),
+    items: items.sort((a, b) => a.id < b.id ? -1 : 1),
+    isPartial: !isAll || !isComplete,
     note: [
-      found.size > LEASES_MAX && `Only ${number(LEASES_MAX)} of ${count(found.size, 'lease')} are shown. Filter by ID to find others.`,
-      !isAll && `Only leases attached to ${isComplete ? '' : `the first ${number(SEARCHED_MAX)} `}keys that you can read are shown.`,
+      !isAll && 'Only leases attached to keys that you can read are shown.',
+      !isComplete && `Only the first ${number(SEARCHED_MAX)} keys were searched. Filter by key prefix to find others.`,
     ].filter(Boolean).join(' '),
-    empty: 'There are no leases.',
+    empty: isAll ? 'There are no leases.' : 'No leases were found.',
   };
 }
 
+// The keys that match the filter are first.
+async function readLeaseRow(item, {filter}) {
+  item.lease = await readLease(item.ID, item.isAll);
+  const keys = item.isAll ? item.lease.keys : item.keys, wanted = filter.trim();
+  const isWanted = key => wanted === '' || matches(textOf(key), wanted);
+  item.keys = [...keys.filter(isWanted), ...keys.filter(key => !isWanted(key))];
+}
+
+const hint = text => h('span', {class: 'hint'}, text);
+
+function drawKeys({id, keys, state}) {
+  const limit = state.limitOf(id, KEYS_SHOWN);
+  return keys.length === 0 ? hint('none')
+    : [keys.slice(0, limit).map(key => h('p', {}, keyLink(key))), state.moreButton(id, keys.length - limit)];
+}
+
 export const showLeases = (view, path, signal) => showList(view, path, signal, {
-  title: 'Leases', noun: 'lease', read: readLeases,
+  title: 'Leases', noun: 'lease', read: readLeases, readRow: readLeaseRow,
   about: 'When a lease expires, its keys are deleted.',
   columns: [
     {name: 'Lease', cell: ({id}) => h('code', {}, id)},
-    {name: 'Remaining TTL', cell: remaining},
-    {name: 'Keys', cell: ({keys}) => keys.length === 0 ? h('span', {class: 'hint'}, 'none') : [
-      keys.slice(0, KEYS_SHOWN).map(key => h('p', {}, keyLink(key))),
-      keys.length > KEYS_SHOWN && h('p', {class: 'hint'}, `and ${number(keys.length - KEYS_SHOWN)} more`)]},
+    {name: 'Remaining TTL', cell: ({lease}) => !lease ? hint('Loading…') : lease.left < 0 ? hint('ended') : remaining(lease)},
+    {name: 'Keys', cell: item => item.lease && drawKeys(item)},
   ],
 });

@@ -1,7 +1,8 @@
 // table.js - a table, and a view that shows a long list as a table with a filter and pages.
 
-import {repeat} from './api.js';
+import {readEach} from './api.js';
 import {h, update} from './dom.js';
+import {refresh, repeat} from './poll.js';
 import {count, keyOf, number, textOf} from './text.js';
 
 const PAGE_ROWS = 50;
@@ -19,59 +20,84 @@ export const drawTable = (columns, rows, sorted, sort) => h('table', {},
       column.order ? h('button', {onclick: () => sort(column)}, column.name) : column.name)))),
   h('tbody', {}, rows));
 
+// The filter ignores case, and spaces at its ends.
+export const matches = (text, filter) => text.toLowerCase().includes(filter.toLowerCase());
+
 // Shows a list, and reads it again and again until the signal aborts it. The path of the view
 // is the first text of the filter. `list` has:
 //   title, about   the heading, and a sentence below it
 //   noun           what one item is called
-//   columns        see drawRow(); the first one gives the first order
-//   read(state)    returns {items, note, empty}; `note` is shown above the table, and `empty` in
-//                  its place if there are no items; an item has an `id`, and a `text` for the filter
-//   rows(item, state)   optional: returns the rows of an item
+//   columns        see drawRow(); the first one gives the first order; a cell gets its item plus `state`
+//   read(filter)   returns {items, note, empty, isPartial}; `note` is shown above the table, and `empty`
+//                  in its place if there are no items; isPartial says that the filter may miss something;
+//                  an item has an `id`, and a `text` for the filter
+//   readRow(item, state)   optional: completes an item that is on the screen
+//   rows(item)     optional: returns the rows of an item, which has `state`
 //   periodMs       optional: the time between two reads
 export function showList(view, path, signal, list) {
-  const {title, about, noun, columns, read, periodMs} = list;
+  const {title, about, noun, columns, read, readRow, periodMs} = list;
   const rows = list.rows ?? (item => drawRow(columns, item, {key: item.id}));
-  const state = {filter: textOf(keyOf(path)), open: new Set(), toggle};
+  const state = {filter: textOf(keyOf(path)), open: new Set(), toggle, limitOf, moreButton};
+  const growth = new Map();
   let page = 0, sorted = columns[0].order && columns[0];
-  let result, failure, begun = 0, ended = 0;
+  let result, failure;
 
-  async function refresh() {
-    const turn = ++begun;
-    const outcome = await read(state).then(value => [value], error => [undefined, error]);
-    if (turn > ended) { // an older read must not replace a newer one
-      ended = turn;
-      [result, failure] = outcome;
-      draw();
+  async function readList() {
+    const filter = state.filter.trim(), value = await read(filter);
+    if (readRow) {
+      await readEach(select(value.items).shown, item => readRow(item, state));
     }
+    return {...value, filter};
+  }
+
+  function changed() {
+    draw();
+    refresh();
   }
 
   // Opens or closes the details of an item.
   function toggle(id) {
     state.open[state.open.has(id) ? 'delete' : 'add'](id);
-    draw();
-    refresh();
+    changed();
+  }
+
+  // A list inside an item has `first` entries, and ten times as many after each click on its moreButton().
+  function limitOf(id, first) {
+    return first * (growth.get(id) ?? 1);
+  }
+
+  function moreButton(id, left) {
+    return left > 0 && h('button', {class: 'small', onclick: () => {
+      growth.set(id, limitOf(id, 10));
+      changed();
+    }}, `Show more (${number(left)} left)`);
   }
 
   function turnTo(next) {
     page = next;
-    draw();
+    changed();
   }
 
-  function drawItems({items, empty}) {
-    const wanted = state.filter.trim().toLowerCase();
-    const found = items.filter(({text}) => text.toLowerCase().includes(wanted)).sort(sorted?.order ?? (() => 0));
-    if (found.length === 0) {
-      return h('p', {class: 'empty'}, wanted === '' ? empty : `No ${noun} matches “${state.filter}”.`);
-    }
+  // Returns the items that match the filter, and those of them that are on the current page.
+  function select(items) {
+    const found = items.filter(({text}) => matches(text, state.filter.trim())).sort(sorted?.order ?? (() => 0));
     const last = Math.ceil(found.length / PAGE_ROWS) - 1;
-    page = Math.min(page, last);
-    const first = page * PAGE_ROWS, shown = found.slice(first, first + PAGE_ROWS);
+    page = Math.max(Math.min(page, last), 0);
+    return {found, last, shown: found.slice(page * PAGE_ROWS, (page + 1) * PAGE_ROWS)};
+  }
+
+  function drawItems({items, empty, isPartial, filter}) {
+    const wanted = state.filter.trim(), {found, last, shown} = select(items), first = page * PAGE_ROWS;
+    if (found.length === 0) {
+      return h('p', {class: 'empty'}, wanted !== filter ? 'Searching…' : wanted === '' ? empty
+        : `No ${noun} matches “${wanted}”${isPartial ? ' in what was searched' : ''}.`);
+    }
     const turn = (name, next) => h('button', {disabled: next < 0 || next > last, onclick: () => {
       turnTo(next);
       window.scrollTo(0, 0);
     }}, name);
     return [
-      drawTable(columns, shown.map(item => rows(item, state)), sorted, column => {
+      drawTable(columns, shown.map(item => rows({...item, state})), sorted, column => {
         sorted = column;
         turnTo(0);
       }),
@@ -96,5 +122,8 @@ export function showList(view, path, signal, list) {
       : result ? drawItems(result) : h('p', {class: 'empty'}, 'Loading…')));
 
   draw();
-  repeat(signal, refresh, periodMs);
+  repeat(signal, async () => {
+    [result, failure] = await readList().then(value => [value], error => [undefined, error]);
+    draw();
+  }, periodMs);
 }

@@ -3,21 +3,33 @@
 // Keys and values are bytes. In this program they are strings with one character
 // per byte, so they compare in the order of the store.
 
-const utf8 = new TextDecoder('utf-8', {fatal: true});
+const utf8 = new TextDecoder();
 
 export function bytesOf(text) {
   return Array.from(new TextEncoder().encode(text), byte => String.fromCharCode(byte)).join('');
 }
 
-// Returns bytes as readable text. Control characters and invalid UTF-8 become \xNN.
-export function textOf(bytes) {
-  try {
-    return utf8.decode(Uint8Array.from(bytes, c => c.charCodeAt(0)))
-      .replace(/[\0-\x08\x0b-\x1f\x7f]/g, hex);
-  } catch {
-    return bytes.replace(/[^\n\x20-\x7e]/g, hex);
-  }
-}
+// This matches valid UTF-8, except for what would be invisible: control characters other than tab and
+// newline, the separators U+2028 and U+2029, and the byte order mark.
+const PRINTABLE = new RegExp(`((?:${[
+  /[\t\n\x20-\x7e]+/, /\xc2[\xa0-\xbf]/, /[\xc3-\xdf][\x80-\xbf]/, /\xe0[\xa0-\xbf][\x80-\xbf]/, /\xed[\x80-\x9f][\x80-\xbf]/,
+  /(?!\xe2\x80[\xa8\xa9]|\xef\xbb\xbf)[\xe1-\xec\xee\xef][\x80-\xbf]{2}/,
+  /\xf0[\x90-\xbf][\x80-\xbf]{2}/, /[\xf1-\xf3][\x80-\xbf]{3}/, /\xf4[\x80-\x8f][\x80-\xbf]{2}/,
+].map(({source}) => source).join('|')}){1,10000})`, 'g'); // the bound limits the stack of a match
+
+const decode = bytes => /[\x80-\xff]/.test(bytes) ? utf8.decode(Uint8Array.from(bytes, c => c.charCodeAt(0))) : bytes;
+
+// Returns bytes as [{text, isEscape}...]. Each byte that is not printable becomes the escape \xNN.
+export const partsOf = bytes => bytes.split(PRINTABLE)
+  .map((part, i) => i % 2 ? {text: decode(part), isEscape: false} : {text: part.replace(/./gs, hex), isEscape: true})
+  .filter(({text}) => text !== '');
+
+// Returns a name as one line, with the escapes of pawlctl.
+export const textOf = bytes =>
+  partsOf(bytes).map(({text, isEscape}) => isEscape ? text : text.replace(/[\t\n]|\\(?=x)/g, hex)).join('');
+
+// Returns undefined unless all bytes are printable.
+export const plainTextOf = bytes => bytes.replace(PRINTABLE, '') === '' ? decode(bytes) : undefined;
 
 const hex = c => '\\x' + c.charCodeAt(0).toString(16).padStart(2, '0');
 
@@ -35,7 +47,8 @@ export function endOf(prefix) {
 }
 
 // IDs come as decimal strings; locks, logs and pawlctl have them in hexadecimal.
-export const idOf = decimal => BigInt(decimal).toString(16);
+export const idOf = decimal => BigInt.asUintN(64, BigInt(decimal)).toString(16);
+export const leaseIdOf = decimal => idOf(decimal).padStart(16, '0');
 
 export const count = (n, one, many = one + 's') =>
   `${number(n)} ${Number(n) === 1 ? one : many}`;
@@ -56,10 +69,13 @@ export function milliseconds(ms) {
     : `${(ms / 1000).toFixed(1)} s`;
 }
 
-export function seconds(s) {
-  s = Number(s);
-  return s < 120 ? `${s} s` : s < 7200 ? `${Math.round(s / 60)} min`
-    : s < 172800 ? `${Math.round(s / 3600)} h` : `${Math.round(s / 86400)} days`;
+export const seconds = s => `${number(s)} s`;
+
+// Returns a local time as pawlctl prints it, as in 2026-01-31T14:05:00+01:00.
+export function timeOf(date) {
+  const offset = -date.getTimezoneOffset(), zone = new Date(60000 * Math.abs(offset)).toISOString().slice(11, 16);
+  return new Date(date.getTime() + 60000 * offset).toISOString().slice(0, 19) +
+    (offset === 0 ? 'Z' : `${offset < 0 ? '-' : '+'}${zone}`);
 }
 
 // Returns an age in seconds as text. It is rounded down, so "1 h ago" is at least an hour.
@@ -69,18 +85,27 @@ export function ago(s) {
     : s < 172800 ? `${whole(3600)} h ago` : `${whole(86400)} days ago`;
 }
 
-// Formats JSON with one field per line. Its tokens stay as they are, because JSON.parse() would
-// change large numbers. Other text is returned unchanged.
-export function lines(text) {
+export function isJson(bytes) {
   try {
-    if (typeof JSON.parse(text) !== 'object') {
-      return text;
-    }
+    return JSON.parse(bytes) instanceof Object;
   } catch {
-    return text;
+    return false;
+  }
+}
+
+const FORMATTED_BYTES_MAX = 2e7; // the size grows with the square of the depth
+
+// Returns a JSON object or array with one field per line, or undefined. Its tokens stay as they are,
+// because JSON.parse() would change large numbers.
+export function formatJson(bytes) {
+  if (!isJson(bytes)) {
+    return undefined;
   }
   let out = '', indent = '\n';
-  for (const [token] of text.matchAll(/"(?:[^"\\]|\\.)*"|[[{]\s*[\]}]|[^\s"[\]{},:]+|\S/g)) {
+  for (const [token] of bytes.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*"|[[{]\s*[\]}]|[^\s"[\]{},:]+|\S/g)) {
+    if (out.length > FORMATTED_BYTES_MAX) {
+      return undefined;
+    }
     if (token === '{' || token === '[') {
       indent += '  ';
       out += token + indent;
@@ -91,5 +116,5 @@ export function lines(text) {
       out += token === ',' ? token + indent : token === ':' ? ': ' : token;
     }
   }
-  return out;
+  return `${out}\n`;
 }

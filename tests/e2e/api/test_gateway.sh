@@ -84,6 +84,7 @@ ui_connects_to() { # N members: those that have client URLs
         grep -o 'http://127.0.0.1:[0-9]*' | wc -l)" -eq "$1" ]
 }
 check "the web UI may connect to all members" until_true ui_connects_to 3
+check "and learns their addresses" prints_line 'clientUrls = \[("http://127.0.0.1:[0-9]+",){3}\];' request /ui/flags.js
 
 # ---- streams -----------------------------------------------------------------
 
