@@ -451,7 +451,7 @@ check-previous: $(PROGRAMS) $(PAWL_SO) ## build the previous release, and test m
 	@scripts/deps --e2e
 	@B=$(B) tests/releases/run
 
-check-ui: $(PROGRAMS) ## test the web UI in a browser (three minutes)
+check-ui: $(PROGRAMS) ## test the web UI in a browser (five minutes)
 	@B=$(B) tests/ui/run
 
 screenshot: $(PROGRAMS) ## retake docs/web-ui.png, the README's screenshot of the web UI

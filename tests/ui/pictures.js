@@ -78,7 +78,8 @@ async function takeAll(page, name) {
     await take(view);
   }
   await goTo(page, '#/keys//app/config');
-  await page.waitForSelector('.difference');
+  await page.check('#format');
+  await page.waitForSelector('.difference + .hint');
   await take('key', true);
   for (const button of ['Revert this change', 'Delete']) {
     await page.click(`main button:text-is("${button}")`);

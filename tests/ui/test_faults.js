@@ -3,37 +3,11 @@
 //
 // CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3, which run with --ui-write.
 'use strict';
-const {execFileSync} = require('child_process');
 const fs = require('fs');
 const http = require('http');
-const {addresses, allowHost, call, check, directory, encode, equal, goTo, killMember, put, runTests, signIn, test,
-       texts, untilTrue} = require('./suite.js');
+const {addresses, allowHost, beginEdit, call, check, ctl, directory, encode, equal, forMembers, goTo, killMember, put, restore,
+       runTests, shows, signIn, startWith, test, texts, untilAllServe, untilTrue, urlOf, withHeld} = require('./suite.js');
 
-const ALL = ['n1', 'n2', 'n3'];
-const urlOf = (view, address = addresses[0]) => `http://${address}/ui/#/${view}`;
-
-const ctl = (words, input) => execFileSync(process.env.PAWLCTL,
-  ['--endpoints', addresses.toReversed().join(), '--command-timeout', '100s', ...words.split(' ')],
-  {encoding: 'utf8', input, stdio: 'pipe'});
-
-// Calls a function of scripts/cluster.bash for each of the members.
-const forMembers = (name, members) => members.forEach(member =>
-  execFileSync('bash', ['-c', '. scripts/cluster.bash; "$@"', '-', name, directory, member], {stdio: 'inherit'}));
-
-const commandOf = member => fs.readFileSync(`${directory}/${member}.command`, 'utf8');
-
-// Starts a member once with a further flag.
-function startWith(member, flag) {
-  const file = `${directory}/${member}.command`, command = commandOf(member);
-  fs.appendFileSync(file, `${flag}\n`);
-  forMembers('member_restart', [member]);
-  fs.writeFileSync(file, command);
-}
-
-const untilAllServe = () => untilTrue('all members serve reads', () =>
-  Promise.all(addresses.map(address => call('kv/range', {key: encode('a')}, address))).catch(() => false));
-
-const shows = (page, value) => page.waitForSelector(`.detail .card > .value:text-is("${value}")`);
 const revisions = async page => (await texts(page.locator('.history summary strong'))).map(text => text.split(' ')[1]);
 
 // The driver keeps all pages visible, so this imitates a change of the tab.
@@ -127,13 +101,7 @@ async function testAllViews(openTab) {
     const undoBackup = undo;
     ctl(`snapshot save ${directory}/backup.db`);
     await allShow(await markAllViews('f'));
-    forMembers('member_stop', ALL);
-    for (const member of ALL) {
-      const [pawld, ...flags] = commandOf(member).trim().split('\n');
-      fs.rmSync(`${directory}/${member}.data`, {recursive: true});
-      execFileSync(pawld, [...flags, `--restore-from=${directory}/backup.db`], {stdio: 'pipe'});
-    }
-    forMembers('member_restart', ALL);
+    restore(`${directory}/backup.db`);
     undo = undoBackup;
     await allShow(selectorsOf('e'));
   }));
@@ -167,8 +135,8 @@ async function testPartition(openTab) {
     await page.goto(urlOf('cluster'));
     await page.waitForSelector('.verdict.bad:has-text("no quorum on n1"):has-text("responding to n1")');
     await page.waitForSelector('.problem:has-text("may still have a quorum")');
-    await page.waitForSelector('.problem:has-text("As seen from n1")');
-    equal(await page.locator('.problem:has-text("recovery")').count(), 0);
+    await page.waitForSelector('.problem:has-text("n3 is not responding to n1")');
+    equal(await page.locator('.problem:has-text("recovery"):not(:has-text("may still have a quorum"))').count(), 0);
     await page.close();
   });
   forMembers('member_stop', ['n1']);
@@ -194,18 +162,6 @@ async function testTabs(openTab) {
       await tab.close();
     }
   });
-}
-
-// Calls run() while the requests of the page to one method of the API wait, if holds(request) is true.
-async function withHeld(page, method, holds, run) {
-  let release;
-  const released = new Promise(resolve => { release = resolve; });
-  await page.route(`**/v3/${method}`, async route => {
-    await (holds(route.request().postDataJSON()) && released);
-    await route.continue().catch(() => {}); // the request may have timed out
-  });
-  await run().finally(release);
-  await page.unrouteAll({behavior: 'wait'});
 }
 
 // The page also says "Connecting…" once the held request has timed out, so this looks at the next frame.
@@ -303,18 +259,6 @@ async function testKeys(page) {
     const text = await page.textContent('.detail .card > .value');
     check(text.slice(0, 20), text === `a${'я'.repeat(49999)}`, 'Cyrillic');
   });
-  await test('the link from a key leads to its lease among more than the view loads', async () => {
-    const ids = Array.from({length: 1100}, (_, i) => String(0x10000 + i));
-    for (const ID of ids) {
-      await call('lease/grant', {ID, TTL: '3600'});
-    }
-    const {leases} = await call('lease/leases', {});
-    await put('leased', '', leases.findLast(({ID}) => ids.includes(ID)).ID);
-    await goTo(page, '#/keys/leased');
-    await page.click('.detail a[href^="#/leases/"]');
-    await page.waitForSelector('.note:has-text("Only 1,000 of")');
-    equal(await texts(page.locator('tbody a')), ['leased']);
-  });
   await test('"Skip to content" stays in the view', async () => {
     await goTo(page, '#/locks');
     await page.waitForSelector('nav [aria-current][href="#/locks"]');
@@ -325,12 +269,6 @@ async function testKeys(page) {
 }
 
 // ---- dialogs and logins ----------------------------------------------------
-
-async function beginEdit(page, key, draft) {
-  await goTo(page, `#/keys/${key}`);
-  await page.click(`.detail h2:text-is("${key}") ~ .actions button:text-is("Edit")`);
-  await page.fill('dialog textarea', draft);
-}
 
 const save = page => page.click('dialog button:text-is("Save")');
 

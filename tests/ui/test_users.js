@@ -3,12 +3,10 @@
 // CLUSTER and PAWL_CERTS are directories of scripts/cluster.bash; pawlctl is root.
 'use strict';
 const {execFileSync} = require('child_process');
-const {addresses, check, equal, goTo, killMember, runTests, signIn, test, texts, untilTrue} = require('./suite.js');
+const {addresses, check, ctl, equal, forMembers, goTo, killMember, runTests, shows, signIn, test, texts, untilTrue, withHeld} =
+  require('./suite.js');
 
 const certificates = process.env.PAWL_CERTS;
-
-const ctl = (words, input) =>
-  execFileSync(process.env.PAWLCTL, ['--endpoints', addresses.join(), ...words.split(' ')], {encoding: 'utf8', input});
 
 // As browsers do, the driver presents the certificate only to the address of the web UI.
 const withCertificateOf = (name, members = 1) => ({
@@ -48,12 +46,12 @@ async function testLogin(page) {
     await goTo(page, '#/users');
     await page.waitForSelector('tbody tr:has-text("everything")');
     equal(await cells(page), ['app', 'app', 'read and write the prefix /app/', 'root you', 'root', 'everything']);
-    equal(await page.locator('.note').count(), 0);
+    equal(await page.locator('main .note').count(), 0);
   });
   await test('without --ui-write, not even root gets buttons that write', async () => {
     await goTo(page, '#/keys/other');
     await page.waitForSelector('.difference ins');
-    equal(await texts(page.locator('main button')), []);
+    equal(await texts(page.locator('main button')), ['Download']);
     await goTo(page, '#/locks');
     await page.waitForSelector('[data-lock]');
     equal(await page.locator('main button.danger').count(), 0);
@@ -95,23 +93,22 @@ async function testUser(page) {
 }
 
 async function testNewToken(page) {
-  // A new password invalidates all tokens.
+  // A new password invalidates all tokens. The login waits until the old password is back.
   await test('an invalid token is renewed without a question', async () => {
-    const logins = [];
-    page.on('request', request => {
-      if (request.url().endsWith('/authenticate')) {
-        logins.push(request);
-      }
+    await withHeld(page, 'auth/authenticate', () => true, async () => {
+      const login = page.waitForRequest('**/authenticate');
+      ctl('user passwd app', 'other\nother\n');
+      ctl('user passwd app', 'app\napp\n');
+      await login;
     });
-    ctl('user passwd app', 'app\napp\n');
-    await untilTrue('a login', () => logins.length > 0);
     await goTo(page, '#/keys/%2Fapp/config');
     await page.waitForSelector('.value:has-text("blue")');
     equal(await page.locator('#sign-in:visible').count(), 0);
   });
   await test('after a change of the password, the web UI asks again and continues', async () => {
     ctl('user passwd app', 'new\nnew\n');
-    await page.waitForSelector('#sign-in:visible');
+    await page.waitForSelector('#sign-in:visible:has-text("password of app has changed")');
+    equal(await page.isVisible('#sign-in-cancel'), false);
     await signIn(page, 'app', 'new');
     await page.waitForSelector('.value:has-text("blue")');
     ctl('put /app/config green');
@@ -137,13 +134,37 @@ async function testCertificate(page) {
     equal(await texts(page.locator('.problem')), []);
     await page.waitForSelector('#summary:text-is("Healthy")');
   });
-  await test('the user of a certificate can sign in as another one', async () => {
+  await test('the user of a certificate can sign in as another one, or cancel that', async () => {
+    await page.click('#sign-out');
+    await page.click('#sign-in-cancel');
+    await page.waitForSelector('#view:visible');
     await page.click('#sign-out');
     await signIn(page, 'root', 'root');
     await page.waitForSelector('#sign-out:text-is("Sign out root")');
     await goTo(page, '#/keys');
     await page.waitForSelector('.tree >> text="other"');
   });
+  await test('after signing out, the user of the certificate is back', async () => {
+    await page.click('#sign-out');
+    await page.waitForSelector('.tree summary:has-text("/ 2 keys")');
+    equal(await page.locator('#sign-in:visible, .tree a:text-is("other")').count(), 0);
+    equal(await page.textContent('#sign-out'), 'app · Switch user');
+  });
+}
+
+async function testRestart(page) {
+  await test('a certificate that all members get outlasts a restart of the member', async () => {
+    await page.goto(`https://${addresses[0]}/ui/#/keys/%2Fapp/config`);
+    await shows(page, 'green');
+    await page.waitForSelector('#summary:text-is("Healthy")');
+    forMembers('member_stop', ['n1']);
+    await page.waitForSelector(`.problem:has-text("your certificate"):has-text("https://${addresses[1]}/ui/")`)
+      .finally(() => forMembers('member_restart', ['n1']));
+    await page.waitForSelector('#summary:text-is("Healthy")');
+    await page.waitForSelector('.detail .failure', {state: 'detached'});
+    await shows(page, 'green');
+  });
+  await page.close();
 }
 
 async function testFailover(page) {
@@ -158,7 +179,7 @@ async function testFailover(page) {
     await signIn(page, 'root', 'root');
     await page.waitForSelector('.value:has-text("green")');
     killMember('n1');
-    ctl('--command-timeout 100s put /app/config red');
+    ctl('put /app/config red');
     await page.waitForSelector('.value:has-text("red")');
   });
 }
@@ -177,5 +198,6 @@ runTests(async openPage => {
   await testUser(page);
   await testNewToken(page);
   await testCertificate(await openPage(withCertificateOf('app')));
+  await testRestart(await openPage(withCertificateOf('app', addresses.length)));
   await testFailover(await openPage(withCertificateOf('visitor', addresses.length)));
 });

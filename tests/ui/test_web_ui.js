@@ -3,7 +3,7 @@
 // CLUSTER is a directory of scripts/cluster.bash with n1, n2 and n3.
 'use strict';
 const {execFileSync, spawn} = require('child_process');
-const {addresses, call, check, directory, encode, equal, goTo, killMember, put, runTests, test, texts, untilTrue} =
+const {addresses, call, check, countIs, directory, encode, equal, goTo, killMember, put, runTests, test, texts, untilTrue} =
   require('./suite.js');
 
 const TRIES = 7, SLOW_TRIES_MAX = 2;
@@ -18,9 +18,6 @@ async function withStats(page, change, run) {
   });
   await run().finally(() => page.unrouteAll({behavior: 'wait'}));
 }
-
-const countIs = (page, selector, n) =>
-  untilTrue(`${n} of ${selector}`, async () => await page.locator(selector).count() === n);
 
 // The page is checked for a red text or background, and for the distance to all other buttons.
 async function checkDangerous(page) {
@@ -183,12 +180,14 @@ async function testKeys(page) {
     equal(await texts(page.locator('.history .change')), ['created', 'deleted', 'changed', 'created']);
     await changes.nth(2).locator('summary').click();
     await changes.nth(2).locator('ins').waitFor();
-    equal(await texts(changes.nth(2).locator('del, ins')), ['-   "workers": 4,', '+   "workers": 8,']);
+    equal(await texts(changes.nth(2).locator('del, ins')),
+          ['- {"workers":4,"big":12345678901234567890}', '+ {"workers":8,"big":12345678901234567890}']);
     await page.selectOption('#base', 'now');
     await untilTrue('the difference from now', async () =>
       (await texts(changes.nth(2).locator('ins'))).join() === '+ new');
   });
   await test('the history after a compaction begins with the oldest value', async () => {
+    await put('old', '0');
     const {header} = await put('old', '1');
     await put('other', '1');
     await call('kv/compaction', {revision: String(Number(header.revision) + 1)});
@@ -335,11 +334,21 @@ async function testWriting(page) {
     await call('lease/revoke', {ID});
     equal([value, lease], [encode('a\ngood'), ID]);
   });
-  await test('a key whose lease has ended is not restored without it', async () => {
-    await revert((await call('pawl/history/changes', {key})).changes[0].revision);
+  await test('a key whose lease has ended cannot be restored', async () => {
+    const deletion = page.locator(`.history li:has(strong:text-is("Revision ${(await call('pawl/history/changes', {key})).changes[0].revision}"))`);
+    await deletion.locator('summary').click();
+    await deletion.locator('text=its lease has ended').waitFor();
+    equal(await deletion.locator('button').count(), 0);
+  });
+  await test('a deleted key is restored with its lease, if that still exists', async () => {
+    const {ID} = await call('lease/grant', {TTL: '600'});
+    await write('leased', ID);
+    await revert((await call('kv/deleterange', {key})).header.revision);
     await press('Revert');
-    await isRejected('lease not found');
-    equal(await stored(), undefined);
+    await closed();
+    const {lease} = await stored();
+    await call('lease/revoke', {ID});
+    equal(lease, ID);
   });
   await test('a key that has changed meanwhile is not reverted', async () => {
     await write('one');
@@ -376,12 +385,13 @@ async function testLocks(page) {
     await lock.locator('.waiters:text-is("2")').waitFor();
     await lock.locator('.opener').click();
     await countIs(page, '.queue .waits', 2);
-    equal(await lock.locator('.holder a').innerText(), `lease ${leases[0]}`);
+    const names = leases.map(id => `lease ${id.padStart(16, '0')}`);
+    equal(await lock.locator('.holder a').innerText(), names[0]);
     equal(await lock.locator('.token').innerText(), kvs[0].create_revision);
-    equal(await texts(page.locator('.queue .waits a')), leases.slice(1).map(id => `lease ${id}`));
+    equal(await texts(page.locator('.queue .waits a')), names.slice(1));
     await call('lease/revoke', {ID: BigInt(`0x${leases[0]}`).toString()});
     await untilTrue('the next holder', async () =>
-      await lock.locator('.holder a').innerText() === `lease ${leases[1]}`);
+      await lock.locator('.holder a').innerText() === names[1]);
   });
   await test('a lock of pawlctl shows its owner', async () => {
     const holder = spawn(process.env.PAWLCTL, ['--endpoints', addresses[0], 'lock', '--ttl', '600', 'job']);
@@ -409,7 +419,7 @@ async function testLocks(page) {
   await test('leases have links to their keys', async () => {
     await goTo(page, '#/leases');
     await untilTrue('two leases', async () => await page.locator('tbody tr').count() === 2);
-    equal(await page.locator('tbody a').count(), 2);
+    await countIs(page, 'tbody a', 2);
   });
   waiting.abort();
 }
