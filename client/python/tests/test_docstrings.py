@@ -15,12 +15,14 @@ CANNOT_FAIL = {
     "close",
     "is_held",
     "is_registered",
+    "items",
     "log",
     "loss",
     "on_change",
     "on_connection",
     "release",
     "revision",
+    "values",
     "wait_lost",
 }
 # These fail only in the blocking interface, or when their result is awaited.

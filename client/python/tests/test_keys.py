@@ -3,7 +3,7 @@ import tempfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from conftest import pawlctl
+from conftest import pawlctl, wait_until
 
 import pawl
 from pawl import Compare, Delete, Get, Put
@@ -81,7 +81,7 @@ def test_slow_consumer_misses_no_change_and_delays_no_view(client: pawl.Client, 
     changes = client.changes(name, client.put(name, "first") - 1)
     assert next(changes).text == "first"
     with client.view(name) as view:
-        revisions = [client.put(name, "") for _ in range(150)]
+        revisions = [client.put(name, bytes(100_000)) for _ in range(100)]  # It pauses the watch.
         assert view.wait(revisions[-2], 60)
     assert not view.is_current
     assert [next(changes).revision for _ in revisions] == revisions
@@ -142,3 +142,53 @@ def test_empty_prefix_deletes_only_with_all_keys(pawl_client: pawl.Client) -> No
         with pytest.raises(ValueError, match="all_keys"):
             pawl_client.delete_prefix(empty)
     assert pawl_client.delete_prefix("", all_keys=True) == 1
+
+
+def test_key_with_a_ttl_expires_unless_a_later_put_has_none(client: pawl.Client, name: str) -> None:
+    client.put(name + "/kept", "", ttl=0.5)
+    client.put(name + "/kept", "")
+    with client.lock(name + "-lock") as lock:
+        lock.put(name + "/long", "", ttl=600)
+        lock.put(name + "/short", "", ttl=0.5)
+    wait_until(lambda: not client.get(name + "/short"))
+    assert list(client.get_prefix(name + "/")) == [name + "/kept", name + "/long"]
+    with pytest.raises(pawl.Fenced):
+        lock.put(name, "", ttl=1)
+    for ttl in (0, -1, float("nan"), float("inf")):
+        with pytest.raises(ValueError, match="ttl"):
+            client.put(name, "", ttl=ttl)
+
+
+def test_pages_have_one_revision_until_it_is_compacted(
+    pawl_server: Server, pawl_client: pawl.Client
+) -> None:
+    assert list(pawl_client.get_pages("k")) == [pawl.Snapshot({}, 1)]
+    keys = [f"k{number:03}" for number in range(100)]
+    revision = pawl_client.txn(then=[Put(key, "") for key in keys]).revision
+    whole, unfinished = pawl_client.get_pages("k"), pawl_client.get_pages("k")
+    first = next(whole)
+    next(unfinished)
+    pawl_client.delete_prefix("k")
+    pages = [first, *whole]
+    assert [key for page in pages for key in page] == keys
+    assert {page.revision for page in pages} == {revision}
+    pawlctl(pawl_server, "compaction", str(revision + 1))
+    with pytest.raises(pawl.Compacted):
+        next(unfinished)
+
+
+def test_close_ends_a_backlog_of_changes(client: pawl.Client, name: str) -> None:
+    revision = client.txn(then=[Put(name + "a", ""), Put(name + "b", "")]).revision
+    changes = client.changes(name, revision - 1)
+    next(changes)
+    client.close()
+    with pytest.raises(pawl.NotApplied, match="closed"):
+        next(changes)
+
+
+def test_password_may_be_a_subclass_of_str(server: Server) -> None:
+    class Secret(str):
+        pass
+
+    with pawl.connect(server.endpoint, user=Secret("root"), password=Secret("x")) as client:
+        assert client.get("missing") is None

@@ -63,6 +63,25 @@ def test_leader_survives_an_outage_and_resigns_at_sigterm(pawl_client: pawl.Clie
     assert pawl_client.leader("worker") is None
 
 
+@pytest.mark.parametrize("bad", [b"soon", b"", b"-1", b"nan", b"inf", b"\xff"])
+def test_leader_keeps_the_last_good_interval(
+    pawl_client: pawl.Client, bad: bytes, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(signal, "signal", lambda *arguments: None)
+
+    def next_part() -> str:
+        if names["config"].snapshot["config/interval"].value == bad:
+            assert names["interval"](names["config"].snapshot) == 0.01
+            raise NoMoreParts
+        pawl_client.put("config/interval", bad)
+        return "part"
+
+    pawl_client.put("config/interval", "0.01")
+    names: dict[str, Any] = {"next_part": next_part}
+    with pytest.raises(NoMoreParts):
+        exec(LEADER, names)
+
+
 def test_outage_example_runs(pawl_server: pawl.testing.Server) -> None:
     names: dict[str, Any] = {}
     exec(TEST + OUTAGE, names)

@@ -23,6 +23,7 @@ from ._errors import (
     Unavailable,
     Unsupported,
 )
+from ._snapshot import Snapshot
 from ._types import (
     Change,
     Compare,
@@ -32,7 +33,6 @@ from ._types import (
     KeyValue,
     LockKey,
     Put,
-    Snapshot,
     TxnResult,
 )
 

@@ -8,6 +8,7 @@ import inspect
 import threading
 import weakref
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable, Sequence
+from contextlib import closing
 from datetime import datetime
 from functools import partial
 from typing import Any
@@ -18,6 +19,7 @@ from ._connection import Listener
 from ._errors import Fenced, LockLost, NotAcquired
 from ._keys import Value
 from ._settings import Path
+from ._snapshot import Snapshot
 from ._thread import LoopThread
 from ._types import (
     Change,
@@ -27,9 +29,9 @@ from ._types import (
     KeyValue,
     LockKey,
     Operation,
-    Snapshot,
     T,
     TxnResult,
+    to_event,
 )
 
 
@@ -79,15 +81,19 @@ class Writer:
     _core: _keys.Writer
     _thread: LoopThread
 
-    def put(self, key: Data, value: Data) -> int:
+    def put(self, key: Data, value: Data, *, ttl: float | None = None) -> int:
         """Set `key` to `value`, and return the revision of the write.
 
+        With `ttl`, the key is deleted after that many seconds, rounded up, even if this process
+        still runs. A later put replaces or removes the expiry.
+
         Raises:
+            ValueError: `ttl` is not positive.
             NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
             ResultLost: The write was applied, but its response is lost.
         """
-        return self._run(self._core.put(key, value))
+        return self._run(self._core.put(key, value, ttl=ttl))
 
     def delete(self, key: Data) -> int:
         """Delete `key`. Return 1, or 0 if it did not exist.
@@ -179,6 +185,17 @@ class Client(Writer):
             NotApplied: The read failed (e.g. `Unavailable`, `Denied` or `ClusterIdMismatch`).
         """
         return self._thread.run(self._core.get_prefix(prefix))
+
+    def get_pages(self, prefix: Data) -> Generator[Snapshot, None, None]:
+        """Yield the keys that begin with `prefix` in sorted pages, all at one revision.
+
+        A page is read only when the loop asks for it. There is at least one, which may be empty.
+
+        Raises:
+            Compacted: The revision was compacted before the last page was read.
+            NotApplied: A read failed (e.g. `Unavailable`, `Denied` or `ClusterIdMismatch`).
+        """
+        return self._iterate(self._core.get_pages(prefix))
 
     def history(self, key: Data) -> list[Change]:
         """Return the changes of `key` that are not compacted, the newest first.
@@ -340,7 +357,14 @@ class Client(Writer):
             NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
                 `ClusterIdMismatch`). An outage does not raise.
         """
-        return self._iterate(self._core.changes(prefix, after))
+        connection = self._core._connection
+        with closing(self._iterate(self._core._batches(prefix, after))) as batches:
+            for batch in batches:
+                for event in batch:
+                    # A long batch must not outlast the client, or be repeated in a forked child.
+                    connection.process.claim()
+                    connection.check()
+                    yield to_event(event)
 
     def register(self, key: Data, value: Data, *, ttl: float = 10) -> "Registration":
         """Write a key that lasts until it is closed, or until `ttl` seconds after the process dies.
@@ -392,6 +416,8 @@ class Client(Writer):
         try:
             while True:
                 yield self._thread.run(next_item(), is_wait=True)
+        except StopAsyncIteration:
+            pass
         except GeneratorExit:  # Any other exception has already terminated `items`.
             self._thread.finish(items.aclose)
 

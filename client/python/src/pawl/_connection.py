@@ -20,8 +20,9 @@ from ._base import Process, log, now, time_limit
 from ._http import Channel, Code, Failure, Headers, Route, name_of
 from ._leases import Lease, Leases
 from ._members import Members
+from ._messages import AUTHENTICATE, OPEN_SESSION, REVOKE, Json, Method, R, Stream
 from ._settings import Settings
-from ._types import Json, T
+from ._types import T
 from ._watches import Watches
 
 if TYPE_CHECKING:
@@ -178,13 +179,13 @@ class Connection:
 
     async def call(
         self,
-        path: str,
+        method: Method[R],
         body: Json,
         *,
         is_write: bool = False,
         headers: Headers | None = None,
         check: Callable[[], None] | None = None,
-    ) -> Json:
+    ) -> R:
         """Retry a request until it has a definite result, or the timeout has passed.
 
         The request must be idempotent unless `is_write` is set. `check` runs before each attempt,
@@ -209,11 +210,11 @@ class Connection:
                     try:
                         token = await self._log_in(channel)
                         if is_write:
-                            return await self._write(channel, path, body, token, write)
-                        return await self._post(channel, path, body, token, headers)
+                            return await self._write(channel, method, body, token, write)
+                        return await self._post(channel, method, body, token, headers)
                     except Failure as failure:
                         last = failure
-                        if not self._recover(failure, path, token, write):
+                        if not self._recover(failure, method.path, token, write):
                             raise self._error(failure, write) from failure
                     await self.back_off(attempts)
         except asyncio.TimeoutError:
@@ -229,17 +230,17 @@ class Connection:
             raise errors.MaybeApplied(f"the write may have been applied: {text}")
         raise errors.Unavailable(text)
 
-    async def attempt(self, channel: Channel, path: str, body: Json, limit: float) -> Json:
+    async def attempt(self, channel: Channel, method: Method[R], body: Json, limit: float) -> R:
         """Make one attempt of at most `limit` seconds, without queueing behind other calls."""
-        async with self._logged_in(channel, path) as token:
-            return await self._post(channel, path, body, token, limit=limit)
+        async with self._logged_in(channel, method.path) as token:
+            return await self._post(channel, method, body, token, limit=limit)
 
     async def stream(
         self,
         channel: Channel,
-        path: str,
+        method: Stream[R],
         body: list[Json],
-        receive: Callable[[Json], None],
+        receive: Callable[[R], None],
         heartbeat: float = math.inf,
     ) -> errors.PawlError | None:
         """Deliver the messages of one stream until it fails. Return the error if it is permanent.
@@ -247,20 +248,20 @@ class Connection:
         `heartbeat` can shorten the heartbeat interval, in seconds.
         """
 
-        def accept(message: Json) -> None:
+        def accept(message: R) -> None:
             self.check()
             receive(self._accept(route, message))
 
         if not channel.failures:
             channel.alive_at = now()
         try:
-            async with self._logged_in(channel, path) as token:
+            async with self._logged_in(channel, method.path) as token:
                 route, headers = self._members.route, self._headers(token)
                 headers["pawl-progress-ms"] = str(int(1000 * min(self.idle_timeout / 3, heartbeat)))
-                await channel.stream(route, path, body, headers, self.idle_timeout, accept)
+                await channel.stream(route, method, body, headers, self.idle_timeout, accept)
         except errors.PawlError as error:
             channel.failures += 1
-            self.warn(f"stream {path} was interrupted", error, channel.alive_at)
+            self.warn(f"stream {method.path} was interrupted", error, channel.alive_at)
             is_rejection = isinstance(error, errors.Denied | errors.Unsupported)
             return error if is_rejection and not is_transient(error) else None
 
@@ -307,7 +308,7 @@ class Connection:
         async def run() -> None:
             try:
                 async with self._revoking:  # Queueing here does not use up the timeout.
-                    await self.call("lease/revoke", {"ID": str(lease.id)}, check=lambda: None)
+                    await self.call(REVOKE, {"ID": str(lease.id)}, check=lambda: None)
             except errors.PawlError as error:
                 is_gone = (
                     name_of(error) == "LEASE_NOT_FOUND" or type(error) is errors.ClusterIdMismatch
@@ -391,13 +392,12 @@ class Connection:
     async def _authenticate(self, channel: Channel) -> str:
         body = {"name": self._settings.user, "password": self._settings.password}
         try:
-            login = await self._post(channel, "auth/authenticate", body)
+            login = await self._post(channel, AUTHENTICATE, body)
         except Failure as failure:
             if failure.name != "AUTH_NOT_ENABLED":
                 raise
             return ""
-        token: str = login["token"]
-        return token
+        return login.token
 
     async def _open_session(self, channel: Channel, token: str | None) -> _Session | None:
         """Return the session. None means that the cluster is too full to grant one."""
@@ -409,18 +409,18 @@ class Connection:
             if not self._session:
                 ttl = math.ceil(2 * self.timeout) + 10
                 try:
-                    opened = await self._post(channel, "pawl/session/open", {"TTL": ttl}, token)
+                    opened = await self._post(channel, OPEN_SESSION, {"TTL": ttl}, token)
                 except Failure as failure:
                     if failure.code == Code.RESOURCE_EXHAUSTED:
                         return None
                     raise
-                lease = self.leases.keep(Lease(int(opened["lease"]), ttl, now()))
-                self._session = _Session(lease, opened["session"])
+                lease = self.leases.keep(Lease(opened.lease, ttl, now()))
+                self._session = _Session(lease, opened.session)
             return self._session
 
     async def _write(
-        self, channel: Channel, path: str, body: Json, token: str | None, write: _Write
-    ) -> Json:
+        self, channel: Channel, method: Method[R], body: Json, token: str | None, write: _Write
+    ) -> R:
         """Make one attempt at a write, which counts as uncertain until a member responds."""
         was_uncertain = write.is_uncertain
         if not was_uncertain:  # A new session has no record of an earlier attempt.
@@ -433,9 +433,9 @@ class Connection:
         write.is_uncertain = True
         try:
             # Unlike etcd's paths, those below pawl/ reject a request that has lost its headers.
-            path = f"pawl/{path}" if headers else path
+            method = method.below_pawl if headers else method
             return await self._post(
-                channel, path, body, token, headers, is_retryable=bool(write.session)
+                channel, method, body, token, headers, is_retryable=bool(write.session)
             )
         except Failure as failure:
             if failure.outcome == "failed":  # This outcome applies to all attempts.
@@ -447,18 +447,18 @@ class Connection:
     async def _post(
         self,
         channel: Channel,
-        path: str,
+        method: Method[R],
         body: Json,
         token: str | None = None,
         headers: Headers | None = None,
         limit: float | None = None,
         is_retryable: bool = True,
-    ) -> Json:
+    ) -> R:
         route, start = self._members.route, now()
         headers = {**self._headers(token), **(headers or {})}
         try:
             response = await channel.post(
-                route, path, body, headers, limit or self.timeout / 3, is_retryable=is_retryable
+                route, method, body, headers, limit or self.timeout / 3, is_retryable=is_retryable
             )
         except asyncio.CancelledError:
             # Fail over from a member that hangs, even if the caller's own short timeout always
@@ -466,7 +466,7 @@ class Connection:
             if now() - start > _SLOW:
                 self._members.fail_over(route)
             raise
-        if path.startswith("pawl/") or channel.has_session:
+        if method.path.startswith("pawl/") or channel.has_session:
             self._is_pawl = True
         return self._accept(route, response)
 
@@ -475,9 +475,9 @@ class Connection:
         headers = {"hasleader": "true", "pawl-cluster-id": self._cluster_id, "authorization": token}
         return {name: value for name, value in headers.items() if value}
 
-    def _accept(self, route: Route, response: Json) -> Json:
+    def _accept(self, route: Route, response: R) -> R:
         """Check the cluster ID of a response, because the first requests are sent without one."""
-        number = int(response["header"].get("cluster_id", 0))
+        number = response.header.cluster_id
         if number:
             self._cluster_id = self._cluster_id or f"{number:x}"
             if self._cluster_id != f"{number:x}":

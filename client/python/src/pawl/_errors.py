@@ -34,7 +34,7 @@ class Unavailable(NotApplied):
 
 
 class Compacted(NotApplied):
-    """The next changes have been compacted. Read the keys again."""
+    """The next changes, or the revision of a read in pages, are compacted. Read the keys again."""
 
 
 class MaybeApplied(PawlError):

@@ -10,22 +10,22 @@ HTTP_PROXY and .netrc unless it is asked to read them.
 
 import asyncio
 import io
-import json
 import math
 import socket
 import sys
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from enum import IntEnum
 from functools import partial
 from typing import Any, NoReturn
 
 import aiohttp
+import msgspec
 from aiohttp.abc import AbstractResolver
 
 from ._base import in_thread, now, time_limit
+from ._messages import Json, Method, R, Stream, encode
 from ._settings import Settings
-from ._types import Json, is_well_formed
 
 Headers = Mapping[str, str]
 
@@ -233,22 +233,25 @@ class Channel:
     async def post(
         self,
         route: Route,
-        path: str,
+        method: Method[R],
         body: Json,
         headers: Headers,
         limit: float,
         *,
         is_retryable: bool = True,
-    ) -> Json:
+    ) -> R:
         """Return the response to one request, within `limit` seconds."""
         with self._attempt(route, is_retryable):
-            async with time_limit(limit), await self._send(route, path, [body], headers) as reply:
-                data = bytearray()
+            async with (
+                time_limit(limit),
+                await self._send(route, method.path, [body], headers) as reply,
+            ):
+                pieces = []
                 while piece := await reply.content.readany():  # Any data is a liveness signal.
                     route.member.record_arrival()
-                    data += piece
+                    pieces.append(piece)
         self.has_session = "grpc-metadata-pawl-session" in reply.headers
-        return _parse(route, body, bytes(data), reply)
+        return _parse(route, method, body, b"".join(pieces), reply)
 
     async def check_health(self, route: Route, limit: float, keeps_connection: bool) -> None:
         """Send the cheapest request that a member answers locally. Any response shows liveness."""
@@ -262,16 +265,16 @@ class Channel:
     async def stream(
         self,
         route: Route,
-        path: str,
+        method: Stream[R],
         body: list[Json],
         headers: Headers,
         limit: float,
-        receive: Callable[[Json], None],
+        receive: Callable[[R], None],
     ) -> NoReturn:
         """Call `receive` for each message of a stream. Fail if it is idle for `limit` seconds."""
         with self._attempt(route, is_retryable=True):
             async with time_limit(limit / 3):
-                response = await self._send(route, path, body, headers)
+                response = await self._send(route, method.path, body, headers)
             self.waiting_since = math.inf
             async with response:
                 line = bytearray()  # aiohttp's readline() has a limit, and a message has none.
@@ -283,13 +286,15 @@ class Channel:
                     route.member.record_arrival()
                     *ends, rest = data.split(b"\n")
                     for end in ends:
-                        receive(_parse(route, {}, bytes(line + end), response))
+                        line += end
+                        receive(_parse(route, method, {}, line, response))
                         self.failures, self.alive_at = 0, now()
                         line.clear()
-                        await asyncio.sleep(0)  # Let consumers and lease renewals run.
                     line += rest
+                    if ends:
+                        await asyncio.sleep(0)  # Let consumers and lease renewals run.
                 if response.status != 200:  # The body is an error, which `_parse()` raises.
-                    _parse(route, {}, bytes(line), response)
+                    _parse(route, method, {}, line, response)
         raise Failure(route, Code.UNAVAILABLE, "the server closed the stream")
 
     def interrupt(self) -> None:
@@ -305,7 +310,7 @@ class Channel:
     async def _send(
         self, route: Route, path: str, body: list[Json], headers: Headers
     ) -> aiohttp.ClientResponse:
-        text = "".join(map(json.dumps, body)).encode()
+        text = b"".join(map(encode, body))
         # aiohttp warns if a large body is passed as bytes.
         data = text if len(text) < 2**20 else io.BytesIO(text)
         if self._has_timed_out:
@@ -439,19 +444,25 @@ def _is_verified(transport: asyncio.Transport | None) -> bool:
     return bool(transport.get_extra_info("peercert")) or not tls.pawl_uses_ca_file
 
 
-def _parse(route: Route, request: Json, data: bytes, response: aiohttp.ClientResponse) -> Json:
+def _parse(
+    route: Route,
+    method: Method[R],
+    request: Json,
+    data: bytes | bytearray,
+    response: aiohttp.ClientResponse,
+) -> R:
     """Return the message, or raise its error. A proxy's error page becomes an unnamed error."""
-    status, method = response.status, response.url.name
-    try:
-        message = json.loads(data)
-        result: Json = message.get("result", message)
-        if status == 200 and "header" in result and is_well_formed(method, request, result):
+    status = response.status
+    with suppress(msgspec.DecodeError, UnicodeDecodeError):
+        if status == 200 and (result := method.decode(data)).answers(request):
             return result
+    try:
+        message = msgspec.json.decode(data)
         error = message["error"] if isinstance(message.get("error"), dict) else message
         code, text = int(error["code"]), str(error["message"])
         has_pawl_name = error.get("name", "").isupper()
         name = error["name"] if has_pawl_name else _name_for_etcd(text)
-    except (ValueError, LookupError, TypeError, AttributeError, OverflowError, OSError):
+    except (msgspec.DecodeError, ValueError, LookupError, TypeError, AttributeError):
         text = f"HTTP status {status}: {data[:200].decode(errors='replace').strip()}"
         code, name, error = _PROXY_STATUS_CODES.get(status, Code.UNAVAILABLE), "", {}
     if status == 404 and text == "Not Found":  # The server does not have this method.

@@ -1,18 +1,36 @@
 """Writes, range reads, and local copies of a range that a watch keeps up to date."""
 
-from collections.abc import Callable, Iterable
+import math
+from collections.abc import AsyncGenerator, Callable, Iterable
+from contextlib import suppress
 from typing import TypeVar
 
 from . import _types as types
 from ._connection import Connection
-from ._errors import NotApplied, ResultLost
+from ._errors import Compacted, NotApplied, ResultLost
 from ._http import Code, code_of, name_of
-from ._types import Compare, Data, Get, Json, KeyValue, Operation, Put, TxnResult, encode
+from ._messages import (
+    DELETE,
+    GRANT,
+    PUT,
+    RANGE,
+    TXN,
+    Header,
+    Json,
+    Method,
+    Pair,
+    R,
+    WatchEvent,
+    WatchMessage,
+)
+from ._snapshot import Pairs
+from ._types import Compare, Data, Get, KeyValue, Operation, Put, TxnResult, to_bytes
 from ._watches import Watch
 
 Value = TypeVar("Value", bound=Data)
 
-_PAGE_BYTES = 2**20  # A page must arrive within one attempt, and must not block the loop for long.
+# A page must arrive within one attempt, and must not block the loop for long.
+_PAGE_BYTES = 3 * 2**18  # In base64, this is 1 MiB.
 _FIRST_PAGE_KEYS = 16
 _PAGE_KEYS_MAX = 1000
 
@@ -26,16 +44,25 @@ class Writer:
 
     _connection: Connection
 
-    async def put(self, key: Data, value: Data) -> int:
+    async def put(self, key: Data, value: Data, *, ttl: float | None = None) -> int:
         """Set `key` to `value`, and return the revision of the write.
 
+        With `ttl`, the key is deleted after that many seconds, rounded up, even if this process
+        still runs. A later put replaces or removes the expiry.
+
         Raises:
+            ValueError: `ttl` is not positive.
             NotApplied: Nothing was written (e.g. `Fenced`, `Denied` or `Unavailable`).
             MaybeApplied: It is unknown whether the write was applied.
             ResultLost: The write was applied, but its response is lost.
         """
-        body = {"key": encode(key), "value": encode(value)}
-        return types.revision_of(await self._write("kv/put", body))
+        body: Json = {"key": to_bytes(key), "value": to_bytes(value)}
+        if ttl is not None:
+            if not 0 < ttl < math.inf:
+                raise ValueError("ttl must be positive and finite")
+            # Nothing renews the lease, so it expires even if the put fails.
+            body["lease"] = str((await self._prepare(GRANT, {"TTL": math.ceil(ttl)})).ID)
+        return (await self._write(PUT, body)).header.revision
 
     async def delete(self, key: Data) -> int:
         """Delete `key`. Return 1, or 0 if it did not exist.
@@ -45,7 +72,7 @@ class Writer:
             MaybeApplied: It is unknown whether the write was applied.
             ResultLost: The write was applied, but its response is lost.
         """
-        return int((await self._write("kv/deleterange", {"key": encode(key)})).get("deleted", 0))
+        return (await self._write(DELETE, {"key": to_bytes(key)})).deleted
 
     async def delete_prefix(self, prefix: Data, *, all_keys: bool = False) -> int:
         """Delete all keys that begin with `prefix`, and return their number.
@@ -56,10 +83,9 @@ class Writer:
             MaybeApplied: It is unknown whether the write was applied.
             ResultLost: The write was applied, but its response is lost.
         """
-        if not types.to_bytes(prefix) and not all_keys:
+        if not to_bytes(prefix) and not all_keys:
             raise ValueError("the prefix is empty; to delete all keys, pass all_keys=True")
-        response = await self._write("kv/deleterange", types.prefix_range(prefix))
-        return int(response.get("deleted", 0))
+        return (await self._write(DELETE, types.prefix_range(prefix))).deleted
 
     async def txn(
         self,
@@ -81,9 +107,9 @@ class Writer:
             "success": [types.encode_operation(each) for each in then],
             "failure": [types.encode_operation(each) for each in otherwise],
         }
-        response = await self._write("kv/txn", body)
-        results = tuple(types.parse_result(each) for each in response.get("responses", ()))
-        return TxnResult(response.get("succeeded", False), types.revision_of(response), results)
+        response = await self._write(TXN, body)
+        results = tuple(map(types.to_result, response.responses))
+        return TxnResult(response.succeeded, response.header.revision, results)
 
     async def update(self, key: Data, function: Callable[[bytes | None], Value]) -> Value:
         """Replace the value of `key` by `function(old)` atomically, and return the new value.
@@ -120,51 +146,61 @@ class Writer:
         return result.succeeded, current if isinstance(current, KeyValue) else None
 
     async def _get(self, key: Data) -> KeyValue | None:
-        return types.first_pair(await self._connection.call("kv/range", {"key": encode(key)}))
+        return types.first_of((await self._prepare(RANGE, {"key": to_bytes(key)})).kvs)
 
-    async def _write(self, path: str, body: Json) -> Json:
-        return await self._connection.call(path, body, is_write=True)
+    async def _prepare(self, method: Method[R], body: Json) -> R:
+        """Make a call that changes no key, and that may therefore be repeated."""
+        return await self._connection.call(method, body)
+
+    async def _write(self, method: Method[R], body: Json) -> R:
+        return await self._connection.call(method, body, is_write=True)
 
 
-async def read_page(connection: Connection, path: str, request: Json) -> Json:
+async def read_page(connection: Connection, method: Method[R], request: Json) -> R:
     """Make a call, and halve the limit in `request` until the response is small enough."""
     while True:
         try:
-            return await connection.call(path, request)
+            return await connection.call(method, request)
         except NotApplied as error:
             if code_of(error) != Code.RESOURCE_EXHAUSTED or request["limit"] == 1:
                 raise
             request["limit"] //= 2
 
 
-async def read(connection: Connection, keys: Json) -> tuple[dict[str, KeyValue], int]:
-    """Read a range in pages, all at one revision. The size of a page sets the next limit."""
+async def read_pages(
+    connection: Connection, keys: Json
+) -> AsyncGenerator[tuple[list[Pair], int], None]:
+    """Yield the pages of a range with their common revision. A page's size sets the next limit."""
     request = {**keys, "limit": _FIRST_PAGE_KEYS}
-    pairs: dict[str, KeyValue] = {}
     while True:
         try:
-            page = await read_page(connection, "kv/range", request)
+            page = await read_page(connection, RANGE, request)
         except NotApplied as error:
-            if name_of(error) != "COMPACTED":
-                raise
-            request, pairs = {**keys, "limit": request["limit"]}, {}
-            continue
-        revision = request.setdefault("revision", types.revision_of(page))  # Use the first page's.
-        pairs.update((pair.key, pair) for pair in map(types.parse_pair, page.get("kvs", ())))
-        if not page.get("more"):
-            return pairs, revision
-        last_key = next(reversed(pairs))
-        request["key"] = encode(last_key + "\0")
-        size = sum(len(pair["key"]) + len(pair.get("value", "")) for pair in page["kvs"])
+            if name_of(error) == "COMPACTED":
+                raise Compacted(*error.args) from error.__cause__
+            raise
+        yield page.kvs, request.setdefault("revision", page.header.revision)
+        if not page.more:
+            return
+        request["key"] = page.kvs[-1].key + b"\0"
+        size = 1 + sum([len(pair.key) + len(pair.value) for pair in page.kvs])
         limit = request["limit"]
         fitting = limit * _PAGE_BYTES // size + 1
         request["limit"] = min(fitting, 4 * limit, _PAGE_KEYS_MAX)
 
 
+async def read(connection: Connection, keys: Json) -> tuple[Pairs, int]:
+    """Return a whole range and its revision. Start again if that revision is compacted."""
+    while True:
+        with suppress(Compacted):
+            pages = [page async for page in read_pages(connection, keys)]
+            return Pairs.of([pair for pairs, _ in pages for pair in pairs]), pages[0][1]
+
+
 class Mirror(Watch):
     """A copy of a range of keys at one revision. It reads them again after a compaction."""
 
-    pairs: dict[str, KeyValue]
+    pairs: Pairs
     revision: int
 
     async def read(self) -> None:
@@ -172,22 +208,21 @@ class Mirror(Watch):
         self.position = self.revision
         self._confirm()
 
-    async def advance(self, *, to_newest: bool = False) -> None:
-        """Wait for the next revision and apply it, or with `to_newest` all that have arrived."""
-        while True:
-            for event in await self.next():
-                pair = types.parse_pair(event["kv"])
-                self.pairs[pair.key], self.revision = pair, pair.mod_revision
-                if event.get("type") == "DELETE":
-                    del self.pairs[pair.key]
-            if not (to_newest and self._unread):
-                return
+    async def advance(self) -> None:
+        """Wait for changes, and apply all that have arrived."""
+        for event in await self.next():
+            self._apply(event)
 
     def read_again(self) -> None:
         """Make the next `advance()` reread the keys, since changes may have been dropped."""
-        self._unread.clear()
-        self.close({"canceled": True})  # As after a compaction, `next()` then calls `_skip_gap()`.
+        self._take_unread()
+        self.close(
+            WatchMessage(Header(), canceled=True)
+        )  # As after a compaction, `next()` then calls `_skip_gap()`.
 
-    async def _skip_gap(self, end: Json) -> None:
+    def _apply(self, event: WatchEvent) -> None:
+        self.pairs = self.pairs.replace(event.kv.key, event.kv if event.type == "PUT" else None)
+        self.revision = event.kv.mod_revision
+
+    async def _skip_gap(self, end: WatchMessage) -> None:
         await self._connection.persist("failed to refresh a stale view", self.read)
-        self._unread.append([])  # A revision without events makes `advance()` return.

@@ -1,7 +1,6 @@
 """Lease management: one loop renews all leases, and one stream reports on their lock keys."""
 
 import asyncio
-import base64
 import itertools
 import math
 import random
@@ -14,7 +13,7 @@ from typing import TYPE_CHECKING
 from ._base import now
 from ._errors import NotApplied, PawlError
 from ._http import name_of
-from ._types import Json
+from ._messages import GRANT, RENEW, SUBSCRIBE, Acquisition, Renewal, Report, Reports
 
 if TYPE_CHECKING:
     from ._connection import Connection, Loop
@@ -39,7 +38,7 @@ class Lease:
     acquired_at: float = math.inf  # When Acquire last returned that key.
     holder_token: int = 0  # 0 until the lock is granted.
     # The current stream's reports, by token.
-    reports: dict[int, Json] = field(default_factory=dict)
+    reports: dict[int, Report] = field(default_factory=dict)
     error: PawlError | None = None  # Why no reports can arrive.
 
     @property
@@ -82,7 +81,7 @@ class Leases:
             body = {"ID": str(lease.id), "TTL": math.ceil(ttl + delay)}
             try:
                 if lease.id not in self._leases:
-                    await self._connection.call("lease/grant", body, headers=exact)
+                    await self._connection.call(GRANT, body, headers=exact)
                     return self.keep(lease)
             except NotApplied as error:
                 if name_of(error) != "LEASE_EXIST":
@@ -105,12 +104,12 @@ class Leases:
     def forget(self, lease: Lease) -> None:
         self._leases.pop(lease.id, None)
 
-    def track_key(self, lease: Lease, response: Json) -> None:
+    def track_key(self, lease: Lease, response: Acquisition) -> None:
         """Keep `lease` up to date with the key that Acquire has returned."""
         self._stream = self._stream or self._connection.start_loop("lock events", self._subscribe)
-        lease.token, lease.acquired_at, lease.error = int(response["token"]), now(), None
-        if response.get("acquired"):
-            lease.holder_token = int(response["holder_token"])
+        lease.token, lease.acquired_at, lease.error = response.token, now(), None
+        if response.acquired:
+            lease.holder_token = response.holder_token
         self._apply_report(lease)
 
     def confirmation_left(self, lease: Lease) -> float:
@@ -151,7 +150,7 @@ class Leases:
         for start in range(0, len(leases), _BATCH):
             batch, sent = leases[start : start + _BATCH], now()
             result = await self._attempt(batch)
-            for lease, ttl in zip(batch, map(int, result.get("ttls", ())), strict=False):
+            for lease, ttl in zip(batch, result.ttls, strict=False):
                 lease.notify()  # A late response must not revive a lost lock.
                 if ttl > 0:
                     lease.renewed_at = sent
@@ -159,7 +158,7 @@ class Leases:
                     lease.end = lease.end or ENDED
                 lease.notify()
 
-    async def _attempt(self, batch: list[Lease]) -> Json:
+    async def _attempt(self, batch: list[Lease]) -> Renewal:
         """Make one attempt to renew a batch of leases.
 
         The timeout leaves room for a retry within the shortest TTL, unless such a short timeout
@@ -171,7 +170,7 @@ class Leases:
         began = now()
         body = {"leases": [str(lease.id) for lease in batch]}
         try:
-            result = await self._connection.attempt(self._renewals, "pawl/lease/renew", body, limit)
+            result = await self._connection.attempt(self._renewals, RENEW, body, limit)
         except PawlError:
             if limit < longest and now() - began >= limit:
                 self._n_timeouts += 1
@@ -187,9 +186,7 @@ class Leases:
         body = [{"block": str(self._block)}]
         while not self._connection.end:
             try:
-                error = await self._connection.stream(
-                    self._reports, "pawl/lock/subscribe", body, self._receive
-                )
+                error = await self._connection.stream(self._reports, SUBSCRIBE, body, self._receive)
             finally:
                 self._listed = 0
                 for lease in self._leases.values():
@@ -200,14 +197,14 @@ class Leases:
                     lease.notify()
             await self._connection.back_off(self._reports.failures)
 
-    def _receive(self, message: Json) -> None:
+    def _receive(self, message: Reports) -> None:
         changed = []
-        for report in message.get("reports", ()):
-            if lease := self._leases.get(int(report["lease"])):
-                lease.reports[int(report["token"])] = report
+        for report in message.reports:
+            if lease := self._leases.get(report.lease):
+                lease.reports[report.token] = report
                 changed.append(lease)
-        if "listed_revision" in message:
-            self._listed = int(message["listed_revision"])
+        if message.listed_revision:
+            self._listed = message.listed_revision
             changed = list(self._leases.values())
         if self._listed:
             self._reported_at = now()
@@ -215,13 +212,13 @@ class Leases:
             self._apply_report(lease)
 
     def _apply_report(self, lease: Lease) -> None:
-        report = lease.reports.get(lease.token, {})
+        report = lease.reports.get(lease.token)
         is_missing_from_list = not report and 0 < lease.token <= self._listed
-        if report.get("ended"):
-            reason = base64.b64decode(report.get("reason", "")).decode(errors="replace")
+        if report and report.ended:
+            reason = report.reason.decode(errors="replace")
             lease.end = reason or "the lock key was deleted"
         elif is_missing_from_list:
             lease.end = UNLISTED
-        elif report.get("holds"):
-            lease.holder_token = int(report["holder_token"])
+        elif report and report.holds:
+            lease.holder_token = report.holder_token
         lease.notify()

@@ -1,6 +1,7 @@
 """Locks and leaderships: managing the lease, waiting for the grant, and detecting a loss."""
 
 import asyncio
+import base64
 import getpass
 import math
 import os
@@ -18,7 +19,8 @@ from ._errors import ClusterIdMismatch, Fenced, LockLost, NotAcquired, PawlError
 from ._http import name_of
 from ._keys import Writer
 from ._leases import UNLISTED, Lease
-from ._types import Data, Json, KeyValue, decode, encode, to_text
+from ._messages import ACQUIRE, HISTORY, PUT, Json, Method, R
+from ._types import Data, to_bytes, to_text
 
 _POSITION_LOST = ("LEASE_NOT_FOUND", "LOCK_LOST")
 # The prefix of the values that pawl writes for a lock mode or a broken lock.
@@ -71,7 +73,7 @@ class Lock(Writer):
         # These are set when the lock is granted.
         self.key, self.token, self.holder_token = "", 0, 0
         self._connection = connection
-        self._request = {"name": encode(name), **mode}
+        self._request = {"name": to_bytes(name), **mode}
         self._ttl, self._timeout, self._delay = ttl, timeout, delay
         self._loop: asyncio.AbstractEventLoop | None = None  # None until the wait begins.
         self._lease: Lease | None = None
@@ -131,8 +133,8 @@ class Lock(Writer):
                 "only an election leader can proclaim a value, "
                 f"and the value must not begin with {_RESERVED!r}"
             )
-        body = {"key": encode(self.key), "value": encode(value), "ignore_lease": True}
-        await self._write("kv/put", body)
+        body = {"key": to_bytes(self.key), "value": to_bytes(value), "ignore_lease": True}
+        await self._write(PUT, body)
 
     async def release(self) -> None:
         """Release the lock. This is idempotent, is safe after a loss, and never fails.
@@ -221,14 +223,14 @@ class Lock(Writer):
         self._lease = lease
         wait_mode = "try_only" if self._timeout == 0 else "queue_only"
         request = {**self._request, "lease": str(lease.id), wait_mode: True}
-        response = await connection.call("pawl/lock/acquire", request, check=check)
-        if lease.token and lease.token != int(response.get("token", 0)):
+        response = await connection.call(ACQUIRE, request, check=check)
+        if lease.token and lease.token != response.token:
             # The key was deleted, and a copy of this process may own the lease and its new key.
             # So the lease is not revoked, and the request starts again with another one.
             self._lease = None
             connection.leases.forget(lease)
             return
-        if "token" not in response:
+        if not response.token:
             raise NotAcquired(f"lock {self.name!r} is already held")
         connection.leases.track_key(lease, response)
         while not lease.end:
@@ -238,7 +240,7 @@ class Lock(Writer):
                 return
             # After a pause or an outage, a grant may be outdated, so wait for a renewal first.
             if lease.is_granted and lease.time_left() > self._ttl / 3:
-                self.key, self.holder_token = decode(response["key"]), lease.holder_token
+                self.key, self.holder_token = to_text(response.key), lease.holder_token
                 self.token = lease.token
                 return
             if lease.error:
@@ -350,9 +352,10 @@ class Lock(Writer):
         """Add to `loss` the reason why the lock was broken, if the key's history has one."""
         with suppress(PawlError, LookupError, asyncio.TimeoutError):
             async with time_limit(min(self._connection.timeout, self._ttl) / 3):
-                body = {"key": encode(self.key), "limit": 1}
-                page = await self._connection.call("pawl/history/changes", body)
-            value = decode(page["changes"][0]["kv"]["value"])
+                body = {"key": to_bytes(self.key), "limit": 1}
+                page = await self._connection.call(HISTORY, body)
+            last = page.changes[0].kv
+            value = to_text(last.value) if last else ""
             if value.startswith(_RESERVED):
                 loss.args = self._lost(value.removeprefix(_RESERVED)).args
 
@@ -368,17 +371,18 @@ class Lock(Writer):
         if not self.is_held:
             raise Fenced(str(self.loss or f"lock {self.name!r} is not held"))
 
-    async def _get(self, key: Data) -> KeyValue | None:
+    async def _prepare(self, method: Method[R], body: Json) -> R:
         self._check_held()
-        return await super()._get(key)
+        return await super()._prepare(method, body)
 
-    async def _write(self, path: str, body: Json) -> Json:
+    async def _write(self, method: Method[R], body: Json) -> R:
         check = self._check_held
         check()
-        fence = {"pawl-fence-key-bin": encode(self.key), "pawl-fence-token": str(self.token)}
+        key = base64.b64encode(to_bytes(self.key)).decode()
+        fence = {"pawl-fence-key-bin": key, "pawl-fence-token": str(self.token)}
         try:
             return await self._connection.call(
-                path, body, is_write=True, headers=fence, check=check
+                method, body, is_write=True, headers=fence, check=check
             )
         except PawlError as error:
             if name_of(error) == "FENCED":

@@ -11,7 +11,8 @@ from ._errors import ClusterIdMismatch, NotApplied, PawlError
 from ._http import name_of
 from ._keys import Mirror
 from ._leases import ENDED, Lease
-from ._types import Data, KeyValue, encode, first_pair, revision_of, to_text
+from ._messages import TXN, Pair
+from ._types import Data, to_bytes, to_text
 
 
 def _no_lease(ttl: float) -> Lease:
@@ -31,11 +32,11 @@ class Registration:
     def __init__(self, connection: Connection, key: Data, value: Data, ttl: float) -> None:
         if not ttl > 0:
             raise ValueError("ttl must be positive")
-        self._connection, self._key, self._value = connection, to_text(key), encode(value)
-        self._mirror = Mirror(connection, {"key": encode(key)})
+        self._connection, self._key, self._value = connection, to_text(key), to_bytes(value)
+        self._mirror = Mirror(connection, {"key": to_bytes(key)})
         self._lease = _no_lease(ttl)
         self._revision = 0  # The revision of the key's latest known state, or 0.
-        self._stored: KeyValue | None = None  # The key at that revision, if it exists.
+        self._stored: Pair | None = None  # The key at that revision, if it exists.
         self._registered = Flag(connection)
         self._writing, self._changed = asyncio.Lock(), asyncio.Event()
         self._loops: list[Loop] = []
@@ -62,7 +63,7 @@ class Registration:
             MaybeApplied: It is unknown whether the write was applied.
             ResultLost: The write was executed, but its response is lost.
         """
-        self._value = encode(value)
+        self._value = to_bytes(value)
         async with self._writing:
             # The key may be in the process of being re-created with the previous value.
             while self.is_registered:
@@ -111,7 +112,7 @@ class Registration:
     async def _follow(self) -> None:
         try:
             await self._mirror.advance()
-            self._learn(self._mirror.revision, self._mirror.pairs.get(self._key))
+            self._learn(self._mirror.revision, self._mirror.pairs.get(to_bytes(self._key)))
         except BaseException:
             self._mirror.read_again()
             raise
@@ -130,7 +131,7 @@ class Registration:
         self._connection.leases.forget(self._lease)
         self._lease = await self._connection.leases.grant(self._lease.ttl, 0, self._notify)
 
-    async def _put(self, old: KeyValue | None, *, is_first: bool = False) -> bool:
+    async def _put(self, old: Pair | None, *, is_first: bool = False) -> bool:
         """Put the latest value if the key still equals `old`, so a delayed request is harmless."""
         if self._is_closed:
             raise NotApplied(f"the registration of key {self._key!r} is closed")
@@ -140,18 +141,18 @@ class Registration:
         get = {"request_range": key}
         body = {"compare": [] if is_first else [unchanged], "success": [put, get], "failure": [get]}
         try:
-            response = await self._connection.call("kv/txn", body, is_write=True)
+            response = await self._connection.call(TXN, body, is_write=True)
         except NotApplied as error:
             if name_of(error) != "LEASE_NOT_FOUND" or is_first:
                 raise
             lease.end = ENDED
             self._notify()
             return False
-        found = response["responses"][-1].get("response_range", {})
-        self._learn(revision_of(response), first_pair(found))
-        return bool(response.get("succeeded"))
+        found = response.responses[-1].response_range.kvs
+        self._learn(response.header.revision, found[0] if found else None)
+        return response.succeeded
 
-    def _learn(self, revision: int, stored: KeyValue | None) -> None:
+    def _learn(self, revision: int, stored: Pair | None) -> None:
         if revision >= self._revision:  # Responses and watch events can arrive in any order.
             self._revision, self._stored = revision, stored
             self._notify()

@@ -1,15 +1,14 @@
 """The values that calls take and return, and their form in the JSON API."""
 
-import base64
-from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timezone
-from typing import Any, Literal, TypeVar, overload
+from typing import Literal, TypeVar
+
+from ._messages import Json, Pair, PastChange, Result, WatchEvent
 
 Data = str | bytes
 """A key or a value. Text is stored as UTF-8."""
 
-Json = dict[str, Any]
 T = TypeVar("T")
 
 
@@ -25,23 +24,11 @@ def to_text(data: Data) -> str:
     return to_bytes(data).decode(errors="surrogateescape")
 
 
-def encode(data: Data) -> str:
-    return base64.b64encode(to_bytes(data)).decode()
-
-
-def decode(field: str) -> str:
-    return to_text(base64.b64decode(field, validate=True))
-
-
 def prefix_range(prefix: Data) -> Json:
     """Return the fields of a request for all keys that begin with `prefix`."""
     stem = to_bytes(prefix).rstrip(b"\xff")
     end = stem[:-1] + bytes([stem[-1] + 1]) if stem else b"\0"
-    return {"key": encode(prefix or b"\0"), "range_end": encode(end)}
-
-
-def revision_of(response: Json) -> int:
-    return int(response["header"].get("revision", 0))
+    return {"key": to_bytes(prefix) or b"\0", "range_end": end}
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,19 +57,15 @@ class KeyValue:
         return self.value.decode()
 
 
-def parse_pair(pair: Json) -> KeyValue:
+def to_key_value(pair: Pair) -> KeyValue:
+    key = pair.key.decode("utf-8", "surrogateescape")
     return KeyValue(
-        decode(pair["key"]),
-        base64.b64decode(pair.get("value", ""), validate=True),
-        int(pair.get("create_revision", 0)),
-        int(pair.get("mod_revision", 0)),
-        int(pair.get("version", 0)),
-        int(pair.get("lease", 0)),
+        key, pair.value, pair.create_revision, pair.mod_revision, pair.version, pair.lease
     )
 
 
-def first_pair(response: Json) -> KeyValue | None:
-    return parse_pair(response["kvs"][0]) if response.get("kvs") else None
+def first_of(pairs: list[Pair]) -> KeyValue | None:
+    return to_key_value(pairs[0]) if pairs else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -106,12 +89,10 @@ class Change:
         return None if self.value is None else self.value.decode()
 
 
-def parse_change(change: Json) -> Change:
+def to_change(change: PastChange) -> Change:
+    value = change.kv.value if change.kv and not change.deleted else None
     return Change(
-        int(change["revision"]),
-        None if change.get("deleted") else parse_pair(change["kv"]).value,
-        datetime.fromtimestamp(int(change.get("time", 0)), timezone.utc),
-        change.get("user", ""),
+        change.revision, value, datetime.fromtimestamp(change.time, timezone.utc), change.user
     )
 
 
@@ -133,6 +114,12 @@ class Event:
         return None if self.value is None else self.value.decode()
 
 
+def to_event(event: WatchEvent) -> Event:
+    pair = event.kv
+    key = pair.key.decode("utf-8", "surrogateescape")
+    return Event(key, pair.mod_revision, pair.value if event.type == "PUT" else None)
+
+
 @dataclass(frozen=True, slots=True)
 class LockKey:
     """A holder or a waiter of a lock. In an election, `owner` is the candidate's value."""
@@ -140,44 +127,6 @@ class LockKey:
     token: int
     owner: str
     holds: bool
-
-
-class Snapshot(Mapping[str, KeyValue]):
-    """An immutable mapping of the keys under a prefix at one revision, sorted by full key."""
-
-    def __init__(self, pairs: Mapping[str, KeyValue], revision: int) -> None:
-        self._pairs = dict(pairs)
-        self._revision = revision
-
-    @property
-    def revision(self) -> int:
-        """The revision of the store that this snapshot shows."""
-        return self._revision
-
-    @overload
-    def text(self, key: Data) -> str | None: ...
-    @overload
-    def text(self, key: Data, default: T) -> str | T: ...
-    def text(self, key: Data, default: object = None) -> object:
-        """Return the value of `key` as text, or `default` if the key does not exist.
-
-        Raises:
-            UnicodeDecodeError: The value is not UTF-8.
-        """
-        pair = self._pairs.get(to_text(key))
-        return default if pair is None else pair.text
-
-    def __getitem__(self, key: Data) -> KeyValue:
-        return self._pairs[to_text(key)]
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(sorted(self._pairs, key=to_bytes))
-
-    def __len__(self) -> int:
-        return len(self._pairs)
-
-    def __repr__(self) -> str:
-        return f"<Snapshot at {self.revision}: { {key: self[key].value for key in self} }>"
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,65 +205,26 @@ def encode_compare(compare: Compare) -> Json:
             f"{compare}: the operand must be str or bytes for 'value', and int for other fields"
         )
     return {
-        "key": encode(compare.key),
+        "key": to_bytes(compare.key),
         "target": _TARGETS[compare.field],
         "result": _OPERATORS[compare.operator],
-        compare.field: str(operand) if isinstance(operand, int) else encode(operand),
+        compare.field: str(operand) if isinstance(operand, int) else to_bytes(operand),
     }
 
 
 def encode_operation(operation: Operation) -> Json:
     match operation:
         case Get(key):
-            return {"request_range": {"key": encode(key)}}
+            return {"request_range": {"key": to_bytes(key)}}
         case Put(key, value):
-            put = {"key": encode(key), "value": encode(value)}
+            put = {"key": to_bytes(key), "value": to_bytes(value)}
             return {"request_put": {**put, "ignore_lease": isinstance(operation, PutValue)}}
         case Delete(key):
-            return {"request_delete_range": {"key": encode(key)}}
+            return {"request_delete_range": {"key": to_bytes(key)}}
     raise TypeError(f"an operation must be Get, Put or Delete, not {type(operation).__name__}")
 
 
-def parse_result(result: Json) -> KeyValue | int | None:
-    if "response_delete_range" in result:
-        return int(result["response_delete_range"].get("deleted", 0))
-    return first_pair(result.get("response_range", {}))
-
-
-# These functions read the fields of a response, or each element of a list.
-_READERS: dict[str, Callable[[Any], object]] = {
-    **dict.fromkeys(("deleted", "lease", "ttls", "watch_id", "holder_token"), int),
-    "header": lambda header: (int(header.get("cluster_id", 0)), int(header.get("revision", 0))),
-    "events": lambda event: (
-        parse_pair(event["kv"]),
-        event["kv"]["mod_revision"],
-        ("PUT", "DELETE").index(event.get("type", "PUT")),
-    ),
-    "reports": lambda one: (int(one["lease"]), int(one["token"]), decode(one.get("reason", ""))),
-    "keys": lambda key: (int(key["token"]), decode(key.get("owner", ""))),
-    **dict.fromkeys(("kv", "kvs"), parse_pair),
-    **dict.fromkeys(("cancel_reason", "session", "token"), str.strip),
-    "changes": parse_change,
-    "responses": parse_result,
-}
-
-
-def is_well_formed(method: str, request: Json, response: Json) -> bool:
-    """Check a response before it changes any state. A bad field may also raise a built-in error."""
-    for name in response.keys() & _READERS.keys():
-        for value in list.copy(response[name]) if name.endswith("s") else [response[name]]:
-            _READERS[name](value)
-    match method:
-        case "txn":
-            branch = request["success" if response.get("succeeded") else "failure"]
-            return len(response.get("responses", ())) == len(branch)
-        case "acquire" if "token" in response:
-            has_holder = "holder_token" in response or not response.get("acquired")
-            return has_holder and bool(int(response["token"]) and decode(response["key"]))
-        case "authenticate":
-            return "token" in response
-        case "open":
-            return "lease" in response and "session" in response
-        case "range" | "changes" if response.get("more"):
-            return bool(response.get("kvs") or response.get("changes"))
-    return True
+def to_result(result: Result) -> KeyValue | int | None:
+    if result.response_delete_range:
+        return result.response_delete_range.deleted
+    return first_of(result.response_range.kvs)

@@ -10,25 +10,27 @@ from typing import TYPE_CHECKING
 
 from ._base import next_change, now
 from ._errors import Compacted, NotApplied, PawlError
-from ._types import Json, revision_of
+from ._messages import RANGE, WATCH, Json, WatchEvent, WatchMessage
 
 if TYPE_CHECKING:
     from ._connection import Connection, Loop
 
-_BACKLOG = 100  # A watch with this many unread revisions is paused until they have been read.
+_BACKLOG_BYTES = 4 * 2**20  # A watch with this much unread data is paused until it has been read.
+_EVENT_BYTES = 100  # What an event counts in addition to its key and value.
 _REOPEN_DELAY = 0.05  # New watches are batched for this many seconds before the stream is reopened.
+_REOPEN_DELAY_PER_WATCH = 0.0005  # In seconds. It bounds the share of time spent on reopening.
 _ALL_WATCHES = -1  # The watch ID in a heartbeat.
 _CATCH_UP_TIME = (
     1  # The minimum time in seconds for which a catch-up stream has frequent heartbeats.
 )
 
 
-def _is_rejection(end: Json) -> bool:
+def _is_rejection(end: WatchMessage) -> bool:
     """Return whether a watch was rejected.
 
     That also happens to a running watch, if its login has expired or its permission was revoked.
     """
-    return bool(end.get("created")) or end.get("cancel_reason", "").startswith("rpc error")
+    return end.created or end.cancel_reason.startswith("rpc error")
 
 
 class Watch:
@@ -43,9 +45,10 @@ class Watch:
         self.keys, self.position = keys, position
         self.id = 0  # 0 while the watch is not part of the stream.
         self.created_at: int | None = None  # The revision at its creation, if it is running.
-        self.changed = asyncio.Event()
-        self._unread: deque[list[Json]] = deque()
-        self._end: Json | PawlError | None = None  # The message or error that has ended it.
+        self._changed = asyncio.Event()
+        self._unread: list[WatchEvent] = []
+        self._unread_bytes = 0
+        self._end: WatchMessage | PawlError | None = None  # The message or error that has ended it.
         self._rejections = 0  # The number of rejections since it was last current.
         self._confirm()
         # The value of `_current_at` when it was removed from the stream.
@@ -74,12 +77,12 @@ class Watch:
 
     async def check_access(self) -> None:
         """Read one key. That renews the login, or fails with a named error."""
-        response = await self._connection.call("kv/range", {**self.keys, "limit": 1})
+        response = await self._connection.call(RANGE, {**self.keys, "limit": 1})
         # A watch that starts at a future revision would stop the heartbeats of the whole stream.
-        self.position = min(self.position, revision_of(response))
+        self.position = min(self.position, response.header.revision)
 
-    async def next(self) -> list[Json]:
-        """Return the events of the next revision."""
+    async def next(self) -> list[WatchEvent]:
+        """Wait for whole revisions, and return all unread events, or none after `_skip_gap()`."""
         while not self._unread:
             self._connection.check()
             end, self._end = self._end, None
@@ -87,53 +90,59 @@ class Watch:
                 raise end
             elif end and _is_rejection(end):
                 self._rejections += 1
-                self._connection.warn("the server rejected a watch", end.get("cancel_reason"))
+                self._connection.warn("the server rejected a watch", end.cancel_reason)
                 await self._connection.back_off(self._rejections)
                 await self._connection.persist("failed to restart a watch", self.check_access)
             elif end:
                 await self._skip_gap(end)
+                break
             else:
                 self._watches.add(self)
                 if self.has_caught_up:
                     self._stale_since = None
                     self._rejections = 0
-                await next_change(self.changed)
-        return self._unread.popleft()
+                await next_change(self._changed)
+        return self._take_unread()
 
-    def close(self, end: Json | PawlError | None = None) -> None:
+    def _take_unread(self) -> list[WatchEvent]:
+        events, self._unread, self._unread_bytes = self._unread, [], 0
+        return events
+
+    def close(self, end: WatchMessage | PawlError | None = None) -> None:
         """Remove the watch from the stream. `next()` handles `end`, and adds the watch again."""
         self._end = end
         self.created_at = None
         if self._stale_since is None:
             self._stale_since = self._current_at
         self._watches.remove(self)
-        self.changed.set()
+        self._changed.set()
 
-    def receive(self, message: Json) -> None:
-        events = message.get("events", ())
-        if message.get("canceled"):
+    def receive(self, message: WatchMessage) -> None:
+        events = message.events
+        if message.canceled:
             self.close(message)
-        elif message.get("created"):
-            self.created_at = revision_of(message)
+        elif message.created:
+            self.created_at = message.header.revision
         elif not events and self.is_running:  # It is a heartbeat.
-            self.position = max(self.position, revision_of(message))
-        elif len(self._unread) >= _BACKLOG:
+            self.position = max(self.position, message.header.revision)
+        elif self._unread_bytes >= _BACKLOG_BYTES:
             self.close()
-        else:
-            for revision, group in itertools.groupby(events, lambda one: one["kv"]["mod_revision"]):
-                self._unread.append(list(group))
-                self.position = int(revision)
+        elif events:
+            sizes = [_EVENT_BYTES + len(each.kv.key) + len(each.kv.value) for each in events]
+            self._unread += events
+            self.position = events[-1].kv.mod_revision
+            self._unread_bytes += sum(sizes)
         if self.has_caught_up:
             self._confirm()
-        self.changed.set()
+        if self._unread or self._stale_since is not None:  # Otherwise `next()` has nothing to do.
+            self._changed.set()
 
-    async def _skip_gap(self, end: Json) -> None:
+    async def _skip_gap(self, end: WatchMessage) -> None:
         """Recover from changes that are no longer available. Only a subclass can do so."""
-        if "compact_revision" in end:
+        if end.compact_revision:
             raise Compacted(f"required revision {self.position + 1} has been compacted")
         raise NotApplied(
-            f"the server cancelled the watch after revision {self.position}: "
-            f"{end.get('cancel_reason')}"
+            f"the server cancelled the watch after revision {self.position}: {end.cancel_reason}"
         )
 
 
@@ -188,6 +197,7 @@ class Watches:
             try:
                 await self._may_end.wait()
                 await asyncio.sleep(_REOPEN_DELAY)
+                await asyncio.wait([stream], timeout=self._extra_lifetime())
                 if not self._outdated.is_set():
                     await next_change(self._outdated, _CATCH_UP_TIME if self._is_catch_up else None)
             finally:
@@ -197,6 +207,14 @@ class Watches:
                 stream.result()  # An exception also crashes this loop, which is then restarted.
             await self._connection.back_off(self._channel.failures)
         self._loop, self._has_caught_up = None, True
+
+    def _extra_lifetime(self) -> float:
+        """Return how much longer a stream stays open, because reopening creates all watches again.
+
+        A new view must not become stale while it waits for the next stream.
+        """
+        delay = len(self._watches) * _REOPEN_DELAY_PER_WATCH
+        return min(delay, self._connection.idle_timeout / 3) - _REOPEN_DELAY
 
     def _begin(self) -> list[Json]:
         """Reset the state of the previous stream, and return the requests for the next one."""
@@ -215,21 +233,16 @@ class Watches:
 
     async def _stream(self, body: list[Json]) -> None:
         heartbeat = _REOPEN_DELAY if self._is_catch_up else math.inf
-        error = await self._connection.stream(
-            self._channel, "watch", body, self._receive, heartbeat
-        )
+        error = await self._connection.stream(self._channel, WATCH, body, self._receive, heartbeat)
         self._close_all(error)
 
     def _on_stream_done(self, stream: object) -> None:
         self._may_end.set()
         self._outdated.set()
 
-    def _receive(self, message: Json) -> None:
-        if message.get("created"):
-            # A rejection has no ID, but these messages arrive in request order.
-            number = self._uncreated.popleft()
-        else:
-            number = int(message.get("watch_id", 0))
+    def _receive(self, message: WatchMessage) -> None:
+        # A rejection has no ID, but the messages with "created" arrive in request order.
+        number = self._uncreated.popleft() if message.created else message.watch_id
         is_heartbeat = number == _ALL_WATCHES
         if is_heartbeat:
             for watch in list(self._running()):
@@ -242,9 +255,9 @@ class Watches:
             if self._has_caught_up or not self._is_catch_up:
                 self._may_end.set()
 
-    def _has_served(self, message: Json, is_heartbeat: bool) -> bool:
+    def _has_served(self, message: WatchMessage, is_heartbeat: bool) -> bool:
         """Return whether, with this message, the running watches have made enough progress."""
-        if "events" in message:  # A long backlog must not starve the new watches either.
+        if message.events:  # A long backlog must not starve the new watches either.
             return now() > self._opened_at + _CATCH_UP_TIME
         if is_heartbeat:
             return all(watch.has_caught_up for watch in self._running())

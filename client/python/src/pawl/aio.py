@@ -7,7 +7,7 @@ async with pawl.aio.connect() as client, client.lock("report") as lock:
 
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Sequence
-from contextlib import closing, suppress
+from contextlib import aclosing, closing, suppress
 from datetime import datetime, timezone
 from typing import Any
 
@@ -17,9 +17,12 @@ from ._base import time_limit
 from ._connection import Connection, Listener, Loop
 from ._errors import ClusterIdMismatch, NotApplied, PawlError
 from ._lock import Lock, default_owner
+from ._messages import HISTORY, INSPECT, LEADER, Json, WatchEvent
+from ._observer import Observer
 from ._registration import Registration
 from ._settings import Path
-from ._types import Change, Data, Event, Json, KeyValue, LockKey, Snapshot, T, decode, encode
+from ._snapshot import Pairs, Snapshot
+from ._types import Change, Data, Event, KeyValue, LockKey, T, to_bytes, to_text
 from ._watches import Watch
 
 __all__ = ["Client", "Lock", "Registration", "View", "connect"]
@@ -72,6 +75,21 @@ class Client(_keys.Writer):
         """
         return Snapshot(*await _keys.read(self._connection, types.prefix_range(prefix)))
 
+    async def get_pages(self, prefix: Data) -> AsyncGenerator[Snapshot, None]:
+        """Yield the keys that begin with `prefix` in sorted pages, all at one revision.
+
+        A page is read only when the loop asks for it. There is at least one, which may be empty.
+
+        Raises:
+            Compacted: The revision was compacted before the last page was read.
+            NotApplied: A read failed (e.g. `Unavailable`, `Denied` or `ClusterIdMismatch`).
+        """
+        async with aclosing(
+            _keys.read_pages(self._connection, types.prefix_range(prefix))
+        ) as pages:
+            async for pairs, revision in pages:
+                yield Snapshot(Pairs.of(pairs), revision)
+
     async def history(self, key: Data) -> list[Change]:
         """Return the changes of `key` that are not compacted, the newest first.
 
@@ -79,12 +97,12 @@ class Client(_keys.Writer):
             Unsupported: The server is not pawl.
             NotApplied: The read failed for another reason (e.g. `Unavailable` or `Denied`).
         """
-        request: Json = {"key": encode(key), "limit": 100}
+        request: Json = {"key": to_bytes(key), "limit": 100}
         changes: list[Change] = []
         while True:
-            page = await _keys.read_page(self._connection, "pawl/history/changes", request)
-            changes += map(types.parse_change, page.get("changes", ()))
-            if not page.get("more"):
+            page = await _keys.read_page(self._connection, HISTORY, request)
+            changes += map(types.to_change, page.changes)
+            if not page.more:
                 return changes
             request["before"] = changes[-1].revision
 
@@ -107,7 +125,7 @@ class Client(_keys.Writer):
         """
         if permits is not None and (shared or permits < 1):
             raise ValueError("permits must be at least 1, and cannot be combined with shared")
-        value = encode(default_owner() if owner is None else owner)
+        value = to_bytes(default_owner() if owner is None else owner)
         mode = {"shared": shared, "permits": permits or 0, "value": value}
         return Lock(self._connection, name, mode, ttl, timeout, delay)
 
@@ -189,8 +207,8 @@ class Client(_keys.Writer):
             Unsupported: The server is not pawl.
             NotApplied: The read failed for another reason (e.g. `Unavailable` or `Denied`).
         """
-        response = await self._connection.call("pawl/election/leader", {"name": encode(name)})
-        return types.parse_pair(response["kv"]) if "kv" in response else None
+        response = await self._connection.call(LEADER, {"name": to_bytes(name)})
+        return types.to_key_value(response.kv) if response.kv else None
 
     async def observe(self, name: Data) -> AsyncGenerator[KeyValue | None, None]:
         """Yield the current leader of an election and then each new one, or None for no leader.
@@ -199,14 +217,14 @@ class Client(_keys.Writer):
             NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
                 `ClusterIdMismatch`). An outage does not raise.
         """
-        queue = types.prefix_range(types.to_bytes(name) + b"/")
-        with closing(_keys.Mirror(self._connection, queue)) as mirror:
-            await self._connection.persist("failed to start observing an election", mirror.read)
-            while True:
-                leader = _leader(name, mirror)
-                yield leader
-                while _leader(name, mirror) == leader:
-                    await mirror.advance()
+        with closing(Observer(self._connection, name)) as observer:
+            async with aclosing(observer.leaders()) as leaders:
+                last = await anext(leaders)
+                while True:
+                    yield types.to_key_value(last) if last else None
+                    while (leader := await anext(leaders)) == last:
+                        pass
+                    last = leader
 
     async def changes(self, prefix: Data, after: int) -> AsyncGenerator[Event, None]:
         """Yield each change under `prefix` after the revision `after`.
@@ -216,14 +234,10 @@ class Client(_keys.Writer):
             NotApplied: The client is closed, or a read was rejected (e.g. `Denied` or
                 `ClusterIdMismatch`). An outage does not raise.
         """
-        with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
-            await self._connection.persist("failed to start a watch", watch.check_access)
-            while True:
-                for event in await watch.next():
-                    pair = types.parse_pair(event["kv"])
-                    if pair.mod_revision > after:  # The check may have lowered the position.
-                        value = None if event.get("type") == "DELETE" else pair.value
-                        yield Event(pair.key, pair.mod_revision, value)
+        async with aclosing(self._batches(prefix, after)) as batches:
+            async for batch in batches:
+                for event in batch:
+                    yield types.to_event(event)
 
     def register(self, key: Data, value: Data, *, ttl: float = 10) -> Registration:
         """Return an ephemeral key that lasts as long as this process, for `async with` or `await`.
@@ -273,28 +287,21 @@ class Client(_keys.Writer):
                 lock._worker = None
         return any(lock._was_entered for lock in own)
 
+    async def _batches(self, prefix: Data, after: int) -> AsyncGenerator[list[WatchEvent], None]:
+        """Yield the changes in lists, so that the blocking client seldom switches threads."""
+        with closing(Watch(self._connection, types.prefix_range(prefix), max(after, 0))) as watch:
+            await self._connection.persist("failed to start a watch", watch.check_access)
+            while True:  # The check may have lowered the position.
+                yield [event for event in await watch.next() if event.kv.mod_revision > after]
+
     def _candidate(self, name: Data, value: Data, ttl: float, delay: float) -> Lock:
-        mode = {"campaign": True, "value": encode(value)}
+        mode = {"campaign": True, "value": to_bytes(value)}
         return Lock(self._connection, name, mode, ttl, None, delay)
 
     async def _inspect(self, name: Data, limit: int) -> list[LockKey]:
-        body = {"name": encode(name), "limit": limit}
-        response = await self._connection.call("pawl/lock/inspect", body)
-        return [
-            LockKey(int(key["token"]), decode(key.get("owner", "")), "holds" in key)
-            for key in response.get("keys", ())
-        ]
-
-
-def _is_candidate(name: Data, pair: KeyValue) -> bool:
-    """Return whether a key is named "NAME/<its lease in hex>"."""
-    own_key = b"%b/%x" % (types.to_bytes(name), pair.lease)
-    return pair.lease != 0 and types.to_bytes(pair.key) == own_key
-
-
-def _leader(name: Data, mirror: _keys.Mirror) -> KeyValue | None:
-    candidates = (pair for pair in mirror.pairs.values() if _is_candidate(name, pair))
-    return min(candidates, key=lambda pair: pair.create_revision, default=None)
+        body = {"name": to_bytes(name), "limit": limit}
+        response = await self._connection.call(INSPECT, body)
+        return [LockKey(key.token, to_text(key.owner), key.holds) for key in response.keys]
 
 
 class View:
@@ -398,7 +405,7 @@ class View:
     async def _follow(self) -> None:
         try:
             while True:
-                await self._mirror.advance(to_newest=True)
+                await self._mirror.advance()
                 self._snapshot = Snapshot(self._mirror.pairs, self._mirror.revision)
                 self._changed.set()  # Wake the current waiters, but not later ones.
                 self._changed.clear()
