@@ -27,7 +27,8 @@ func (c *Client) Changes(ctx context.Context, prefix string, after int64) iter.S
 		cur := &cursor{span: prefixSpan(prefix), revision: max(after, 0)}
 		err := c.advance(ctx, cur, func(events []*mvccpb.Event) bool {
 			for _, e := range events {
-				event := Event{string(e.Kv.Key), string(e.Kv.Value), e.Kv.ModRevision, e.Type == mvccpb.Event_DELETE}
+				kv := keyValue(e.Kv)
+				event := Event{kv.Key, kv.Value, kv.ModRevision, e.Type == mvccpb.Event_DELETE}
 				if event.Revision > after && !yield(event, nil) {
 					return false
 				}

@@ -1,6 +1,7 @@
 package pawl
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/tidwall/btree"
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
@@ -70,10 +72,11 @@ func (c *Client) Leader(ctx context.Context, name string) (*Leader, error) {
 func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[*Leader, error] {
 	return func(yield func(*Leader, error) bool) {
 		m := newMirror(prefixSpan(name + "/"))
+		m.election = &election{name: name}
 		var last Leader
 		isFirst := true
 		err := c.maintain(ctx, m, func(bool) bool {
-			leader, exists := leaderAmong(m.keys, name)
+			leader, exists := m.election.candidates.Min()
 			if !isFirst && leader == last {
 				return true
 			}
@@ -89,14 +92,26 @@ func (c *Client) Observe(ctx context.Context, name string) iter.Seq2[*Leader, er
 	}
 }
 
-// leaderAmong returns the oldest of the keys that are named "NAME/<their lease in hex>".
-func leaderAmong(keys map[string]KeyValue, name string) (leader Leader, exists bool) {
-	for _, kv := range keys {
-		isCandidate := kv.Lease != 0 && kv.Key == name+"/"+strconv.FormatInt(kv.Lease, 16)
-		isOldest := !exists || kv.CreateRevision < leader.Token
-		if isCandidate && isOldest {
-			leader, exists = Leader{kv.Value, kv.Key, kv.CreateRevision}, true
-		}
+// An election holds the keys that are named "NAME/<their lease in hex>". The oldest one leads.
+type election struct {
+	name       string
+	candidates *btree.BTreeG[Leader]
+}
+
+func (e *election) reset(kvs []KeyValue) {
+	e.candidates = btree.NewBTreeG(func(a, b Leader) bool {
+		return cmp.Or(cmp.Compare(a.Token, b.Token), cmp.Compare(a.Key, b.Key)) < 0
+	})
+	for _, kv := range kvs {
+		e.replace(KeyValue{}, kv)
 	}
-	return leader, exists
+}
+
+// replace records a change of one key. A zero KeyValue means that the key does not exist.
+func (e *election) replace(before, after KeyValue) {
+	e.candidates.Delete(Leader{Key: before.Key, Token: before.CreateRevision})
+	isCandidate := after.Lease != 0 && after.Key == e.name+"/"+strconv.FormatInt(after.Lease, 16)
+	if isCandidate {
+		e.candidates.Set(Leader{after.Value, after.Key, after.CreateRevision})
+	}
 }

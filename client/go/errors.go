@@ -38,7 +38,8 @@ var (
 	ErrClusterIDMismatch error = &kind{"wrong cluster", ErrNotApplied}
 	// ErrUnavailable means that no member has served the call in time.
 	ErrUnavailable error = &kind{"unavailable", ErrNotApplied}
-	// ErrCompacted means that the next change for [Client.Changes] has been compacted.
+	// ErrCompacted means that the next change for [Client.Changes], or the revision of
+	// [Client.GetPages], has been compacted.
 	ErrCompacted error = &kind{"compacted", ErrNotApplied}
 	// ErrClosed means that the client, view or registration is closed.
 	ErrClosed error = &kind{"closed", ErrNotApplied}

@@ -3,6 +3,7 @@ module pawl.invalid/pawl
 go 1.26.0
 
 require (
+	github.com/tidwall/btree v1.8.2
 	go.etcd.io/etcd/api/v3 v3.7.4
 	go.etcd.io/etcd/client/v3 v3.7.4
 	go.uber.org/zap v1.27.1

@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
+	"unsafe"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -22,8 +24,10 @@ type KeyValue struct {
 	Lease          int64 // 0 if it has none
 }
 
+// keyValue converts a pair from a response. The result shares its bytes, which must not change.
 func keyValue(kv *mvccpb.KeyValue) KeyValue {
-	return KeyValue{string(kv.Key), string(kv.Value), kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease}
+	text := func(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
+	return KeyValue{text(kv.Key), text(kv.Value), kv.CreateRevision, kv.ModRevision, kv.Version, kv.Lease}
 }
 
 // first returns the first key of a response, or nil.
@@ -52,43 +56,92 @@ func (c *Client) Get(ctx context.Context, key string) (*KeyValue, error) {
 	return first(out), err
 }
 
-// GetPrefix returns the keys that begin with prefix, sorted, as they were at one revision.
-func (c *Client) GetPrefix(ctx context.Context, prefix string) ([]KeyValue, error) {
-	kvs, _, err := c.readAll(ctx, prefixSpan(prefix))
-	return kvs, err
+// GetPrefix returns the keys that begin with prefix, sorted, as they were at one revision. Pass
+// that revision to [Client.Changes] to receive all later changes.
+func (c *Client) GetPrefix(ctx context.Context, prefix string) (kvs []KeyValue, revision int64, err error) {
+	return c.readAll(ctx, prefixSpan(prefix))
+}
+
+// A Page is a part of the keys under a prefix.
+type Page struct {
+	KVs      []KeyValue // sorted by key
+	Revision int64      // the same in all pages of one read
+}
+
+// GetPages yields the keys that begin with prefix in sorted pages, all at one revision. A page is
+// read only when the loop asks for it. There is at least one, which may be empty. An error is the
+// last element; it is [ErrCompacted] if the revision was compacted before the last page was read.
+func (c *Client) GetPages(ctx context.Context, prefix string) iter.Seq2[Page, error] {
+	return func(yield func(Page, error) bool) {
+		err := c.readPages(ctx, prefixSpan(prefix), func(out *pb.RangeResponse, revision int64) bool {
+			return yield(Page{appendKeyValues(nil, out), revision}, nil)
+		})
+		if err != nil {
+			yield(Page{}, err)
+		}
+	}
+}
+
+func appendKeyValues(kvs []KeyValue, out *pb.RangeResponse) []KeyValue {
+	kvs = slices.Grow(kvs, len(out.Kvs))
+	for _, kv := range out.Kvs {
+		kvs = append(kvs, keyValue(kv))
+	}
+	return kvs
 }
 
 const (
 	pageBytes     = 1 << 20 // the target size of a page, which must arrive within one attempt
 	firstPageKeys = 16
 	pageKeysMax   = 1000
+	// reservedKeysMax limits the memory that the count in a malformed response can claim.
+	reservedKeysMax = 1 << 20
 )
 
-// readAll reads a span in pages. The size of each page sets the limit of the next.
+// readAll reads a whole span. It starts again if its revision is compacted.
 func (c *Client) readAll(ctx context.Context, s span) (kvs []KeyValue, revision int64, err error) {
+	for {
+		kvs = nil
+		err = c.readPages(ctx, s, func(out *pb.RangeResponse, at int64) bool {
+			remaining := min(max(out.Count, 0), reservedKeysMax)
+			kvs, revision = appendKeyValues(slices.Grow(kvs, int(remaining)), out), at
+			return true
+		})
+		if err == nil {
+			return kvs, revision, nil
+		}
+		if !errors.Is(err, ErrCompacted) {
+			return nil, 0, err
+		}
+	}
+}
+
+// readPages passes the pages of a span and their common revision to consume, until that returns
+// false. The size of each page sets the limit of the next.
+func (c *Client) readPages(ctx context.Context, s span, consume func(*pb.RangeResponse, int64) bool) error {
 	in := &pb.RangeRequest{Key: s.key, RangeEnd: s.end, Limit: firstPageKeys}
 	for {
 		out, err := c.read(ctx, in)
 		switch {
 		case isNamed(err, "COMPACTED"):
-			kvs, in.Key, in.Revision = nil, s.key, 0
-			continue
+			return fmt.Errorf("%w: required revision %d has been compacted", ErrCompacted, in.Revision)
 		case errors.Is(err, errResourceExhausted) && in.Limit > 1:
 			in.Limit /= 2
 			continue
 		case err != nil:
-			return nil, 0, err
+			return err
 		case in.Revision == 0: // Later pages are read at the revision of the first.
 			in.Revision = out.Header.GetRevision()
+		}
+		if !consume(out, in.Revision) || !out.More {
+			return nil
 		}
 		size := int64(1) // Start at 1 to avoid a division by zero.
 		for _, kv := range out.Kvs {
 			size += int64(len(kv.Key) + len(kv.Value))
-			kvs = append(kvs, keyValue(kv))
-			in.Key = append(kv.Key, 0)
 		}
-		if !out.More {
-			return kvs, in.Revision, nil
+		if n := len(out.Kvs); n > 0 {
+			in.Key = slices.Concat(out.Kvs[n-1].Key, []byte{0})
 		}
 		fitting := in.Limit*pageBytes/size + 1
 		in.Limit = min(fitting, 4*in.Limit, pageKeysMax)
@@ -127,6 +180,7 @@ func (c *Client) History(ctx context.Context, key string) ([]Change, error) {
 // retried on another member. Writes through a Lock are fenced.
 type Writer interface {
 	Put(ctx context.Context, key, value string) (revision int64, err error)
+	PutWithTTL(ctx context.Context, key, value string, ttl time.Duration) (revision int64, err error)
 	Delete(ctx context.Context, key string) (deleted int64, err error)
 	DeletePrefix(ctx context.Context, prefix string) (deleted int64, err error)
 	Txn(ctx context.Context) clientv3.Txn
@@ -140,7 +194,32 @@ type writer struct {
 
 // Put sets the value of a key, and returns the revision of the write.
 func (w *writer) Put(ctx context.Context, key, value string) (revision int64, err error) {
-	out, err := write[pb.PutResponse](ctx, w, "Put", &pb.PutRequest{Key: []byte(key), Value: []byte(value)})
+	return w.put(ctx, key, value, 0)
+}
+
+// PutWithTTL is like Put, but the key is deleted after ttl, rounded up to whole seconds, even if
+// this process still runs. A later put replaces or removes the expiry. ttl must be positive.
+func (w *writer) PutWithTTL(ctx context.Context, key, value string, ttl time.Duration) (revision int64, err error) {
+	if ttl <= 0 {
+		return 0, fmt.Errorf("%w: the TTL must be positive, not %v", ErrNotApplied, ttl)
+	}
+	if err := w.check(); err != nil {
+		return 0, err
+	}
+	// Nothing renews the lease, so it expires even if the put fails.
+	in := &pb.LeaseGrantRequest{TTL: seconds(ttl)}
+	grant, err := call[pb.LeaseGrantResponse](ctx, w.client, request{method: pb.Lease_LeaseGrant_FullMethodName, in: in})
+	if err != nil {
+		return 0, w.notSent(err)
+	}
+	if grant.ID == 0 { // The key would never expire.
+		return 0, fmt.Errorf("%w: the server granted a lease without an ID", ErrUnavailable)
+	}
+	return w.put(ctx, key, value, grant.ID)
+}
+
+func (w *writer) put(ctx context.Context, key, value string, lease int64) (revision int64, err error) {
+	out, err := write[pb.PutResponse](ctx, w, "Put", &pb.PutRequest{Key: []byte(key), Value: []byte(value), Lease: lease})
 	return out.GetHeader().GetRevision(), err
 }
 

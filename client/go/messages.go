@@ -4,6 +4,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/protoadapt"
 )
@@ -22,19 +23,23 @@ func (message) ProtoMessage()  {}
 
 // ownCodec is an option of every call, because the program may have replaced gRPC's default codec
 // with one that rejects these messages.
-var ownCodec = grpc.ForceCodec(codec{})
+var ownCodec = grpc.ForceCodecV2(codec{})
 
 type codec struct{}
 
 // Name is empty, so that the content type stays application/grpc, without a subtype.
 func (codec) Name() string { return "" }
 
-func (codec) Marshal(v any) ([]byte, error) {
-	return proto.Marshal(protoadapt.MessageV2Of(v.(protoadapt.MessageV1)))
+func (codec) Marshal(v any) (mem.BufferSlice, error) {
+	data, err := proto.Marshal(protoadapt.MessageV2Of(v.(protoadapt.MessageV1)))
+	return mem.BufferSlice{mem.SliceBuffer(data)}, err
 }
 
-func (codec) Unmarshal(data []byte, v any) error {
-	return proto.Unmarshal(data, protoadapt.MessageV2Of(v.(protoadapt.MessageV1)))
+// Unmarshal uses a buffer from gRPC's pool. The message has its own copy of all bytes.
+func (codec) Unmarshal(data mem.BufferSlice, v any) error {
+	buffer := data.MaterializeToBuffer(mem.DefaultBufferPool())
+	defer buffer.Free()
+	return proto.Unmarshal(buffer.ReadOnlyData(), protoadapt.MessageV2Of(v.(protoadapt.MessageV1)))
 }
 
 type acquireRequest struct {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/tidwall/btree"
 	"go.etcd.io/etcd/api/v3/mvccpb"
 )
 
@@ -12,8 +13,12 @@ import (
 // has one.
 type mirror struct {
 	cursor
-	keys map[string]KeyValue // nil if the range must be read
+	keys     *keyTree  // nil if the range must be read
+	election *election // nil unless the mirror belongs to an observer
 }
+
+// A keyTree is copied in constant time. The copies share their nodes until they change.
+type keyTree = btree.Map[string, KeyValue]
 
 func newMirror(s span) *mirror { return &mirror{cursor: cursor{span: s}} }
 
@@ -26,9 +31,12 @@ func (c *Client) load(ctx context.Context, m *mirror) error {
 	if err != nil {
 		return err
 	}
-	m.keys, m.revision, m.target = make(map[string]KeyValue, len(kvs)), revision, revision
+	m.keys, m.revision, m.target = new(keyTree), revision, revision
 	for _, kv := range kvs {
-		m.keys[kv.Key] = kv
+		m.keys.Load(kv.Key, kv)
+	}
+	if m.election != nil {
+		m.election.reset(kvs)
 	}
 	return nil
 }
@@ -36,11 +44,7 @@ func (c *Client) load(ctx context.Context, m *mirror) error {
 // apply applies whole revisions. It returns false as soon as changed does.
 func (m *mirror) apply(events []*mvccpb.Event, changed onChange) bool {
 	for i, event := range events {
-		if event.Type == mvccpb.Event_DELETE {
-			delete(m.keys, string(event.Kv.Key))
-		} else {
-			m.keys[string(event.Kv.Key)] = keyValue(event.Kv)
-		}
+		m.applyEvent(event)
 		more := i+1 < len(events)
 		isInsideRevision := more && events[i+1].Kv.ModRevision == event.Kv.ModRevision
 		if isInsideRevision {
@@ -52,6 +56,19 @@ func (m *mirror) apply(events []*mvccpb.Event, changed onChange) bool {
 		}
 	}
 	return true
+}
+
+func (m *mirror) applyEvent(event *mvccpb.Event) {
+	var before, after KeyValue // Each is zero if the key does not exist.
+	if event.Type == mvccpb.Event_DELETE {
+		before, _ = m.keys.Delete(string(event.Kv.Key))
+	} else {
+		after = keyValue(event.Kv)
+		before, _ = m.keys.Set(after.Key, after)
+	}
+	if m.election != nil {
+		m.election.replace(before, after)
+	}
 }
 
 // maintain keeps m up to date until changed returns false. It fails if ctx is done, the client

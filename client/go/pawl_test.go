@@ -7,6 +7,8 @@ import (
 	"io"
 	"iter"
 	"net"
+	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -51,7 +53,7 @@ func connectEtcd(t *testing.T, s *pawltest.Server, user string) *clientv3.Client
 // awaitQueue waits until the queue of a lock has n keys, and returns them.
 func awaitQueue(t *testing.T, name string, n int) []pawl.KeyValue {
 	for ; ; time.Sleep(time.Millisecond) {
-		if keys := must(client.GetPrefix(t.Context(), name+"/")); len(keys) == n {
+		if keys := keysOf(client.GetPrefix(t.Context(), name+"/")); len(keys) == n {
 			return keys
 		}
 	}
@@ -95,6 +97,84 @@ func TestUpdateAfterAnotherWriter(t *testing.T) {
 	}
 }
 
+func keysOf(kvs []pawl.KeyValue, _ int64, err error) []pawl.KeyValue { return must(kvs, err) }
+
+func TestPagesHaveOneRevisionUntilItIsCompacted(t *testing.T) {
+	t.Parallel()
+	ctx, s := t.Context(), pawltest.Start(t)
+	var ops []clientv3.Op
+	for i := range 100 {
+		ops = append(ops, clientv3.OpPut(fmt.Sprintf("k%03d", i), ""))
+	}
+	revision := must(s.Client.Txn(ctx).Then(ops...).Commit()).Header.Revision
+	all, at, err := s.Client.GetPrefix(ctx, "k")
+	equal(t, must(at, err), revision)
+	for range s.Client.GetPages(ctx, "k") {
+		break // The runtime panics if the iterator goes on.
+	}
+	next, stop := iter.Pull2(s.Client.GetPages(ctx, "k"))
+	defer stop()
+	next()
+
+	var paged []pawl.KeyValue
+	for page, err := range s.Client.GetPages(ctx, "k") {
+		equal(t, must(page, err).Revision, revision)
+		paged = append(paged, page.KVs...)
+		must(s.Client.DeletePrefix(ctx, "k"))
+	}
+	equal(t, len(paged) == 100 && slices.Equal(paged, all), true)
+
+	etcd := must(clientv3.NewFromURL(s.Endpoint))
+	defer etcd.Close()
+	must(etcd.Compact(ctx, revision+1))
+	_, err, _ = next()
+	equal(t, errors.Is(err, pawl.ErrCompacted), true)
+}
+
+func TestKeyWithATTLExpires(t *testing.T) {
+	t.Parallel()
+	ctx := t.Context()
+	lock := must(client.Lock(ctx, "ttl-lock"))
+	must(client.PutWithTTL(ctx, "ttl/long", "", time.Hour))
+	revision := must(lock.PutWithTTL(ctx, "ttl/short", "", time.Millisecond))
+	for event, err := range client.Changes(ctx, "ttl/", revision) {
+		equal(t, must(event, err).Key == "ttl/short" && event.Deleted, true)
+		break
+	}
+	_, err := client.PutWithTTL(ctx, "ttl/none", "", 0)
+	equal(t, errors.Is(err, pawl.ErrNotApplied), true)
+	must(0, lock.Release(ctx))
+	_, err = lock.PutWithTTL(ctx, "ttl/late", "", time.Hour)
+	equal(t, errors.Is(err, pawl.ErrFenced), true)
+	equal(t, len(keysOf(client.GetPrefix(ctx, "ttl/"))), 1)
+}
+
+// The test is not parallel, because it measures the allocations of the whole process.
+func TestChangeOfAViewNeitherCopiesNorAltersItsKeys(t *testing.T) {
+	ctx, c := t.Context(), pawltest.Start(t).Client
+	for i := range 200 {
+		var ops []clientv3.Op
+		for j := range 100 {
+			ops = append(ops, clientv3.OpPut(fmt.Sprint("k", 100*i+j), "old"))
+		}
+		must(c.Txn(ctx).Then(ops...).Commit())
+	}
+	view := must(c.View(ctx, "k"))
+	first := view.Snapshot()
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for i := range 20 {
+		must(view.Wait(ctx, must(c.Put(ctx, fmt.Sprint("k", i), "new"))-1))
+	}
+	runtime.ReadMemStats(&after)
+	if perChange := (after.TotalAlloc - before.TotalAlloc) / 20; perChange > 10*20_000 {
+		t.Errorf("a change allocates %d bytes", perChange)
+	}
+	for _, value := range first.All() {
+		equal(t, value, "old")
+	}
+}
+
 func TestPages(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -106,7 +186,7 @@ func TestPages(t *testing.T) {
 		must(client.Txn(ctx).Then(ops...).Commit())
 	}
 	equal(t, len(must(client.History(ctx, "paged"))), 110)
-	equal(t, len(must(client.GetPrefix(ctx, "pages/"))), 1100)
+	equal(t, len(keysOf(client.GetPrefix(ctx, "pages/"))), 1100)
 	equal(t, must(client.DeletePrefix(ctx, "pages/")), 1100)
 }
 

@@ -193,7 +193,8 @@ func (r *Registration) putIf(ctx context.Context, conditions ...clientv3.Cmp) (i
 func (r *Registration) observe() error {
 	m := newMirror(span{key: []byte(r.key)})
 	return r.client.maintain(r.ctx, m, func(bool) bool {
-		r.learn(m.keys[r.key], m.revision)
+		kv, _ := m.keys.Get(r.key)
+		r.learn(kv, m.revision)
 		return true
 	})
 }

@@ -39,5 +39,5 @@ func TestSimultaneousLocks(t *testing.T) {
 	time.Sleep(11 * time.Second) // The TTL passes; nothing must happen.
 	forAll("holding", func(i int) error { return context.Cause(locks[i].Context()) })
 	forAll("Release", func(i int) error { return locks[i].Release(ctx) })
-	equal(t, len(must(c.GetPrefix(ctx, "many/"))), 0)
+	equal(t, len(keysOf(c.GetPrefix(ctx, "many/"))), 0)
 }

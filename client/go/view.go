@@ -4,8 +4,6 @@ import (
 	"context"
 	"iter"
 	"log/slog"
-	"maps"
-	"slices"
 	"sync/atomic"
 	"time"
 )
@@ -13,7 +11,7 @@ import (
 // A Snapshot holds the keys under a prefix at one revision. It is immutable.
 type Snapshot struct {
 	revision int64
-	keys     map[string]KeyValue
+	keys     *keyTree
 	replaced chan struct{} // is closed when the view has a newer snapshot
 }
 
@@ -22,21 +20,17 @@ func (s *Snapshot) Revision() int64 { return s.revision }
 
 // Get returns the value of a key, and whether it exists. The key includes the prefix.
 func (s *Snapshot) Get(key string) (value string, exists bool) {
-	kv, exists := s.keys[key]
+	kv, exists := s.keys.Get(key)
 	return kv.Value, exists
 }
 
 // Len returns the number of keys.
-func (s *Snapshot) Len() int { return len(s.keys) }
+func (s *Snapshot) Len() int { return s.keys.Len() }
 
 // All yields the keys and their values, sorted by key.
 func (s *Snapshot) All() iter.Seq2[string, string] {
 	return func(yield func(string, string) bool) {
-		for _, key := range slices.Sorted(maps.Keys(s.keys)) {
-			if !yield(key, s.keys[key].Value) {
-				return
-			}
-		}
+		s.keys.Scan(func(key string, kv KeyValue) bool { return yield(key, kv.Value) })
 	}
 }
 
@@ -53,8 +47,7 @@ type View struct {
 }
 
 // View reads the keys that begin with prefix, and watches them until the view or the client is
-// closed. ctx applies only to the initial read. Each change copies all keys, so a view is
-// suitable for thousands of keys, but not for millions.
+// closed. ctx applies only to the initial read.
 func (c *Client) View(ctx context.Context, prefix string) (*View, error) {
 	m := newMirror(prefixSpan(prefix))
 	if err := c.load(ctx, m); err != nil {
@@ -66,7 +59,7 @@ func (c *Client) View(ctx context.Context, prefix string) (*View, error) {
 		if more {
 			return true
 		}
-		old := v.snapshot.Swap(&Snapshot{m.revision, maps.Clone(m.keys), make(chan struct{})})
+		old := v.snapshot.Swap(&Snapshot{m.revision, m.keys.Copy(), make(chan struct{})})
 		if old != nil {
 			close(old.replaced)
 		}
