@@ -35,6 +35,11 @@
       <artifactId>gson</artifactId>
       <version>${gson.version}</version>
     </dependency>
+    <dependency>
+      <groupId>org.pcollections</groupId>
+      <artifactId>pcollections</artifactId>
+      <version>4.0.2</version>
+    </dependency>
     <!-- Only pawl.junit needs JUnit. Users do not inherit this dependency. -->
     <dependency>
       <groupId>org.junit.jupiter</groupId>

@@ -3,6 +3,7 @@ package pawl;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashSet;
+import java.util.Iterator;
 import java.util.List;
 import java.util.Map;
 import java.util.Objects;
@@ -53,7 +54,30 @@ public final class Client extends KeyWriter implements AutoCloseable {
 
   /** Returns all keys with a prefix, sorted, at a single revision. */
   public List<KeyValue> getPrefix(CharSequence prefix) {
-    return List.copyOf(Watch.read(transport, Json.prefix(prefix)).entries().values());
+    return List.copyOf(Pages.readAll(transport, Json.prefix(prefix)).pairs());
+  }
+
+  /**
+   * Returns the keys with a prefix in sorted pages, all at one revision. A page is read only when
+   * the loop asks for it. There is at least one, which may be empty. The iterator throws {@link
+   * CompactedException} if the revision is compacted before the last page is read.
+   */
+  public Iterable<Snapshot> getPages(CharSequence prefix) {
+    Json range = Json.prefix(prefix);
+    return () ->
+        new Iterator<>() {
+          private final Pages pages = new Pages(transport, range);
+
+          @Override
+          public boolean hasNext() {
+            return pages.hasNext();
+          }
+
+          @Override
+          public Snapshot next() {
+            return pages.next().toSnapshot();
+          }
+        };
   }
 
   /** Returns the changes of a key that are not compacted, the newest first. */
@@ -299,8 +323,8 @@ public final class Client extends KeyWriter implements AutoCloseable {
   }
 
   @Override
-  Optional<KeyValue> readForUpdate(CharSequence key) {
-    return get(key);
+  Client clientForWrite() {
+    return this;
   }
 
   /** Registers a new lock and returns it. If the client has terminated, the lock is released. */

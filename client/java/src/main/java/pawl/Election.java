@@ -1,10 +1,12 @@
 package pawl;
 
 import java.util.Comparator;
+import java.util.HashMap;
 import java.util.List;
+import java.util.Map;
+import java.util.NavigableSet;
 import java.util.Optional;
-import java.util.SortedMap;
-import java.util.TreeMap;
+import java.util.TreeSet;
 import java.util.concurrent.ExecutionException;
 import java.util.concurrent.FutureTask;
 import java.util.concurrent.atomic.AtomicBoolean;
@@ -68,7 +70,10 @@ final class Election {
   static final class Observer {
     final Bytes prefix;
     private final Consumer<Optional<Leader>> consumer;
-    private SortedMap<Bytes, KeyValue> candidates;
+    private final Map<Bytes, KeyValue> candidates = new HashMap<>();
+    private final NavigableSet<KeyValue> oldestFirst =
+        new TreeSet<>(
+            Comparator.comparingLong(KeyValue::createRevision).thenComparing(KeyValue::key));
     private Optional<Leader> reported; // null before the first report
 
     Observer(CharSequence name, Consumer<Optional<Leader>> consumer) {
@@ -77,25 +82,35 @@ final class Election {
     }
 
     void reset(Snapshot snapshot) {
-      candidates = new TreeMap<>(snapshot.entries());
+      candidates.clear();
+      oldestFirst.clear();
+      snapshot.entries().values().forEach(this::addIfCandidate);
       report();
     }
 
     void apply(List<Json> events) {
-      Watch.update(candidates, events);
+      for (Json event : events) {
+        KeyValue kv = KeyValue.from(event.child("kv"));
+        KeyValue old = candidates.remove(kv.key());
+        if (old != null) {
+          oldestFirst.remove(old);
+        }
+        if (!Watch.isDelete(event)) {
+          addIfCandidate(kv);
+        }
+      }
       report();
     }
 
-    private boolean isCandidate(KeyValue kv) {
-      return kv.lease() != 0 && kv.key().toString().equals(prefix + Long.toString(kv.lease(), 16));
+    private void addIfCandidate(KeyValue kv) {
+      if (kv.lease() != 0 && kv.key().toString().equals(prefix + Long.toString(kv.lease(), 16))) {
+        candidates.put(kv.key(), kv);
+        oldestFirst.add(kv);
+      }
     }
 
     private void report() {
-      Optional<Leader> leader =
-          candidates.values().stream()
-              .filter(this::isCandidate)
-              .min(Comparator.comparingLong(KeyValue::createRevision))
-              .map(Leader::from);
+      Optional<Leader> leader = oldestFirst.stream().findFirst().map(Leader::from);
       if (!leader.equals(reported)) {
         reported = leader;
         consumer.accept(leader);

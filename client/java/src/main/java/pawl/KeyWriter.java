@@ -1,5 +1,6 @@
 package pawl;
 
+import java.time.Duration;
 import java.util.List;
 import java.util.Optional;
 import java.util.function.Function;
@@ -18,12 +19,33 @@ public abstract sealed class KeyWriter permits Client, Lock {
   /** Sends a write. The method is the last part of its path. */
   abstract Json write(String method, Json request);
 
-  /** Reads the key for the first iteration of an update. */
-  abstract Optional<KeyValue> readForUpdate(CharSequence key);
+  /** Returns the client for the calls that prepare a write. A lock that is not held throws. */
+  abstract Client clientForWrite();
 
   /** Sets the value of a key, and returns the revision of the change. */
   public final long put(CharSequence key, CharSequence value) {
     return write("put", Json.key(key).with("value", Bytes.of(value))).revision();
+  }
+
+  /**
+   * Sets the value of a key that is deleted after the TTL, rounded up to whole seconds, even if
+   * this process still runs. A later put replaces or removes the expiry. Returns the revision of
+   * the change.
+   *
+   * @throws IllegalArgumentException if the TTL is not positive
+   */
+  public final long put(CharSequence key, CharSequence value, Duration ttl) {
+    if (ttl.isNegative() || ttl.isZero()) {
+      throw new IllegalArgumentException("the TTL must be positive");
+    }
+    Json request = Json.key(key).with("value", Bytes.of(value));
+    // Nothing renews the lease, so it expires even if the put fails.
+    Json grant =
+        clientForWrite().transport.call("lease/grant", new Json().with("TTL", Leases.seconds(ttl)));
+    if (grant.number("ID") == 0) {
+      throw grant.malformed("ID", null);
+    }
+    return write("put", request.with("lease", grant.number("ID"))).revision();
   }
 
   /** Deletes a key, and returns whether it existed. */
@@ -76,7 +98,7 @@ public abstract sealed class KeyWriter permits Client, Lock {
 
   /** Does the same as {@link #update} for a binary value. */
   public final Bytes updateBytes(CharSequence key, Function<Optional<Bytes>, Bytes> function) {
-    Optional<KeyValue> old = readForUpdate(key);
+    Optional<KeyValue> old = clientForWrite().get(key);
     while (true) {
       Bytes value = function.apply(old.map(KeyValue::value));
       Compare unchanged =
@@ -93,7 +115,7 @@ public abstract sealed class KeyWriter permits Client, Lock {
         if (e.succeeded()) {
           return value;
         }
-        old = readForUpdate(key);
+        old = clientForWrite().get(key);
       }
     }
   }

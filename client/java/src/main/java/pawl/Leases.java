@@ -59,9 +59,14 @@ final class Leases {
     return block;
   }
 
+  /** Returns a time in whole seconds, rounded up. */
+  static long seconds(Duration time) {
+    return time.plusNanos(999_999_999).toSeconds();
+  }
+
   /** Grants a lease in this client's block. The lock-delay does not count towards its validity. */
   Lease grant(Duration ttl, Duration delay) throws InterruptedException {
-    long seconds = ttl.plus(delay).plusNanos(999_999_999).toSeconds(); // rounded up
+    long seconds = seconds(ttl.plus(delay));
     Deadline deadline = Deadline.in(transport.timeout);
     while (true) {
       long id = (block() << COUNTER_BITS) | (counter.incrementAndGet() & COUNTER_MASK);

@@ -2,7 +2,6 @@ package pawl;
 
 import java.time.Duration;
 import java.util.Map;
-import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.stream.Stream;
 
@@ -241,9 +240,9 @@ public final class Lock extends KeyWriter implements AutoCloseable {
   }
 
   @Override
-  Optional<KeyValue> readForUpdate(CharSequence updated) {
+  Client clientForWrite() {
     checkHeld();
-    return client.get(updated);
+    return client;
   }
 
   /** Reads from the key's history why it was deleted, because no report gave the reason. */

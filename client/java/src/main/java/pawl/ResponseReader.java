@@ -33,9 +33,9 @@ final class ResponseReader {
   private static final long MAX_TEXT_BYTES =
       Math.min(1 << 30, Runtime.getRuntime().maxMemory() / 4);
 
-  /** No request asks for an interim response, so a status below 200 is an error. */
+  /** No request asks for another protocol, so the status 101 is an error. */
   private static final Pattern STATUS_LINE =
-      Pattern.compile("HTTP/1\\.[01] ([2-9]\\d\\d)(?: .*)?", Pattern.DOTALL);
+      Pattern.compile("HTTP/1\\.[01] (?!101)([1-9]\\d\\d)(?: .*)?", Pattern.DOTALL);
 
   private static final Pattern HEADER = Pattern.compile("([^\\s:]+):(.*)", Pattern.DOTALL);
 
@@ -86,11 +86,21 @@ final class ResponseReader {
   }
 
   /**
-   * Reads the head of the next response, and returns its status. The previous body must have been
-   * read.
+   * Reads the head of the next final response, and returns its status. The previous body must have
+   * been read. Interim responses are skipped (RFC 9110, section 15.2), but count towards the size
+   * of the head.
    */
   int readHead() throws IOException {
     framingBytesLeft = MAX_FRAMING_BYTES;
+    int status;
+    do {
+      status = readStatusAndHeaders();
+    } while (status < 200);
+    chooseFraming();
+    return status;
+  }
+
+  private int readStatusAndHeaders() throws IOException {
     int status = Integer.parseInt(match(STATUS_LINE, readLine(), "status line").group(1));
     headers.clear();
     for (String line = readLine(); !line.isEmpty(); line = readLine()) {
@@ -98,7 +108,6 @@ final class ResponseReader {
       // Different values of one header form a list, which is not a valid length or encoding.
       headers.merge(header.group(1), header.group(2).strip(), ResponseReader::joinIfDifferent);
     }
-    chooseFraming();
     return status;
   }
 

@@ -5,8 +5,6 @@ import java.time.Instant;
 import java.time.temporal.ChronoUnit;
 import java.util.List;
 import java.util.Optional;
-import java.util.SortedMap;
-import java.util.TreeMap;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 
@@ -23,10 +21,7 @@ public final class View implements AutoCloseable {
   private final Object monitor = new Object();
   private final Watches watches;
   private final Watch watch;
-  private SortedMap<Bytes, KeyValue> entries;
-  private List<Json> unapplied; // the revision's events, until all have been applied to the entries
-  private long revision;
-  private Snapshot snapshot; // a copy of the entries; null until it is asked for
+  private Snapshot snapshot;
   private RuntimeException error; // why the view has terminated, or null
   private CountDownLatch changed; // opens at the next change; null until a thread waits for that
 
@@ -51,22 +46,7 @@ public final class View implements AutoCloseable {
    */
   public Snapshot snapshot() {
     synchronized (monitor) {
-      if (snapshot == null) {
-        completeRevision();
-        snapshot = new Snapshot(revision, entries);
-      }
       return snapshot;
-    }
-  }
-
-  /**
-   * Applies the pending events. An OutOfMemoryError may have interrupted an earlier call, but
-   * applying events twice is harmless.
-   */
-  private void completeRevision() {
-    if (unapplied != null) {
-      Watch.update(entries, unapplied);
-      unapplied = null;
     }
   }
 
@@ -85,7 +65,7 @@ public final class View implements AutoCloseable {
       synchronized (monitor) {
         if (error != null) {
           throw error;
-        } else if (revision > seen.revision() || deadline.hasPassed()) {
+        } else if (snapshot.revision() > seen.revision() || deadline.hasPassed()) {
           return snapshot();
         } else if (changed == null) {
           changed = new CountDownLatch(1);
@@ -130,9 +110,6 @@ public final class View implements AutoCloseable {
     @Override
     void reset(Snapshot all) {
       synchronized (monitor) {
-        entries = new TreeMap<>(all.entries());
-        unapplied = null;
-        revision = all.revision();
         snapshot = all;
         signalChange();
       }
@@ -140,14 +117,7 @@ public final class View implements AutoCloseable {
 
     @Override
     void apply(long changedAt, List<Json> events) {
-      synchronized (monitor) {
-        completeRevision();
-        unapplied = events;
-        revision = changedAt;
-        snapshot = null;
-        signalChange();
-        completeRevision();
-      }
+      reset(snapshot().after(changedAt, events));
     }
   }
 }

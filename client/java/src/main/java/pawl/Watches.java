@@ -3,6 +3,7 @@ package pawl;
 import java.time.Duration;
 import java.time.Instant;
 import java.util.ArrayDeque;
+import java.util.Collections;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
@@ -21,6 +22,9 @@ import java.util.concurrent.Executor;
 final class Watches {
   /** The minimum lifetime of a stream, so that many new watches are batched into one new stream. */
   private static final Duration MIN_LIFETIME = Duration.ofMillis(50);
+
+  /** A new stream creates all watches again. This bounds the share of time that is spent on it. */
+  private static final Duration LIFETIME_PER_WATCH = Duration.ofNanos(500_000);
 
   private static final Duration CATCH_UP_HEARTBEAT = Duration.ofMillis(100);
 
@@ -41,6 +45,7 @@ final class Watches {
   private boolean isStarted;
   private Call call; // the call of the latest stream
   private Deadline openedAt; // when its first message arrived, or null
+  private Duration lifetime; // for how long it stays open at least
   private boolean isOutdated; // whether a watch is missing from the stream, or none is left
   private boolean isCatchingUp; // whether it is a catch-up stream
 
@@ -77,7 +82,7 @@ final class Watches {
 
   /** Reads a watch's keys, and watches them from that revision. */
   void load(Watch watch) {
-    Snapshot snapshot = Watch.read(transport, watch.range);
+    Snapshot snapshot = Pages.readAll(transport, watch.range).toSnapshot();
     synchronized (this) {
       if (!watch.isClosed) {
         watch.reset(snapshot);
@@ -157,7 +162,7 @@ final class Watches {
 
   /** Closes a stream that is outdated, or a catch-up stream whose watches have caught up. */
   private synchronized void replaceIfDue() {
-    boolean isOldEnough = openedAt != null && openedAt.plus(MIN_LIFETIME).hasPassed();
+    boolean isOldEnough = openedAt != null && openedAt.plus(lifetime).hasPassed();
     if (!isOldEnough || call.isCancelled) {
       return;
     }
@@ -225,6 +230,11 @@ final class Watches {
     }
     isOutdated = false;
     openedAt = null;
+    // A new view must not become stale while it waits for the next stream.
+    Duration scaled = LIFETIME_PER_WATCH.multipliedBy(uncreated.size());
+    lifetime =
+        Collections.max(
+            List.of(MIN_LIFETIME, Collections.min(List.of(scaled, transport.heartbeat))));
     call = new Call("watch", body.toString(), transport.timeout);
     return call;
   }
@@ -232,7 +242,7 @@ final class Watches {
   private synchronized void receive(Json message) {
     if (openedAt == null) {
       openedAt = Deadline.now();
-      background.at(openedAt.plus(MIN_LIFETIME), this::replaceIfDue);
+      background.at(openedAt.plus(lifetime), this::replaceIfDue);
     }
     // A rejection has no ID, but the responses to create requests arrive in request order.
     long id = message.flag("created") ? uncreated.remove() : message.number("watch_id");
@@ -259,7 +269,7 @@ final class Watches {
     if (isRejection || !watch.needsEachChange) {
       restart(watch, Deadline.in(Transport.RETRY_DELAY));
     } else if (end.number("compact_revision") != 0) {
-      fail(watch, new CompactedException(watch.position));
+      fail(watch, new CompactedException(watch.position + 1));
     } else {
       fail(watch, new NotAppliedException("the server cancelled the watch: " + reason, null));
     }

@@ -2,6 +2,7 @@ package pawl;
 
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertFalse;
+import static org.junit.jupiter.api.Assertions.assertSame;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
@@ -58,6 +59,52 @@ class KeysTest {
     assertEquals(111, history.size());
     assertEquals(Optional.empty(), history.get(0).value());
     assertEquals(Optional.of(Bytes.of("v0")), history.get(110).value());
+  }
+
+  @Test
+  void pagesHaveOneRevisionUntilItIsCompacted(Client client, TestServer server) throws Exception {
+    List<Op> puts = IntStream.range(0, 100).mapToObj(n -> Op.put("k" + n, "")).toList();
+    long revision = client.txn(List.of(), puts, List.of()).revision();
+    List<KeyValue> all = client.getPrefix("k");
+    var unfinished = client.getPages("k").iterator();
+    unfinished.next();
+    List<KeyValue> paged = new ArrayList<>();
+    for (Snapshot page : client.getPages("k")) {
+      assertEquals(revision, page.revision());
+      paged.addAll(page.entries().values());
+      client.deletePrefix("k");
+    }
+    assertEquals(100, paged.size());
+    assertEquals(all, paged);
+    Programs.pawlctl(server, "compaction", Long.toString(revision + 1));
+    assertThrows(CompactedException.class, unfinished::next);
+  }
+
+  @Test
+  void keyWithATtlExpires(Client client) throws Exception {
+    Lock lock = client.lock("lock");
+    client.put("ttl/long", "", Duration.ofHours(1));
+    lock.put("ttl/short", "", Duration.ofMillis(1));
+    Programs.await(() -> client.get("ttl/short").isEmpty());
+    lock.close();
+    assertThrows(FencedException.class, () -> lock.put("ttl/late", "", Duration.ofHours(1)));
+    assertThrows(IllegalArgumentException.class, () -> client.put("ttl/a", "", Duration.ZERO));
+    assertThrows(
+        IllegalArgumentException.class, () -> client.put("ttl/a", "", Duration.ofDays(-1)));
+    assertEquals(1, client.getPrefix("ttl/").size());
+  }
+
+  @Test
+  void snapshotIsImmutableAndSharesItsEntries(Client client) throws Exception {
+    client.put("k", "old");
+    try (View view = client.view("k")) {
+      Snapshot first = view.snapshot();
+      client.put("k", "new");
+      assertEquals(Optional.of("new"), view.awaitChange(first).text("k"));
+      assertEquals(Optional.of("old"), first.text("k"));
+      assertThrows(UnsupportedOperationException.class, first.entries()::clear);
+      assertSame(first.entries(), new Snapshot(1, first.entries()).entries());
+    }
   }
 
   /** With the heap of the tests, the first page of 16 keys exceeds the limit of a response. */

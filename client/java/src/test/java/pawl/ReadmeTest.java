@@ -23,6 +23,7 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.io.TempDir;
+import org.pcollections.TreePMap;
 import pawl.junit.PawlExtension;
 import pawl.testing.TestServer;
 
@@ -134,7 +135,9 @@ class ReadmeTest {
     String jar = app.resolve("pawl.jar").toString();
     runTool("jar", "-cf", jar, "-C", locationOf(Client.class), ".");
     String classes = app.resolve("classes").toString();
-    String libraries = jar + File.pathSeparator + locationOf(JsonParser.class);
+    String libraries =
+        String.join(
+            File.pathSeparator, jar, locationOf(JsonParser.class), locationOf(TreePMap.class));
     runTool("javac", "-d", classes, "-p", libraries, module.toString(), source.toString());
 
     startJava(server, "-p", classes + File.pathSeparator + libraries, "-m", "app/app.Transfer");

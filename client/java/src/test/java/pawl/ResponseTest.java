@@ -36,6 +36,7 @@ class ResponseTest {
   private static final String SIZE = Integer.toHexString(BODY.length());
   private static final String OK = "HTTP/1.1 200 OK\r\n";
   private static final String CHUNKED = OK + "Transfer-Encoding: chunked\r\n\r\n";
+  private static final String INTERIM = "HTTP/1.1 103 Early Hints\r\nContent-Length: 1\r\n\r\n";
   private static final String LAST_CHUNK = "0\r\n\r\n";
   private static final String LENGTH = "Content-Length: " + BODY.length() + "\r\n";
   private static final String LENGTH_AND_BODY = LENGTH + "\r\n" + BODY;
@@ -157,6 +158,11 @@ class ResponseTest {
     return rejected(name, sends(response));
   }
 
+  @Test
+  void interimResponsesShareTheLimitOfTheHead() {
+    assertRejected(sends(INTERIM.repeat(2000) + OK + LENGTH_AND_BODY), "many interim responses");
+  }
+
   @TestFactory
   Stream<DynamicTest> validResponseIsAccepted() {
     Reply byteByByte =
@@ -169,6 +175,8 @@ class ResponseTest {
     return Stream.of(
         accepted("a length", sends(OK + LENGTH_AND_BODY)),
         accepted("the same length twice", sends(OK + LENGTH + LENGTH_AND_BODY)),
+        accepted(
+            "interim responses", sends(INTERIM + "HTTP/1.1 100\r\n\r\n" + OK + LENGTH_AND_BODY)),
         accepted("no reason", sends("HTTP/1.1 200\r\n" + LENGTH_AND_BODY)),
         accepted("no CR", sends((OK + LENGTH_AND_BODY).replace("\r", ""))),
         accepted("odd headers", sends(OK + "A:\r\nB:\t\205:\377\r\n" + LENGTH_AND_BODY)),
@@ -191,7 +199,7 @@ class ResponseTest {
             "HTTP/1.1 0200 OK",
             "HTTP/1.1 4294967496 OK", // It is 200 as an int.
             "HTTP/1.1 99999999999999999999 OK",
-            "HTTP/1.1 100 Continue",
+            "HTTP/1.1 101 Switching Protocols",
             "HTTP/2 200 OK",
             "RTSP/1.0 200 OK",
             "SSH-2.0-OpenSSH_9.2",
