@@ -16,7 +16,9 @@ def test_any_bytes_come_back(client: pawl.Client, name: str) -> None:
     client.put(name + "ü", "")
     (pair,) = client.get_prefix(prefix).values()
     assert (pair.value, pair.mod_revision, pair.version) == (b"\0\xff", revision, 1)
-    assert client.get(pair.key) == pair
+    assert client.get(pair.key) == pair == pawl.KeyValue(pair.key, b"\0\xff", revision, revision, 1)
+    with pytest.raises(AttributeError):
+        pair.value = b""  # type: ignore[misc]
     assert client.get_prefix("").text(name + "ü", "missing") == ""
     assert [client.delete(pair.key), client.delete(pair.key)] == [1, 0]
     assert client.get(pair.key) is None

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass
 from datetime import datetime, timezone
-from typing import Literal, TypeVar
+from typing import Any, Literal, TypeVar
 
 from ._messages import Json, Pair, PastChange, Result, WatchEvent
 
@@ -57,11 +57,23 @@ class KeyValue:
         return self.value.decode()
 
 
+class _Draft:
+    """A mutable object with the layout of `KeyValue`, whose own constructor is much slower."""
+
+    __slots__ = KeyValue.__slots__
+
+
 def to_key_value(pair: Pair) -> KeyValue:
-    key = pair.key.decode("utf-8", "surrogateescape")
-    return KeyValue(
-        key, pair.value, pair.create_revision, pair.mod_revision, pair.version, pair.lease
-    )
+    draft: Any = _Draft()
+    draft.key = pair.key.decode("utf-8", "surrogateescape")
+    draft.value = pair.value
+    draft.create_revision = pair.create_revision
+    draft.mod_revision = pair.mod_revision
+    draft.version = pair.version
+    draft.lease = pair.lease
+    draft.__class__ = KeyValue
+    result: KeyValue = draft
+    return result
 
 
 def first_of(pairs: list[Pair]) -> KeyValue | None:
