@@ -250,6 +250,41 @@ enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
     return write_run(p, &r, o.fence, "/pawl.v1.KV/Put", result);
 }
 
+enum pawl_status pawl_put_with_ttl(struct pawl *p, struct pawl_bytes key,
+                                   struct pawl_bytes value, int64_t ttl_s,
+                                   const struct pawl_put_options *options,
+                                   struct pawl_put_result **result)
+{
+    struct pawl_put_options o;
+    struct pawl_lease_result *grant;
+    enum pawl_status st;
+
+    result_give(NULL, result);
+    options_copy(&o, sizeof(o), options);
+    if (ttl_s <= 0 || o.lease != 0 || o.ignore_lease) {
+        return pawl_fail(p, PAWL_INVALID,
+                         "ttl_s must be positive, and cannot be combined with "
+                         "lease or ignore_lease");
+    }
+    st = pawl_lease_grant(p, ttl_s, 0, &grant);
+    if (st != PAWL_OK) {
+        /* Even if a lease was granted, the key has not been written. */
+        return st == PAWL_MAYBE_APPLIED
+                   ? pawl_fail(p, PAWL_UNAVAILABLE,
+                               "nothing was written: the request for a lease "
+                               "got no response")
+                   : st;
+    }
+    o.lease = grant->lease; /* it expires even if the put fails */
+    pawl_free(grant);
+    if (o.lease == 0) {
+        return pawl_fail(
+            p, PAWL_UNAVAILABLE,
+            "nothing was written: the server granted a lease without an ID");
+    }
+    return pawl_put(p, key, value, &o, result);
+}
+
 /* ---- delete -------------------------------------------------------------- */
 
 struct pawl_delete_result *

@@ -422,6 +422,20 @@ PAWL_API enum pawl_status pawl_put(struct pawl *p, struct pawl_bytes key,
                                    const struct pawl_put_options *options,
                                    struct pawl_put_result **result);
 
+/*
+ * Like pawl_put(), but the key is deleted after ttl_s seconds, even if this
+ * process still runs. It is attached to a new lease, which nothing renews. A
+ * later put replaces or removes the expiry, unless it has ignore_lease. The
+ * grant and the put are two calls, each with its own timeout.
+ *
+ * PAWL_INVALID    ttl_s is not positive, or lease or ignore_lease is set
+ */
+PAWL_API enum pawl_status
+pawl_put_with_ttl(struct pawl *p, struct pawl_bytes key,
+                  struct pawl_bytes value, int64_t ttl_s,
+                  const struct pawl_put_options *options,
+                  struct pawl_put_result **result);
+
 struct pawl_delete_options {
     struct pawl_bytes end; /* as in pawl_get_options */
     bool prefix;

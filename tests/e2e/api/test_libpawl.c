@@ -105,6 +105,30 @@ TEST(stream_has_each_key_once_or_fails)
     ck_assert_int_eq(read_stream(&broken), PAWL_UNAVAILABLE);
 }
 
+TEST(put_with_a_ttl_attaches_the_key_to_a_new_lease)
+{
+    const struct pawl_bytes k = pawl_text("k");
+    const struct pawl_put_options previous = {.prev_kv = true};
+    const struct pawl_put_options invalid[] = {{.lease = 1},
+                                               {.ignore_lease = true}};
+    struct pawl_put_result *r;
+    struct pawl_lease_info *lease;
+
+    assert_ok(pawl_put_with_ttl(p, k, k, 600, NULL, NULL));
+    ck_assert_int_eq(pawl_put_with_ttl(p, k, k, 0, NULL, NULL), PAWL_INVALID);
+    for (size_t i = 0; i < 2; i++) {
+        ck_assert_int_eq(pawl_put_with_ttl(p, k, k, 1, &invalid[i], NULL),
+                         PAWL_INVALID);
+        ck_assert_ptr_nonnull(strstr(pawl_error(p), "ttl_s"));
+    }
+    assert_ok(pawl_put_with_ttl(p, k, k, 900, &previous, &r));
+    assert_ok(pawl_lease_time_to_live(p, r->prev_kv->lease, true, &lease));
+    ck_assert_int_eq(lease->granted_ttl_s, 600);
+    ck_assert_uint_eq(lease->n_keys, 0);
+    pawl_free(lease);
+    pawl_free(r);
+}
+
 /* ---- transactions, watches, elections ------------------------------------ */
 
 TEST(nested_transaction_has_its_own_comparisons_and_result)
