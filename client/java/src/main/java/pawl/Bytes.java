@@ -32,6 +32,10 @@ public final class Bytes implements CharSequence, Comparable<Bytes> {
     return new Bytes(Base64.getDecoder().decode(base64));
   }
 
+  int size() {
+    return bytes.length;
+  }
+
   String base64() {
     return Base64.getEncoder().encodeToString(bytes);
   }

@@ -109,7 +109,7 @@ public final class Client extends KeyWriter implements AutoCloseable {
     if (after < 0) {
       throw new IllegalArgumentException("the revision must not be negative");
     }
-    Consumer<List<Json>> each =
+    Consumer<List<Update>> each =
         all -> all.stream().map(Event::from).filter(e -> e.revision() > after).forEach(consumer);
     consume(new Feed(watches, Json.prefix(prefix), null, each), after);
   }

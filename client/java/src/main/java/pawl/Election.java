@@ -88,14 +88,14 @@ final class Election {
       report();
     }
 
-    void apply(List<Json> events) {
-      for (Json event : events) {
-        KeyValue kv = KeyValue.from(event.child("kv"));
+    void apply(List<Update> events) {
+      for (Update event : events) {
+        KeyValue kv = event.kv();
         KeyValue old = candidates.remove(kv.key());
         if (old != null) {
           oldestFirst.remove(old);
         }
-        if (!Watch.isDelete(event)) {
+        if (!event.isDelete()) {
           addIfCandidate(kv);
         }
       }

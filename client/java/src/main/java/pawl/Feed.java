@@ -14,11 +14,11 @@ final class Feed extends Watch {
 
   private final Watches watches;
   private final Consumer<Snapshot> onReset;
-  private final Consumer<List<Json>> onEvents;
+  private final Consumer<List<Update>> onEvents;
   private long backlogBytes; // since the backlog was last empty
 
   /** Creates a feed. If {@code onReset} is null, a missed change is an error. */
-  Feed(Watches watches, Json range, Consumer<Snapshot> onReset, Consumer<List<Json>> onEvents) {
+  Feed(Watches watches, Json range, Consumer<Snapshot> onReset, Consumer<List<Update>> onEvents) {
     super(range, onReset == null);
     this.watches = watches;
     this.onReset = onReset;
@@ -44,11 +44,11 @@ final class Feed extends Watch {
   }
 
   @Override
-  void apply(long revision, List<Json> events) {
+  void apply(long revision, List<Update> events) {
     if (backlog.isEmpty()) {
       backlogBytes = 0;
     }
-    events.forEach(event -> backlogBytes += size(event.child("kv")));
+    events.forEach(event -> backlogBytes += event.kv().size());
     backlog.add(() -> onEvents.accept(events));
     position = revision; // The next step may fail, and these events must not be delivered again.
     if (backlogBytes > MAX_BACKLOG_BYTES && !isPaused) {

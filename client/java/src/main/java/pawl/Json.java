@@ -17,6 +17,8 @@ import java.util.stream.StreamSupport;
 final class Json {
   private static final Map<String, Boolean> FLAGS = Map.of("true", true, "false", false);
 
+  private static final Bytes NO_BYTES = Bytes.of("");
+
   private final JsonObject object;
 
   /** Whether this is the response to a write, or a part of one. */
@@ -115,7 +117,7 @@ final class Json {
   }
 
   Bytes bytes(String name) {
-    return field(name, value -> Bytes.fromBase64(value.getAsString()), Bytes.of(""));
+    return field(name, value -> Bytes.fromBase64(value.getAsString()), NO_BYTES);
   }
 
   long number(String name) {
@@ -151,7 +153,8 @@ final class Json {
 
   private <T> T field(String name, Function<JsonElement, T> convert, T ifMissing) {
     try {
-      return has(name) ? convert.apply(object.get(name)) : ifMissing;
+      JsonElement value = object.get(name);
+      return value == null ? ifMissing : convert.apply(value);
     } catch (RuntimeException e) {
       throw malformed(name, e);
     }

@@ -31,6 +31,11 @@ public record KeyValue(
     return range.children("kvs").stream().map(KeyValue::from).toList();
   }
 
+  /** Returns the approximate size of the pair in a message, in bytes. */
+  long size() {
+    return 100 + (key.size() + (long) value.size()) * 4 / 3;
+  }
+
   /** Returns the value as text. */
   public String text() {
     return value.toString();

@@ -64,7 +64,7 @@ final class Pages implements Iterator<Pages.Page> {
     if (!pairs.isEmpty()) {
       rest.with("key", pairs.get(pairs.size() - 1).key().append('\0'));
     }
-    limit = nextLimit(page);
+    limit = nextLimit(pairs);
     return new Page(revision, pairs);
   }
 
@@ -88,8 +88,8 @@ final class Pages implements Iterator<Pages.Page> {
   }
 
   /** Returns the key limit for the page after this one. The limit grows at most fourfold. */
-  private long nextLimit(Json page) {
-    long size = 1 + page.children("kvs").stream().mapToLong(Watch::size).sum();
+  private long nextLimit(List<KeyValue> page) {
+    long size = 1 + page.stream().mapToLong(KeyValue::size).sum();
     long fitting = limit * PAGE_BYTES / size + 1;
     return Math.min(fitting, Math.min(4 * limit, MAX_PAGE_KEYS));
   }

@@ -177,9 +177,9 @@ public final class Registration implements AutoCloseable {
     }
 
     @Override
-    void apply(long revision, List<Json> events) {
-      Json last = events.get(events.size() - 1);
-      learn(revision, isDelete(last) ? null : KeyValue.from(last.child("kv")));
+    void apply(long revision, List<Update> events) {
+      Update last = events.get(events.size() - 1);
+      learn(revision, last.isDelete() ? null : last.kv());
     }
 
     @Override

@@ -31,11 +31,11 @@ public record Snapshot(long revision, SortedMap<Bytes, KeyValue> entries) {
   }
 
   /** Returns the snapshot after the events of one revision. It shares the unchanged entries. */
-  Snapshot after(long changedAt, List<Json> events) {
+  Snapshot after(long changedAt, List<Update> events) {
     TreePMap<Bytes, KeyValue> next = persistent(entries);
-    for (Json event : events) {
-      KeyValue kv = KeyValue.from(event.child("kv"));
-      next = Watch.isDelete(event) ? next.minus(kv.key()) : next.plus(kv.key(), kv);
+    for (Update event : events) {
+      KeyValue kv = event.kv();
+      next = event.isDelete() ? next.minus(kv.key()) : next.plus(kv.key(), kv);
     }
     return new Snapshot(changedAt, next);
   }

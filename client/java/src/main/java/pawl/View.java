@@ -116,7 +116,7 @@ public final class View implements AutoCloseable {
     }
 
     @Override
-    void apply(long changedAt, List<Json> events) {
+    void apply(long changedAt, List<Update> events) {
       reset(snapshot().after(changedAt, events));
     }
   }

@@ -24,18 +24,9 @@ abstract class Watch {
   abstract void reset(Snapshot snapshot);
 
   /** Receives all events of one revision. */
-  abstract void apply(long revision, List<Json> events);
+  abstract void apply(long revision, List<Update> events);
 
   abstract void fail(PawlException error);
-
-  static boolean isDelete(Json event) {
-    return event.text("type").equals("DELETE");
-  }
-
-  /** Returns the approximate size of a key-value pair in a message, in bytes. */
-  static long size(Json kv) {
-    return 100 + kv.text("key").length() + kv.text("value").length();
-  }
 
   /** Records that the stream has sent all changes for its running watches up to a revision. */
   void advance(long revision) {
@@ -65,12 +56,12 @@ abstract class Watch {
     if (message.flag("created")) {
       createdAt = message.revision();
     }
-    List<Json> events = message.children("events");
-    long[] revisions = events.stream().mapToLong(Watch::revisionOf).toArray();
+    // All events are decoded first, because apply() must not fail halfway.
+    List<Update> events = message.children("events").stream().map(Update::from).toList();
     int start = 0;
     for (int end = 1; end <= events.size(); end++) {
-      long revision = revisions[start];
-      boolean isRevisionComplete = end == events.size() || revisions[end] != revision;
+      long revision = events.get(start).revision();
+      boolean isRevisionComplete = end == events.size() || events.get(end).revision() != revision;
       if (isRevisionComplete) {
         apply(revision, events.subList(start, end));
         position = revision;
@@ -78,13 +69,5 @@ abstract class Watch {
       }
     }
     advance(position);
-  }
-
-  /** Also checks the whole event, because {@link #apply} must not fail halfway. */
-  private static long revisionOf(Json event) {
-    if (!List.of("", "PUT", "DELETE").contains(event.text("type"))) {
-      throw event.malformed("type", null);
-    }
-    return KeyValue.from(event.child("kv")).modRevision();
   }
 }
