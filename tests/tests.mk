@@ -557,6 +557,9 @@ hazards: ## list the known bugs of replicated stores, with the tests and mutants
 bench: ## benchmark pawl against etcd; QUICK=1 takes three minutes; DATA=2G adds a large data set
 	@tests/bench/run
 
+bench-clients: $(PROGRAMS) $(PAWL_SO) $(ETCD_3_7) $(ETCDUTL_3_7) build/bench/etcdctl ## compare each library, pawlctl and the JSON API with its rival; ARGS="--help" shows the options
+	@B=$(B) tests/bench/clients/run.py $(ARGS)
+
 bench-faults: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## benchmark pawl and etcd under faults, alone and in pairs (half an hour, needs root); FAULTS="pause pairs" selects some
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/faults/sweep.py $(FAULTS)
@@ -565,7 +568,7 @@ bench-chart: $(B)/pawld build/bench/canary $(if $(ETCD),,$(ETCD_3_7)) ## measure
 	@scripts/deps --bench-faults
 	@B=$(B) ETCD=$(or $(ETCD),$(ETCD_3_7)) tests/bench/chart.py
 
-.PHONY: bench bench-chart bench-faults bench-sdk build-asan build-tsan check check-asan \
+.PHONY: bench bench-chart bench-clients bench-faults bench-sdk build-asan build-tsan check check-asan \
 	build-e2e-asan build-e2e-tsan check-e2e-asan check-e2e-tsan \
 	check-clients check-differential check-disks check-e2e check-exports check-fuzz check-monitoring \
 	check-headers check-help check-kubernetes check-large check-layers check-mutants check-platforms \
