@@ -15,7 +15,6 @@ A worker is started as `WORKER LIBRARY URL,...`, with pawlctl's variables for TL
 """
 
 import argparse
-import base64
 import contextlib
 import fnmatch
 import json
@@ -37,7 +36,7 @@ TOP = HERE.parents[2]
 ETCD_TOOLS = TOP / "build/bench"
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(TOP / "tests/sdk"))
-import cluster as clusters
+import cluster as clusters  # noqa: E402
 
 PREFIX = "/registry/größen/東京/production/payments/settlement-workers/instance-"
 LIBRARIES = "python asyncio go java c"
@@ -68,7 +67,12 @@ class Row(NamedTuple):
         return self._replace(data=self.data._replace(**larger))
 
 
-FEW, MANY, LARGE, HUGE = Data(10, 100), Data(5000, 100), Data(500, 4000), Data(1, 100_000)
+FEW, MANY, LARGE, HUGE = (
+    Data(10, 100),
+    Data(5000, 100),
+    Data(500, 4000),
+    Data(1, 100_000),
+)
 ROWS = [
     Row("start", LIBRARIES, "start", FEW, grows=""),
     Row("get", ANY, "get", FEW, 100, "calls"),
@@ -88,8 +92,18 @@ ROWS = [
     Row("put", "ctl", "put {prefix}0 value", FEW, 2, "calls"),
     Row("prefix", "ctl", "get --prefix {prefix}", MANY),
     Row("hex", "ctl", "get --prefix {prefix} --hex", MANY),
-    Row("watch-command", "ctl", "watch --prefix --rev=1 {prefix} -- echo ran", Data(10, 10)),
-    Row("old-values", "ctl", "get --prefix {prefix} --rev={loaded}", MANY._replace(versions=2)),
+    Row(
+        "watch-command",
+        "ctl",
+        "watch --prefix --rev=1 {prefix} -- echo ran",
+        Data(10, 10),
+    ),
+    Row(
+        "old-values",
+        "ctl",
+        "get --prefix {prefix} --rev={loaded}",
+        MANY._replace(versions=2),
+    ),
     *(
         Row(name + suffix, "ctl", arguments, data)
         for suffix, data in (("", Data(20_000, 100)), ("-4kb", Data(2000, 4000)))
@@ -135,8 +149,7 @@ class Side:
         for version in range(data.versions):
             for first in range(0, data.keys, TRANSACTION_KEYS):
                 numbers = range(first, min(first + TRANSACTION_KEYS, data.keys))
-                values = (base64.b64encode(os.urandom(data.size))[: data.size] for _ in numbers)
-                puts = (f"put {PREFIX}{n} x{v[1:].decode()}\n" for n, v in zip(numbers, values))
+                puts = (f"put {PREFIX}{n} {os.urandom(data.size // 2).hex()}\n" for n in numbers)
                 response = self.cluster.ctl("txn", "-w", "json", text=f"\n{''.join(puts)}\n\n")
             if version == 0:
                 self.loaded = json.loads(response)["header"]["revision"]
@@ -154,12 +167,21 @@ class Side:
     def run_command(self, row: Row) -> Times:
         scratch = tempfile.mkdtemp(dir=self.cluster.directory)
         backup = self.cluster.directory / "backup"
-        names = {"prefix": PREFIX, "loaded": self.loaded, "scratch": scratch, "backup": backup}
+        names = {
+            "prefix": PREFIX,
+            "loaded": self.loaded,
+            "scratch": scratch,
+            "backup": backup,
+        }
         words = [word.format(**names) for word in row.operation.split()]
         # A snapshot needs a single endpoint.
         variables = self.cluster.environment | {"PAWLCTL_ENDPOINTS": self.urls.split(",")[0]}
         environment = {k.replace("PAWLCTL_", "ETCDCTL_"): v for k, v in variables.items()}
-        quiet = {"env": environment, "stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        quiet = {
+            "env": environment,
+            "stdout": subprocess.DEVNULL,
+            "stderr": subprocess.DEVNULL,
+        }
         if "restore" in words and not backup.exists():
             subprocess.run([self.ctl, "snapshot", "save", backup], check=True, **quiet)
 
@@ -182,7 +204,11 @@ class Side:
     @contextlib.contextmanager
     def worker(self, command: list[str], row: Row) -> Iterator[tuple[int, Callable[..., None]]]:
         """Yield the process ID of a new worker, and a function that has it do an operation."""
-        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "encoding": "utf-8"}
+        pipes = {
+            "stdin": subprocess.PIPE,
+            "stdout": subprocess.PIPE,
+            "encoding": "utf-8",
+        }
         with subprocess.Popen([*command, self.urls], env=self.cluster.environment, **pipes) as p:
 
             def do(operation: str, calls: int) -> None:
@@ -219,13 +245,16 @@ def compare(client: str, row: Row, sides: list[Side], work: pathlib.Path, rounds
         else:
             runs = [
                 stack.enter_context(side.prepare([str(work / worker / "worker"), library], row))
-                for side, (worker, library) in zip(sides, CLIENTS[client])
+                for side, (worker, library) in zip(sides, CLIENTS[client], strict=True)
             ]
         # The first round warms up connections and compilers.
         samples = [[run() for run in runs] for _ in range(1 + rounds)][1:]
-    ours, theirs = ([statistics.median(c) for c in zip(*side)] for side in zip(*samples))
+    ours, theirs = (
+        [statistics.median(c) for c in zip(*side, strict=True)]
+        for side in zip(*samples, strict=True)
+    )
     cells = [f"{1000 * seconds:.1f}" for seconds in ours + theirs]
-    cells += [f"{a / b:.2f}" if b else "-" for a, b in zip(ours, theirs)]
+    cells += [f"{a / b:.2f}" if b else "-" for a, b in zip(ours, theirs, strict=True)]
     size = f"{row.calls} x {row.data.keys} x {row.data.size}"
     return f"| {client}.{row.name} | {size} | {' | '.join(cells)} |"
 

@@ -106,7 +106,10 @@ class Pyetcd(Worker):
 
     def view(self) -> None:
         read = self.client.get_prefix_response(self.prefix)
-        self.pairs, self.responses = {kv.key: kv for kv in read.kvs}, queue.SimpleQueue()
+        self.pairs, self.responses = (
+            {kv.key: kv for kv in read.kvs},
+            queue.SimpleQueue(),
+        )
         self.client.add_watch_prefix_callback(
             self.prefix, self.responses.put, start_revision=read.header.revision + 1
         )
@@ -221,7 +224,10 @@ class Http(Worker):
         return response
 
     def range(self) -> dict[str, bytes]:
-        return {"key": self.prefix.encode(), "range_end": self.prefix.encode() + b"\xff"}
+        return {
+            "key": self.prefix.encode(),
+            "range_end": self.prefix.encode() + b"\xff",
+        }
 
     def get(self) -> None:
         self.post("kv/range", {"key": self.key.encode()}).read()
@@ -241,11 +247,21 @@ class Http(Worker):
 
 
 def main() -> None:
-    kinds = {"pawl": Pawl, "pyetcd": Pyetcd, "pawl.aio": PawlAsyncio, "aetcd": Aetcd, "http": Http}
+    kinds = {
+        "pawl": Pawl,
+        "pyetcd": Pyetcd,
+        "pawl.aio": PawlAsyncio,
+        "aetcd": Aetcd,
+        "http": Http,
+    }
     worker = kinds[sys.argv[1]]()
     for line in sys.stdin.buffer:
         operation, worker.prefix, keys, size, calls = line.decode().split()
-        worker.key, worker.keys, worker.value = worker.prefix + "0", int(keys), b"v" * int(size)
+        worker.key, worker.keys, worker.value = (
+            worker.prefix + "0",
+            int(keys),
+            b"v" * int(size),
+        )
         worker.repeat(operation, int(calls))
         print("ok", flush=True)
 
