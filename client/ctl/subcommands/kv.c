@@ -94,21 +94,15 @@ static int prepare_put(struct ctl *ctl)
 static int run_put(struct ctl *ctl)
 {
     struct pawl_put_options options = ctl_put_options(ctl);
+    struct pawl_bytes key = pawl_text(ctl->arguments[0]),
+                      value = pawl_bytes_of(ctl->input, ctl->input_size);
+    int64_t ttl_s = ctl->options.key_ttl_s;
     struct pawl_put_result *r;
-    enum pawl_status st;
+    enum pawl_status st =
+        ttl_s != 0
+            ? pawl_put_with_ttl(ctl->pawl, key, value, ttl_s, &options, &r)
+            : pawl_put(ctl->pawl, key, value, &options, &r);
 
-    if (ctl->options.key_ttl_s != 0) {
-        struct pawl_lease_result *grant;
-
-        st = pawl_lease_grant(ctl->pawl, ctl->options.key_ttl_s, 0, &grant);
-        if (st != PAWL_OK) {
-            return ctl_finish(ctl, st);
-        }
-        options.lease = grant->lease; /* it expires even if the put fails */
-        pawl_free(grant);
-    }
-    st = pawl_put(ctl->pawl, pawl_text(ctl->arguments[0]),
-                  pawl_bytes_of(ctl->input, ctl->input_size), &options, &r);
     return ctl_report(ctl, st, ctl_put_result, r);
 }
 

@@ -111,3 +111,11 @@ def test_misplaced_credentials_are_rejected_and_not_quoted(
 
 def test_socket_path_may_have_an_at_sign() -> None:
     pawl.connect("unix:///run/pawl@1/socket").close()
+
+
+def test_encrypted_key_is_named_without_a_prompt(tmp_path: Path) -> None:
+    cert, key = str(tmp_path / "client.crt"), str(tmp_path / "client.key")
+    request = "openssl req -x509 -newkey ed25519 -subj /CN=client -passout pass:secret"
+    subprocess.run([*request.split(), "-out", cert, "-keyout", key], check=True)
+    with pytest.raises(ValueError, match="the private key is encrypted"):
+        pawl.connect("https://127.0.0.1:1", cert_file=cert, key_file=key)

@@ -148,6 +148,11 @@ def _reloading_context(files: list[str], skips_verify: bool) -> ssl.SSLContext:
     return context
 
 
+def _reject_passphrase() -> str:
+    # Without this callback, OpenSSL would prompt on the terminal.
+    raise OSError("the private key is encrypted; remove its passphrase with 'openssl pkey'")
+
+
 def _tls_context(ca: str, cert: str, key: str, skips_verify: bool) -> ssl.SSLContext:
     # truststore's class would add the system's CAs to those of the file.
     context = (_StandardContext if ca else ssl.SSLContext)(ssl.PROTOCOL_TLS_CLIENT)
@@ -157,7 +162,7 @@ def _tls_context(ca: str, cert: str, key: str, skips_verify: bool) -> ssl.SSLCon
         else:
             context.load_default_certs()
         if cert:
-            context.load_cert_chain(cert, key or None)
+            context.load_cert_chain(cert, key or None, _reject_passphrase)
     except OSError as error:  # The original message does not name the file.
         files = ", ".join(filter(None, (ca, cert, key)))
         raise ValueError(f"cannot load the TLS files {files}: {error}") from error
