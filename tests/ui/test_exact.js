@@ -66,6 +66,17 @@ async function testValues(page) {
     }
     equal(await page.locator('[data-is-old]').count(), 1);
   });
+  await test('a megabyte of binary data makes few elements, and says what it leaves out', async () => {
+    for (const [key, pattern] of [['binary', 'a\0'], ['binary-lines', `${'a\0'.repeat(100)}\n`]]) {
+      await put(key, '');
+      await put(key, Buffer.alloc(1e6, pattern));
+      await openKey(page, key);
+      await page.waitForSelector('.hint:has-text("Only the first 10 kB")');
+      await page.waitForSelector('.skipped:has-text("last 990 kB"), .note:has-text("leaves out")');
+      const escapes = await page.locator('.escape').count();
+      check(escapes, escapes < 11000, 'about 5,000 each for the value and the difference');
+    }
+  });
   await test('a time is that of pawlctl', async () => {
     await openKey(page, 'json');
     const time = await page.getAttribute('.history time', 'title');

@@ -2,10 +2,11 @@
 
 import {compare, EDITS_MAX} from './compare.js';
 import {h} from './dom.js';
-import {count, formatJson, number, partsOf, size, textOf} from './text.js';
+import {count, firstParts, formatJson, number, partsOf, size, textOf} from './text.js';
 
 // These limits keep the page responsive. The first one is for a value, or for a line of a difference.
 const TEXT_BYTES_MAX = 100000, DIFFERENCE_BYTES_MAX = 400000, ROWS_MAX = 5000;
+const PARTS_MAX = 10000; // see partsOf(); binary data has one for every few bytes
 const CONTEXT_LINES = 3;
 
 // A version of a key is a pair (api.js), or has `deleted`. It is undefined if there is none.
@@ -14,8 +15,8 @@ export const exists = version => version !== undefined && !version.deleted;
 const hint = (...children) => h('p', {class: 'hint'}, children);
 
 // A UTF-8 character that the cut would split is left out.
-const truncate = bytes => bytes.length <= TEXT_BYTES_MAX ? bytes
-  : bytes.slice(0, TEXT_BYTES_MAX).replace(/[\xc0-\xff][\x80-\xbf]{0,2}$/, '');
+const truncate = bytes => firstParts(bytes.length <= TEXT_BYTES_MAX ? bytes
+  : bytes.slice(0, TEXT_BYTES_MAX).replace(/[\xc0-\xff][\x80-\xbf]{0,2}$/, ''), PARTS_MAX);
 
 // An escape has its own style, so that it differs from the same characters in the value.
 const drawEscape = text => h('span', {class: 'escape'}, text);
@@ -33,12 +34,12 @@ function download({key, value, revision}) {
 
 // `about` is shown above the value, beside its download button.
 export function drawValue(version, isFormatted, about) {
-  const bytes = bytesToShow(version, isFormatted);
+  const bytes = bytesToShow(version, isFormatted), shown = truncate(bytes);
   return [
     h('div', {class: 'about'}, about, h('button', {class: 'small', onclick: () => download(version)}, 'Download')),
-    h('pre', {class: 'value', tabindex: 0, 'aria-label': 'Value'}, bytes === '' ? drawEscape('empty') : drawBytes(truncate(bytes))),
+    h('pre', {class: 'value', tabindex: 0, 'aria-label': 'Value'}, bytes === '' ? drawEscape('empty') : drawBytes(shown)),
     bytes !== version.value && hint('This is formatted JSON, not the stored text.'),
-    bytes.length > TEXT_BYTES_MAX && hint(`Only the first ${size(TEXT_BYTES_MAX)} are shown. The download has the whole value.`),
+    shown.length < bytes.length && hint(`Only the first ${size(shown.length)} are shown. The download has the whole value.`),
   ];
 }
 
@@ -66,8 +67,8 @@ function drawRows(rows, hasLines) {
   const isNear = new Uint8Array(rows.length + 1).fill(1, -1);
   rows.forEach((row, i) => isChanged(row) && isNear.fill(1, Math.max(i - CONTEXT_LINES, 0), i + CONTEXT_LINES + 1));
   const elements = [], remark = text => elements.push(h('span', {class: 'skipped'}, text));
-  let i = 0, old = 0, next = 0, skipped = 0, bytes = 0;
-  for (; i < rows.length && elements.length < ROWS_MAX && bytes < DIFFERENCE_BYTES_MAX; i++) {
+  let i = 0, old = 0, next = 0, skipped = 0, bytes = 0, parts = 0;
+  for (; i < rows.length && elements.length < ROWS_MAX && bytes < DIFFERENCE_BYTES_MAX && parts < PARTS_MAX; i++) {
     const {sign, line} = rows[i];
     const numbers = {'data-old': sign !== '+' && ++old, 'data-new': sign !== '-' && ++next};
     skipped = isNear[i] ? 0 : skipped + 1;
@@ -77,9 +78,10 @@ function drawRows(rows, hasLines) {
       }
       continue;
     }
-    const text = line.replace(/\n$/, ''), shown = truncate(text);
+    const text = line.replace(/\n$/, ''), shown = truncate(text), drawn = drawBytes(shown);
     bytes += shown.length;
-    elements.push(h({' ': 'span', '-': 'del', '+': 'ins'}[sign], numbers, `${sign} `, drawBytes(shown)));
+    parts += drawn.length;
+    elements.push(h({' ': 'span', '-': 'del', '+': 'ins'}[sign], numbers, `${sign} `, drawn));
     if (shown.length < text.length) {
       remark(`The last ${size(text.length - shown.length)} of this line are not shown`);
     }

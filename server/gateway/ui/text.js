@@ -24,6 +24,9 @@ export const partsOf = bytes => bytes.split(PRINTABLE)
   .map((part, i) => i % 2 ? {text: decode(part), isEscape: false} : {text: part.replace(/./gs, hex), isEscape: true})
   .filter(({text}) => text !== '');
 
+// Returns the beginning of the bytes, with at most n parts.
+export const firstParts = (bytes, n) => bytes.split(PRINTABLE).filter(Boolean).slice(0, n).join('');
+
 // Returns a name as one line, with the escapes of pawlctl.
 export const textOf = bytes =>
   partsOf(bytes).map(({text, isEscape}) => isEscape ? text : text.replace(/[\t\n]|\\(?=x)/g, hex)).join('');
