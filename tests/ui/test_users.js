@@ -182,6 +182,14 @@ async function testFailover(page) {
     ctl('put /app/config red');
     await page.waitForSelector('.value:has-text("red")');
   });
+  await test('after a failover, a login without a quorum names the missing members', async () => {
+    killMember('n2');
+    await page.waitForSelector('#summary:text-is("Member has no quorum")');
+    await page.click('#sign-out');
+    await signIn(page, 'root', 'root');
+    const text = await page.textContent('#sign-in-error:not(:empty)');
+    check(text, [`${addresses[2]} has no quorum`, 'n1 (', 'n2 ('].every(part => text.includes(part)), 'the missing members');
+  });
 }
 
 runTests(async openPage => {

@@ -5,6 +5,8 @@
 const TIMEOUT_MS = 4000;
 // Shortly before this deadline, a member without a leader rejects a login, and says whom it misses.
 const LOGIN_DEADLINE_MS = TIMEOUT_MS - 500;
+// Another origin cannot be given a deadline. By default, it rejects the login after 7 s.
+const OTHER_LOGIN_TIMEOUT_MS = 8000;
 
 const LOGIN_ERRORS = ['INVALID_AUTH_TOKEN', 'USER_EMPTY', 'AUTH_OLD_REVISION', 'CALLER_NOT_FOUND'];
 
@@ -83,10 +85,11 @@ export async function send(at, path, message, token) {
     throw cannotLogIn(at);
   }
   const url = new URL(`${at || '..'}/v3/${path}`, location.href), timeout = new AbortController();
+  const timeoutMs = isLogin && url.origin !== location.origin ? OTHER_LOGIN_TIMEOUT_MS : TIMEOUT_MS;
   let timer = 0, response, text = '';
   const restartTimer = () => {
     clearTimeout(timer);
-    timer = setTimeout(() => timeout.abort(), TIMEOUT_MS);
+    timer = setTimeout(() => timeout.abort(), timeoutMs);
   };
   try {
     restartTimer();
