@@ -118,4 +118,4 @@ def test_encrypted_key_is_named_without_a_prompt(tmp_path: Path) -> None:
     request = "openssl req -x509 -newkey ed25519 -subj /CN=client -passout pass:secret"
     subprocess.run([*request.split(), "-out", cert, "-keyout", key], check=True)
     with pytest.raises(ValueError, match="the private key is encrypted"):
-        pawl.connect("https://127.0.0.1:1", cert_file=cert, key_file=key)
+        settings(PAWLCTL_CERT=cert, PAWLCTL_KEY=key)
