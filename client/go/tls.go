@@ -1,15 +1,18 @@
 package pawl
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"sync/atomic"
 
 	"google.golang.org/grpc/credentials"
@@ -50,21 +53,50 @@ func (cfg Config) tls() (_ credentials.TransportCredentials, err error) {
 	return f, f.read()
 }
 
+// readPEM reads a file without its byte order marks. Go's decoder would skip a block that follows
+// one, and it skips every other malformed block too, which is an error here.
+func readPEM(path string) ([]byte, error) {
+	text, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	text = bytes.ReplaceAll(text, []byte("\ufeff"), nil)
+	left := len(blockStart.FindAll(text, -1))
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
+		left--
+	}
+	if left > 0 {
+		return nil, fmt.Errorf("%s has a PEM block that is indented or malformed", path)
+	}
+	return text, nil
+}
+
+var blockStart = regexp.MustCompile(`(?m)^[^#\n]*-----BEGIN `)
+
+func loadKeyPair(certPath, keyPath string) (tls.Certificate, error) {
+	cert, certErr := readPEM(certPath)
+	key, keyErr := readPEM(keyPath)
+	if err := cmp.Or(certErr, keyErr); err != nil {
+		return tls.Certificate{}, err
+	}
+	return tls.X509KeyPair(cert, key)
+}
+
 // read loads the files, and replaces lastGood if all of them are valid.
 func (f *tlsFiles) read() error {
 	config := &tls.Config{InsecureSkipVerify: f.skipsVerify}
 	if f.ca != "" {
-		pem, err := os.ReadFile(f.ca)
+		text, err := readPEM(f.ca)
 		if err != nil {
 			return err
 		}
 		config.RootCAs = x509.NewCertPool()
-		if !config.RootCAs.AppendCertsFromPEM(pem) {
+		if !config.RootCAs.AppendCertsFromPEM(text) {
 			return fmt.Errorf("%s does not contain a valid certificate", f.ca)
 		}
 	}
 	if f.cert != "" || f.key != "" {
-		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
+		pair, err := loadKeyPair(f.cert, f.key)
 		if err != nil {
 			return fmt.Errorf("cannot load client certificate %q and key %q: %w", f.cert, f.key, err)
 		}

@@ -293,6 +293,7 @@ static void on_closed(struct rpc_call *c, enum grpc_code code, const char *text,
     (void)maybe_processed;
     ASSERT(call->round->n_open > 0);
     call->round->n_open--;
+    call->is_denied = code == GRPC_PERMISSION_DENIED;
     call->error = arena_printf(&call->round->arena, "%s",
                                has_text ? text : grpc_code_name((int)code));
 }

@@ -66,6 +66,7 @@ struct identify_call {
     char *address;
     const Pawl__Peer__V1__IdentifyResponse *response; /* NULL: see error */
     const char *error;
+    bool is_denied; /* that error is the cluster's decision */
     struct identify_round *round;
     struct rpc_channel *channel;
 };

@@ -653,6 +653,11 @@ static enum join_outcome evaluate_round(struct joiner *j,
     /* After a request to rejoin, only the next round shows the new member. */
     if (j->phase == PHASE_REJOIN) {
         set_phase(j, PHASE_JOIN);
+        /* Without an address the text stays the same, and is logged rarely. */
+        if (r->n > 0 && r->calls[0].is_denied) {
+            return report(out, JOIN_WAITING, "waiting to rejoin: %s",
+                          r->calls[0].error);
+        }
         return r->n > 0 && r->calls[0].response == NULL
                    ? report(out, JOIN_WAITING, "waiting to rejoin: %s: %s",
                             r->calls[0].address, r->calls[0].error)

@@ -311,6 +311,17 @@ static void accept_sigint_as_etcdctl(const struct ctl *ctl)
     }
 }
 
+/* During the pause, the holder that the error names may be this client. */
+static int report_not_acquired(struct ctl *ctl)
+{
+    const char *error = ctl_keep(ctl, mem_strdup(pawl_error(ctl->pawl)));
+
+    if (!ctl->options.quiet && !explain_pause(ctl->err, ctl->pawl)) {
+        ctl_error(ctl, "%s", error);
+    }
+    return CTL_NOT_ACQUIRED;
+}
+
 /* Acquires the lock; runs the command, or holds the lock until a signal
  * arrives; releases it. value is NULL for a lock, and the candidate's value for
  * an election. */
@@ -339,14 +350,8 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
     if (st != PAWL_OK) {
         ctl_child_unblock();
         notice_stop(&notice);
-        if (st == PAWL_NOT_ACQUIRED && ctl->options.quiet) {
-            return CTL_NOT_ACQUIRED;
-        }
-        code = ctl_fail(ctl, st);
-        if (st == PAWL_NOT_ACQUIRED) {
-            (void)explain_pause(ctl->err, ctl->pawl); /* only a hint */
-        }
-        return code;
+        return st == PAWL_NOT_ACQUIRED ? report_not_acquired(ctl)
+                                       : ctl_fail(ctl, st);
     }
     notice_stop(&notice);
     if (command[0] == NULL) {

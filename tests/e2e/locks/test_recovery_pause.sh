@@ -22,7 +22,7 @@ restore() { # FLAG...
     done
     for name in n1 n2 n3; do until_true quietly at $name ctl get key; done
 }
-is_withheld() { exits_with 75 '' ctl lock --try job -- true; }
+is_withheld() { exits_with 75 'grants no lock' ctl lock --try job -- true; }
 is_queued() { prints "$1/" ctl get --prefix --keys-only "$1/"; }
 
 restore --keep-revisions

@@ -2,8 +2,8 @@ package pawl;
 
 import static java.nio.charset.StandardCharsets.ISO_8859_1;
 
+import java.io.ByteArrayInputStream;
 import java.io.IOException;
-import java.io.InputStream;
 import java.net.Socket;
 import java.nio.ByteBuffer;
 import java.nio.file.Files;
@@ -214,7 +214,10 @@ final class Tls {
   }
 
   private static Certificate[] certificates(String file) throws IOException {
-    try (InputStream in = Files.newInputStream(Path.of(file))) {
+    // A joined bundle may have a byte order mark before each certificate.
+    String text = Files.readString(Path.of(file), ISO_8859_1).replace("\357\273\277-", "-");
+    try {
+      var in = new ByteArrayInputStream(text.getBytes(ISO_8859_1));
       var all = CertificateFactory.getInstance("X.509").generateCertificates(in);
       if (all.isEmpty()) {
         throw new IOException(file + " does not contain a valid certificate");

@@ -86,6 +86,9 @@ class ConnectTest {
       String cert = directory.resolve("crt").toString();
       assertNotNull(Tls.context(cert, cert, directory.resolve("new").toString(), false));
       assertNotNull(Tls.context(cert, cert, directory.resolve("old").toString(), false));
+      Path marked = directory.resolve("marked");
+      Files.writeString(marked, "\ufeff" + Files.readString(Path.of(cert)));
+      assertNotNull(Tls.context(marked.toString(), null, null, false));
       Exception e =
           assertThrows(IllegalArgumentException.class, () -> Tls.context(cert, cert, cert, false));
       assertTrue(e.getMessage().contains("does not contain an unencrypted PEM private key"));
