@@ -44,6 +44,21 @@ static void write_bytes(struct json_writer *w, const uint8_t *message,
     }
 }
 
+/* This takes a fraction of the time of snprintf(), and a key has three such
+ * numbers. */
+static void write_quoted(struct buffer *text, uint64_t value)
+{
+    char digits[22], *at = digits + sizeof(digits);
+
+    *--at = '"';
+    do {
+        *--at = (char)('0' + value % 10);
+        value /= 10;
+    } while (value != 0);
+    *--at = '"';
+    buffer_append(text, at, (size_t)(digits + sizeof(digits) - at));
+}
+
 static void write_number(struct buffer *text, const ProtobufCFieldDescriptor *f,
                          uint64_t value)
 {
@@ -63,10 +78,12 @@ static void write_number(struct buffer *text, const ProtobufCFieldDescriptor *f,
         snprintf(digits, sizeof(digits), "%" PRId32, (int32_t)value);
         break;
     case PROTOBUF_C_TYPE_INT64:
-        snprintf(digits, sizeof(digits), "\"%" PRId64 "\"", (int64_t)value);
-        break;
     case PROTOBUF_C_TYPE_UINT64:
-        snprintf(digits, sizeof(digits), "\"%" PRIu64 "\"", value);
+        if (f->type == PROTOBUF_C_TYPE_UINT64 || (int64_t)value >= 0) {
+            write_quoted(text, value);
+            return;
+        }
+        snprintf(digits, sizeof(digits), "\"%" PRId64 "\"", (int64_t)value);
         break;
     case PROTOBUF_C_TYPE_INT32:
         snprintf(digits, sizeof(digits), "%" PRId32, (int32_t)value);

@@ -191,6 +191,29 @@ TEST(base64_may_have_the_alphabet_of_urls)
     ck_assert(memcmp(raw, "\xfb\xff\xfe", 3) == 0);
 }
 
+/* _i: the position of the character in a group of four. */
+TEST(each_character_has_its_value_in_base64_or_is_rejected, .runs = 4)
+{
+    static const char digits[] = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
+                                 "abcdefghijklmnopqrstuvwxyz0123456789+/";
+
+    for (int c = 1; c <= UINT8_MAX; c++) {
+        const char *digit = strchr(digits, c == '-' ? '+' : c == '_' ? '/' : c);
+        char text[] = "AAAAAAAA", again[9] = "";
+        uint8_t raw[6];
+        size_t n;
+
+        text[_i] = (char)c;
+        ck_assert(grpc_base64_decode(raw, &n, text_of(text)) ==
+                  (digit != NULL || c == '\n' || c == '\r'));
+        if (digit != NULL) {
+            text[_i] = *digit;
+            ck_assert_uint_eq(grpc_base64_encode(again, raw, n), 8);
+            ck_assert_str_eq(again, text);
+        }
+    }
+}
+
 TEST(line_breaks_in_base64_are_skipped, .runs = 4)
 {
     static const char *const rows[] = {"Zm9vYg==\n", "Zm9v\r\nYg",
