@@ -1,7 +1,6 @@
 /*
  * grpc.h - encodings of gRPC over HTTP/2: message prefixes, grpc-timeout,
- * grpc-message, base64 of "-bin" metadata. Pure functions. Output buffers are
- * the caller's.
+ * grpc-message. Pure functions. Output buffers are the caller's.
  */
 #ifndef PAWL_GRPC_H
 #define PAWL_GRPC_H
@@ -37,18 +36,6 @@ size_t grpc_percent_encode(char *out, const char *text, size_t size);
 /* Malformed %XX stays unchanged. out has size bytes; it may be text itself.
  * Returns the length. */
 size_t grpc_percent_decode(char *out, const char *text, size_t size);
-
-#define GRPC_BASE64_BYTES(size) (((size) + 2) / 3 * 4)
-/* Without padding, as gRPC prefers. Returns the length. */
-size_t grpc_base64_encode(char *out, const uint8_t *data, size_t size);
-/* Append the bytes to text, in base64 with padding. */
-void grpc_base64_append(struct buffer *text, struct slice bytes);
-/*
- * Decode base64 with or without padding and line breaks, also with the alphabet
- * for URLs. out has 3 bytes for each 4 of text, rounded up.
- * Returns false if text is not base64.
- */
-bool grpc_base64_decode(uint8_t *out, size_t *out_size, struct slice text);
 
 /* Accepts "application/grpc", optionally with "+subtype" or ";parameters". */
 bool grpc_is_content_type(struct slice value);

@@ -8,7 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "proto/h2/grpc.h"
+#include "proto/base/base64.h"
 #include "proto/json/json.h"
 #include "proto/json/strict.h"
 
@@ -249,7 +249,7 @@ static bool read_string(struct reader *r, const ProtobufCFieldDescriptor *f,
     /* The length is known after decoding, so leave space for it. */
     buffer_reserve(r->out, 10 + text.size + 3);
     start = r->out->size + 10;
-    if (!grpc_base64_decode(r->out->data + start, &size, text)) {
+    if (!base64_decode(r->out->data + start, &size, text)) {
         return fail(r, f, value);
     }
     put_varint(r->out, size);

@@ -9,8 +9,8 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "proto/base/base64.h"
 #include "proto/base/text.h"
-#include "proto/h2/grpc.h"
 #include "proto/json/json.h"
 
 /*
@@ -36,7 +36,7 @@ static void write_bytes(struct json_writer *w, const uint8_t *message,
     size_t size = w->bytes_end - w->at;
 
     size = size < PART_BYTES ? size : PART_BYTES;
-    grpc_base64_append(text, (struct slice){message + w->at, size});
+    base64_append(text, (struct slice){message + w->at, size});
     w->at += size;
     if (w->at == w->bytes_end) {
         w->bytes_end = 0;

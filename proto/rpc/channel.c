@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "proto/base/base64.h"
 #include "proto/base/dns_cache.h"
 #include "proto/base/net.h"
 #include "proto/base/text.h"
@@ -815,9 +816,9 @@ static void copy_metadata(struct rpc_call *c, const struct rpc_metadata *from,
         h->name = arena_copy_slice(a, name);
         if (name.size > 4 &&
             memcmp(name.data + name.size - 4, "-bin", 4) == 0) {
-            char *text = arena_alloc(a, GRPC_BASE64_BYTES(value.size));
+            char *text = arena_alloc(a, BASE64_BYTES(value.size));
 
-            h->value.size = grpc_base64_encode(text, value.data, value.size);
+            h->value.size = base64_encode(text, value.data, value.size);
             h->value.data = (const uint8_t *)text;
         } else {
             h->value = arena_copy_slice(a, value);

@@ -12,6 +12,7 @@
 #define ZLIB_CONST
 #include <zlib.h>
 
+#include "proto/base/base64.h"
 #include "proto/rpc/server.h"
 
 /* The longest content type that is echoed in the response. */
@@ -95,7 +96,7 @@ static void add_metadata(struct rpc_call *c, struct slice name,
             value.size = (size_t)(comma - value.data);
         }
         m->value.data = raw;
-        if (!grpc_base64_decode(raw, &m->value.size, value)) {
+        if (!base64_decode(raw, &m->value.size, value)) {
             set_bad(c, 400,
                     arena_printf(&c->arena,
                                  "malformed binary metadata in header \"%s\"",

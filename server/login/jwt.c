@@ -14,7 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "proto/h2/grpc.h"
+#include "proto/base/base64.h"
 #include "proto/json/strict.h"
 #include "proto/tls/pem.h"
 
@@ -60,7 +60,7 @@ static void append_base64(struct buffer *b, const void *data, size_t size)
 {
     size_t i = b->size;
 
-    grpc_base64_append(b, (struct slice){data, size});
+    base64_append(b, (struct slice){data, size});
     for (; i < b->size && b->data[i] != '='; i++) {
         uint8_t c = b->data[i];
 
@@ -83,7 +83,7 @@ static struct slice decode_base64(struct slice text, struct arena *arena)
             return (struct slice){0}; /* RFC 7515 §2 allows none of these */
         }
     }
-    bytes = grpc_base64_decode(bytes, &n, text) ? bytes : NULL;
+    bytes = base64_decode(bytes, &n, text) ? bytes : NULL;
     return (struct slice){bytes, n};
 }
 

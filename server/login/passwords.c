@@ -13,8 +13,8 @@
 #include <string.h>
 
 #include "proto/base/base.h"
+#include "proto/base/base64.h"
 #include "proto/base/bytes.h"
-#include "proto/h2/grpc.h"
 #include "server/base/worker.h"
 
 /* The maximum number of queued logins, which is about two seconds of work. */
@@ -309,7 +309,7 @@ char *password_decode_hash(const char *text, struct arena *arena)
     size_t size = strlen(text);
     uint8_t *hash = arena_alloc(arena, size + 1); /* filled with zeros */
 
-    return size % 4 == 0 && grpc_base64_decode(hash, &size, slice_of_text(text))
+    return size % 4 == 0 && base64_decode(hash, &size, slice_of_text(text))
                ? (char *)hash
                : NULL;
 }

@@ -7,9 +7,9 @@
 #include <openssl/evp.h>
 #include <string.h>
 
+#include "proto/base/base64.h"
 #include "proto/base/outfile.h"
 #include "proto/base/text.h"
-#include "proto/h2/grpc.h"
 #include "server/backup/export.h"
 #include "server/base/logger.h"
 
@@ -77,7 +77,7 @@ static void add_field(struct buffer *json, const char *name, struct slice s)
             buffer_append(json, &s.data[i], 1);
         }
     } else {
-        grpc_base64_append(json, s);
+        base64_append(json, s);
     }
     text_add(json, "\"");
 }

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "proto/base/base64.h"
 #include "proto/h2/grpc.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -37,15 +38,14 @@ static void try_percent(struct slice text)
 
 static void try_base64(struct slice text)
 {
-    char *encoded = mem_alloc(GRPC_BASE64_BYTES(text.size) + 1, 1);
+    char *encoded = mem_alloc(BASE64_BYTES(text.size) + 1, 1);
     uint8_t *raw = mem_alloc((text.size + 3) / 4 * 3 + 1, 1);
     uint8_t *again = mem_alloc(text.size + 3, 1);
     size_t n, size;
 
-    (void)grpc_base64_decode(raw, &n, text);
-    n = grpc_base64_encode(encoded, text.data, text.size);
-    ASSERT(grpc_base64_decode(again, &size,
-                              (struct slice){(uint8_t *)encoded, n}));
+    (void)base64_decode(raw, &n, text);
+    n = base64_encode(encoded, text.data, text.size);
+    ASSERT(base64_decode(again, &size, (struct slice){(uint8_t *)encoded, n}));
     ASSERT(size == text.size && memcmp(again, text.data, size) == 0);
     free(encoded);
     free(raw);

@@ -16,8 +16,8 @@
 #include <unistd.h>
 
 #include "proto/base/base.h"
+#include "proto/base/base64.h"
 #include "proto/base/text.h"
-#include "proto/h2/grpc.h"
 
 #define COLUMNS_MAX 16
 
@@ -333,7 +333,7 @@ void ctl_json_base64(FILE *out, struct pawl_bytes b)
 {
     struct buffer text = {0};
 
-    grpc_base64_append(&text, (struct slice){b.data, b.size});
+    base64_append(&text, (struct slice){b.data, b.size});
     fprintf(out, "\"%.*s\"", (int)text.size, (const char *)text.data);
     buffer_release(&text);
 }

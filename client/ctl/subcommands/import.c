@@ -16,7 +16,7 @@
 #include "client/ctl/subcommands/kv.h"
 #include "client/ctl/subcommands/subcommands.h"
 #include "proto/base/array.h"
-#include "proto/h2/grpc.h"
+#include "proto/base/base64.h"
 #include "proto/json/strict.h"
 
 #define FILE_BYTES_MAX ((size_t)1 << 30)
@@ -63,7 +63,7 @@ static bool read_string(struct json_object *item, const char *name,
     bytes = is_base64 ? arena_alloc(arena, text.size + 3)
                       : arena_copy(arena, text.data, text.size);
     *b = pawl_bytes_of(bytes, text.size);
-    return !is_base64 || grpc_base64_decode(bytes, &b->size, text);
+    return !is_base64 || base64_decode(bytes, &b->size, text);
 }
 
 /* Reads a field of Consul or etcdctl, whose name does not say that it is in
