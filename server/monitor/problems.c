@@ -135,7 +135,8 @@ static void check_quorum(struct health_check *c)
             "This member cannot serve reads or writes, but the others may "
             "still have a quorum. Before you change anything, run 'pawlctl "
             "doctor' with the endpoints of all members. Restart those that are "
-            "down, with their existing data. Follow docs/recover/recovery.md only if a "
+            "down, with their existing data. Follow docs/recover/recovery.md "
+            "only if a "
             "majority is permanently lost, because it would split a cluster "
             "that is still working.");
     } else if (n_up < n_voters && n_up <= quorum) {

@@ -210,9 +210,9 @@ check "without a warning" said 'started?Error: the command was killed: the lock 
 start '' lock -q --ttl 3600 -- sh -c 'trap "" TERM; echo $$ >worker; while [ -e stay ]; do sleep 0.05; done'
 supervisor=$(pgrep -x -P "$(<pid)" reaper)
 strace -qq -o scans -p "$supervisor" -e trace=getdents64,openat -e inject=getdents64:delay_exit=20s:when=2+ &
-tracer=$!
+slow_scans=$!
 until_true grep -qE 'TracerPid:\s+[1-9]' "/proc/$supervisor/status"
 kill "$(<pid)"
 until_true grep -qs getdents64 scans && break_lock
 check "a slow scan of /proc does not delay the kill" until_true worker_was_killed
-kill "$tracer"
+kill "$slow_scans"

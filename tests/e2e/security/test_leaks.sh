@@ -27,7 +27,7 @@ for flag in --advertise-client-urls=http://u:very-secret@h:1 --initial-cluster=a
     --discovery-password=very-secret --discovery-token=very-secret; do
     check "pawld rejects $flag without its value" exits_with 2 "${flag%%=*} '...'" bounded pawld "$flag"
 done
-at a pawlctl --user app:very-secret watch --rev 1 /app/k >events 2>&1 &
+pawlctl --endpoints "$(endpoint a)" --user app:very-secret watch --rev 1 /app/k >events 2>&1 &
 watcher=$!
 quietly ctl put /app/k first
 require "a user watches" until_true grep -q first events

@@ -180,7 +180,7 @@ TEST(short_lived_ca_does_not_hide_another_one_of_its_file)
     char *file = write_file(text);
     struct tls *t =
         new_tls(&(struct tls_config){.check = TLS_CHECK_CA, .ca_file = file});
-    const char *name;
+    const char *name = NULL;
     const struct tls_certificates *c = tls_next_file(t, &(size_t){0}, &name);
     struct tls_validity v = {0};
 

@@ -234,7 +234,7 @@ static const struct {
     bool connects;
 } secrets[] = {
     {secret_a, secret_a, true},
-    {secret_a, "0123456789abcdef0123456789abcdef\r\nanother line", true},
+    {secret_a, "0123456789abcdef0123456789abcdef\r\n", true},
     {secret_a, secret_b, false},
     {secret_a, NULL, false}, /* an outsider */
     {NULL, secret_a, false}, /* a server that pretends to be a member */

@@ -60,7 +60,7 @@ static const struct {
     {"a:", "port"},
     {"a:1x", "port"},
     {"a:-1", "port"},
-    {"a: 1", "port"},
+    {"a: 1", "not spaces"},
     {"::1", "expected host:port"},
     {"fe80::1:2379", "[::1]:2379"}, /* which colon is it? */
     {"[::1", "expected host:port"},
@@ -69,7 +69,7 @@ static const struct {
     {"ftp://h:1", "only http://"},
     {"unix://", "Unix socket"},
     {"unix:///run/a%20b", "Unix socket"},
-    {"a b:1", "expected host:port"},
+    {"a b:1", "not spaces"},
     {"http://", "expected host:port"},
     {"user@host:1", "expected host:port"},
     {"http://ann:secret@host:1", "without a user"},
