@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "proto/base/base64.h"
-#include "proto/base/text.h"
+#include "proto/base/bytes.h"
 #include "tests/suite.h"
 
 /* The vectors of RFC 4648 §10, with and without padding. */
