@@ -158,16 +158,27 @@ final class ResponseReader {
     boolean isComplete = false;
     while (!isComplete && (unread.hasRemaining() || receive())) {
       int start = unread.position();
-      while (unread.hasRemaining() && !isComplete) {
-        boolean isNewline = unread.get() == '\n';
-        isComplete = endsAtNewline && isNewline;
-      }
-      int count = unread.position() - start;
+      int end = endsAtNewline ? endOfLine() : unread.limit();
+      int count = end - start;
+      isComplete = endsAtNewline && unread.get(end - 1) == '\n';
+      unread.position(end);
       text = withCapacity(text, size + count);
       System.arraycopy(unread.array(), start, text, size, count);
       size += count;
     }
     return new String(text, 0, size, UTF_8);
+  }
+
+  /** Returns the position after the first newline in {@code unread}, or else its limit. */
+  private int endOfLine() {
+    byte[] bytes = unread.array();
+    int limit = unread.limit();
+    for (int i = unread.position(); i < limit; i++) {
+      if (bytes[i] == '\n') {
+        return i + 1;
+      }
+    }
+    return limit;
   }
 
   /**
