@@ -308,6 +308,22 @@ static void append_gzip(struct buffer *out, uint8_t *data, size_t size)
     deflateEnd(&z);
 }
 
+static int32_t post_gzip(const char *path, const struct buffer *b, bool end)
+{
+    const char *const headers[] = {":method",
+                                   "POST",
+                                   COMMON,
+                                   ":path",
+                                   path,
+                                   "content-type",
+                                   "application/grpc",
+                                   "grpc-encoding",
+                                   "gzip",
+                                   NULL};
+
+    return raw_request(&raw, headers, b->data, b->size, end);
+}
+
 enum gzip_fault { INTACT, PLAIN, WRONG_SIZE, WRONG_CRC, TWO_MEMBERS, EMPTY };
 
 static const struct {
@@ -329,16 +345,6 @@ static const struct {
 TEST(gzip_message_has_the_limit_of_its_decompressed_size,
      .runs = ARRAY_LENGTH(gzip_rows))
 {
-    static const char *const headers[] = {":method",
-                                          "POST",
-                                          COMMON,
-                                          ":path",
-                                          "/test.T/Sum",
-                                          "content-type",
-                                          "application/grpc",
-                                          "grpc-encoding",
-                                          "gzip",
-                                          NULL};
     static char key[100000];
     enum gzip_fault fault = gzip_rows[_i].fault;
     struct buffer plain = {0}, packed = {0};
@@ -357,12 +363,52 @@ TEST(gzip_message_has_the_limit_of_its_decompressed_size,
     if (fault == WRONG_SIZE || fault == WRONG_CRC) {
         packed.data[packed.size - (fault == WRONG_SIZE ? 2 : 8)] ^= 1;
     }
-    s = raw_stream(&raw,
-                   raw_request(&raw, headers, sent->data, sent->size, true));
+    s = raw_stream(&raw, post_gzip("/test.T/Sum", sent, true));
     raw_until(&raw, s->closed);
     ck_assert_int_eq(s->grpc_status, (int)gzip_rows[_i].code);
     buffer_release(&plain);
     buffer_release(&packed);
+}
+
+static int n_served;
+
+/* It takes longer than all turns of one iteration. */
+static void serve_slowly(struct world *world, struct rpc_call *c)
+{
+    (void)world;
+    (void)c;
+    n_served++;
+    test_clock_advance(5);
+}
+
+/* One read may hold a hundred messages of the largest size. */
+TEST(gzip_messages_do_not_hold_up_the_loop)
+{
+    static char key[99996];
+    struct buffer plain = {0}, one = {0}, many = {0};
+    int32_t id;
+
+    raw_message(&plain, key, sizeof(key), 0);
+    buffer_append(&one, plain.data, GRPC_PREFIX_BYTES);
+    append_gzip(&one, plain.data + GRPC_PREFIX_BYTES,
+                plain.size - GRPC_PREFIX_BYTES);
+    grpc_put_prefix(one.data, one.size - GRPC_PREFIX_BYTES);
+    one.data[0] = 1;
+    for (int i = 0; i < 5; i++) {
+        buffer_append(&many, one.data, one.size);
+    }
+    n_served = 0;
+    w.in_message = serve_slowly;
+    id = post_gzip("/test.T/Chat", &one, false);
+    raw_until(&raw, n_served == 1);
+    raw_send_data(&raw, id, many.data, many.size, false);
+    for (int before = 1; before < 6; before++) {
+        raw_until(&raw, n_served > before);
+        ck_assert_int_eq(n_served, before + 1);
+    }
+    buffer_release(&plain);
+    buffer_release(&one);
+    buffer_release(&many);
 }
 
 TEST(body_may_come_in_pieces)
