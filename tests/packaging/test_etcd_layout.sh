@@ -14,7 +14,7 @@ members=(1 2 3)
 cd "$dir" && chmod 755 . && mkdir bin download stripped || exit
 
 variable() { # NAME: prints its value in the guide
-    guide deploy/ansible.md 'Ansible roles for etcd' | sed -n "s/^$1: \([^ ]*\).*/\1/p"
+    guide deploy/ansible.md 'Set the variables' | sed -n "s/^$1: \([^ ]*\).*/\1/p"
 }
 file=$(basename "$(variable etcd_package_repo)")
 file=${file/amd64/$arch}
