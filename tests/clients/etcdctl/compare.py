@@ -148,7 +148,7 @@ class Session:
     def keys(self):
         out = self.must("admin --endpoints $TLS --cacert ca.crt --cert root.crt --key root.key "
                         "get '' --prefix -w json")
-        return [self.mask(json.dumps({name: kv.get(name) for name in ("key", "value", "lease")}))
+        return [self.mask(json.dumps({"key": kv["key"], "value": kv.get("value"), "leased": "lease" in kv}))
                 for kv in json.loads(out).get("kvs", [])]
 
     def with_defaults(self, command):
