@@ -4,6 +4,8 @@
  */
 /* NOLINTNEXTLINE(bugprone-suspicious-include) */
 #include "client/ctl/subcommands/export.c"
+/* NOLINTNEXTLINE(bugprone-suspicious-include) */
+#include "client/ctl/subcommands/import.c"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
