@@ -311,12 +311,24 @@ static void accept_sigint_as_etcdctl(const struct ctl *ctl)
     }
 }
 
-/* During the pause, the holder that the error names may be this client. */
-static int report_not_acquired(struct ctl *ctl)
+static bool is_free(struct pawl *p, const char *name)
+{
+    struct pawl_check_result *r;
+    bool has_no_key = pawl_lock_check(p, pawl_text(name), 0, &r) == PAWL_OK &&
+                      r->holder_token == 0;
+
+    pawl_free(r);
+    return has_no_key;
+}
+
+/* During the pause, the error names this client as the holder of a free lock.
+ * Another holder is reported, because it may outlast the pause. */
+static int report_not_acquired(struct ctl *ctl, const char *name)
 {
     const char *error = ctl_keep(ctl, mem_strdup(pawl_error(ctl->pawl)));
 
-    if (!ctl->options.quiet && !explain_pause(ctl->err, ctl->pawl)) {
+    if (!ctl->options.quiet &&
+        !(explain_pause(ctl->err, ctl->pawl) && is_free(ctl->pawl, name))) {
         ctl_error(ctl, "%s", error);
     }
     return CTL_NOT_ACQUIRED;
@@ -350,7 +362,7 @@ static int hold_lock(struct ctl *ctl, const char *name, const char *value,
     if (st != PAWL_OK) {
         ctl_child_unblock();
         notice_stop(&notice);
-        return st == PAWL_NOT_ACQUIRED ? report_not_acquired(ctl)
+        return st == PAWL_NOT_ACQUIRED ? report_not_acquired(ctl, name)
                                        : ctl_fail(ctl, st);
     }
     notice_stop(&notice);

@@ -32,6 +32,7 @@ restore
 for name in n1 n2 n3; do
     check "$name grants no lock after a restore" at $name is_withheld
 done
+check "the message names no holder of a free lock" fails prints "held by" ctl lock --try job -- true
 check "keys are served" quietly ctl put key later
 restart n2
 until_true quietly at n2 ctl get key
