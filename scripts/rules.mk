@@ -76,9 +76,12 @@ $(B)/flags $(B)/lto/flags $(B)/commit: FORCE
 
 # protoc-c does the same as protoc, but is deprecated since protobuf-c 1.5.1.
 PROTOC := $(or $(PROTOC),$(if $(shell command -v protoc),protoc,protoc-c))
-$(B)/gen/%.pb-c.c $(B)/gen/%.pb-c.h: proto/%.proto
+# protobuf-c initialises the union of a oneof with {0}, which clears only its first member, and
+# unpacking frees the pointer in a larger member. {} clears all of the union.
+$(B)/gen/%.pb-c.c $(B)/gen/%.pb-c.h: proto/%.proto scripts/rules.mk
 	@mkdir -p $(B)/gen
 	$(call say,PROTOC)$(PROTOC) -Iproto --c_out=$(B)/gen $<
+	@sed -i 's/{0}/{}/g' $(B)/gen/$*.pb-c.h
 
 $(B)/gen/%.o: $(B)/gen/%.c $(B)/flags | $(GEN_H)
 	$(call say,CC)$(CCACHE) $(CC) -std=c11 -w $(CPPFLAGS_ALL) $(CFLAGS) $(SAN) $(PIC) -MD -MP \
