@@ -9,7 +9,7 @@
 # server/, client/ or tests/ needs no line here. Each kind of build has its own
 # directory:
 #     make B=build/asan SAN="-fsanitize=address,undefined"
-#     make B=build/clang CC=clang
+#     make B=build/clang CC=clang-22
 
 # OUT_PREFIX is the directory that contains config.mk and build/, with a trailing slash. It is
 # empty unless configure ran outside the sources: see scripts/forward.mk.in.
@@ -29,6 +29,8 @@ INCLUDEDIR ?= $(PREFIX)/include
 DOCDIR ?= $(PREFIX)/share/doc/pawl
 MANDIR ?= $(PREFIX)/share/man
 DESTDIR ?=
+# scripts/deps installs the compiler and other toolchains here if the system's are too old.
+export PATH := $(CURDIR)/build/tools/bin:$(PATH)
 CC ?= cc
 # The compiler runs under ccache if that is installed. `make CCACHE=` turns it off.
 CCACHE ?= $(if $(shell command -v ccache),ccache)
@@ -276,10 +278,10 @@ distcheck: ## build, test, install and uninstall the tarball of `make dist`
 	@scripts/distcheck
 
 clean: ## remove everything that was built
-	rm -rf $(OUT_PREFIX)build
+	rm -rf $(filter-out %/tools,$(wildcard $(OUT_PREFIX)build/*))
 
-distclean: clean ## `make clean`, and remove what configure has written
-	rm -rf $(addprefix $(OUT_PREFIX),config.mk config.log config.status autom4te.cache \
+distclean: ## `make clean`, and remove what configure and scripts/deps have written
+	rm -rf $(addprefix $(OUT_PREFIX),build config.mk config.log config.status autom4te.cache \
 		compile_commands.json $(if $(OUT_PREFIX),Makefile))
 
 HELP := scripts/help Makefile tests/tests.mk packaging/packaging.mk

@@ -27,8 +27,9 @@ AS_IF([test -z "${LDFLAGS+set}"], [no_ldflags='# '])
 AC_SUBST([no_cflags])
 AC_SUBST([no_ldflags])
 
+dnl As for make, a compiler that scripts/deps has installed comes before the system's.
+PATH=$(cd "$srcdir" && pwd)/build/tools/bin:$PATH
 AC_PROG_CC
-AS_IF([test "$ac_cv_prog_cc_c11" = no], [AC_MSG_ERROR([pawl is written in C11])])
 AC_CHECK_TOOL([AR], [ar])
 AC_CHECK_TOOL([OBJCOPY], [objcopy])
 AC_ARG_VAR([PKG_CONFIG], [the program pkg-config])

@@ -51,7 +51,7 @@ WARN := -Wall -Wextra -Wconversion -Wshadow -Wstrict-prototypes \
 # Since version 1.2.4, musl declares off64_t only with _LARGEFILE64_SOURCE.
 CPPFLAGS_ALL := -D_GNU_SOURCE -D_LARGEFILE64_SOURCE -DPAWL_VERSION=\"$(VERSION)\" \
 	-I. -isystem $(B)/gen $(PKG_CFLAGS) $(CPPFLAGS)
-CFLAGS_ALL := -std=c11 -fno-plt $(WARN) $(CFLAGS) $(SAN)
+CFLAGS_ALL := -std=c23 -fno-plt $(WARN) $(CFLAGS) $(SAN)
 LDFLAGS_ALL := -Wl,--as-needed $(LDFLAGS) $(SAN)
 LDFLAGS_SHARED := -shared $(filter-out -pie,$(LDFLAGS_ALL))
 # These flags are for the objects of the installed libraries, which export only the
@@ -84,7 +84,7 @@ $(B)/gen/%.pb-c.c $(B)/gen/%.pb-c.h: proto/%.proto scripts/rules.mk
 	@sed -i 's/{0}/{}/g' $(B)/gen/$*.pb-c.h
 
 $(B)/gen/%.o: $(B)/gen/%.c $(B)/flags | $(GEN_H)
-	$(call say,CC)$(CCACHE) $(CC) -std=c11 -w $(CPPFLAGS_ALL) $(CFLAGS) $(SAN) $(PIC) -MD -MP \
+	$(call say,CC)$(CCACHE) $(CC) -std=c23 -w $(CPPFLAGS_ALL) $(CFLAGS) $(SAN) $(PIC) -MD -MP \
 		-c -o $@ $<
 
 COMPILE = $(call say,CC)$(CCACHE) $(CC) $(CPPFLAGS_ALL) $(CFLAGS_ALL) $(WERROR) \

@@ -59,9 +59,6 @@ SKIPS_MAX := $(shell [ '$(INSTALL_PACKAGES)' != no ] && [ "$$(id -u)" = 0 ] && \
 endif
 export SKIPS_MAX
 
-# scripts/deps installs toolchains here if those of Debian are too old.
-export PATH := $(CURDIR)/build/tools/bin:$(PATH)
-
 # ---- how the tests are built -------------------------------------------------
 # There are hundreds of test programs, so they are linked with mold if it is installed.
 # Without --no-fork, mold may return while its child process still has the program open.
@@ -180,12 +177,12 @@ $(E2E_PROGRAMS): $(B)/%: $(B)/%.o $(call test_objects,e2e) $(CTL_A) $(CLIENT_A) 
 	$(LINK) $(CHECK_LIBS)
 $(B)/tests/%.so: tests/%.c $(B)/flags
 	@mkdir -p $(@D)
-	$(call say,LD)$(CC) $(CPPFLAGS_ALL) -std=c11 $(WARN) $(CFLAGS) $(WERROR) \
+	$(call say,LD)$(CC) $(CPPFLAGS_ALL) -std=c23 $(WARN) $(CFLAGS) $(WERROR) \
 		-fPIC -shared -MD -MP -o $@ $<
 $(E2E_PROGRAMS): | $(E2E_PRELOADS)
 $(call tests_of,bench): $(B)/%: $(B)/%.o $(call test_objects,bench) $(PROTO_A)
 	$(LINK) $(CHECK_LIBS)
-# tests/fuzz/replay.c runs the corpus; with CC=clang SAN=-fsanitize=fuzzer,address
+# tests/fuzz/replay.c runs the corpus; with CC=clang-22 SAN=-fsanitize=fuzzer,address
 # the fuzzer's own main takes its place.
 $(B)/tests/fuzz/fuzz_%: $(B)/tests/fuzz/fuzz_%.o \
 		$(if $(findstring fuzzer,$(SAN)),,$(B)/tests/fuzz/replay.o) \
@@ -300,7 +297,7 @@ check-headers: ## check that each header compiles on its own
 
 # This is the quick way to see the warnings of another compiler.
 check-syntax: $(B)/examples/tinylock.c.ok
-check-syntax: $(patsubst %,$(B)/%.ok,$(call sources,raft proto server client,c)) ## compile without generating code; CC=clang B=build/clang
+check-syntax: $(patsubst %,$(B)/%.ok,$(call sources,raft proto server client,c)) ## compile without generating code; CC=clang-22 B=build/clang
 
 # Debian has no libraries for musl, so this check cannot link. It takes the libraries' headers
 # from the system, and finds those of musl first. The macros replace glibc's <sys/cdefs.h>,
@@ -310,7 +307,7 @@ MUSL_CPPFLAGS = -idirafter /usr/include -idirafter /usr/include/$(shell $(CC) -p
 	-D_SYS_CDEFS_H -D__BEGIN_DECLS= -D__END_DECLS= -D__THROW=
 check-musl: ## check-syntax with the headers of musl instead of glibc
 	@scripts/deps musl-tools
-	+@$(MAKE) --no-print-directory check-syntax CC=musl-gcc B=$(OUT_PREFIX)build/musl WERROR=-Werror \
+	+@REALGCC=gcc $(MAKE) --no-print-directory check-syntax CC=musl-gcc B=$(OUT_PREFIX)build/musl WERROR=-Werror \
 		CPPFLAGS='$(MUSL_CPPFLAGS)' CFLAGS=-Wno-sign-conversion
 
 $(B)/%.c.ok: %.c $(B)/flags | $(GEN_H)
@@ -518,7 +515,7 @@ check-floods: build-search-unauthenticated ## flood three members without creden
 	@tests/hostile/unauthenticated.py $(B) --members 3 --seconds $$(($(FUZZ_SECONDS)))
 
 build-search-parsers:
-	+@$(MAKE) --no-print-directory CC=clang B=build/fuzz \
+	+@$(MAKE) --no-print-directory CC=clang-22 B=build/fuzz \
 		SAN="-fsanitize=fuzzer,address,undefined -fno-sanitize-recover=undefined" \
 		$(FUZZ_PARSERS:%=build/fuzz/tests/fuzz/fuzz_%)
 
