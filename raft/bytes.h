@@ -5,7 +5,6 @@
 #ifndef RAFT_BYTES_H
 #define RAFT_BYTES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

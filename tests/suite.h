@@ -23,7 +23,6 @@
 
 #include <check.h>
 #include <poll.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <sys/types.h>
 #include <time.h>

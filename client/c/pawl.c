@@ -54,7 +54,7 @@ const char *pawl_status_text(enum pawl_status status)
 
 /* A new option takes its space from the field reserved: see libpawl.map. */
 #define KEEPS_SIZE(name, bytes)                                                \
-    _Static_assert(sizeof(void *) != 8 || sizeof(struct name) == (bytes),      \
+    static_assert(sizeof(void *) != 8 || sizeof(struct name) == (bytes),      \
                    "the size of " #name " has changed")
 KEEPS_SIZE(pawl_options, 344);
 KEEPS_SIZE(pawl_get_options, 160);

@@ -5,7 +5,6 @@
  */
 #include "proto/base/arena.h"
 
-#include <stdalign.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>

@@ -10,7 +10,6 @@
 #define PAWL_ARENA_H
 
 #include <protobuf-c/protobuf-c.h>
-#include <stdbool.h>
 #include <stddef.h>
 
 #include "proto/base/base.h"

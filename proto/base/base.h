@@ -10,7 +10,6 @@
 #error "assertions must stay enabled: do not define NDEBUG"
 #endif
 #include <assert.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -31,7 +31,6 @@
 #ifndef PAWL_BUDGET_H
 #define PAWL_BUDGET_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #define BUDGET_OWN_BYTES ((size_t)64 << 10)

@@ -5,7 +5,6 @@
 #ifndef PAWL_DURATION_H
 #define PAWL_DURATION_H
 
-#include <stdbool.h>
 
 #define SECOND_MS 1e3
 #define HOUR_MS 3.6e6

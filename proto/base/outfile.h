@@ -16,7 +16,6 @@
 #ifndef PAWL_OUTFILE_H
 #define PAWL_OUTFILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/types.h>
 

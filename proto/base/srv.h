@@ -9,7 +9,6 @@
 #ifndef PAWL_SRV_H
 #define PAWL_SRV_H
 
-#include <stdbool.h>
 
 struct srv_query {
     const char *service; /* "etcd-server" or "etcd-client" */

@@ -8,7 +8,6 @@
 
 #include <event2/event.h>
 #include <event2/event_struct.h>
-#include <stdbool.h>
 #include <stdint.h>
 
 /* Zero-initialised: not set. */

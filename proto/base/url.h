@@ -6,7 +6,6 @@
 #ifndef PAWL_URL_H
 #define PAWL_URL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* The longest path of a Unix socket that Linux allows. */

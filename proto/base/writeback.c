@@ -5,7 +5,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <stdbool.h>
 
 /*
  * Pipes have no writeback, and some sandboxes do not support or forbid the

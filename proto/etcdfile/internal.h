@@ -56,10 +56,10 @@ struct bucket_header {
     uint64_t sequence;
 };
 
-_Static_assert(sizeof(struct page_header) == 16, "no padding");
-_Static_assert(sizeof(struct meta_page) == 80, "no padding");
-_Static_assert(sizeof(struct branch_element) == ELEMENT_BYTES, "no padding");
-_Static_assert(sizeof(struct leaf_element) == ELEMENT_BYTES, "no padding");
+static_assert(sizeof(struct page_header) == 16, "no padding");
+static_assert(sizeof(struct meta_page) == 80, "no padding");
+static_assert(sizeof(struct branch_element) == ELEMENT_BYTES, "no padding");
+static_assert(sizeof(struct leaf_element) == ELEMENT_BYTES, "no padding");
 
 /* FNV-1a of the fields between the header and the checksum. */
 static inline uint64_t meta_checksum(const struct meta_page *m)

@@ -14,7 +14,6 @@
 #ifndef PAWL_H2_PARSER_H
 #define PAWL_H2_PARSER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 #ifdef PAWL_LLHTTP

@@ -18,7 +18,6 @@
 #define PAWL_CLIENTS_H
 
 #include <netinet/in.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/queue.h>

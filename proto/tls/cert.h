@@ -9,7 +9,6 @@
 #define PAWL_CERT_H
 
 #include <openssl/types.h>
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

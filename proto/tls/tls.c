@@ -59,7 +59,7 @@ struct tls_session {
  * freed. Its allocator gets no context, so a session counts the difference
  * that each of its calls makes.
  */
-static _Thread_local int64_t allocated;
+static thread_local int64_t allocated;
 
 /* What OpenSSL allocates or frees between these two calls counts for s. */
 static void begin_counting(struct tls_session *s)

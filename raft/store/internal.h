@@ -17,7 +17,6 @@
 #ifndef RAFT_STORE_INTERNAL_H
 #define RAFT_STORE_INTERNAL_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 #include <sqlite3.h>

@@ -14,7 +14,7 @@
 #include "server/base/stall.h"
 
 /* This is global, because SQLite passes no context to a system call. */
-static _Thread_local int last_error;
+static thread_local int last_error;
 
 static void log_failure(int fd, off64_t offset)
 {

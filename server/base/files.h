@@ -9,7 +9,6 @@
 #ifndef PAWL_FILES_H
 #define PAWL_FILES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -9,7 +9,6 @@
 #ifndef PAWL_INODES_H
 #define PAWL_INODES_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 #define INODES_FILES 2 /* the database and its WAL */

@@ -34,7 +34,7 @@
 static atomic_bool is_installed, is_stopping;
 
 /* The lock that this thread is currently waiting for. */
-static _Thread_local struct {
+static thread_local struct {
     uint64_t since_ms;
     char *path; /* the locked file; NULL until the wait is logged */
 } current;

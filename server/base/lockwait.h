@@ -21,7 +21,6 @@
 #ifndef PAWL_LOCKWAIT_H
 #define PAWL_LOCKWAIT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /*

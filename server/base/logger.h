@@ -7,7 +7,6 @@
 #ifndef PAWL_LOGGER_H
 #define PAWL_LOGGER_H
 
-#include <stdbool.h>
 
 enum log_level { LOG_DEBUG, LOG_INFO, LOG_WARN, LOG_ERROR };
 

@@ -11,7 +11,6 @@
 #ifndef PAWL_NOTIFIER_H
 #define PAWL_NOTIFIER_H
 
-#include <stdbool.h>
 
 struct notifier;
 

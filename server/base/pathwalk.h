@@ -12,7 +12,6 @@
 #define PAWL_PATHWALK_H
 
 #include <limits.h>
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct path_entry {

@@ -6,7 +6,6 @@
 #ifndef PAWL_SMALLFILE_H
 #define PAWL_SMALLFILE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -21,7 +21,7 @@ struct stall_timer {
 /* The state is global, because SQLite passes no context to a system call. Only
  * the main thread uses the list. */
 static LIST_HEAD(, stall_timer) timers = LIST_HEAD_INITIALIZER(timers);
-static _Thread_local struct stall_timer *own_timer;
+static thread_local struct stall_timer *own_timer;
 
 struct stall_timer *stall_timer_new(const char *thread_name)
 {

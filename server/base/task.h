@@ -23,7 +23,6 @@
 #ifndef PAWL_TASK_H
 #define PAWL_TASK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <sys/queue.h>
 

@@ -91,7 +91,7 @@ struct index_item *index_oldest(struct index *ix, struct slice from,
 {
     struct search s = {.ix = ix, .from = from, .to = to};
 
-    _Static_assert(SLOTS <= 64, "visited has a bit for each slot");
+    static_assert(SLOTS <= 64, "visited has a bit for each slot");
     ASSERT(ix->created != NULL);
     if (to == NULL || slice_compare(from, *to) < 0) {
         search_below(&s, ix->root);

@@ -29,7 +29,6 @@
 #ifndef PAWL_SPACE_H
 #define PAWL_SPACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct space;

@@ -5,7 +5,6 @@
 #ifndef PAWL_JWT_H
 #define PAWL_JWT_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -8,7 +8,6 @@
 #define PAWL_PASSWORDS_H
 
 #include <event2/event.h>
-#include <stdbool.h>
 
 #include "proto/base/arena.h"
 

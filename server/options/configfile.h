@@ -5,7 +5,6 @@
 #ifndef PAWL_CONFIGFILE_H
 #define PAWL_CONFIGFILE_H
 
-#include <stdbool.h>
 
 /*
  * section is the parent key, or NULL. value is never empty; it is NULL for a

@@ -10,7 +10,6 @@
 #ifndef PAWL_ETCDFLAGS_H
 #define PAWL_ETCDFLAGS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 enum etcd_flag_kind {

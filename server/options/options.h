@@ -5,7 +5,6 @@
 #ifndef PAWL_OPTIONS_H
 #define PAWL_OPTIONS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

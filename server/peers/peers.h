@@ -50,7 +50,7 @@ struct trust;
 /* The largest message between members. The limit does not depend on any
  * flag. */
 #define PEERS_MESSAGE_BYTES_MAX ((size_t)64 << 20)
-_Static_assert(RAFT_ENTRY_BYTES_MAX + (8 << 20) <= PEERS_MESSAGE_BYTES_MAX,
+static_assert(RAFT_ENTRY_BYTES_MAX + (8 << 20) <= PEERS_MESSAGE_BYTES_MAX,
                "the largest entry may follow a batch of others");
 
 struct peers;

@@ -11,7 +11,6 @@
 #ifndef PAWL_CLAIM_H
 #define PAWL_CLAIM_H
 
-#include <stdbool.h>
 
 /*
  * --restore-from builds state.db under this name, and renames it as its last

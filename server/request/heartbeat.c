@@ -53,7 +53,7 @@ static void schedule_add(struct heartbeats *hs, struct index *schedule,
     const uint64_t number = ++hs->last_number;
     const uint64_t parts[] = {htobe64(due_ms), htobe64(number)};
 
-    _Static_assert(sizeof(parts) == sizeof(s->key), "the key has both parts");
+    static_assert(sizeof(parts) == sizeof(s->key), "the key has both parts");
     memcpy(s->key, parts, sizeof(s->key));
     s->due_ms = due_ms;
     s->item = (struct index_item){s->key, sizeof(s->key), .live = true};

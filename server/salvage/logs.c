@@ -18,7 +18,7 @@
 #include "server/base/logger.h"
 #include "server/log/metadata.h"
 
-_Static_assert(PAGE_BYTES == RAFT_STORE_PAGE_SIZE,
+static_assert(PAGE_BYTES == RAFT_STORE_PAGE_SIZE,
                "disk.h cannot read the WAL of raft.db");
 
 #define COPY_BYTES (16 * PAGE_BYTES)

@@ -4,7 +4,6 @@
 #ifndef PAWL_SALVAGE_H
 #define PAWL_SALVAGE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 /* The names of the results, in the output directory. */

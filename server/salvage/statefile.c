@@ -11,7 +11,7 @@
 #include "proto/base/bytes.h"
 #include "server/base/logger.h"
 
-_Static_assert(PAGE_BYTES == STATEDB_PAGE_BYTES, "pages.c has another size");
+static_assert(PAGE_BYTES == STATEDB_PAGE_BYTES, "pages.c has another size");
 
 /* The table value_parts is walked like the others, but has no enum table_id. */
 #define T_PARTS T_COUNT
@@ -43,8 +43,8 @@ enum {
     AFTER_VALUE_SIZE,
     AFTER_HEAD_CHECKSUM,
 };
-_Static_assert(AFTER_HEAD_CHECKSUM == PART_COLUMNS, "the schema has changed");
-_Static_assert(REVISION_COLUMNS + PART_COLUMNS <= PAGES_COLUMNS_MAX,
+static_assert(AFTER_HEAD_CHECKSUM == PART_COLUMNS, "the schema has changed");
+static_assert(REVISION_COLUMNS + PART_COLUMNS <= PAGES_COLUMNS_MAX,
                "pages.h cannot decode a revision");
 
 /* The columns of value_parts. The id is the rowid, so it is stored as NULL. */

@@ -10,7 +10,6 @@
 #ifndef BENCH_CONNECTION_H
 #define BENCH_CONNECTION_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -12,7 +12,6 @@
 #ifndef BENCH_GENERATOR_H
 #define BENCH_GENERATOR_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 #include <sys/types.h>

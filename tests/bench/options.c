@@ -73,13 +73,13 @@ static const struct {
     [OPTION_HELP] = {"help", NULL, "this text"},
 };
 
-static _Noreturn void fail(const char *what, const char *why)
+[[noreturn]] static void fail(const char *what, const char *why)
 {
     fprintf(stderr, "pawl-bench: %s: %s (see --help)\n", what, why);
     exit(2);
 }
 
-static _Noreturn void usage(void)
+[[noreturn]] static void usage(void)
 {
     printf("usage: pawl-bench --endpoints HOST:PORT,... [OPTION...]\n"
            "Load a server that speaks the etcd v3 API and measure it.\n\n");

@@ -8,7 +8,6 @@
 #ifndef BENCH_WATCHES_H
 #define BENCH_WATCHES_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

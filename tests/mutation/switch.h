@@ -6,7 +6,6 @@
  * it includes the hits of child processes, and of a process that crashes.
  */
 #include <fcntl.h>
-#include <stdbool.h>
 #include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>

@@ -25,7 +25,7 @@ struct command {
     size_t n;
 };
 
-static _Noreturn void fail(const struct script *s, const char *why,
+[[noreturn]] static void fail(const struct script *s, const char *why,
                            const char *what)
 {
     fprintf(stderr, "%s:%u: %s: %s\n", s->path, s->line, why, what);

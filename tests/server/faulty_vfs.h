@@ -6,7 +6,6 @@
 #define PAWL_TESTS_SERVER_FAULTY_VFS_H
 
 #include <stdatomic.h>
-#include <stdbool.h>
 
 #define FAULTY_VFS "faulty"
 

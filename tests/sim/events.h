@@ -7,7 +7,6 @@
 #ifndef TESTS_SIM_EVENTS_H
 #define TESTS_SIM_EVENTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

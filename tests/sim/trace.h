@@ -6,7 +6,6 @@
 #ifndef TESTS_SIM_TRACE_H
 #define TESTS_SIM_TRACE_H
 
-#include <stdbool.h>
 #include <stdint.h>
 #include <stdio.h>
 

@@ -8,7 +8,6 @@
 #ifndef TESTS_SPEC_SPEC_H
 #define TESTS_SPEC_SPEC_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

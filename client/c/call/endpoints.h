@@ -2,7 +2,6 @@
 #ifndef PAWL_CLIENT_CALL_ENDPOINTS_H
 #define PAWL_CLIENT_CALL_ENDPOINTS_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct endpoints {

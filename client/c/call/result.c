@@ -4,7 +4,6 @@
  */
 #include "client/c/call/result.h"
 
-#include <stdalign.h>
 #include <stdlib.h>
 #include <string.h>
 

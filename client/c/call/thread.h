@@ -5,7 +5,6 @@
 #define PAWL_CLIENT_CALL_THREAD_H
 
 #include <pthread.h>
-#include <stdbool.h>
 
 /* The thread blocks all signals, because they belong to the program. Returns
  * false if the system has no thread left. */

@@ -5,7 +5,6 @@
 #ifndef PAWL_CTL_SUPERVISOR_H
 #define PAWL_CTL_SUPERVISOR_H
 
-#include <stdbool.h>
 #include <sys/types.h>
 
 struct pawl_keepalive;

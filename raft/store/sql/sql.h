@@ -6,7 +6,6 @@
 #ifndef PAWL_SQL_H
 #define PAWL_SQL_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -228,7 +228,7 @@ TEST(lease_is_lost_after_a_ttl_without_a_renewal)
  * CLOCK_BOOTTIME can jump forward, as if the machine had slept.
  */
 static pthread_mutex_t gate = PTHREAD_MUTEX_INITIALIZER;
-static _Thread_local bool holds_gate;
+static thread_local bool holds_gate;
 static _Atomic time_t forward_s;
 
 /* NOLINTNEXTLINE(readability-inconsistent-declaration-parameter-name) */

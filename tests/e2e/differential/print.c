@@ -3,7 +3,6 @@
  */
 #include "tests/e2e/differential/print.h"
 
-#include <stdbool.h>
 #include <stdio.h>
 #include <string.h>
 

@@ -12,7 +12,6 @@
 #ifndef E2E_NETWORK_H
 #define E2E_NETWORK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct network;

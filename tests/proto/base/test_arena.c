@@ -1,7 +1,6 @@
 /*
  * test_arena.c - memory for one request.
  */
-#include <stdalign.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <string.h>

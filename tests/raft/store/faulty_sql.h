@@ -12,7 +12,6 @@
 
 #include <dlfcn.h>
 #include <sqlite3.h>
-#include <stdbool.h>
 #include <stdint.h>
 #include <string.h>
 

@@ -141,7 +141,7 @@ static struct raft *load_core(struct raft_store *store,
  * Exit with status 0 if the write succeeds. Otherwise the log thread ends the
  * process.
  */
-static _Noreturn void follow(const struct raft_message *m,
+[[noreturn]] static void follow(const struct raft_message *m,
                              const struct fault *planned, int pipe)
 {
     struct follower f = {.base = event_base_new(), .pipe = pipe};

@@ -11,7 +11,6 @@
 #ifndef TESTS_SIM_CHECKER_H
 #define TESTS_SIM_CHECKER_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

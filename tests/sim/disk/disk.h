@@ -18,7 +18,6 @@
 #ifndef TESTS_SIM_DISK_H
 #define TESTS_SIM_DISK_H
 
-#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

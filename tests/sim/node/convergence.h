@@ -5,7 +5,6 @@
 #ifndef TESTS_SIM_CONVERGENCE_H
 #define TESTS_SIM_CONVERGENCE_H
 
-#include <stdbool.h>
 #include <stddef.h>
 
 struct cluster;

@@ -19,7 +19,7 @@
 #define WAL_HEADER_SIZE 32
 #define FRAME_HEADER_SIZE 24
 #define FRAME_SIZE (FRAME_HEADER_SIZE + PAGE_SIZE)
-_Static_assert(STATEDB_PAGE_BYTES == PAGE_SIZE, "one size serves both files");
+static_assert(STATEDB_PAGE_BYTES == PAGE_SIZE, "one size serves both files");
 #define TRIES 20
 
 /* ---- what may be corrupted ----------------------------------------------- */

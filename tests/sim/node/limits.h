@@ -6,7 +6,6 @@
 #ifndef TESTS_SIM_LIMITS_H
 #define TESTS_SIM_LIMITS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct cluster;

@@ -8,7 +8,6 @@
 #ifndef TESTS_SIM_MEMBERS_H
 #define TESTS_SIM_MEMBERS_H
 
-#include <stdbool.h>
 
 #include "raft/raft.h"
 

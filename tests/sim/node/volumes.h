@@ -13,7 +13,6 @@
 #ifndef TESTS_SIM_VOLUMES_H
 #define TESTS_SIM_VOLUMES_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct cluster;

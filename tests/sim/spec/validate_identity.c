@@ -30,7 +30,7 @@
 typedef uint64_t num, set;
 #include "tests/spec/identity.h"
 
-_Static_assert(IDS_MAX < MEMBERS, "each member of the target node has a bit");
+static_assert(IDS_MAX < MEMBERS, "each member of the target node has a bit");
 
 /* The real ids of a cluster of the specification. */
 struct real_cluster {

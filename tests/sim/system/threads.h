@@ -14,7 +14,6 @@
 #ifndef TESTS_SIM_THREADS_H
 #define TESTS_SIM_THREADS_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct process;
