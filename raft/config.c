@@ -66,7 +66,7 @@ bool raft_configuration_decode(struct raft_configuration *c,
     size_t extra;
     bool ok;
 
-    *c = (struct raft_configuration){0};
+    *c = (struct raft_configuration){};
     if (version != VERSION || n > in.left / SERVER_BYTES) {
         return false;
     }
@@ -90,7 +90,7 @@ void raft_configuration_release(struct raft_configuration *c)
 {
     raft_mem_free(c->servers);
     raft_mem_free(c->extra);
-    *c = (struct raft_configuration){0};
+    *c = (struct raft_configuration){};
 }
 
 void config_copy(struct raft_configuration *to,
@@ -398,9 +398,9 @@ void config_leave_joint(struct raft_configuration *next,
 void config_history_init(struct config_history *h, raft_index index,
                          const struct raft_configuration *c)
 {
-    struct raft_configuration first = {0};
+    struct raft_configuration first = {};
 
-    *h = (struct config_history){0};
+    *h = (struct config_history){};
     if (c != NULL) {
         config_copy(&first, c);
     }
@@ -413,7 +413,7 @@ void config_history_release(struct config_history *h)
         raft_configuration_release(&h->items[i].configuration);
     }
     raft_mem_free(h->items);
-    *h = (struct config_history){0};
+    *h = (struct config_history){};
 }
 
 void config_history_push(struct config_history *h, raft_index index,
@@ -425,7 +425,7 @@ void config_history_push(struct config_history *h, raft_index index,
         h->items = raft_mem_realloc(h->items, h->capacity, sizeof(*h->items));
     }
     h->items[h->n++] = (struct config_at){index, *c};
-    *c = (struct raft_configuration){0};
+    *c = (struct raft_configuration){};
 }
 
 bool config_history_truncate(struct config_history *h, raft_index from)

@@ -55,7 +55,7 @@ void log_release(struct log *l)
     raft_mem_free(l->slots);
     raft_mem_free(l->deferred);
     raft_mem_free(l->batches);
-    *l = (struct log){0};
+    *l = (struct log){};
 }
 
 /* ---- reading ------------------------------------------------------------- */

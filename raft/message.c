@@ -111,7 +111,7 @@ bool raft_message_decode(struct raft_message *m, const uint8_t *data,
     uint64_t type = reader_number(&in, 1);
     uint64_t flags = reader_number(&in, 1);
 
-    *m = (struct raft_message){0};
+    *m = (struct raft_message){};
     if (version != VERSION || type < RAFT_PRE_VOTE ||
         type > RAFT_HISTORY_CONFLICT || flags > FLAG_REJECT) {
         return false;
@@ -137,5 +137,5 @@ bool raft_message_decode(struct raft_message *m, const uint8_t *data,
 void raft_message_release(struct raft_message *m)
 {
     raft_mem_free((void *)m->entries);
-    *m = (struct raft_message){0};
+    *m = (struct raft_message){};
 }

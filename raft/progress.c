@@ -52,7 +52,7 @@ void progress_init(struct progress *p, raft_id id, raft_index next_index,
 void progress_release(struct progress *p)
 {
     raft_mem_free(p->window);
-    *p = (struct progress){0};
+    *p = (struct progress){};
 }
 
 void progress_become_probe(struct progress *p, raft_index next_index)

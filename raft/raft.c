@@ -452,7 +452,7 @@ static void gather_committed(struct raft *r, struct raft_ready *rd)
 bool raft_get_ready(struct raft *r, struct raft_ready *rd)
 {
     ASSERT(!r->ready_pending);
-    *rd = (struct raft_ready){0};
+    *rd = (struct raft_ready){};
     election_campaign_if_sole_voter(r);
     membership_continue_change(r);
     gather_messages(r, rd);

@@ -81,7 +81,7 @@ void read_release(struct reads *reads)
     raft_mem_free(reads->requested.items);
     raft_mem_free(reads->forwarded.items);
     raft_mem_free(reads->results);
-    *reads = (struct reads){0};
+    *reads = (struct reads){};
 }
 
 /* ---- responses ----------------------------------------------------------- */

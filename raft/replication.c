@@ -48,7 +48,7 @@ void replication_configure(struct raft *r)
         old = replication_progress(r, id);
         if (old != NULL) { /* an existing or re-added member */
             fresh[i] = *old;
-            *old = (struct progress){0};
+            *old = (struct progress){};
         } else {
             progress_init(&fresh[i], id, log_last_index(&r->log) + 1,
                           r->options.inflight_messages_max, r->now);

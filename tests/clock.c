@@ -90,7 +90,7 @@ struct usage {
 /* Returns 0 if the process has ended. */
 static int64_t work_ms_of(pid_t pid)
 {
-    struct timespec used = {0};
+    struct timespec used = {};
     clockid_t id;
 
     if (pid != shared->keeper && clock_getcpuclockid(pid, &id) == 0) {
@@ -131,7 +131,7 @@ static bool visit(pid_t pid, int signal, struct usage *sum)
 
 static void wake_all(void)
 {
-    (void)visit(shared->program, WAKE_SIGNAL, &(struct usage){0});
+    (void)visit(shared->program, WAKE_SIGNAL, &(struct usage){});
 }
 
 void test_clock_advance(int64_t ms)
@@ -170,7 +170,7 @@ static void keep_time(void)
     shared->keeper = getpid();
     prctl(PR_SET_PDEATHSIG, SIGKILL);
     for (int64_t pause_us = 0; getppid() == shared->program;) {
-        struct usage before = {0}, after = {0};
+        struct usage before = {}, after = {};
         bool sleeps = visit(shared->program, 0, &before);
         int64_t left_ms = shared->deadline_ms - shared->now_ms;
         int64_t step_ms = MAX(0, MIN(left_ms, STEP_MS_MAX));
@@ -315,7 +315,7 @@ static int wait_for(struct pollfd *fds, nfds_t n_fds, int64_t ms)
 {
     int64_t end_ms = ms < 0 ? NEVER : shared->now_ms + ms;
     int64_t began_work_ms = shared->work_ms;
-    const struct timespec at_once = {0};
+    const struct timespec at_once = {};
     sigset_t mask;
     int n;
 

@@ -71,7 +71,7 @@ void wire_preface(struct buffer *b, size_t window_bytes)
 
 void wire_window(struct buffer *b, size_t window_bytes)
 {
-    struct buffer setting = {0};
+    struct buffer setting = {};
 
     append_number(&setting, NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 2);
     append_number(&setting, window_bytes, 4);
@@ -97,7 +97,7 @@ void wire_call(struct buffer *b, size_t stream, const char *path,
     const struct wire_header own[] = {{":path", path},
                                       {"content-type", "application/grpc"}};
     size_t n_own = ARRAY_LENGTH(own), n = n_own + n_metadata;
-    struct buffer head = {0};
+    struct buffer head = {};
 
     buffer_append(&head, "\x83\x86", 2); /* POST, http */
     for (size_t i = 0; i < n; i++) {

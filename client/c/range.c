@@ -5,7 +5,7 @@
 
 #include "proto/base/base.h"
 
-static const unsigned char zero_byte[1] = {0};
+static const unsigned char zero_byte[1] = {};
 
 /*
  * The end of a prefix is the first key after all keys with that prefix. To find

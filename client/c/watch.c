@@ -402,7 +402,7 @@ static void ask_for_progress(struct pawl_watch *w)
 
 static void read_keys(struct pawl_watch *w)
 {
-    w->read = build_get_request(&w->range, &(struct pawl_get_options){0});
+    w->read = build_get_request(&w->range, &(struct pawl_get_options){});
     job_call(&w->job,
              &(struct request){ETCD_REQUEST("KV/Range", &w->read, range),
                                .retries_rejections = true, .is_bulk = true,

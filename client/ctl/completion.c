@@ -388,5 +388,5 @@ const struct ctl_subcommand ctl_program_subcommands[] = {
     {"completion", "fish", "", "print the completion script for fish",
      "Add to config.fish: pawlctl completion fish | source\n", .is_local = true,
      .run = run_fish},
-    {0},
+    {},
 };

@@ -47,7 +47,7 @@ static void allocator_free(void *data, void *p)
 
 void arena_init(struct arena *a)
 {
-    *a = (struct arena){0};
+    *a = (struct arena){};
     a->allocator.alloc = allocator_alloc;
     a->allocator.free = allocator_free;
     a->allocator.allocator_data = a;

@@ -26,7 +26,7 @@ size_t base64_encode(char *out, const uint8_t *data, size_t size)
         encode_group(out + n, data + i);
     }
     if (left > 0) {
-        uint8_t last[3] = {0};
+        uint8_t last[3] = {};
         char digits[4];
 
         memcpy(last, data + size - left, left);

@@ -94,7 +94,7 @@ uint64_t dns_cache_version(const struct dns_cache *c)
 
 char *dns_cache_format(const struct dns_cache *c)
 {
-    struct buffer text = {0};
+    struct buffer text = {};
     const struct entry *e;
 
     TAILQ_FOREACH_REVERSE(e, &c->entries, entry_list, link)

@@ -136,7 +136,7 @@ static in_port_t port_of(const union ip_address *a)
 
 static int bound_port(evutil_socket_t fd)
 {
-    union ip_address address = {0};
+    union ip_address address = {};
     socklen_t size = sizeof(address);
 
     if (getsockname(fd, &address.any, &size) != 0 ||
@@ -260,7 +260,7 @@ static bool is_wildcard(const union ip_address *a)
 int net_listen(const struct addrinfo *ai, int backlog, evutil_socket_t *fd,
                int *port)
 {
-    union ip_address ip = {0};
+    union ip_address ip = {};
     int error = ai->ai_family == AF_UNIX ? remove_stale_socket(ai) : 0;
 
     if (error != 0) {
@@ -334,7 +334,7 @@ void net_discard_at_close(evutil_socket_t fd)
 
 size_t net_buffered_bytes(evutil_socket_t fd)
 {
-    uint32_t info[SK_MEMINFO_VARS] = {0};
+    uint32_t info[SK_MEMINFO_VARS] = {};
     socklen_t size = sizeof(info);
 
     (void)getsockopt(fd, SOL_SOCKET, SO_MEMINFO, info, &size);

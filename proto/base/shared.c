@@ -20,7 +20,7 @@ struct shared *shared_new(struct buffer *b)
 
     ASSERT(b->memory == NULL);
     s->bytes = *b;
-    *b = (struct buffer){0};
+    *b = (struct buffer){};
     buffer_shrink(&s->bytes);
     TAILQ_INIT(&s->references);
     s->has_creator = true;

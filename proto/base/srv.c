@@ -96,7 +96,7 @@ static char *record_name(const struct srv_query *q, const char *ssl)
 char *srv_lookup(const struct srv_query *q, char **error)
 {
     char *with_tls = record_name(q, "-ssl"), *without = record_name(q, "");
-    struct buffer urls = {0};
+    struct buffer urls = {};
 
     *error = look_up(with_tls, "https", &urls);
     if (!q->tls_only && (*error == NULL || q->may_be_partial)) {

@@ -86,7 +86,7 @@ bool bolt_open(struct bolt *b, struct slice file)
     struct meta_page first, second;
     const struct meta_page *m;
 
-    *b = (struct bolt){0};
+    *b = (struct bolt){};
     if (!read_meta(b, file, 0, &first) ||
         !read_meta(b, file, first.page_bytes, &second)) {
         return false;

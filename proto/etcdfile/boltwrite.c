@@ -68,7 +68,7 @@ static void list_release(struct list *l)
 {
     free(l->elements);
     buffer_release(&l->bytes);
-    *l = (struct list){0};
+    *l = (struct list){};
 }
 
 /* ---- pages --------------------------------------------------------------- */
@@ -160,7 +160,7 @@ static uint64_t write_node(struct bolt_writer *w, enum node_kind kind,
 
 static void write_leaf(struct bolt_writer *w, struct tree *t)
 {
-    list_add(&t->leaves, list_key(&t->leaf, 0), (struct slice){0},
+    list_add(&t->leaves, list_key(&t->leaf, 0), (struct slice){},
              write_node(w, NODE_PAIRS, &t->leaf, 0, t->leaf.n));
     t->leaf.n = t->leaf.bytes.size = 0;
 }
@@ -173,14 +173,14 @@ static void write_leaf(struct bolt_writer *w, struct tree *t)
 static void write_parents(struct bolt_writer *w, struct list *nodes)
 {
     uint64_t n = (nodes->n + BRANCH_CHILDREN_MAX - 1) / BRANCH_CHILDREN_MAX;
-    struct list parents = {0};
+    struct list parents = {};
 
     for (uint64_t i = 0; i < n; i++) {
         size_t first = (size_t)(nodes->n * i / n);
         size_t end = (size_t)(nodes->n * (i + 1) / n);
 
         ASSERT(end - first >= 2);
-        list_add(&parents, list_key(nodes, first), (struct slice){0},
+        list_add(&parents, list_key(nodes, first), (struct slice){},
                  write_node(w, NODE_BRANCH, nodes, first, end));
     }
     list_release(nodes);
@@ -259,7 +259,7 @@ bool bolt_put(struct bolt_writer *w, size_t bucket, struct slice key,
 
 struct bolt_header bolt_finish(struct bolt_writer *w)
 {
-    struct list buckets = {0};
+    struct list buckets = {};
     uint64_t root;
 
     for (size_t i = 0; i < w->n_trees; i++) {

@@ -348,7 +348,7 @@ struct etcdfile_origin etcdfile_peek(const char *path)
 
     etcdfile_close(&f);
     return ok ? (struct etcdfile_origin){f.revision, f.cluster_id}
-              : (struct etcdfile_origin){0};
+              : (struct etcdfile_origin){};
 }
 
 /* ---- changes ------------------------------------------------------------- */

@@ -353,7 +353,7 @@ void h2_stream_give(struct h2_stream *s, struct buffer *b, size_t start)
     buffer_release(&s->out);
     s->out = *b;
     set_out_start(s, start);
-    *b = (struct buffer){0};
+    *b = (struct buffer){};
     if (s->out.capacity > H2_STREAM_OWN_BYTES) {
         buffer_shrink(&s->out);
     }

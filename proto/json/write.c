@@ -244,7 +244,7 @@ void json_writer_init(struct json_writer *w,
     w->depth = 0; /* depth 0 means that nothing was written yet */
     w->at = 0;
     w->bytes_end = 0;
-    w->tail = (struct slice){0};
+    w->tail = (struct slice){};
     w->is_in_tail = false;
 }
 
@@ -256,7 +256,7 @@ bool json_write(struct json_writer *w, const uint8_t *message,
     }
     while (text->size < size_max) {
         struct json_level *level = &w->levels[w->depth - 1];
-        struct field f = {0};
+        struct field f = {};
 
         message = w->is_in_tail ? w->tail.data : message;
         if (w->bytes_end > 0) {

@@ -195,7 +195,7 @@ static void on_header(struct h2_stream *stream, struct slice name,
     } else if (SLICE_IS(name, "content-type")) {
         c->content_type = grpc_is_content_type(value)
                               ? SLICE_LITERAL("application/grpc")
-                              : (struct slice){0};
+                              : (struct slice){};
     } else if (name.size > 5 && memcmp(name.data, "pawl-", 5) == 0) {
         keep_metadata(c, name, value);
     }

@@ -166,7 +166,7 @@ static struct user_address *largest_address(const struct user *u,
 /* All clients of Unix sockets have the key "::", which no TCP client has. */
 static struct in6_addr key_of(const struct sockaddr *address)
 {
-    struct in6_addr key = {0};
+    struct in6_addr key = {};
     struct sockaddr_in in;
     struct sockaddr_in6 in6;
 

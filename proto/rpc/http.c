@@ -121,7 +121,7 @@ bool rpc_http_peek(const struct rpc_call *c, struct slice *head,
     }
     grpc_get_prefix(s->out.data + s->out_start, &flag, &head->size);
     head->data = s->out.data + s->out_start + GRPC_PREFIX_BYTES;
-    *tail = (struct slice){0};
+    *tail = (struct slice){};
     if (s->parts != NULL && s->parts->before < GRPC_PREFIX_BYTES + head->size) {
         *tail = s->parts->bytes;
         head->size -= tail->size;

@@ -35,7 +35,7 @@ void cert_release(struct cert *c)
 {
     mem_free_secret(c->key);
     free(c->certificate);
-    *c = (struct cert){0};
+    *c = (struct cert){};
 }
 
 /* ---- errors and PEM ------------------------------------------------------ */
@@ -148,7 +148,7 @@ static void issuer_release(struct issuer *i)
 /* Returns false with *error set. The caller releases i in any case. */
 static bool issuer_read(struct issuer *i, const struct cert *from, char **error)
 {
-    *i = (struct issuer){0};
+    *i = (struct issuer){};
     i->certificate = read_certificate(from->certificate, error);
     if (i->certificate == NULL) {
         return false;
@@ -355,11 +355,11 @@ bool cert_create(const struct cert_request *request, const struct cert *issuer,
                  struct cert *out, char **error)
 {
     const char *wrong = check_request(request);
-    struct issuer by = {0};
+    struct issuer by = {};
     EVP_PKEY *key = NULL;
     X509 *x = NULL;
 
-    *out = (struct cert){0};
+    *out = (struct cert){};
     if (wrong != NULL) {
         *error = mem_strdup(wrong);
         return false;
@@ -444,7 +444,7 @@ char *cert_add_hosts(const char *certificate, const struct cert *issuer,
                      int64_t valid_s, const char *const *hosts, size_t n,
                      char **error)
 {
-    struct issuer by = {0};
+    struct issuer by = {};
     X509 *x = read_certificate(certificate, error);
     bool is_own_issuer, has_old_issuer, ok;
     char *text = NULL;
@@ -688,7 +688,7 @@ static char *serial_text(const X509 *x)
 
 static char *key_hash_text(const X509 *x)
 {
-    uint8_t hash[32] = {0};
+    uint8_t hash[32] = {};
     BIO *bio = bio_new();
 
     X509_pubkey_digest(x, EVP_sha256(), hash, NULL);
@@ -714,7 +714,7 @@ bool cert_read(const char *certificate, struct cert_info *out, char **error)
 {
     X509 *x = read_certificate(certificate, error);
 
-    *out = (struct cert_info){0};
+    *out = (struct cert_info){};
     if (x == NULL) {
         return false;
     }
@@ -739,5 +739,5 @@ void cert_info_release(struct cert_info *i)
     free(i->hosts);
     free(i->serial);
     free(i->key_hash);
-    *i = (struct cert_info){0};
+    *i = (struct cert_info){};
 }

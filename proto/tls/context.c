@@ -21,7 +21,7 @@
 
 int64_t tls_seconds_of(const ASN1_TIME *time)
 {
-    struct tm tm = {0};
+    struct tm tm = {};
 
     return ASN1_TIME_to_tm(time, &tm) == 1 ? (int64_t)timegm(&tm) : 0;
 }
@@ -264,7 +264,7 @@ static bool use_pem(SSL_CTX *ctx, const char *file, const char *text,
                     use_blocks *use, struct tls_certificates *found,
                     char **error)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
     const char *why = NULL;
 
     if (text != NULL) {
@@ -419,7 +419,7 @@ static const char *translate_suite(const char *name)
 static char *translate_suites(const char *names, char **error)
 {
     char *all = mem_strdup(names), *rest = all, *name;
-    struct buffer b = {0};
+    struct buffer b = {};
 
     while ((name = strsep(&rest, ", ")) != NULL) {
         const char *own = translate_suite(name);
@@ -445,7 +445,7 @@ static char *translate_suites(const char *names, char **error)
 static bool keep_forward_secret_suites(SSL_CTX *ctx)
 {
     STACK_OF(SSL_CIPHER) *all = SSL_CTX_get_ciphers(ctx);
-    struct buffer names = {0};
+    struct buffer names = {};
     bool ok;
 
     for (int i = 0; i < sk_SSL_CIPHER_num(all); i++) {
@@ -551,7 +551,7 @@ static void release_contents(struct contents *c)
     for (size_t i = 0; i < N_FILES; i++) {
         free(c->certificates[i].list);
     }
-    *c = (struct contents){0};
+    *c = (struct contents){};
 }
 
 /* On failure, returns false with *error set, and *c stays empty. */
@@ -665,7 +665,7 @@ static void use_next(struct tls *t)
     if (t->next.ctx != NULL) {
         release_contents(&t->used);
         t->used = t->next;
-        t->next = (struct contents){0};
+        t->next = (struct contents){};
         t->is_new = true;
         report(t, NULL);
     }

@@ -583,7 +583,7 @@ void tls_encrypt(struct tls_session *s, const void *data, size_t size,
         }
     }
     *out = s->out;
-    s->out = (struct buffer){0};
+    s->out = (struct buffer){};
 }
 
 bool tls_has_output(const struct tls_session *s)

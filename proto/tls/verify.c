@@ -60,7 +60,7 @@ static SSL *ssl_of(const X509_STORE_CTX *store)
  */
 static struct slice take_vector(struct slice *in, size_t length_bytes)
 {
-    struct slice vector = {0};
+    struct slice vector = {};
 
     for (; length_bytes > 0 && in->size > 0; length_bytes--, in->size--) {
         vector.size = vector.size << 8 | *in->data++;

@@ -192,7 +192,7 @@ enum raft_store_status raft_store_load(struct raft_store *s,
 {
     enum raft_store_status st;
 
-    *out = (struct raft_store_content){0};
+    *out = (struct raft_store_content){};
     if (s->failed != RAFT_STORE_OK) {
         return s->failed;
     }
@@ -228,7 +228,7 @@ void raft_store_content_release(struct raft_store_content *c)
     if (c->first_prev_index > 0 && c->configuration.servers != NULL) {
         raft_configuration_release(&c->configuration);
     }
-    *c = (struct raft_store_content){0};
+    *c = (struct raft_store_content){};
 }
 
 void raft_store_content_append(struct raft_store_content *c,

@@ -226,7 +226,7 @@ bool raft_store_salvage_read(const struct raft_store_options *options,
     enum raft_store_status st = store_open_unchecked(options, &file);
     bool ok;
 
-    *out = (struct raft_store_salvage){0};
+    *out = (struct raft_store_salvage){};
     if (is_intact(file, st) &&
         is_intact(file, store_prepare_statements(file))) {
         read_log(file, is_current, out);

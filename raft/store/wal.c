@@ -256,8 +256,8 @@ static int scan_unused_wal(sqlite3_file *file, sqlite3_int64 size, bool *unused)
  */
 static enum raft_store_status check_wal(struct raft_store *s, int n_valid)
 {
-    uint8_t header[WAL_HEADER_SIZE + WAL_FRAME_HEADER_SIZE] = {0};
-    struct wal_tail tail = {0};
+    uint8_t header[WAL_HEADER_SIZE + WAL_FRAME_HEADER_SIZE] = {};
+    struct wal_tail tail = {};
     sqlite3_file *file;
     sqlite3_int64 size;
     enum raft_store_status st = wal_file(s, &file, &size);
@@ -403,7 +403,7 @@ enum raft_store_status store_shorten_wal(struct raft_store *s)
         size / WAL_FRAME_SIZE < OVERSIZED_WALS * (sqlite3_int64)s->wal_pages) {
         return st;
     }
-    st = checkpoint_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &(int){0});
+    st = checkpoint_wal(s, SQLITE_CHECKPOINT_TRUNCATE, &(int){});
     return st == RAFT_STORE_OK ? store_grow_wal(s) : st;
 }
 
@@ -451,7 +451,7 @@ enum raft_store_status store_checkpoint_at(struct raft_store *s,
             return st;
         }
     }
-    return checkpoint_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){0});
+    return checkpoint_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){});
 }
 
 enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force)
@@ -459,6 +459,6 @@ enum raft_store_status raft_store_checkpoint(struct raft_store *s, bool force)
     if (s->failed != RAFT_STORE_OK || s->wal_frames == 0) {
         return s->failed;
     }
-    return force ? checkpoint_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){0})
+    return force ? checkpoint_wal(s, SQLITE_CHECKPOINT_PASSIVE, &(int){})
                  : store_checkpoint_at(s, s->wal_pages / 2);
 }

@@ -260,7 +260,7 @@ static void serve(struct rpc_call *c, const void *m)
 
 enum status txn_method_check(struct rpc_call *c, const void *m)
 {
-    struct txn_limit_error excess = {0};
+    struct txn_limit_error excess = {};
     enum status st = txn_check(m, service_of(c)->config.txn_ops_max, &excess);
 
     if (st == ST_TOO_MANY_OPS) {

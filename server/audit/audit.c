@@ -196,7 +196,7 @@ static void submit(struct audit *a)
     for (size_t i = 0; i < a->n_lines; i++) {
         budget_subtract(a->lines[i].client, a->lines[i].size);
     }
-    a->text = (struct buffer){0};
+    a->text = (struct buffer){};
     a->n_lines = a->reported = 0;
     a->reopen = false;
     a->is_writing = true;
@@ -513,7 +513,7 @@ static void end_period(struct timer *t)
 
 void audit_record(struct audit *a, const struct audit_entry *e)
 {
-    struct line line = {0};
+    struct line line = {};
     size_t start = a->text.size;
 
     if (e->limit != AUDIT_UNLIMITED && !a->period.is_set) {

@@ -23,7 +23,7 @@ static bool stays_member(const struct datadir *d,
     const struct raft_store_content *log = &d->log;
     const struct members *applied = applier_member_set(d->applier);
     const struct member *self = members_find(applied, d->member_id);
-    struct members ms = {0};
+    struct members ms = {};
     bool removed;
 
     if (self != NULL) {
@@ -97,7 +97,7 @@ char *force_prepare(struct datadir *d, struct member self)
                                      .member_id = self.id};
     struct cluster_identity identity;
     struct bootstrap_marker marker = {.step = BOOTSTRAP_FORCING};
-    struct bootstrap b = {0};
+    struct bootstrap b = {};
     char *error;
 
     ASSERT(self.id == d->member_id);

@@ -299,7 +299,7 @@ static void take_row(void *context, const struct changeset_row *row)
 static void read_statedb(struct rebuild *r, bool is_copy)
 {
     struct statedb_dump *dump;
-    struct changeset state = {0};
+    struct changeset state = {};
     struct changeset_row row;
     bool done = false;
     enum statedb_status st = statedb_dump_open(r->file, is_copy, &dump, &state);

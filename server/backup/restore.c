@@ -94,11 +94,11 @@ void restore_check_log(const char *source)
  * passes --initial-cluster on to the first start. */
 static void adopt(const char *path, const struct options *o)
 {
-    struct buffer c = {0};
+    struct buffer c = {};
     char error[512];
 
     bootstrap_encode(o->initial_members, o->n_initial_members,
-                     (struct cluster_identity){0}, &c);
+                     (struct cluster_identity){}, &c);
     if (statedb_adopt(path, o->member_id, RESTORED_INDEX,
                       (struct slice){c.data, c.size}, error,
                       sizeof(error)) != STATEDB_OK) {
@@ -232,7 +232,7 @@ char *restored_cluster_read(struct restored_cluster *r, const char *member_dir)
 {
     char *path = mem_printf("%s/state.db", member_dir), *error = NULL;
     char why[512] = "the file is missing, corrupt or has been replaced";
-    struct statedb_log_start start = {0};
+    struct statedb_log_start start = {};
     struct statedb *db = NULL;
     uint64_t cluster_id;
 

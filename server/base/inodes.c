@@ -15,7 +15,7 @@ void inodes_record(struct inodes *p, const char *path)
 {
     for (size_t i = 0; i < INODES_FILES; i++) {
         char *name = mem_printf("%s%s", path, suffixes[i]);
-        struct stat st = {0};
+        struct stat st = {};
         bool is_known = stat(name, &st) == 0;
 
         p->files[i] = (struct file_inode){is_known, st.st_dev, st.st_ino};

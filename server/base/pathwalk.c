@@ -108,7 +108,7 @@ static bool find(struct walk *w, const char *path, size_t end, bool creates)
 static bool find_in_link(struct walk *w)
 {
     struct path_entry *e = w->entry;
-    char target[PATH_MAX] = {0}, *path;
+    char target[PATH_MAX] = {}, *path;
     bool found;
 
     if (++w->n_links > LINKS_MAX) {

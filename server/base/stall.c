@@ -82,7 +82,7 @@ static unsigned advance(struct stall_timer *t)
 
 struct stall stall_tick(void)
 {
-    struct stall longest = {0};
+    struct stall longest = {};
     struct stall_timer *t;
 
     LIST_FOREACH(t, &timers, link)

@@ -42,7 +42,7 @@ void daemon_config_defaults(struct daemon_config *c, const struct start *s)
 {
     const struct options *o = s->config.options;
 
-    *c = (struct daemon_config){0};
+    *c = (struct daemon_config){};
     c->bounds = ram_plan(o->ram_bytes, o->memory_bytes_max,
                          o->memory_quota_bytes, o->cache_bytes_max);
     node_config_defaults(&c->node);
@@ -123,7 +123,7 @@ static uint64_t env_boot_ms(void *context)
 
 static uint64_t env_cpu_ms(void *context)
 {
-    struct timespec ts = {0};
+    struct timespec ts = {};
 
     (void)context;
     (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &ts); /* or it stays 0 */

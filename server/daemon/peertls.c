@@ -215,7 +215,7 @@ bool peertls_init(struct peertls *p, const struct options *o, char **error)
     bool has_certificates = certificate_flag(o) != NULL;
     int failed;
 
-    *p = (struct peertls){0};
+    *p = (struct peertls){};
     /* The key is the first file that pawld reads in the data directory. */
     *error = claim_check_writable(o->member_dir);
     if (*error != NULL) {

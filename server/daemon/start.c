@@ -560,7 +560,7 @@ static void read_logged_members(const struct raft_store_content *log,
 static char *check_stored_name(const struct start *s)
 {
     const struct members *applied = applier_member_set(s->dir.applier);
-    struct members logged = {0};
+    struct members logged = {};
     char *error;
 
     if (applied->n > 0) {

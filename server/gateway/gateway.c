@@ -27,7 +27,7 @@ struct gateway {
 
 static void respond_with_metrics(struct http_request *r)
 {
-    struct buffer out = {0};
+    struct buffer out = {};
 
     metrics_print(&out, &(struct metrics_sources){
                             .service = r->service,

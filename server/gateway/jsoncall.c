@@ -224,7 +224,7 @@ static void respond_with_error(struct http_request *r, int status,
                                enum grpc_code code, const char *text)
 {
     const char *detail = rpc_http_detail(r->call, code);
-    struct buffer body = {0};
+    struct buffer body = {};
 
     text_add(&body, "{\"error\":");
     json_write_string(&body, text, strlen(text));
@@ -344,7 +344,7 @@ void json_call_open(struct http_request *r)
  * method. */
 static void pass_message(struct json_call *j)
 {
-    struct buffer message = {0};
+    struct buffer message = {};
     char error[JSON_ERROR_BYTES];
 
     if (!rpc_call_may_decode(j->call, j->value.size)) {
@@ -362,7 +362,7 @@ static void pass_message(struct json_call *j)
     buffer_release(&message);
     /* Free the buffer, because a stream may be idle for a long time. */
     buffer_release(&j->value);
-    j->scan = (struct json_scan){0};
+    j->scan = (struct json_scan){};
 }
 
 void json_call_data(struct rpc_call *c, const uint8_t *data, size_t size)

@@ -104,7 +104,7 @@ static const char *make_policy(const struct http_request *r)
         "default-src 'none'; script-src 'self'; style-src 'self'; "
         "img-src 'self'; base-uri 'none'; form-action 'none'; "
         "frame-ancestors 'none'; connect-src 'self'";
-    struct buffer value = {0};
+    struct buffer value = {};
     const char *copy;
 
     text_add(&value, policy);
@@ -165,7 +165,7 @@ static const char *certificate_user(const struct http_request *r)
 static void respond_with_flags(struct http_request *r)
 {
     const char *user = certificate_user(r);
-    struct buffer b = {0};
+    struct buffer b = {};
 
     text_printf(&b,
                 "export const mayWrite = %s;\nexport const certificateUser = ",

@@ -178,7 +178,7 @@ void bootstrap_release(struct bootstrap *b)
     for (size_t i = 0; i < b->n; i++) {
         buffer_release(&b->entries[i]);
     }
-    *b = (struct bootstrap){0};
+    *b = (struct bootstrap){};
 }
 
 void bootstrap_append(const struct bootstrap *b, struct raft_store_content *log)

@@ -382,7 +382,7 @@ static bool may_list_members(const struct identify *s,
 static void use_newest_list(struct identify *s)
 {
     const response *newest = NULL;
-    struct members list = {0};
+    struct members list = {};
 
     for (size_t k = 0; k < s->round->n; k++) {
         const response *rs = s->round->calls[k].response;

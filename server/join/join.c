@@ -168,7 +168,7 @@ static struct slice listed_key(const response *rs, raft_id id)
 {
     const Pawl__Command__V1__Member *m = find_listed(rs, id);
 
-    return m != NULL ? slice_of(m->peer_key) : (struct slice){0};
+    return m != NULL ? slice_of(m->peer_key) : (struct slice){};
 }
 
 /*
@@ -535,7 +535,7 @@ static struct round_summary examine(const struct joiner *j,
                                     const struct identify_round *r)
 {
     const struct member *self = &j->config.self;
-    struct round_summary s = {0};
+    struct round_summary s = {};
 
     for (size_t i = 0; i < r->n; i++) {
         const response *rs = r->calls[i].response;

@@ -10,7 +10,7 @@
 void sorter_release(struct sorter *s)
 {
     free(s->items);
-    *s = (struct sorter){0};
+    *s = (struct sorter){};
 }
 
 size_t sorter_count(const struct sorter *s)

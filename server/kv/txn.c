@@ -398,7 +398,7 @@ static enum status check_put(struct txn_execution *x,
                              const Etcdserverpb__PutRequest *rq)
 {
     const struct txn *t = &x->txn;
-    struct kv_change pair = {0};
+    struct kv_change pair = {};
     enum status st = t->check_put(t->context, rq);
 
     if (st != ST_OK) {
@@ -549,7 +549,7 @@ static Etcdserverpb__RangeRequest *range_of(ProtobufCBinaryData key,
 void txn_read_replaced(const Etcdserverpb__PutRequest *rq, struct arena *arena,
                        struct kv_read *before)
 {
-    before->rq = range_of(rq->key, (ProtobufCBinaryData){0}, arena);
+    before->rq = range_of(rq->key, (ProtobufCBinaryData){}, arena);
     before->encoding = KV_AS_PREV_KV;
 }
 
@@ -663,7 +663,7 @@ enum status txn_execute(const struct txn *t, const txn_request *rq,
     };
     ASSERT(!t->writes || (t->kv->state != KV_IDLE && t->check_put != NULL));
     ASSERT(t->writes || t->kv->state == KV_IDLE || rq->n_compare == 0);
-    *out = (struct txn_result){0};
+    *out = (struct txn_result){};
     st = check_values(t, rq, out);
     if (st != ST_OK) {
         return st;

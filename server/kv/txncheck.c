@@ -254,7 +254,7 @@ static bool add_list(struct writes *w, request_op *const *ops, size_t n)
 
 static bool writes_twice(const txn_request *rq, size_t n_ops)
 {
-    struct writes w = {0};
+    struct writes w = {};
     bool ok;
 
     if (n_ops < 2) {

@@ -211,7 +211,7 @@ enum status txn_replay(const struct kv *kv, const Etcdserverpb__TxnRequest *rq,
         .deferred = &out->deferred,
     };
 
-    *out = (struct txn_result){0};
+    *out = (struct txn_result){};
     replay_txn(&r, rq, &out->response);
     /*
      * Check that the summary fits the request, because a client can send a

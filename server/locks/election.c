@@ -189,7 +189,7 @@ static struct kv_change find_leader(const struct service *s, struct election e)
         lock_inspect(applier_locks(s->applier), e.name, &ls);
         found = ls.held && kv_get(applier_kv(s->applier), ls.holder, &pair);
     }
-    return found ? pair : (struct kv_change){0};
+    return found ? pair : (struct kv_change){};
 }
 
 /* Returns false for the result of find_leader() if there is no leader. */
@@ -331,7 +331,7 @@ static void pack_leader(struct election_calls *es, Mvccpb__KeyValue *kv)
 {
     V3electionpb__LeaderResponse rs = V3ELECTIONPB__LEADER_RESPONSE__INIT;
     struct packed_leader *p = mem_alloc(1, sizeof(*p) + kv->key.len);
-    struct buffer field = {0};
+    struct buffer field = {};
 
     rs.kv = kv;
     pack_fields(&field, &rs.base);

@@ -413,7 +413,7 @@ static void send_fields(const struct subscription *sub, struct slice fields)
  */
 static size_t run_slice(struct subscription *sub)
 {
-    struct buffer out = {0};
+    struct buffer out = {};
     size_t work = 1, list_work = 0;
 
     ASSERT(is_started(sub));
@@ -450,7 +450,7 @@ static size_t send_heartbeat(struct heartbeat *h)
         CONTAINER_OF(h, struct subscription, heartbeat);
 
     if (rpc_call_queued(sub->call) == 0) {
-        send_fields(sub, (struct slice){0});
+        send_fields(sub, (struct slice){});
     }
     return 0;
 }
@@ -576,7 +576,7 @@ struct subscriptions *subscriptions_new(struct service *s)
 void subscriptions_free(struct subscriptions *subs)
 {
     subscriptions_fail_all(subs, ST_STOPPED);
-    applier_listen_to_locks(subs->service->applier, (struct lock_listener){0});
+    applier_listen_to_locks(subs->service->applier, (struct lock_listener){});
     ASSERT(index_count(subs->started) == 0);
     index_free(subs->started, NULL);
     free(subs);

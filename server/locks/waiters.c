@@ -921,7 +921,7 @@ void waiter_start(struct waiters *ws, struct rpc_call *c,
         COMMAND_WITH(LOCK_ACQUIRE, lock_acquire, &acquire);
     size_t bytes = WAITER_BYTES + NAME_COPIES * options->name.size +
                    VALUE_COPIES * options->value.size;
-    struct admission admission = {0};
+    struct admission admission = {};
     struct waiter *w;
 
     acquire.lease = options->lease;

@@ -33,7 +33,7 @@ static bool parse_slot(char *slot, struct metadata *m)
     slot[SLOT_BYTES - 1] = '\0';
     is_valid = smallfile_parse(slot, KIND, n, ARRAY_LENGTH(n));
     *m = is_valid ? (struct metadata){n[0], n[1], n[2], n[3]}
-                  : (struct metadata){0};
+                  : (struct metadata){};
     return is_valid;
 }
 
@@ -48,13 +48,13 @@ static void format_slot(char *slot, const struct metadata *m)
 static enum smallfile_status read_newest(const char *path, struct metadata *m,
                                          size_t *slot)
 {
-    char bytes[2 * SLOT_BYTES] = {0};
+    char bytes[2 * SLOT_BYTES] = {};
     struct metadata records[2];
     size_t size;
     int error = files_read(path, bytes, sizeof(bytes), &size);
     bool has_first, has_second;
 
-    *m = (struct metadata){0};
+    *m = (struct metadata){};
     if (error != 0) {
         errno = error;
         return error == ENOENT ? SMALLFILE_NONE : SMALLFILE_FAILED;
@@ -88,7 +88,7 @@ static bool continues(const struct metadata *old, const struct metadata *m)
 int metadata_write(const char *member_dir, const struct metadata *m)
 {
     char *path = mem_printf("%s/" METADATA_FILE, member_dir);
-    char bytes[2 * SLOT_BYTES] = {0};
+    char bytes[2 * SLOT_BYTES] = {};
     struct metadata old;
     size_t slot = 0;
     int error;

@@ -257,7 +257,7 @@ static void run(void *context, const struct job_list *jobs)
             raft_configuration_release(&t->compact_configuration);
             t->compact_to = lj->compact_to;
             t->compact_configuration = lj->configuration;
-            lj->configuration = (struct raft_configuration){0};
+            lj->configuration = (struct raft_configuration){};
             continue;
         }
         t->taken_batch = lj->batch;

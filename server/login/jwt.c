@@ -80,7 +80,7 @@ static struct slice decode_base64(struct slice text, struct arena *arena)
 
     for (size_t i = 0; i < text.size; i++) {
         if (strchr("+/=\r\n", text.data[i]) != NULL) {
-            return (struct slice){0}; /* RFC 7515 §2 allows none of these */
+            return (struct slice){}; /* RFC 7515 §2 allows none of these */
         }
     }
     bytes = base64_decode(bytes, &n, text) ? bytes : NULL;
@@ -177,7 +177,7 @@ static void make_head(struct jwt_key *k)
 {
     char *json =
         mem_printf("{\"alg\":\"%s\",\"typ\":\"JWT\"}", k->method->name);
-    struct buffer b = {0};
+    struct buffer b = {};
 
     append_base64(&b, json, strlen(json));
     buffer_append(&b, ".", 1);
@@ -333,7 +333,7 @@ static void add(struct json_object *claims, const char *name, int64_t number)
 char *jwt_encode(const struct jwt_key *k, const struct jwt_claims *claims)
 {
     struct json_object *json;
-    struct buffer b = {0};
+    struct buffer b = {};
     uint8_t signature[SIGNATURE_BYTES_MAX];
     const char *text;
     size_t n;
@@ -433,7 +433,7 @@ static bool read_claims(const struct jwt_key *k, struct slice head,
               json_object_object_get_ex(json, "revision", &revision) &&
               is_number(revision) && json_object_get_int64(revision) >= 0;
 
-    *claims = (struct jwt_claims){0};
+    *claims = (struct jwt_claims){};
     if (ok) {
         claims->user = arena_printf(arena, "%s", json_object_get_string(user));
         claims->revision = (uint64_t)json_object_get_int64(revision);

@@ -104,7 +104,7 @@ static int read_key(const char *path, char *bytes, size_t capacity,
 static bool read_jwt_options(struct tokens *t, char *text, char *error,
                              size_t error_size)
 {
-    struct jwt_options o = {0};
+    struct jwt_options o = {};
     char private_bytes[KEY_BYTES_MAX], public_bytes[KEY_BYTES_MAX];
     struct slice private_key, public_key;
     double ttl_ms = JWT_TTL_S * 1000;
@@ -175,7 +175,7 @@ static void forget(struct known *k)
 {
     free(k->text);
     free(k->user);
-    *k = (struct known){0};
+    *k = (struct known){};
 }
 
 static void forget_all(struct tokens *t)
@@ -292,7 +292,7 @@ void tokens_record_use(struct tokens *t, uint64_t index)
 static void update_key(struct tokens *t, const struct auth *a)
 {
     struct slice of_state = auth_token_key(a);
-    struct buffer b = {0};
+    struct buffer b = {};
     const char *error;
 
     if (!t->is_simple || slice_equal(of_state, t->state_key)) {
@@ -303,11 +303,11 @@ static void update_key(struct tokens *t, const struct auth *a)
     free((void *)t->state_key.data);
     buffer_append(&b, of_state.data, of_state.size);
     t->state_key = slice_of_buffer(&b);
-    b = (struct buffer){0};
+    b = (struct buffer){};
     buffer_append(&b, of_state.data, of_state.size);
     buffer_append(&b, &t->cluster_id, sizeof(t->cluster_id));
     t->key =
-        jwt_key_new("HS256", slice_of_buffer(&b), (struct slice){0}, &error);
+        jwt_key_new("HS256", slice_of_buffer(&b), (struct slice){}, &error);
     ASSERT(t->key != NULL);
     buffer_release(&b);
 }

@@ -338,7 +338,7 @@ static void add_served(void *context, const struct rpc_method *m,
 static void print_operations(struct buffer *out, const struct service *s)
 {
     struct applier_stats stats = applier_stats(s->applier);
-    struct served served = {0};
+    struct served served = {};
 
     rpc_server_each_method(s->server, add_served, &served);
     counter(out, "etcd_mvcc_range_total",
@@ -415,7 +415,7 @@ static void print_audit(struct buffer *out, const struct service *s)
 
 static void print_backups(struct buffer *out, const struct service *s)
 {
-    struct snapshots_stats stats = {0};
+    struct snapshots_stats stats = {};
 
     if (s->parts->snapshots != NULL) {
         snapshots_get_stats(s->parts->snapshots, &stats);
@@ -504,7 +504,7 @@ static void count_requests(void *context, const struct rpc_method *m,
 
 static void print_requests(struct buffer *out, const struct rpc_server *clients)
 {
-    struct request_counts n = {0};
+    struct request_counts n = {};
 
     rpc_server_each_method(clients, count_requests, &n);
     describe(out, "etcd_server_client_requests_total", "counter",

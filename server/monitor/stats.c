@@ -480,7 +480,7 @@ static void record_backup(struct member_stats *stats, int64_t time_s)
 static void record_backups(struct member_stats *stats)
 {
     const struct node *node = stats->service->node;
-    struct snapshots_stats snapshots_stats = {0};
+    struct snapshots_stats snapshots_stats = {};
 
     if (stats->service->parts->snapshots != NULL) {
         snapshots_get_stats(stats->service->parts->snapshots, &snapshots_stats);

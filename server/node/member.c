@@ -338,7 +338,7 @@ void node_members_tick(struct node *n)
 static void announce_logged_members(struct node *n)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);
-    struct members logged = {0};
+    struct members logged = {};
     struct arena arena;
 
     arena_init(&arena);

@@ -194,7 +194,7 @@ static bool is_preferred(const struct node *n, const struct raft_progress *p)
  * among those most of the log. Returns 0 if there is no such voter. */
 static raft_id successor(const struct node *n, bool must_be_preferred)
 {
-    struct raft_progress p, best = {0};
+    struct raft_progress p, best = {};
     int64_t best_rank = RANK_UNABLE;
 
     for (size_t i = 0; raft_progress_at(n->raft, i, &p); i++) {

@@ -97,7 +97,7 @@ static bool is_advertised(const struct query *q, const char *address)
 static void read_records(const struct query *q, const char *records,
                          struct answer *a)
 {
-    struct buffer cluster = {0};
+    struct buffer cluster = {};
     size_t n;
     char **urls = url_list(records, &n);
 
@@ -128,7 +128,7 @@ static struct answer ask(const struct query *q)
 {
     const struct srv_query srv = {
         .service = "etcd-server", .suffix = q->suffix, .domain = q->domain};
-    struct answer a = {0};
+    struct answer a = {};
     char *records = srv_lookup(&srv, &a.error);
 
     if (records != NULL) {

@@ -533,7 +533,7 @@ enum options_result options_parse(struct options *o, int argc, char **argv)
     enum options_result result;
     bool has_data_dir;
 
-    *o = (struct options){0};
+    *o = (struct options){};
     report_hold();
     result = read_all(o, argc, argv);
     result = choose_log_format(o) ? result : OPTIONS_BAD;
@@ -560,7 +560,7 @@ void options_release(struct options *o)
     }
     free(o->member_dir);
     initialcluster_release(o);
-    *o = (struct options){0};
+    *o = (struct options){};
 }
 
 char *options_member_dir(const char *data_dir)

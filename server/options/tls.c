@@ -242,7 +242,7 @@ static void on_reload(void *context, const char *error)
 struct tls *tlsoptions_load(const struct options *o)
 {
     struct tls_config config = {.on_reload = on_reload};
-    struct cert own = {0};
+    struct cert own = {};
     char *error = NULL;
     struct tls *tls;
 

@@ -314,7 +314,7 @@ static bool check_urls(const char *flag, char **urls, enum url_use use)
 {
     size_t n;
     char **list = url_list(*urls, &n);
-    struct buffer unique = {0};
+    struct buffer unique = {};
     bool ok = n > 0 || report_bad(flag, *urls, "expected a URL");
 
     for (size_t i = 0; i < n; i++) {

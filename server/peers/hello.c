@@ -96,7 +96,7 @@ void peers_announce_members(struct peers *p, struct rpc_call *c, raft_id to)
 enum status peers_check_address(const struct peers *p, raft_id id,
                                 const struct rpc_call *c)
 {
-    return trust_check_caller(p->config.trust, (struct slice){0},
+    return trust_check_caller(p->config.trust, (struct slice){},
                               listed_address(p, id), c);
 }
 

@@ -49,7 +49,7 @@ struct slice peers_key_of(const struct peers *p, raft_id id)
         return member_key(m);
     }
     return id == p->config.self ? trust_own_key(p->config.trust)
-                                : (struct slice){0};
+                                : (struct slice){};
 }
 
 void peers_expect_key(struct peers *p, raft_id id, struct slice key)

@@ -485,5 +485,5 @@ void datadir_release(struct datadir *d)
     free(d->raft_path);
     free(d->state_path);
     free(d->vfs);
-    *d = (struct datadir){0};
+    *d = (struct datadir){};
 }

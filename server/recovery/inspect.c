@@ -250,7 +250,7 @@ struct diagnosis inspect_log_file(struct datadir *d)
     if (d->metadata.cluster_id != d->cluster_id ||
         d->metadata.member_id != d->member_id) {
         /* Ignore the file, because it belongs to another member. */
-        d->metadata = (struct metadata){0};
+        d->metadata = (struct metadata){};
     }
     return raft_store_is_removed(d->store)
                ? (struct diagnosis){.kind = DIAG_REMOVED}
@@ -276,7 +276,7 @@ void inspect_close_state(struct datadir *d)
     d->applier = NULL;
     d->statedb = NULL;
     buffer_release(&d->log_start.configuration);
-    d->log_start = (struct statedb_log_start){0};
+    d->log_start = (struct statedb_log_start){};
 }
 
 static struct diagnosis state_failure(enum statedb_status st, const char *why)
@@ -383,7 +383,7 @@ static void add_others(struct datadir *d, const struct member *list, size_t n,
 static void add_configuration(struct datadir *d,
                               const struct raft_configuration *c)
 {
-    struct members members = {0};
+    struct members members = {};
     struct arena arena;
 
     arena_init(&arena);
@@ -454,7 +454,7 @@ static bool lists_others(const struct raft_store_content *log, raft_id self)
 
 bool inspect_state_is_only_copy(const struct datadir *d)
 {
-    struct raft_store_content log = {0};
+    struct raft_store_content log = {};
     bool is_log_intact =
         d->store != NULL && raft_store_load(d->store, &log) == RAFT_STORE_OK;
     bool is_only_copy = false;

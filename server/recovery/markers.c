@@ -143,7 +143,7 @@ char *markers_read_bootstrap(const char *member_dir,
                              struct bootstrap_marker *marker)
 {
     char *path = mem_printf("%s/" BOOTSTRAP_MARKER, member_dir);
-    uint64_t n[5] = {0};
+    uint64_t n[5] = {};
     enum smallfile_status st =
         smallfile_read(path, BOOTSTRAP_KIND, n, ARRAY_LENGTH(n));
 

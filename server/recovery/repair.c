@@ -98,7 +98,7 @@ static struct raft_entry own_entry(const struct repair *r, raft_index index)
     }
     return index - log->first_prev_index <= log->n_entries
                ? log->entries[index - log->first_prev_index - 1]
-               : (struct raft_entry){0};
+               : (struct raft_entry){};
 }
 
 /* Add entries to the reply, from index backwards. Of the oldest one, only the
@@ -154,7 +154,7 @@ static enum status check_caller(const struct repair *r,
                                       s->address, c);
         }
     }
-    return trust_check_caller(r->config.trust, (struct slice){0}, NULL, c);
+    return trust_check_caller(r->config.trust, (struct slice){}, NULL, c);
 }
 
 static void on_request(struct rpc_call *c, const ProtobufCMessage *m)

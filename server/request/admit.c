@@ -289,5 +289,5 @@ void admission_end(struct admission *a, const struct apply_result *result)
     if (a->writer != NULL) {
         budget_subtract(a->writer, a->bytes);
     }
-    *a = (struct admission){0};
+    *a = (struct admission){};
 }

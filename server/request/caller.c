@@ -96,7 +96,7 @@ struct caller *caller_identify(struct rpc_call *c)
     name = caller_certificate_user(service_of(c), c);
     caller->is_identified = true;
     caller->identity = ST_OK;
-    caller->who = (struct auth_subject){0};
+    caller->who = (struct auth_subject){};
     if (caller->metadata.has_token) {
         caller->identity =
             find_user_of_token(c, rpc_call_arena(c), &caller->who);
@@ -114,7 +114,7 @@ struct caller *caller_identify(struct rpc_call *c)
 struct auth_subject caller_subject(struct rpc_call *c)
 {
     return auth_is_enabled(service_auth(c)) ? caller_identify(c)->who
-                                            : (struct auth_subject){0};
+                                            : (struct auth_subject){};
 }
 
 enum status caller_check(struct rpc_call *c, const ProtobufCMessage *m)

@@ -231,7 +231,7 @@ static void start_write(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
                         write_reply *reply, enum write_kind kind)
 {
     const struct service *s = service_of(c);
-    struct admission a = {0};
+    struct admission a = {};
     struct write_call *w;
 
     if (!admit_write(c, cmd, &a)) {
@@ -270,7 +270,7 @@ void write_with_any_result(struct rpc_call *c, Pawl__Command__V1__Command *cmd,
 void write_members(struct rpc_call *c, Pawl__Command__V1__MemberChange *change,
                    void (*reply)(struct rpc_call *c, raft_id member))
 {
-    struct admission a = {0};
+    struct admission a = {};
     struct write_call *w;
 
     if (!admit_member_change(c, &a)) {

@@ -134,7 +134,7 @@ struct wal_summary disk_summarize_wal(int wal_fd)
     uint64_t size = disk_file_size(wal_fd);
     uint8_t header[WAL_HEADER_BYTES], frame[FRAME_BYTES];
     uint8_t *salts = header + WAL_SALTS_AT;
-    struct wal_summary w = {0};
+    struct wal_summary w = {};
     struct wal_sum sum;
     bool has_header, are_all_valid;
 

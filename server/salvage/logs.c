@@ -152,7 +152,7 @@ static void read_copy(struct member_log *log, const char *path)
                                          .cluster_id = log->cluster_id,
                                          .member_id = log->member_id},
             true, &log->read, error, sizeof(error))) {
-        log->read = (struct raft_store_salvage){0};
+        log->read = (struct raft_store_salvage){};
     }
     if (!log->read.has_end) {
         mark_end_uncertain(log, "its first or last index is corrupt");
@@ -408,7 +408,7 @@ struct continuation logs_continue(const struct logs *logs,
 {
     struct log_position p = {from->state.index, from->state.term,
                              from->state.checksum, from->configuration};
-    struct continuation c = {0};
+    struct continuation c = {};
     size_t capacity = 0, n_before;
 
     do {

@@ -56,8 +56,8 @@ int main(int argc, char **argv)
         {"accept-loss", no_argument, NULL, 'a'},
         {"help", no_argument, NULL, 'h'},
         {"version", no_argument, NULL, 'v'},
-        {0}};
-    struct salvage_options o = {0};
+        {}};
+    struct salvage_options o = {};
     int flag;
 
     portable_init();

@@ -84,8 +84,8 @@ static void add_field(struct buffer *json, const char *name, struct slice s)
 
 struct exported output_keys(const char *path, const struct merge *m)
 {
-    struct exported counts = {0};
-    struct buffer line = {0};
+    struct exported counts = {};
+    struct buffer line = {};
     struct outfile out;
 
     check_write(outfile_create(&out, path, 0600) && outfile_write(&out, "[", 1),

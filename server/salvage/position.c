@@ -46,7 +46,7 @@ static bool take_cell(void *context, struct cell cell, enum found_by found_by)
 {
     const struct reading *r = context;
     struct position *p = r->position;
-    struct pages_record record = {0};
+    struct pages_record record = {};
 
     (void)found_by;
     if (p->n_records[r->table] < RECORDS_MAX && cell.has_rowid &&

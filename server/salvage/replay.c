@@ -209,7 +209,7 @@ struct replayed replay_to(const char *path, const struct merge *m,
 {
     struct continuation later = logs_continue(logs, &base->position);
     struct replay r = {.applier = applier_new()};
-    struct replayed out = {0};
+    struct replayed out = {};
     char error[512];
 
     /* SQLite discards a leftover WAL when it creates the file. */

@@ -327,7 +327,7 @@ static void release(struct salvage *s)
 
 enum salvage_status salvage_run(const struct salvage_options *o)
 {
-    struct salvage s = {0};
+    struct salvage s = {};
     struct replayed result;
     enum salvage_status st;
 

@@ -88,7 +88,7 @@ static void set_fields(const struct pages_record *r, enum table_id t,
 {
     const struct table *table = &statedb_tables[t];
     const struct changeset_field *fields = changeset_fields(table->kind);
-    struct changeset_value values[CHANGESET_FIELDS_MAX] = {0};
+    struct changeset_value values[CHANGESET_FIELDS_MAX] = {};
 
     for (int i = 0; i < table->n_columns; i++) {
         const struct pages_column *c =
@@ -233,7 +233,7 @@ static void set_primary_key(struct row *r, const struct changeset_row *row)
 {
     const struct changeset_field *fields = changeset_fields(row->kind);
     struct changeset_value values[CHANGESET_FIELDS_MAX];
-    struct slice name = {0};
+    struct slice name = {};
 
     ASSERT((size_t)statedb_tables[r->table].n_key <= ARRAY_LENGTH(r->numbers));
     (void)changeset_get_values(row, values);

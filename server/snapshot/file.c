@@ -38,7 +38,7 @@
 void snapshot_header_release(struct snapshot_header *h)
 {
     buffer_release(&h->configuration);
-    *h = (struct snapshot_header){0};
+    *h = (struct snapshot_header){};
 }
 
 bool snapshot_header_equal(const struct snapshot_header *a,
@@ -68,7 +68,7 @@ bool snapshot_header_decode(const Pawl__Peer__V1__SnapshotHeader *m,
 {
     struct raft_configuration c;
 
-    *h = (struct snapshot_header){0};
+    *h = (struct snapshot_header){};
     if (m->index == 0 || m->term == 0 || m->size == 0 ||
         m->size > (uint64_t)INT64_MAX || m->hash.len != sizeof(h->hash) ||
         m->configuration.len > CONFIGURATION_BYTES_MAX ||
@@ -284,7 +284,7 @@ static bool was_begun(const char *header_path, const struct snapshot_header *h)
 raft_index snapshot_receive_index(const char *path)
 {
     char *header_path = mem_printf("%s.header", path);
-    struct snapshot_header begun = {0};
+    struct snapshot_header begun = {};
     raft_index index = load_header(header_path, &begun) ? begun.index : 0;
 
     snapshot_header_release(&begun);
@@ -316,7 +316,7 @@ int snapshot_receive_open(const char *path, const struct snapshot_header *h,
                           size_t error_size)
 {
     char *header_path = mem_printf("%s.header", path);
-    struct stat st = {0};
+    struct stat st = {};
     bool begun = was_begun(header_path, h);
     bool ok = true;
     int fd;
@@ -381,7 +381,7 @@ static bool check_bytes(const char *path, const struct snapshot_header *h,
 static bool check_content(const char *path, const struct snapshot_header *h,
                           uint64_t cluster_id, char *error, size_t error_size)
 {
-    struct snapshot_header found = {0};
+    struct snapshot_header found = {};
     uint64_t found_id = 0;
     bool ok = read_header(path, &found, &found_id, error, error_size);
 

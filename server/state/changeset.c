@@ -37,7 +37,7 @@ static const struct changeset_field fields[][CHANGESET_FIELDS_MAX + 1] = {
                                  NUMBER(lease.owner.user),
                                  NUMBER(lease.owner.wanted_session)},
     [CHANGESET_LEASE_REVOKED] = {NUMBER(lease.id)},
-    [CHANGESET_MEMBERS_CLEARED] = {{0}},
+    [CHANGESET_MEMBERS_CLEARED] = {},
     [CHANGESET_MEMBER] = {ID(member.id), NUMBER(member.is_learner),
                           NUMBER(member.auto_promote), ID(member.replaces),
                           TEXT(member.name), TEXT(member.peer_urls),
@@ -111,7 +111,7 @@ size_t changeset_get_values(const struct changeset_row *row,
          f->size > 0; f++, v++) {
         const void *from = (const char *)row + f->offset;
 
-        *v = (struct changeset_value){0};
+        *v = (struct changeset_value){};
         if (is_string(f)) {
             v->string = *(const struct slice *)from;
             v->number = (int64_t)v->string.size;
@@ -272,7 +272,7 @@ static int64_t read_number(struct changeset_iterator *p)
 bool changeset_next(const struct changeset *c, struct changeset_iterator *at,
                     struct changeset_row *row)
 {
-    struct changeset_value values[CHANGESET_FIELDS_MAX] = {0}, *v = values;
+    struct changeset_value values[CHANGESET_FIELDS_MAX] = {}, *v = values;
     enum changeset_kind kind;
 
     if (at->page == NULL || at->at == at->page->size) {

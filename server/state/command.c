@@ -159,7 +159,7 @@ static enum status check_fence(const struct applier *a, const command *c,
 {
     const Pawl__Command__V1__Fence *fence = c->fence;
     struct slice key = slice_of(fence->key), name;
-    struct lock_state state = {0};
+    struct lock_state state = {};
 
     if (lock_name_of_key(key, &name)) {
         lock_inspect(a->locks, name, &state);

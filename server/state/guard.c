@@ -20,7 +20,7 @@ void guards_release(struct guards *gs)
         free_guard(&gs->list[i]);
     }
     free(gs->list);
-    *gs = (struct guards){0};
+    *gs = (struct guards){};
 }
 
 size_t guards_seek(const struct guards *gs, struct slice key)

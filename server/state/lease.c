@@ -338,7 +338,7 @@ void lease_attach(struct leases *ls, int64_t id, struct slice key)
         return;
     }
     index_insert(ls->attachments, &at->item);
-    l->access_cache = (struct lease_access_cache){0};
+    l->access_cache = (struct lease_access_cache){};
 }
 
 void lease_detach(struct leases *ls, int64_t id, struct slice key)
@@ -359,7 +359,7 @@ void lease_detach(struct leases *ls, int64_t id, struct slice key)
     }
     l = lease_find(ls, id);
     if (l != NULL) {
-        l->access_cache = (struct lease_access_cache){0};
+        l->access_cache = (struct lease_access_cache){};
     }
 }
 
@@ -402,7 +402,7 @@ int64_t *leases_ids(const struct leases *ls, size_t *n)
 size_t lease_keys_from(const struct leases *ls, int64_t id, struct slice from,
                        struct slice *keys, size_t n_max)
 {
-    struct buffer start = {0};
+    struct buffer start = {};
     struct index_cursor cursor;
     struct index_item *item;
     size_t n = 0;
@@ -457,7 +457,7 @@ struct lease_owner lease_owner(const struct leases *ls, int64_t id)
 {
     const struct lease *l = lease_find(ls, id);
 
-    return l != NULL ? l->owner : (struct lease_owner){0};
+    return l != NULL ? l->owner : (struct lease_owner){};
 }
 
 bool lease_is_session_of_another(const struct leases *ls, int64_t id,

@@ -120,7 +120,7 @@ void command_continue_revoke(struct applier *a, struct arena *arena,
                              struct apply_result *out)
 {
     /* The last element is the key at which the next batch begins. */
-    struct slice keys[REVOKED_KEYS + 1] = {0};
+    struct slice keys[REVOKED_KEYS + 1] = {};
     enum status st;
     size_t n;
 
@@ -132,7 +132,7 @@ void command_continue_revoke(struct applier *a, struct arena *arena,
                 return;
             }
             if (out->is_expiry && lock_is_key(keys[i], a->revoking, NULL)) {
-                report_if_holder(a, keys[i], (struct slice){0}, arena, out);
+                report_if_holder(a, keys[i], (struct slice){}, arena, out);
             }
             kv_delete(a->kv, keys[i]);
         }

@@ -556,7 +556,7 @@ static bool describe(const struct locks *l, const struct lock *lock,
     const struct queued_key *k;
 
     if (lock == NULL) {
-        *out = (struct lock_state){0};
+        *out = (struct lock_state){};
         return false;
     }
     k = seek_key(l, lock, 0, 0, &cursor);
@@ -664,7 +664,7 @@ void locks_listen(struct locks *l, struct lock_listener listener)
 void locks_take_over(struct locks *l, struct locks *old)
 {
     l->listener = old->listener;
-    old->listener = (struct lock_listener){0};
+    old->listener = (struct lock_listener){};
     if (l->listener.on_replaced != NULL) {
         l->listener.on_replaced(l->listener.context);
     }

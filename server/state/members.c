@@ -25,7 +25,7 @@ struct slice member_key(const struct member *m)
 
     return memcmp(m->peer_key, none, sizeof(none)) != 0
                ? (struct slice){m->peer_key, sizeof(m->peer_key)}
-               : (struct slice){0};
+               : (struct slice){};
 }
 
 bool member_has_key(const struct member *m, struct slice key)
@@ -71,7 +71,7 @@ void members_release(struct members *ms)
     }
     free(ms->list);
     free(ms->removed);
-    *ms = (struct members){0};
+    *ms = (struct members){};
 }
 
 static size_t index_of(const struct members *ms, uint64_t id)
@@ -240,7 +240,7 @@ members_decode(const struct raft_configuration *c, struct arena *arena)
 struct cluster_identity members_identity(const struct raft_configuration *c)
 {
     const Pawl__Command__V1__MemberList *list;
-    struct cluster_identity identity = {0};
+    struct cluster_identity identity = {};
     struct arena arena;
 
     arena_init(&arena);
@@ -285,7 +285,7 @@ bool members_is_configured(const struct raft_configuration *c, uint64_t id)
 void members_update(struct members *ms, const struct raft_configuration *c,
                     const Pawl__Command__V1__MemberList *list)
 {
-    struct members now = {0};
+    struct members now = {};
 
     for (size_t i = 0; i < c->n_servers; i++) {
         raft_id id = c->servers[i].id;

@@ -55,7 +55,7 @@ struct tally {
 static struct tally count(const struct membership_view *v, bool joining_too,
                           uint64_t except)
 {
-    struct tally t = {0};
+    struct tally t = {};
 
     for (size_t i = 0; i < v->members->n; i++) {
         const struct member *m = &v->members->list[i];
@@ -401,7 +401,7 @@ void membership_target(const struct members *ms, const member_change *change,
 
     draft_init(&d, ms);
     change_draft(&d, change);
-    *target = (struct raft_configuration){0};
+    *target = (struct raft_configuration){};
     target->servers = mem_alloc(d.n, sizeof(*target->servers));
     for (size_t i = 0; i < d.n; i++) {
         if (!d.leaves[i]) {
@@ -418,7 +418,7 @@ void membership_target_release(struct raft_configuration *target)
 {
     free(target->servers);
     free(target->extra);
-    *target = (struct raft_configuration){0};
+    *target = (struct raft_configuration){};
 }
 
 void membership_promotion(const struct members *ms, const struct member *m,
@@ -473,7 +473,7 @@ uint64_t membership_new_id(char *const *urls, size_t n, const char *token,
                            uint64_t time_ns)
 {
     char **sorted = mem_alloc(n, sizeof(*sorted));
-    struct buffer b = {0};
+    struct buffer b = {};
     uint64_t id;
 
     memcpy(sorted, urls, n * sizeof(*sorted));

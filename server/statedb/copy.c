@@ -22,7 +22,7 @@ enum statedb_status statedb_get_log_start(struct statedb *db,
     sqlite3_stmt *q = db->q[Q_GET_RAFT];
     bool ok = sqlite3_step(q) == SQLITE_ROW;
 
-    *out = (struct statedb_log_start){0};
+    *out = (struct statedb_log_start){};
     if (ok) {
         struct slice bytes = statedb_column(q, 0);
 

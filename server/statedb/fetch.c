@@ -73,7 +73,7 @@ void statedb_close_readers(struct reader *r)
 static int copy_row(struct reader *r, struct arena *arena, Mvccpb__KeyValue *kv)
 {
     struct changeset_row row;
-    struct buffer value = {0};
+    struct buffer value = {};
     int code = statedb_read_row(r->fetch, T_REVISIONS, &row)
                    ? statedb_read_parts(r->fetch, r->get_parts, &value, &row)
                    : SQLITE_CORRUPT;

@@ -502,7 +502,7 @@ bool kvhistory_get_cold(struct kvhistory *h, const struct kv *kv,
                                 h->key_revision < kv_compacted(kv))) {
         return false;
     }
-    fetched = batch_next_fetched(&h->for_key->pairs, &(size_t){0}, &sub);
+    fetched = batch_next_fetched(&h->for_key->pairs, &(size_t){}, &sub);
     if (fetched->mod_revision != pair->mod_revision || sub != pair->sub) {
         return false;
     }

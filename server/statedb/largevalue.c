@@ -107,7 +107,7 @@ bool statedb_bind_value(struct statedb *db, sqlite3_stmt *q, int param,
                bind_null(q, param + COLUMN_VALUE_SIZE) &&
                bind_null(q, param + COLUMN_HEAD_CHECKSUM);
     }
-    head.kv.value = (struct slice){0};
+    head.kv.value = (struct slice){};
     return add_parts(db, row->kv.value, &parts) &&
            bind_null(q, param + COLUMN_VALUE) &&
            sql_bind_int(q, param + COLUMN_FIRST_PART, parts.first) &&

@@ -175,7 +175,7 @@ create_tables(struct statedb *db, uint64_t cluster_id, uint64_t member_id)
 {
     const struct changeset nothing = {.revision = 1, .compacted = -1};
     const struct statedb_origin origin = {cluster_id, member_id, 0};
-    int64_t sum = statedb_origin_checksum(&origin, (struct slice){0});
+    int64_t sum = statedb_origin_checksum(&origin, (struct slice){});
     char *sql = mem_printf(
         "BEGIN IMMEDIATE; %s"
         "INSERT INTO state VALUES (1, '%016llx', '%016llx', 0, 0, "
@@ -307,7 +307,7 @@ bool statedb_read_state(struct statedb *db, struct changeset *c)
     sqlite3_stmt *q = db->q[Q_GET_STATE];
     bool ok = sqlite3_step(q) == SQLITE_ROW;
 
-    *c = (struct changeset){0};
+    *c = (struct changeset){};
     if (ok) {
         db->origin.cluster_id = sql_column_hex(q, 0);
         db->origin.member_id = sql_column_hex(q, 1);

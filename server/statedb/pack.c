@@ -145,7 +145,7 @@ static void advance_pass(struct pack *p, const struct step *s)
         p->at = s->end;
     } else if (p->table == T_REVISIONS) {
         p->table = T_REVMETA;
-        p->at = (struct kv_position){0};
+        p->at = (struct kv_position){};
     } else {
         p->is_running = false;
     }
@@ -153,7 +153,7 @@ static void advance_pass(struct pack *p, const struct step *s)
 
 static enum statedb_status pack_next_rows(struct statedb *db)
 {
-    struct step s = {0};
+    struct step s = {};
     uint64_t sum = db->rows_sum;
     enum statedb_status st;
     bool is_uncommitted;
@@ -217,7 +217,7 @@ enum statedb_status statedb_pack(struct statedb *db,
         p->shrinks = request == STATEDB_DEFRAGMENT;
     }
     if (db->gone) {
-        *p = (struct pack){0};
+        *p = (struct pack){};
     } else if (p->is_running) {
         st = pack_next_rows(db);
     } else if (p->is_due) {

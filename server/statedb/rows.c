@@ -42,7 +42,7 @@ const struct table statedb_tables[T_COUNT] = {
 static int64_t checksum(const char *table, const struct changeset_value *values,
                         size_t n)
 {
-    uint64_t numbers[CHANGESET_FIELDS_MAX] = {0};
+    uint64_t numbers[CHANGESET_FIELDS_MAX] = {};
     uint64_t hash = XXH3_64bits(table, strlen(table));
 
     ASSERT(n <= ARRAY_LENGTH(numbers));
@@ -176,7 +176,7 @@ bool statedb_read_row(sqlite3_stmt *q, enum table_id id,
 {
     const struct table *t = &statedb_tables[id];
     const struct changeset_field *fields = changeset_fields(t->kind);
-    struct changeset_value values[CHANGESET_FIELDS_MAX] = {0};
+    struct changeset_value values[CHANGESET_FIELDS_MAX] = {};
 
     for (int i = 0; i < t->n_columns; i++) {
         if (fields[i].type == FIELD_NUMBER) {

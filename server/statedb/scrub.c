@@ -19,7 +19,7 @@ enum statedb_status statedb_hash(struct statedb *db, struct statedb_hash *h,
                                  size_t n_max)
 {
     sqlite3_stmt *q = db->q[Q_SCRUB];
-    struct changeset_row row = {0};
+    struct changeset_row row = {};
     enum statedb_status st = STATEDB_OK;
     size_t n = 0, bytes = 0;
     /* Drop SQLite's cache, so that the rows are read from the file. */
@@ -152,7 +152,7 @@ enum statedb_status statedb_scrub(struct statedb *db, size_t n_max)
     } while (st == STATEDB_OK && !pass->done &&
              pass->bytes <= db->scrub_step_bytes);
     if (pass->done) {
-        *pass = (struct statedb_hash){0};
+        *pass = (struct statedb_hash){};
         atomic_store(&db->scrubbed_ms, clock_ms());
         atomic_store(&db->scrub_began_ms, clock_ms());
     }

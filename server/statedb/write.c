@@ -73,7 +73,7 @@ static bool bind_revision(struct statedb *db, sqlite3_stmt *q, int param,
                           struct changeset_row *row)
 {
     if (row->kv.deleted) {
-        row->kv.value = (struct slice){0};
+        row->kv.value = (struct slice){};
     }
     return bind_new_row(db, q, param, T_REVISIONS, row) &&
            statedb_bind_value(db, q, param, row);
@@ -139,7 +139,7 @@ static bool remove_revision(struct statedb *db, struct kv_position position)
 {
     sqlite3_stmt *q = db->q[Q_REMOVE + T_REVISIONS];
     struct changeset_row row;
-    struct parts parts = {0};
+    struct parts parts = {};
 
     if (!sql_bind_int(q, 1, position.mod_revision) ||
         !sql_bind_int(q, 2, position.sub)) {

@@ -285,7 +285,7 @@ static void options_complete(struct options *o)
 
 void options_parse(struct options *o, int argc, char **argv)
 {
-    struct option longs[OPTION_COUNT + 1] = {0};
+    struct option longs[OPTION_COUNT + 1] = {};
     int id;
 
     options_defaults(o);

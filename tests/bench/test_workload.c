@@ -116,7 +116,7 @@ TEST(client_unlocks_the_key_of_its_own_lease)
 
 TEST(percentages_are_respected)
 {
-    int count[OP_COUNT] = {0};
+    int count[OP_COUNT] = {};
 
     for (int i = 0; i < 10000; i++) {
         count[workload_next_op(w)]++;

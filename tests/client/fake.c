@@ -42,7 +42,7 @@ static void note_sequence(struct fake *f, struct rpc_call *c)
 static bool begin(struct rpc_call *c, enum fake_method m)
 {
     struct fake *f = rpc_call_service(c);
-    struct fake_step step = {0};
+    struct fake_step step = {};
 
     pthread_mutex_lock(&f->mutex);
     f->calls[m]++;
@@ -972,7 +972,7 @@ unsigned fake_lose_silently(const struct fake *f)
     unsigned n = 0;
 
     for (int fd = 0; fd < FDS_MAX; fd++) {
-        struct sockaddr_in peer = {0};
+        struct sockaddr_in peer = {};
         socklen_t size = sizeof(peer);
 
         connected[fd] = getpeername(fd, (struct sockaddr *)&peer, &size) == 0 &&

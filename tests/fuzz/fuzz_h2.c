@@ -116,7 +116,7 @@ static void put_headers(struct buffer *b, bool client, uint8_t flags,
 {
     static const char *const paths[] = {"/t.T/A", "/t.T/B", "/t.T/C", "/t.T/D",
                                         "x"};
-    struct buffer block = {0};
+    struct buffer block = {};
 
     if (client) {
         put_header(&block, ":method", "POST");
@@ -269,7 +269,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct event_base *base;
     struct rpc_loop *loop;
-    struct buffer b = {0};
+    struct buffer b = {};
     int fds[2];
 
     if (size == 0 || socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK, 0, fds)) {

@@ -27,7 +27,7 @@ static struct buffer write_text(const ProtobufCMessageDescriptor *type,
                                 const struct buffer *packed)
 {
     struct json_writer w;
-    struct buffer text = {0};
+    struct buffer text = {};
 
     json_writer_init(&w, type, packed->size);
     while (!json_write(&w, packed->data, &text, text.size + 100)) {
@@ -38,7 +38,7 @@ static struct buffer write_text(const ProtobufCMessageDescriptor *type,
 static void check_again(const ProtobufCMessageDescriptor *type,
                         const struct buffer *packed)
 {
-    struct buffer text = write_text(type, packed), again, packed_again = {0};
+    struct buffer text = write_text(type, packed), again, packed_again = {};
     char error[JSON_ERROR_BYTES];
 
     ASSERT(json_read(type, (struct slice){text.data, text.size}, &packed_again,
@@ -54,8 +54,8 @@ static void check_again(const ProtobufCMessageDescriptor *type,
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     const ProtobufCMessageDescriptor *type;
-    struct buffer packed = {0};
-    struct json_scan scan = {0};
+    struct buffer packed = {};
+    struct json_scan scan = {};
     char error[JSON_ERROR_BYTES];
     size_t n;
 

@@ -38,7 +38,7 @@ static void ignore_gap(void *context)
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct reading r = {0};
+    struct reading r = {};
     const struct pages_visitor v = {read_cell, ignore_gap, &r};
     size_t file_size;
     int fd, wal_fd;

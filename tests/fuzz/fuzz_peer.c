@@ -32,7 +32,7 @@ static void try_message(const uint8_t *data, size_t size)
 
 static void try_members(struct arena *a, const struct raft_configuration *c)
 {
-    struct members ms = {0};
+    struct members ms = {};
     Pawl__Command__V1__MemberList *list = members_decode(c, a);
 
     if (list != NULL) {

@@ -9,7 +9,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    struct buffer urls = {0};
+    struct buffer urls = {};
 
     if (add_urls(data, (int)size, "https", &urls) && urls.size > 0) {
         char **list;

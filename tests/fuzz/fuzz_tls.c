@@ -180,7 +180,7 @@ static bool peer_flush(struct peer *p)
         p->last.data[(p->alter.data[0] + i - 1) % n] ^= p->alter.data[i];
     }
     n -= p->cut < n ? p->cut : n;
-    p->alter = (struct slice){0};
+    p->alter = (struct slice){};
     p->cut = 0;
     return peer_send(p, p->last.data, n);
 }

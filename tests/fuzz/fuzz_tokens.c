@@ -110,7 +110,7 @@ static void try_simple(uint8_t kind, const uint8_t *data, size_t size)
     static struct tokens *t;
     char error[200];
     struct auth_subject who = {USER, REVISION};
-    struct buffer b = {0};
+    struct buffer b = {};
     struct arena arena;
 
     if (t == NULL) {
@@ -151,7 +151,7 @@ static struct jwt_key *new_key(void)
     ASSERT(cert_create(&request, NULL, &c, &error));
     k = jwt_key_new("ES256",
                     (struct slice){(const uint8_t *)c.key, strlen(c.key)},
-                    (struct slice){0}, &why);
+                    (struct slice){}, &why);
     ASSERT(k != NULL);
     cert_release(&c);
     return k;
@@ -161,7 +161,7 @@ static void try_jwt(uint8_t kind, const uint8_t *data, size_t size)
 {
     static struct jwt_key *key;
     struct jwt_claims claims = {.user = USER, .revision = REVISION};
-    struct buffer b = {0};
+    struct buffer b = {};
     struct arena arena;
 
     if (key == NULL) {

@@ -16,7 +16,7 @@ static int n_runs;
 
 static bool run_file(const char *path)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
     FILE *f = fopen(path, "rb");
     uint8_t *input;
     size_t n;

@@ -229,7 +229,7 @@ static void repeat_part(uint64_t *rng, struct buffer *b, size_t at,
                         int64_t bytes)
 {
     size_t size = 1 + draw(rng, MIN(b->size - at, 16));
-    struct buffer longer = {0};
+    struct buffer longer = {};
 
     buffer_append(&longer, b->data, at);
     for (; bytes > 0; bytes -= (int64_t)size) {

@@ -63,7 +63,7 @@ static bool has_client_streams(const struct flood *f)
 static void convert_to_json(const ProtobufCMessageDescriptor *type,
                             struct buffer *message)
 {
-    struct buffer text = {0};
+    struct buffer text = {};
     struct json_writer writer;
 
     buffer_reserve(message, 1); /* an empty message needs an address too */
@@ -79,7 +79,7 @@ static void append_message(struct builder *b, size_t number,
                            struct buffer *body)
 {
     const struct flood *f = b->flood;
-    struct buffer message = {0};
+    struct buffer message = {};
 
     request_pack(&f->pattern, number, &message, NULL);
     if (f->is_http1) {
@@ -123,7 +123,7 @@ static void append_http1(const struct envelope *e, const struct buffer *body,
 static void append_literal_headers(const struct envelope *e, size_t stream,
                                    struct buffer *out)
 {
-    struct buffer block = {0};
+    struct buffer block = {};
 
     wire_header(&block, (struct wire_header){":method", e->method});
     wire_header(&block, (struct wire_header){":scheme", "http"});
@@ -191,7 +191,7 @@ static void build_output(struct builder *b, struct flood *f, size_t connection)
         has_client_streams(f) ? 1 + f->n_requests / f->n_streams : 1;
     size_t stride = f->is_varied ? f->n_connections : 1;
     size_t bytes_max = MIN(VARIED_BYTES / stride, FLOOD_BYTES);
-    struct buffer *out = &f->connections[connection].output, body = {0};
+    struct buffer *out = &f->connections[connection].output, body = {};
     size_t n = 0, stream = 1;
     bool is_last = false;
 
@@ -315,7 +315,7 @@ void flood_print(const struct flood *f)
 {
     static const char *const ports[PORTS] = {
         "the client port", "the metrics port", "a starting member"};
-    struct buffer request = {0}, text = {0};
+    struct buffer request = {}, text = {};
     struct builder b;
 
     printf("  %zu connections from %zu addresses read %zu bytes per iteration; "

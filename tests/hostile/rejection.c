@@ -29,7 +29,7 @@ static const struct cause {
     bool lacks_leases; /* the sender is at its lease limit */
     bool lacks_login;
 } causes[] = {
-    {0},
+    {},
     {.has_old_token = true},
     {.has_ended_session = true},
     {.has_session = true, .has_old_token = true},

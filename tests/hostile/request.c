@@ -176,7 +176,7 @@ static void pack_message(struct walk *w, const ProtobufCMessageDescriptor *type,
 static void pack_field(struct walk *w, const ProtobufCFieldDescriptor *f,
                        struct buffer *out)
 {
-    struct buffer value = {0};
+    struct buffer value = {};
 
     print(w->text, " %s", f->name);
     if (f->type == PROTOBUF_C_TYPE_MESSAGE) {

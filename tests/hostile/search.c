@@ -418,7 +418,7 @@ static void grant(int64_t id, int64_t ttl_s)
 static void put_keys(size_t first, size_t end, uint8_t *value)
 {
     Etcdserverpb__TxnRequest txn = ETCDSERVERPB__TXN_REQUEST__INIT;
-    struct buffer key = {0};
+    struct buffer key = {};
     struct arena arena;
 
     arena_init(&arena);
@@ -482,7 +482,7 @@ static void make_values_cold(void)
 static bool has_its_shape(void)
 {
     size_t i = run.shape->n_keys / 2;
-    struct buffer key = {0};
+    struct buffer key = {};
     struct kv_change pair;
     bool has;
 

@@ -46,7 +46,7 @@ static void pack_nested_name(size_t number, struct buffer *out)
 /* Each range has all keys of the store, and long bounds. */
 static void pack_nested_watch(size_t number, struct buffer *out)
 {
-    struct buffer create = {0};
+    struct buffer create = {};
 
     request_append_bytes(&create, 1, nested(3990 - number));
     request_append_bytes(&create, 2, (struct slice){(const uint8_t *)"l", 1});

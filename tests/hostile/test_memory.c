@@ -208,7 +208,7 @@ static const struct shape shapes[] = {
 
 static void append_grpc_call(struct buffer *b, size_t client)
 {
-    struct buffer request = {0}, body = {0};
+    struct buffer request = {}, body = {};
 
     shape->pack(&request, client);
     wire_message(&body, &request);
@@ -238,7 +238,7 @@ static void start_client(size_t i)
         "POST /v3/watch HTTP/1.1\r\nHost: h\r\nContent-Length: 33\r\n\r\n"
         "{\"create_request\":{\"key\":\"ZS8x\"}}";
     int fd = connect_client(i);
-    struct buffer b = {0};
+    struct buffer b = {};
 
     if (shape->path != NULL) {
         append_grpc_call(&b, i);
@@ -445,7 +445,7 @@ TEST(J6_memory_for_slow_clients_is_counted_and_limited,
     run_until_quiet(20, 0);
 
     for (size_t i = 0; i < shape->n_clients && shape->path != NULL; i++) {
-        struct buffer b = {0};
+        struct buffer b = {};
 
         wire_window(&b, WIRE_WINDOW_MAX);
         send_and_release(clients[i].fd, &b);
@@ -500,7 +500,7 @@ static void many_watches(struct buffer *b)
     wire_preface(b, WIRE_WINDOW_DEFAULT);
     wire_call(b, 1, WATCH, NULL, 0);
     for (size_t i = 0; i < 5000; i++) {
-        struct buffer request = {0}, body = {0};
+        struct buffer request = {}, body = {};
 
         pack_watch_of_own_key(&request, i);
         wire_message(&body, &request);
@@ -567,7 +567,7 @@ static void check_that_another_client_is_served(void)
 TEST(J5_memory_for_floods_is_limited_and_other_clients_are_served,
      .runs = ARRAY_LENGTH(floods))
 {
-    struct buffer b = {0};
+    struct buffer b = {};
     uint64_t received;
 
     shape = &floods[_i];

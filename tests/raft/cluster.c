@@ -453,7 +453,7 @@ static void copy_snapshot(struct raft_snapshot *to,
 
 static void disk_restore(struct disk *d, const struct raft_snapshot *s)
 {
-    struct raft_snapshot copy = {0};
+    struct raft_snapshot copy = {};
 
     copy_snapshot(&copy, s);
     release_entries(d->entries, d->n_entries);
@@ -667,7 +667,7 @@ struct raft_snapshot cluster_snapshot(struct cluster *c, raft_id from)
         .checksum = raft_checksum_at(s->raft, s->applied),
         .configuration = *raft_configuration_at(s->raft, s->applied),
     };
-    struct raft_snapshot copy = {0};
+    struct raft_snapshot copy = {};
 
     copy_snapshot(&copy, &now);
     return copy;
@@ -996,7 +996,7 @@ enum raft_status cluster_restore(struct raft *r, const struct raft_snapshot *s)
 
 void cluster_parse_members(struct raft_configuration *k, const char *members)
 {
-    *k = (struct raft_configuration){0};
+    *k = (struct raft_configuration){};
     k->servers = raft_mem_alloc(SERVERS_MAX, sizeof(*k->servers));
     while (*members != '\0') {
         char *end;

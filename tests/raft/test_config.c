@@ -114,7 +114,7 @@ TEST(A16_learners_are_not_counted)
 {
     static const uint8_t two_and_learner[] = {1, 1, 0, 1, 0};
     static const uint8_t three[] = {1, 1, 0, 0, 1};
-    struct raft_configuration c = of(5), nobody = {0};
+    struct raft_configuration c = of(5), nobody = {};
 
     ck_assert(!config_is_quorum(&c, two_and_learner));
     ck_assert(config_is_quorum(&c, three));

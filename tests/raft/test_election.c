@@ -415,7 +415,7 @@ TEST(pre_candidate_yields_to_a_lower_id_only_if_it_grants_the_pre_vote,
 
     cluster_elect(c, 3);
     cluster_partition(c, 1, _i == 0);
-    ck_assert_int_eq(cluster_propose(c, 3, "x", &(raft_index){0}), RAFT_OK);
+    ck_assert_int_eq(cluster_propose(c, 3, "x", &(raft_index){}), RAFT_OK);
     cluster_settle(c);
     cluster_crash(c, 3, 0);
     cluster_heal(c);
@@ -840,7 +840,7 @@ TEST(A19_member_without_a_leader_approaches_a_distant_term)
 TEST(A19_new_member_accepts_any_term_that_it_can_store)
 {
     struct raft_options config;
-    struct raft_start nothing = {0};
+    struct raft_start nothing = {};
     struct raft_message m = {
         .type = RAFT_HEARTBEAT, .from = 2, .to = 1, .term = INT64_MAX};
     struct raft *r;

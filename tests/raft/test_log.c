@@ -41,7 +41,7 @@ static void fill(const char *terms)
 
 static struct raft_ready hand_out(void)
 {
-    struct raft_ready rd = {0};
+    struct raft_ready rd = {};
 
     log_next_batch(&l, 0, &rd);
     return rd;
@@ -337,7 +337,7 @@ TEST(restore_replaces_a_pending_truncation)
 
 TEST(F8_age_of_unstable_entries_is_the_age_of_the_oldest_batch)
 {
-    struct raft_ready rd = {0};
+    struct raft_ready rd = {};
     uint64_t submitted_at = 0;
 
     ck_assert(!log_oldest_batch(&l, &submitted_at));

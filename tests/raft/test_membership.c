@@ -302,7 +302,7 @@ TEST(C5_leadership_is_transferred_to_the_most_up_to_date_voter)
 {
     single_lead(&s);
     ck_assert_int_eq(propose("2 3 4l", NULL), RAFT_OK);
-    ck_assert_int_eq(raft_propose(s.raft, "x", 1, &(raft_index){0}), RAFT_OK);
+    ck_assert_int_eq(raft_propose(s.raft, "x", 1, &(raft_index){}), RAFT_OK);
     single_sync(&s);
     single_acknowledge(&s, 4, raft_last_index(s.raft)); /* learns only */
     single_acknowledge(&s, 2, raft_last_index(s.raft) - 1);
@@ -319,7 +319,7 @@ TEST(C8_learner_is_promoted_when_it_has_caught_up)
     ck_assert(!raft_may_promote(s.raft, 77)); /* not a member */
     for (int i = 0; i < 40; i++) {            /* writes go on, it lags */
         single_tick(&s, 1);
-        (void)raft_propose(s.raft, "x", 1, &(raft_index){0});
+        (void)raft_propose(s.raft, "x", 1, &(raft_index){});
         commit("23");
         receive_heartbeat_response(4);
     }

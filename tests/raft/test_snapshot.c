@@ -60,7 +60,7 @@ static const struct {
 TEST(D5_rejected_snapshot_changes_nothing,
      .runs = sizeof(rejected) / sizeof(rejected[0]))
 {
-    struct raft_snapshot bad = {rejected[_i].index, rejected[_i].term, {0}, 0};
+    struct raft_snapshot bad = {rejected[_i].index, rejected[_i].term, {}, 0};
     struct raft_ready rd;
 
     follow(3);

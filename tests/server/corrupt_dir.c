@@ -198,11 +198,11 @@ static void bootstrap(const struct datadir *d,
     const struct raft_store_options ids = {.path = d->raft_path,
                                            .cluster_id = CORRUPT_DIR_CLUSTER,
                                            .member_id = CORRUPT_DIR_SELF};
-    struct raft_store_content log = {0};
+    struct raft_store_content log = {};
     struct bootstrap b = {.n = 1};
 
     bootstrap_encode(config->initial_members, config->n_initial_members,
-                     (struct cluster_identity){0}, &b.entries[0]);
+                     (struct cluster_identity){}, &b.entries[0]);
     ck_assert_ptr_null(bootstrap_create_log(ids, &log, &b));
     raft_store_content_release(&log);
     bootstrap_release(&b);
@@ -213,7 +213,7 @@ enum datadir_status corrupt_dir_start_with(struct datadir *d,
 {
     enum datadir_status status;
 
-    *d = (struct datadir){0};
+    *d = (struct datadir){};
     status = datadir_scan(d, suite_directory(), NULL);
     if (status == DATADIR_OK && !d->has_log && !d->has_state) {
         bootstrap(d, config);

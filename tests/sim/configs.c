@@ -8,7 +8,7 @@
 void configs_release(struct configs *c)
 {
     raft_mem_free(c->items);
-    *c = (struct configs){0};
+    *c = (struct configs){};
 }
 
 /* ---- the bytes of an entry ----------------------------------------------- */

@@ -25,7 +25,7 @@ void events_release(struct events *q)
         message_free(q->heap[i].message);
     }
     raft_mem_free(q->heap);
-    *q = (struct events){0};
+    *q = (struct events){};
 }
 
 void events_put(struct events *q, struct event e)

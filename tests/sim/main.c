@@ -548,7 +548,7 @@ static void show_length(const struct sums *sums, double took_s)
 
 static void add_up(struct sums *all, unsigned jobs)
 {
-    *all = (struct sums){0};
+    *all = (struct sums){};
     for (unsigned k = 0; k < jobs; k++) {
         add_stats(all, &shared->sums[k], sizeof *all);
     }

@@ -217,7 +217,7 @@ static void partition_links(struct net *net, bool one_way)
 /* Apply one of the named graphs to the members, in a random order. */
 static void cut_to_graph(struct net *net)
 {
-    unsigned list[NODES_MAX] = {0};
+    unsigned list[NODES_MAX] = {};
 
     for (unsigned i = 0; i < net->n_nodes; i++) {
         unsigned k = (unsigned)rng_below(&net->rng, i + 1);

@@ -104,7 +104,7 @@ TEST(configuration_steps_are_judged_correctly,
      .runs = sizeof steps / sizeof steps[0])
 {
     const struct step *s = &steps[_i];
-    struct configs c = {0};
+    struct configs c = {};
     struct history h;
     const char *wrong;
 
@@ -153,7 +153,7 @@ static const struct quorum quorums[] = {
 TEST(quorums_are_judged_correctly, .runs = sizeof quorums / sizeof quorums[0])
 {
     const struct quorum *q = &quorums[_i];
-    struct configs c = {0};
+    struct configs c = {};
     struct history h;
 
     history_init(&h);
@@ -171,7 +171,7 @@ TEST(configuration_is_the_newest_of_the_log)
     static const int three[] = {V, V, V, NO, NO, NO};
     static const int four[] = {V, V, V, V, NO, NO};
     static const int two[] = {V, V, NO, NO, NO, NO};
-    struct configs c = {0};
+    struct configs c = {};
     struct history a, b;
 
     history_init(&a);

@@ -76,7 +76,7 @@ static bool has_stats(const struct wanted *wanted, size_t n)
 /* A simulator in which nothing happens would find nothing. */
 TEST(sample_has_every_kind_of_fault, .tags = "slow")
 {
-    struct core_stats sum = {0};
+    struct core_stats sum = {};
     uint64_t n_lost = 0, n_duplicated = 0;
     const struct wanted wanted[] = {
         {&sum.kills, 50},          {&sum.power_failures, 50},
@@ -136,7 +136,7 @@ TEST(invariants_of_whole_nodes_hold_under_faults, .runs = 6, .tags = "search")
 /* Only runs in which data is corrupt. */
 TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_corruption, .tags = "slow")
 {
-    struct cluster_stats sum = {0};
+    struct cluster_stats sum = {};
     const struct wanted wanted[] = {
         {&sum.bit_flips, 50},    {&sum.misdirected, 10},
         {&sum.lost_writes, 10},  {&sum.repairs, 10},
@@ -165,7 +165,7 @@ TEST(F2_F3_F4_F11_whole_nodes_survive_every_kind_of_corruption, .tags = "slow")
 
 TEST(F7_puts_work_again_after_the_volumes_were_full, .tags = "slow")
 {
-    struct cluster_stats sum = {0};
+    struct cluster_stats sum = {};
     const struct wanted wanted[] = {
         {&sum.full_volumes, 3}, {&sum.full_starts, 3}, {&sum.ballasts, 1}};
 
@@ -189,7 +189,7 @@ TEST(F7_puts_work_again_after_the_volumes_were_full, .tags = "slow")
 TEST(F7_writes_succeed_and_members_catch_up_with_different_limits,
      .tags = "slow")
 {
-    struct cluster_stats sum = {0};
+    struct cluster_stats sum = {};
     const struct wanted wanted[] = {
         {&sum.quotas_freed, 1},
         {&sum.too_small_exits, 1},
@@ -217,7 +217,7 @@ TEST(F7_writes_succeed_and_members_catch_up_with_different_limits,
 
 TEST(O12_slow_minority_does_not_delay_the_other_members, .tags = "slow")
 {
-    struct cluster_stats sum = {0};
+    struct cluster_stats sum = {};
     const struct wanted wanted[] = {{&sum.minority_faults, 50},
                                     {&sum.timed_requests, 5000},
                                     {&sum.timed_grants, 20}};
@@ -239,7 +239,7 @@ TEST(O12_slow_minority_does_not_delay_the_other_members, .tags = "slow")
 
 TEST(A24_slow_quorum_replaces_its_leader_in_time, .tags = "slow")
 {
-    struct cluster_stats sum = {0};
+    struct cluster_stats sum = {};
     const struct wanted wanted[] = {{&sum.slow_failovers, 200}};
 
     for (uint64_t seed = 1;
@@ -274,7 +274,7 @@ TEST(same_seed_gives_the_same_run_of_whole_nodes, .runs = 2)
 
 TEST(sample_of_whole_nodes_has_every_kind_of_fault, .tags = "slow")
 {
-    struct cluster_stats sum = {0};
+    struct cluster_stats sum = {};
     const struct wanted wanted[] = {
         {&sum.kills, 3},
         {&sum.power_failures, 3},
@@ -412,7 +412,7 @@ TEST(same_seed_gives_the_same_run_with_an_operator)
 /* The sample ends as soon as everything has happened. */
 TEST(sample_with_an_operator_has_every_kind_of_incident, .tags = "slow")
 {
-    struct scenario_stats sum = {0};
+    struct scenario_stats sum = {};
     const struct wanted wanted[] = {
         {&sum.forces, 2},
         {&sum.restored_backups, 2},

@@ -178,7 +178,7 @@ static inline bool roll_back(struct identity *s, num i)
 {
     lose_votes(s, &s->servers[i]);
     s->clusters[s->servers[i].cluster].is_rolled_back = true;
-    s->servers[i].writes = (struct spec_writes){0};
+    s->servers[i].writes = (struct spec_writes){};
     return true;
 }
 
@@ -230,7 +230,7 @@ static inline bool start_empty(struct identity *s, num i, set flags,
     v->flags = flags;
     v->initial_members = initial_members;
     v->bootstrap_requested = false;
-    v->round = (struct round){0};
+    v->round = (struct round){};
     return true;
 }
 

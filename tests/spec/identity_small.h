@@ -303,11 +303,11 @@ static void reduce(STATE *s)
         struct server *v = &s->is.servers[i];
 
         v->stopped_by = 0;
-        s->is.aside[i].round = (struct round){0};
+        s->is.aside[i].round = (struct round){};
         for (num j = 0; j < MACHINES && !WAITS && !v->bootstrap_requested;
              j++) {
             if (v->round.from[j].cluster == 0) {
-                v->round.from[j] = (struct response){0};
+                v->round.from[j] = (struct response){};
             }
         }
     }

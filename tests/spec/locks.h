@@ -145,7 +145,7 @@ static inline void remove_key(struct key_list *list, const struct queued_key *k)
     for (ptrdiff_t i = k - list->at; i < list->n; i++) {
         list->at[i] = list->at[i + 1];
     }
-    list->at[list->n] = (struct queued_key){0};
+    list->at[list->n] = (struct queued_key){};
 }
 
 static inline void remove_keys_of(struct key_list *list, num lease)
@@ -228,7 +228,7 @@ static inline bool end_lease(struct data *d, num id)
     REQUIRE(i >= 0);
     remove_keys_of(&d->queue, id);
     d->leases[i] = d->leases[--d->n_leases];
-    d->leases[d->n_leases] = (struct lease){0};
+    d->leases[d->n_leases] = (struct lease){};
     return true;
 }
 

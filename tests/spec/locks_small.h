@@ -209,7 +209,7 @@ static void reduce(STATE *s)
     struct key_list *assumed_held = &s->spec.assumed_held;
 
     if (s->n_recoveries == RECOVERIES) {
-        s->backup = (struct data){0};
+        s->backup = (struct data){};
     }
     reduce_data(&s->spec.data);
     reduce_data(&s->backup);

@@ -212,7 +212,7 @@ static void sort_members(struct raft_spec *s)
 {
     const struct raft_spec before = *s;
     uint64_t keys[MEMBERS];
-    int name[MEMBERS] = {0};
+    int name[MEMBERS] = {};
 
     for (int i = 0; i < MEMBERS; i++) {
         keys[i] = sort_key(s, i);

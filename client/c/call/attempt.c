@@ -100,7 +100,7 @@ static void record_response(struct attempt *a)
      * stays open.
      */
     if (is_first && r->is_stream) {
-        a->p->breakers[a->endpoint] = (struct breaker){0};
+        a->p->breakers[a->endpoint] = (struct breaker){};
     }
     liveness_end(a, is_first);
     a->has_response = true;

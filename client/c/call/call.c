@@ -232,7 +232,7 @@ static void record_health(const struct attempt *a,
     bool is_decided = !d->retry && !d->maybe_applied;
 
     if (is_decided) {
-        *b = (struct breaker){0};
+        *b = (struct breaker){};
     }
     if (a->is_cancelled) {
         return;

@@ -136,5 +136,5 @@ const char *endpoint_address(const char *endpoint)
 void endpoints_release(struct endpoints *e)
 {
     url_list_free(e->addresses, e->n);
-    *e = (struct endpoints){0};
+    *e = (struct endpoints){};
 }

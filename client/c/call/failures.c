@@ -52,7 +52,7 @@ void failures_add(struct failures *f, size_t endpoint, const struct outcome *o)
 
 char *failures_text(const struct failures *f, const struct endpoints *e)
 {
-    struct buffer text = {0};
+    struct buffer text = {};
 
     for (int rank = RANKS - 1; rank >= 0; rank--) {
         for (size_t i = 0; i < f->n; i++) {

@@ -142,7 +142,7 @@ static void prune(struct connection *c, bool is_needed)
     if (c->is_suspect || is_unused) {
         /* This calls on_close() for each attempt on the connection. */
         rpc_channel_free(c->channel);
-        *c = (struct connection){0};
+        *c = (struct connection){};
     }
 }
 

@@ -120,7 +120,7 @@ static void avoid_unresponsive_endpoints(struct pawl *p)
 
 static enum pawl_status compare(struct pawl *p)
 {
-    struct pawl_header first = {0};
+    struct pawl_header first = {};
     const char *first_address = "";
 
     identity_start_queries(

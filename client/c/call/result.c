@@ -90,7 +90,7 @@ struct pawl_header header_of(const ProtobufCMessage *response)
         memcpy(&h, (const char *)response + offset, sizeof(void *));
     }
     if (h == NULL) {
-        return (struct pawl_header){0};
+        return (struct pawl_header){};
     }
     return (struct pawl_header){
         .cluster_id = h->cluster_id,

@@ -101,7 +101,7 @@ struct retry_decision retry_decide(enum retry_class class,
     bool is_unavailable;
 
     if (o->code == GRPC_OK) {
-        return (struct retry_decision){0};
+        return (struct retry_decision){};
     }
     if (o->claim == RPC_OUTCOME_APPLIED) {
         d.status = PAWL_RESULT_LOST;

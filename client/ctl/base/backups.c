@@ -30,7 +30,7 @@ void ctl_backups_new_name(char name[CTL_BACKUP_NAME_BYTES])
 static int has_backup_name(const struct dirent *e)
 {
     char name[CTL_BACKUP_NAME_BYTES];
-    struct tm tm = {0};
+    struct tm tm = {};
 
     return strptime(e->d_name, NAME_FORMAT, &tm) != NULL &&
            strftime(name, sizeof(name), NAME_FORMAT, &tm) > 0 &&

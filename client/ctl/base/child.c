@@ -142,7 +142,7 @@ void ctl_child_discard_sighup(void)
     sigemptyset(&set);
     sigaddset(&set, SIGHUP);
     /* This fails if the signal is not pending. */
-    (void)sigtimedwait(&set, NULL, &(struct timespec){0});
+    (void)sigtimedwait(&set, NULL, &(struct timespec){});
 }
 
 void ctl_child_unblock(void)
@@ -408,7 +408,7 @@ static void receive_signals(struct child *c, sigset_t *before)
     sigset_t set, user;
 
     user_signals(&user);
-    while (sigtimedwait(&user, NULL, &(struct timespec){0}) > 0) {
+    while (sigtimedwait(&user, NULL, &(struct timespec){}) > 0) {
         /* A signal that arrived while no command was running is dropped. */
     }
     termination_signals(&set);
@@ -544,7 +544,7 @@ int ctl_child_run(struct ctl *ctl, char **words, char **variables, int input,
 
 int ctl_child_hold(struct pawl_keepalive *keepalive)
 {
-    struct signalfd_siginfo info = {0};
+    struct signalfd_siginfo info = {};
     int signals = ctl_child_block();
 
     while (pawl_keepalive_status(keepalive) == PAWL_OK) {

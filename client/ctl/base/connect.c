@@ -392,7 +392,7 @@ void ctl_answers_release(struct ctl_answers *all)
         pawl_free(all->list[i].problems);
     }
     free(all->list);
-    *all = (struct ctl_answers){0};
+    *all = (struct ctl_answers){};
 }
 
 enum pawl_status ctl_query_status(const struct ctl *ctl, struct pawl *p,
@@ -421,7 +421,7 @@ void ctl_record_error(struct ctl_answer *a, const struct pawl *p)
 
 struct ctl_status_error ctl_parse_status_error(const char *text)
 {
-    struct ctl_status_error e = {0};
+    struct ctl_status_error e = {};
 
     if (strcmp(text, status_text(ST_NO_LEADER)) == 0) {
         e.kind = CTL_NO_LEADER;
@@ -435,7 +435,7 @@ struct ctl_status_error ctl_parse_status_error(const char *text)
 
 bool ctl_record_if_no_leader(struct ctl_answer *a)
 {
-    struct buffer text = {0};
+    struct buffer text = {};
 
     if (a->status == NULL || a->status->leader != 0) {
         return false;

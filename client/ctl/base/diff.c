@@ -228,7 +228,7 @@ static void describe_difference(struct ctl_printer *p, const void *result)
     const struct ctl_field fields[] = {
         {"prev_kv", NULL, CTL_RECORD(before, ctl_kv)},
         {"kv", NULL, CTL_RECORD(after, ctl_kv)},
-        {0},
+        {},
     };
 
     if (!ctl_is_human_readable(p->options)) {
@@ -265,7 +265,7 @@ void ctl_sync_record(struct ctl_printer *p, const struct ctl_sync_result *r,
         {"deleted", NULL, CTL_NUMBER(r->deleted), .json = CTL_ALWAYS},
         {"leased", NULL, CTL_NUMBER(r->leased)},
         {"transactions", NULL, CTL_NUMBER(r->transactions)},
-        {0},
+        {},
     };
     char *line = mem_printf(
         "%s%s%s\n", text,

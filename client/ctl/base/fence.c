@@ -98,7 +98,7 @@ int ctl_confirm_fence(struct ctl *ctl)
         return ctl_fail(ctl, st);
     }
     if (is_denied || ctl_cluster(ctl->pawl) != ctl->fence_cluster_id) {
-        ctl->fence = (struct pawl_fence){0};
+        ctl->fence = (struct pawl_fence){};
         ctl->fence_cluster_id = 0;
     }
     return CTL_OK;

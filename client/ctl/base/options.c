@@ -133,7 +133,7 @@ bool ctl_parse_history_point(const char *text, struct ctl_history_point *point)
     struct timespec now;
     uint64_t ago_ms;
 
-    *point = (struct ctl_history_point){0};
+    *point = (struct ctl_history_point){};
     if (ctl_parse_int(text, 1, INT64_MAX, &point->revision)) {
         return true;
     }
@@ -794,7 +794,7 @@ char *ctl_parse_flags(struct ctl_options *o, const size_t *list, bool is_global,
 {
     const struct ctl_flag *flags[N_FLAGS];
     size_t n = select_flags(list, is_global, flags);
-    struct option options[N_FLAGS + 1] = {{0}};
+    struct option options[N_FLAGS + 1] = {};
     char letters[2 * N_FLAGS + 3];
     /* '+' stops at the first argument; ':' distinguishes a missing value from
      * an unknown flag. */

@@ -122,7 +122,7 @@ int ctl_period_run_once(struct ctl *ctl, const struct pawl_hold *hold,
     const int64_t period_s = ctl->options.period_s;
     const char *key = ctl_keep(ctl, mem_printf("%s/succeeded", name));
     const char *text = NULL;
-    struct tm start, last = {0};
+    struct tm start, last = {};
     int64_t period, periods_ahead;
     int code = read_success(ctl, key, &text);
 

@@ -200,7 +200,7 @@ static struct ctl_field item_of(const struct ctl_field *list, size_t i)
 const char *ctl_time_text(char text[CTL_TIME_BYTES], int64_t time_s,
                           bool is_local)
 {
-    struct tm tm = {0};
+    struct tm tm = {};
     size_t n;
     long minutes;
 
@@ -331,7 +331,7 @@ void ctl_json_text(FILE *out, struct pawl_bytes b)
 
 void ctl_json_base64(FILE *out, struct pawl_bytes b)
 {
-    struct buffer text = {0};
+    struct buffer text = {};
 
     base64_append(&text, (struct slice){b.data, b.size});
     fprintf(out, "\"%.*s\"", (int)text.size, (const char *)text.data);
@@ -633,7 +633,7 @@ static void print_border(FILE *out, const int *widths, size_t n)
 static void print_with_borders(FILE *out, struct libscols_table *t)
 {
     size_t n = scols_table_get_ncols(t), last = scols_table_get_nlines(t);
-    int widths[COLUMNS_MAX] = {0};
+    int widths[COLUMNS_MAX] = {};
 
     for (size_t row = 0; row <= last; row++) {
         for (size_t i = 0; i < n; i++) {
@@ -819,7 +819,7 @@ struct ctl_field ctl_field_of(const void *message, const char *name)
         protobuf_c_message_descriptor_get_field_by_name(
             ((const ProtobufCMessage *)message)->descriptor, name);
 
-    return d != NULL ? field_of(message, d) : (struct ctl_field){0};
+    return d != NULL ? field_of(message, d) : (struct ctl_field){};
 }
 
 void ctl_message_fields(struct ctl_field fields[CTL_FIELDS_MAX + 1],
@@ -843,7 +843,7 @@ void ctl_message_fields(struct ctl_field fields[CTL_FIELDS_MAX + 1],
         ASSERT(n < CTL_FIELDS_MAX);
         fields[same != NULL ? (size_t)(same - d->fields) : n++] = *more;
     }
-    fields[n] = (struct ctl_field){0};
+    fields[n] = (struct ctl_field){};
 }
 
 void ctl_message(struct ctl_printer *p, const void *message,

@@ -8,7 +8,7 @@
  *     const struct ctl_field fields[] = {
  *         {"ID", "LEASE", CTL_LEASE(r->lease)},
  *         {"TTL", "TTL", CTL_NUMBER(r->ttl_s)},
- *         {0},
+ *         {},
  *     };
  *
  *     ctl_record(p, fields, "lease {ID} granted with TTL({TTL}s)\n");

@@ -155,7 +155,7 @@ int ctl_restore(struct ctl *ctl)
         {"wal-dir", value_or(o->wal_dir, NULL)},
         {"bump-revision", ctl_keep(ctl, mem_printf("%" PRId64, o->bump))},
     };
-    char *argv[ARRAY_LENGTH(flags) + 2] = {0};
+    char *argv[ARRAY_LENGTH(flags) + 2] = {};
     int server = find_server(ctl, &argv[0]);
     size_t n = 1;
 

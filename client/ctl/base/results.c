@@ -23,7 +23,7 @@
 void ctl_header_fields(struct ctl_printer *p, const void *result)
 {
     const struct pawl_header *h = result;
-    const struct ctl_field fields[] = {HEADER_FIELDS(h), {0}};
+    const struct ctl_field fields[] = {HEADER_FIELDS(h), {}};
 
     ctl_record(p, fields, "");
 }
@@ -31,7 +31,7 @@ void ctl_header_fields(struct ctl_printer *p, const void *result)
 void ctl_header_result(struct ctl_printer *p, const void *result)
 {
     const struct ctl_field fields[] = {
-        {"header", NULL, CTL_RECORD(result, ctl_header_fields)}, {0}};
+        {"header", NULL, CTL_RECORD(result, ctl_header_fields)}, {}};
 
     ctl_record(p, fields, "");
 }
@@ -49,7 +49,7 @@ void ctl_kv(struct ctl_printer *p, const void *result)
         {"version", "VERSION", CTL_NUMBER(kv->version)},
         {"value", NULL, CTL_BYTES(kv->value)},
         {"lease", "LEASE", CTL_LEASE(kv->lease)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields,
@@ -64,7 +64,7 @@ void ctl_get_result(struct ctl_printer *p, const void *result)
         {"kvs", NULL, CTL_LIST(r->kvs, r->n_kvs, ctl_kv)},
         {"more", NULL, CTL_BOOL(r->more)},
         {"count", NULL, CTL_NUMBER(r->count)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, p->options->count_only ? "{count}\n" : "{kvs}");
@@ -76,7 +76,7 @@ void ctl_put_result(struct ctl_printer *p, const void *result)
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
         {"prev_kv", NULL, CTL_RECORD(r->prev_kv, ctl_kv)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, "OK\n{prev_kv}");
@@ -89,7 +89,7 @@ void ctl_delete_result(struct ctl_printer *p, const void *result)
         {CTL_HEADER(r)},
         {"deleted", NULL, CTL_NUMBER(r->deleted)},
         {"prev_kvs", NULL, CTL_LIST(r->prev_kvs, r->n_prev_kvs, ctl_kv)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, "{deleted}\n{prev_kvs}");
@@ -108,10 +108,10 @@ static void describe_response(struct ctl_printer *p, const void *result)
          CTL_RECORD(r->deleted, ctl_delete_result)},
         {as_etcdctl ? "response_txn" : "ResponseTxn", NULL,
          CTL_RECORD(r->nested, ctl_txn_result)},
-        {0},
+        {},
     };
     const struct ctl_field fields[] = {{"Response", NULL, CTL_FIELDS(one_of)},
-                                       {0}};
+                                       {}};
 
     ctl_record(p, fields, "\n{Response}");
 }
@@ -124,7 +124,7 @@ void ctl_txn_result(struct ctl_printer *p, const void *result)
         {"succeeded", NULL, CTL_BOOL(r->succeeded)},
         {"responses", NULL,
          CTL_LIST(r->responses, r->n_responses, describe_response)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields,
@@ -140,7 +140,7 @@ static void describe_event(struct ctl_printer *p, const void *result)
         {"type", NULL, CTL_NUMBER(e->deleted)},
         {"kv", NULL, CTL_RECORD(kv, ctl_kv)},
         {"prev_kv", NULL, CTL_RECORD(e->prev_kv, ctl_kv)},
-        {0},
+        {},
     };
 
     if (p->format == CTL_FIELD_LINES) { /* etcdctl prints the type as a word */
@@ -153,7 +153,7 @@ static void describe_event(struct ctl_printer *p, const void *result)
 void ctl_watch_result(struct ctl_printer *p, const void *result)
 {
     const struct pawl_watch_result *r = result;
-    const struct ctl_field header[] = {HEADER_FIELDS(&r->header), {0}};
+    const struct ctl_field header[] = {HEADER_FIELDS(&r->header), {}};
     const struct ctl_field fields[] = {
         {"Header", NULL, CTL_FIELDS(header)},
         {"Events", NULL, CTL_LIST(r->events, r->n_events, describe_event),
@@ -164,7 +164,7 @@ void ctl_watch_result(struct ctl_printer *p, const void *result)
          .json = p->options->as_etcdctl ? CTL_ALWAYS : CTL_NEVER},
         {"Created", NULL, CTL_BOOL(false), .json = CTL_ALWAYS},
         {"revision", NULL, CTL_NUMBER(r->header.revision), .json = CTL_NEVER},
-        {0},
+        {},
     };
 
     if (p->format == CTL_TABLE) {
@@ -186,7 +186,7 @@ static void describe_lease(struct ctl_printer *p,
         {"TTL", "TTL", CTL_NUMBER(r->ttl_s), .json = CTL_ALWAYS},
         {"Error", NULL, CTL_TEXT(""),
          .json = is_grant ? CTL_ALWAYS : CTL_NEVER},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, text);
@@ -229,7 +229,7 @@ void ctl_lease_info(struct ctl_printer *p, const void *result)
              .json = CTL_ALWAYS},
             {NULL, "KEY",
              CTL_BYTES(i < r->n_keys ? r->keys[i] : pawl_text(""))},
-            {0},
+            {},
         };
 
         ctl_record(p, fields, text);
@@ -239,7 +239,7 @@ void ctl_lease_info(struct ctl_printer *p, const void *result)
 static void describe_lease_id(struct ctl_printer *p, const void *result)
 {
     const int64_t *id = result;
-    const struct ctl_field fields[] = {{"id", "LEASE", CTL_LEASE(*id)}, {0}};
+    const struct ctl_field fields[] = {{"id", "LEASE", CTL_LEASE(*id)}, {}};
 
     ctl_record(p, fields, NULL);
 }
@@ -252,7 +252,7 @@ void ctl_lease_list_result(struct ctl_printer *p, const void *result)
         {"leases", NULL, CTL_LIST(r->leases, r->n_leases, describe_lease_id),
          .json = CTL_ALWAYS},
         {"n", NULL, CTL_NUMBER(r->n_leases), .json = CTL_NEVER},
-        {0},
+        {},
     };
 
     ctl_record(p, fields,
@@ -272,7 +272,7 @@ void ctl_lock_result(struct ctl_printer *p, const void *result)
         {"lease", "LEASE", CTL_LEASE(r->lease)},
         {"ttl", "TTL", CTL_NUMBER(r->ttl_s)},
         {"holder_token", NULL, CTL_NUMBER(r->holder_token)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, "{key}\n{token}\n");
@@ -284,7 +284,7 @@ void ctl_release_result(struct ctl_printer *p, const void *result)
     const struct ctl_field fields[] = {
         {CTL_HEADER(r)},
         {"released", NULL, CTL_BOOL(r->released), .json = CTL_ALWAYS},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, r->released ? "released\n" : "not held\n");
@@ -318,7 +318,7 @@ static void describe_lock_key(struct ctl_printer *p, const void *result)
         {"key", "KEY", CTL_BYTES(k->key)},
         {"lease", NULL, CTL_LEASE(k->lease)},
         {"owner", "OWNER", CTL_BYTES(k->owner)},
-        {0},
+        {},
     };
 
     p->format = p->format == CTL_SIMPLE ? CTL_TABLE : p->format;
@@ -378,7 +378,7 @@ void ctl_queue_result(struct ctl_printer *p, const void *result)
         {"waiters", NULL, CTL_NUMBER(count_waiters(r))},
         {"owner", NULL, CTL_BYTES(first->owner), .is_escaped = true},
         {"queue", NULL, CTL_LIST(r->keys, r->n_keys, describe_lock_key)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, queue_text(p, r));
@@ -390,7 +390,7 @@ void ctl_broken_result(struct ctl_printer *p, const void *result)
     const struct ctl_field fields[] = {
         {"key", NULL, CTL_BYTES(k->key), .is_escaped = true},
         {"token", NULL, CTL_NUMBER(k->token)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, "broken: {key} (token {token})\n");
@@ -412,7 +412,7 @@ static void describe_lock(struct ctl_printer *p, const void *result)
         {"owner", NULL, CTL_BYTES(l->holder.owner)},
         {NULL, "HOLDER",
          CTL_BYTES(l->holder.owner.size > 0 ? l->holder.owner : l->holder.key)},
-        {0},
+        {},
     };
 
     p->format = p->format == CTL_SIMPLE ? CTL_TABLE : p->format;
@@ -427,7 +427,7 @@ void ctl_lock_list_result(struct ctl_printer *p, const void *result)
         {"locks", NULL, CTL_LIST(r->locks, r->n_locks, describe_lock),
          .json = CTL_ALWAYS},
         {"more", NULL, CTL_BOOL(r->more)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, "{locks}");
@@ -493,7 +493,7 @@ static void describe_member(struct ctl_printer *p, const void *result)
         {NULL, "IS LEARNER", CTL_BOOL(m->islearner != 0)},
         {"responds", NULL, CTL_BOOL(responds(r)),
          .json = r->answers != NULL ? CTL_ALWAYS : CTL_NEVER},
-        {0},
+        {},
     };
 
     ctl_message(p, m, more, NULL);
@@ -512,7 +512,7 @@ void ctl_members_result(struct ctl_printer *p, const void *result)
         {"member", NULL, CTL_RECORD(added, ctl_plain_message)},
         {"members", NULL, CTL_LIST(list, all.n, describe_member),
          .json = CTL_ALWAYS},
-        {0},
+        {},
     };
 
     for (size_t i = 0; i < all.n; i++) {
@@ -532,7 +532,7 @@ static void describe_alarm(struct ctl_printer *p, const void *result)
         {NULL, "ALARM",
          CTL_TEXT(a->alarm == ETCDSERVERPB__ALARM_TYPE__NOSPACE ? "NOSPACE"
                                                                 : "CORRUPT")},
-        {0},
+        {},
     };
 
     ctl_message(p, a, more,
@@ -545,7 +545,7 @@ void ctl_alarms_result(struct ctl_printer *p, const void *result)
     const Etcdserverpb__AlarmResponse *r = result;
     const struct ctl_field more[] = {
         {"alarms", NULL, CTL_MESSAGES(r->alarms, r->n_alarms, describe_alarm)},
-        {0},
+        {},
     };
 
     ctl_message(p, r, more, "{alarms}");
@@ -560,7 +560,7 @@ void ctl_backup_result(struct ctl_printer *p, const void *result)
         {"totalKey", "KEYS", CTL_NUMBER(b->keys), .json = CTL_ALWAYS},
         {"totalSize", "SIZE", CTL_SIZE(b->bytes), .json = CTL_ALWAYS},
         {"stale", "STALE", CTL_BOOL(b->is_stale)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields,
@@ -586,7 +586,7 @@ static void describe_answer(struct ctl_printer *p, const struct ctl_answer *a,
     const struct ctl_field fields[] = {
         {"Endpoint", "ENDPOINT", CTL_TEXT(a->endpoint)},
         {name, NULL, CTL_FIELDS(inner)},
-        {0},
+        {},
     };
 
     ctl_message_fields(inner, response, more);
@@ -619,7 +619,7 @@ static void describe_etcdctl_status(struct ctl_printer *p,
         {NULL, "DOWNGRADE TARGET VERSION",
          CTL_TEXT(d != NULL ? d->targetversion : "")},
         {NULL, "DOWNGRADE ENABLED", CTL_BOOL(d != NULL && d->enabled)},
-        {0},
+        {},
     };
 
     describe_answer(p, a, "Status", r, more);
@@ -651,7 +651,7 @@ void ctl_status_answer(struct ctl_printer *p, const void *result)
             {"pawlVersion", NULL, CTL_TEXT(stats->pawl_version)},
             {"level", NULL, CTL_UNSIGNED(stats->level)},
             {"clusterLevel", NULL, CTL_UNSIGNED(stats->cluster_level)},
-            {0},
+            {},
         };
 
         describe_answer(p, a, "Status", r, more);
@@ -667,7 +667,7 @@ void ctl_hash_answer(struct ctl_printer *p, const void *result)
             {NULL, "HASH", CTL_UNSIGNED(a->hash->hash)},
             {NULL, p->options->as_etcdctl ? "HASH REVISION" : "REVISION",
              CTL_NUMBER(a->hash->hash_revision)},
-            {0},
+            {},
         };
 
         describe_answer(p, a, "HashKV", a->hash, more);
@@ -682,7 +682,7 @@ void ctl_health_answer(struct ctl_printer *p, const void *result)
         {"health", "HEALTH", CTL_BOOL(a->error == NULL), .json = CTL_ALWAYS},
         {"took", "TOOK", CTL_DURATION(a->took_us), .json = CTL_ALWAYS},
         {"error", "ERROR", CTL_TEXT(a->error != NULL ? a->error : "")},
-        {0},
+        {},
     };
 
     ctl_record(p, fields,

@@ -671,7 +671,7 @@ bool ctl_supervisor_start(struct ctl_supervisor *s,
 {
     int fds[2], gate[2], why;
 
-    *s = (struct ctl_supervisor){0};
+    *s = (struct ctl_supervisor){};
     if (socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, fds) != 0) {
         return false;
     }

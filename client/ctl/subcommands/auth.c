@@ -127,7 +127,7 @@ static bool is_open_end(ProtobufCBinaryData end)
 static void describe_permission(struct ctl_printer *p,
                                 const Authpb__Permission *r)
 {
-    struct range prefix = {0};
+    struct range prefix = {};
     bool is_prefix =
         r->key.len > 0 &&
         range_init(&prefix, ctl_bytes_of(r->key), pawl_text(""), true, false) &&
@@ -170,7 +170,7 @@ static void describe_role(struct ctl_printer *p, const void *result)
          .json = CTL_NEVER},
         {"write", NULL, CTL_MESSAGES(r->perm, r->n_perm, describe_if_write),
          .json = CTL_NEVER},
-        {0},
+        {},
     };
 
     ctl_message(p, r, more, "KV Read:\n{read}KV Write:\n{write}");
@@ -194,7 +194,7 @@ static void describe_user(struct ctl_printer *p, const void *result)
 {
     const Etcdserverpb__AuthUserGetResponse *r = result;
     const struct ctl_field more[] = {
-        {"roles", NULL, CTL_TEXTS(r->roles, r->n_roles, " ")}, {0}};
+        {"roles", NULL, CTL_TEXTS(r->roles, r->n_roles, " ")}, {}};
 
     ctl_message(p, r, more, r->n_roles > 0 ? "Roles: {roles}\n" : "Roles:\n");
 }
@@ -329,7 +329,7 @@ struct provision {
 static struct provision parse_provision(struct ctl *ctl, const char *argument)
 {
     char *rest = ctl_keep(ctl, mem_strdup(argument));
-    struct provision p = {0};
+    struct provision p = {};
 
     p.user = strsep(&rest, ":");
     p.access = strsep(&rest, ":");
@@ -517,5 +517,5 @@ const struct ctl_subcommand ctl_auth_subcommands[] = {
      "revoke a permission from a role", .min = 2, .max = 3,
      .prepare = check_range, .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key)},
      .run = run_revoke_permission, .method = "Auth/RoleRevokePermission"},
-    {0},
+    {},
 };

@@ -624,7 +624,7 @@ static bool is_unused(struct ctl *ctl, const char *old_ca)
     const struct cert_info *ca =
         lists != NULL ? info_of(ctl, "the second certificate in ca.crt", old_ca)
                       : NULL;
-    glob_t files = {0};
+    glob_t files = {};
     bool is_unused = ca != NULL;
 
     (void)glob("*.crt", 0, NULL, &files); /* a failure leaves files empty */
@@ -728,7 +728,7 @@ static void describe_certificate(struct ctl_printer *p, const void *result)
         {"expiry", NULL, CTL_TEXT(expiry), .json = CTL_NEVER},
         {"sha256", NULL,
          CTL_TEXT(fingerprint_text(fingerprint, i->fingerprint))},
-        {0},
+        {},
     };
 
     ctl_record(p, fields,
@@ -818,5 +818,5 @@ const struct ctl_subcommand ctl_cert_subcommands[] = {
     {"cert", "show", "FILE...", "print a certificate's details", .min = 1,
      .max = CTL_ANY, .expected = "a certificate file", .is_local = true,
      .run = run_show},
-    {0},
+    {},
 };

@@ -143,7 +143,7 @@ static enum pawl_status list_names(struct arena *arena, struct pawl *p,
     ProtobufCMessage *r;
     enum pawl_status st = ctl_call(p, method, NULL, &r);
     struct ctl_field list =
-        st == PAWL_OK ? ctl_field_of(r, field) : (struct ctl_field){0};
+        st == PAWL_OK ? ctl_field_of(r, field) : (struct ctl_field){};
 
     to->n = list.n;
     to->sorted = arena_alloc(arena, (to->n + 1) * sizeof(char *));
@@ -214,7 +214,7 @@ static const char *what_changed(const struct summary *a,
 
 static bool has_changed(struct comparison *c, const struct store *s)
 {
-    struct summary after = {0};
+    struct summary after = {};
     const char *what =
         read_summary(c, s, &after) ? what_changed(&s->before, &after) : NULL;
 
@@ -388,13 +388,13 @@ static bool is_pawl(struct pawl *p)
 static void compare_keys(struct comparison *c)
 {
     size_t lead = is_pawl(c->stores[1].pawl) ? 1 : 0, other = 1 - lead;
-    struct buffer next = {0}; /* the first key that is not compared yet */
+    struct buffer next = {}; /* the first key that is not compared yet */
     int64_t limit = PAGE_KEYS_FIRST;
     size_t done = 0;
 
     buffer_append(&next, "", 1); /* the lowest key: one zero byte */
     do {
-        struct pawl_bytes from = {next.data, next.size}, end = {0};
+        struct pawl_bytes from = {next.data, next.size}, end = {};
         struct pawl_get_result *pages[2] = {NULL, NULL};
 
         pages[lead] = read_page(c, &c->stores[lead], from, &end, &limit);
@@ -649,5 +649,5 @@ const struct ctl_subcommand ctl_compare_subcommands[] = {
      "it ran (see 'freeze').\n",
      .min = 2, .max = 2, .expected = "the endpoints of two stores",
      .is_local = true, .run = run_compare},
-    {0},
+    {},
 };

@@ -81,7 +81,7 @@ static bool strip_last(struct ctl *ctl, char c)
 static int add_file(struct ctl *ctl, const FTSENT *f, const char *relative)
 {
     struct ctl_import *im = ctl->import;
-    struct pawl_kv kv = {0};
+    struct pawl_kv kv = {};
 
     if (f->fts_info != FTS_F) {
         return ctl_error(ctl, "%s: %s", f->fts_path, why_not_imported(f));

@@ -89,14 +89,14 @@ static Etcdserverpb__MemberListResponse member_list(const struct doctor *d)
             return *d->answers[i]->members;
         }
     }
-    return (Etcdserverpb__MemberListResponse){0};
+    return (Etcdserverpb__MemberListResponse){};
 }
 
 /* Queries the members that are not among --endpoints: the given endpoint may be
  * the member that is partitioned from the rest. */
 static struct ctl_answers query_other_members(struct doctor *d)
 {
-    Etcdserverpb__MemberListResponse all = member_list(d), others = {0};
+    Etcdserverpb__MemberListResponse all = member_list(d), others = {};
 
     others.members =
         arena_alloc(&d->arena, all.n_members * sizeof(Etcdserverpb__Member *));
@@ -113,7 +113,7 @@ static struct ctl_answers query_other_members(struct doctor *d)
     return others.n_members > 0 &&
                    ctl_open_members(d->ctl, &others, false) == CTL_OK
                ? query_all(d)
-               : (struct ctl_answers){0};
+               : (struct ctl_answers){};
 }
 
 /* ---- problems ------------------------------------------------------------ */
@@ -459,7 +459,7 @@ static void describe_problem(struct ctl_printer *p, const void *result)
 {
     const Pawl__V1__Problem *r = result;
     const struct ctl_field more[] = {
-        {"severity", NULL, CTL_TEXT(severities[r->severity])}, {0}};
+        {"severity", NULL, CTL_TEXT(severities[r->severity])}, {}};
 
     ctl_message(p, r, more, "");
 }
@@ -477,7 +477,7 @@ static void describe(struct ctl_printer *p, const void *result)
         {"problems", NULL,
          CTL_LIST(d->problems, d->n_problems, describe_problem),
          .json = CTL_ALWAYS},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, "");
@@ -519,5 +519,5 @@ const struct ctl_subcommand ctl_doctor_subcommands[] = {
      "one endpoint, works without a quorum, and changes nothing. Exits with\n"
      "4 if there are warnings, and with 9 if there are errors.\n",
      .checks_cluster_ids_itself = true, .run = run_doctor},
-    {0},
+    {},
 };

@@ -79,5 +79,5 @@ const struct ctl_subcommand ctl_export_subcommands[] = {
      "such as locks, are omitted.\n",
      .min = 1, .max = 1, .expected = "a prefix (use '' for all keys)",
      .flags = {CTL_FLAG(at)}, .run = run_export},
-    {0},
+    {},
 };

@@ -27,7 +27,7 @@ static void describe_guard(struct ctl_printer *p, const void *result)
     const struct ctl_field columns[] = {
         {NULL, "PREFIX", CTL_BYTES(ctl_bytes_of(g->prefix))},
         {NULL, "LOCK", CTL_BYTES(ctl_bytes_of(g->lock))},
-        {0},
+        {},
     };
 
     ctl_message(p, g, columns, NULL);
@@ -39,7 +39,7 @@ static void describe_list(struct ctl_printer *p, const void *result)
     const struct ctl_field more[] = {
         {"guards", NULL, CTL_MESSAGES(r->guards, r->n_guards, describe_guard),
          .json = CTL_ALWAYS},
-        {0},
+        {},
     };
 
     ctl_message(p, r, more, "{guards}");
@@ -60,5 +60,5 @@ const struct ctl_subcommand ctl_guard_subcommands[] = {
      .run = run_remove},
     {"guard", "list", "", "list guarded prefixes and their locks",
      .method = "Guards/List", .describe = describe_list},
-    {0},
+    {},
 };

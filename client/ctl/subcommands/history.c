@@ -314,7 +314,7 @@ static void describe_change(struct ctl_printer *p, const void *result)
          .is_verbatim = true, .is_value = true},
         {"reason", NULL, CTL_TEXT(c->reason)},
         {"kv", NULL, CTL_RECORD(c->kv, ctl_kv)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, NULL);
@@ -331,7 +331,7 @@ static void describe_history(struct ctl_printer *p, const void *result)
         {"more", NULL, CTL_BOOL(h->more)},
         {"compact_revision", NULL, CTL_NUMBER(h->compact_revision)},
         {"compact_time", NULL, CTL_TIME(h->compact_time_s)},
-        {0},
+        {},
     };
 
     if (p->format == CTL_SIMPLE && !p->options->hex) {
@@ -343,11 +343,11 @@ static void describe_history(struct ctl_printer *p, const void *result)
 static int run_history(struct ctl *ctl)
 {
     struct pawl_bytes key = pawl_text(ctl->arguments[0]);
-    struct history h = {0};
+    struct history h = {};
     int code =
         ctl->options.prefix
             ? read_prefix(ctl, &h)
-            : ctl_finish(ctl, read_changes(ctl, &h, &key, 1, &(size_t){0}));
+            : ctl_finish(ctl, read_changes(ctl, &h, &key, 1, &(size_t){}));
 
     ctl_keep(ctl, h.entries);
     if (code != CTL_OK) {
@@ -536,5 +536,5 @@ const struct ctl_subcommand ctl_history_subcommands[] = {
      .flags = {CTL_FLAG(to), CTL_FLAG(prefix), CTL_FLAG(all_keys),
                CTL_FLAG(allow_empty), CTL_FENCE_FLAGS},
      .run = run_revert},
-    {0},
+    {},
 };

@@ -130,7 +130,7 @@ static enum ctl_source find_format(struct ctl *ctl, struct json_object *items,
 
     for (size_t i = 0; i < n; i++) {
         struct json_object *item = json_object_array_get_idx(items, i);
-        struct pawl_kv kv = {0};
+        struct pawl_kv kv = {};
 
         if (has(item, "flags")) {
             return CTL_FROM_CONSUL;
@@ -183,7 +183,7 @@ static int read_items(struct ctl *ctl, struct json_object *root)
             ctl, "nothing was changed: the input does not match --format");
     }
     for (size_t i = 0; i < n; i++) {
-        struct pawl_kv kv = {0};
+        struct pawl_kv kv = {};
         const char *expected = read_item(json_object_array_get_idx(items, i),
                                          source, &im->arena, &kv);
 
@@ -424,5 +424,5 @@ const struct ctl_subcommand ctl_import_subcommands[] = {
                CTL_FLAG(allow_empty), CTL_FLAG(dry_run), CTL_FLAG(exit_code),
                CTL_FLAG(strip_newline), CTL_FLAG(source), CTL_FENCE_FLAGS},
      .run = run_import},
-    {0},
+    {},
 };

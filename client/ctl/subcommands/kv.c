@@ -21,7 +21,7 @@
 int ctl_read_input(struct ctl *ctl, FILE *in, const char *name,
                    size_t bytes_max)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
     size_t n;
 
     if (isatty(fileno(in))) {
@@ -313,5 +313,5 @@ const struct ctl_subcommand ctl_kv_subcommands[] = {
      .flags = {CTL_FLAG(prefix), CTL_FLAG(from_key), CTL_FLAG(prev_kv),
                CTL_FLAG(range), CTL_FLAG(all_keys), CTL_FENCE_FLAGS},
      .run = run_del},
-    {0},
+    {},
 };

@@ -207,5 +207,5 @@ const struct ctl_subcommand ctl_lease_subcommands[] = {
      .min = 2, .max = 2, .expected = "a key, a value, and a command after --",
      .takes_command = true, .prepare = prepare_register,
      .flags = {CTL_FLAG(ttl_s)}, .run = run_register},
-    {0},
+    {},
 };

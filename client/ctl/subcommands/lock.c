@@ -745,5 +745,5 @@ const struct ctl_subcommand ctl_lock_subcommands[] = {
                CTL_FLAG(wait_ms), CTL_FLAG(try_only), CTL_FLAG(quiet),
                CTL_FLAG(delay_s), CTL_FLAG(leave_daemons)},
      .run = run_elect},
-    {0},
+    {},
 };

@@ -277,7 +277,7 @@ const struct ctl_subcommand ctl_endpoint_subcommands[] = {
      "also unhealthy. Exits with 5 if any endpoint is unhealthy.\n",
      .flags = {CTL_FLAG(cluster)}, .checks_cluster_ids_itself = true,
      .run = run_health},
-    {0},
+    {},
 };
 
 const struct ctl_subcommand ctl_maintenance_subcommands[] = {
@@ -319,5 +319,5 @@ const struct ctl_subcommand ctl_maintenance_subcommands[] = {
      "Members have the same hash at the same revision (--rev) if they have\n"
      "compacted up to the same revision.\n",
      .flags = {CTL_FLAG(revision), CTL_FLAG(cluster)}, .run = run_hashkv},
-    {0},
+    {},
 };

@@ -383,7 +383,7 @@ static int run_scale(struct ctl *ctl)
 static void print_members(struct ctl *ctl,
                           const Etcdserverpb__MemberListResponse *r)
 {
-    struct ctl_answers all = {0};
+    struct ctl_answers all = {};
     bool has_urls = false;
 
     for (size_t i = 0; i < r->n_members; i++) {
@@ -479,5 +479,5 @@ const struct ctl_subcommand ctl_member_subcommands[] = {
      "client URL within a second. Without a quorum, the command prints one\n"
      "member's local view of the list, and exits with 5.\n",
      .flags = {CTL_FLAG(serializable)}, .run = run_list},
-    {0},
+    {},
 };

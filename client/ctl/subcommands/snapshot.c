@@ -59,7 +59,7 @@ static bool count_keys(struct etcdfile *f, int64_t *n)
 static int print_status(struct ctl *ctl, const char *path,
                         ctl_describe *describe)
 {
-    struct ctl_backup c = {0};
+    struct ctl_backup c = {};
     struct etcdfile f;
     int code = CTL_OK;
 
@@ -246,7 +246,7 @@ static void describe_as_etcdutl(struct ctl_printer *p, const void *result)
         {"totalSize", "TOTAL SIZE", CTL_SIZE(b->bytes), .json = CTL_ALWAYS},
         {"version", "VERSION", CTL_TEXT(""), .json = CTL_ALWAYS},
         {"stale", NULL, CTL_BOOL(b->is_stale)},
-        {0},
+        {},
     };
 
     ctl_record(p, fields, NULL);
@@ -299,5 +299,5 @@ const struct ctl_subcommand ctl_snapshot_subcommands[] = {
                CTL_FLAG(skip_hash_check), CTL_FLAG(wal_dir),
                CTL_FLAG(map_bytes), CTL_FLAG(file_lock_ms)},
      .run = ctl_restore},
-    {0},
+    {},
 };

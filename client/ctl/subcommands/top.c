@@ -367,7 +367,7 @@ static void print_wrapped(FILE *out, const char *text, size_t columns)
 static void draw(struct top *t, bool in_place)
 {
     FILE *out = t->ctl->out;
-    struct winsize window = {0};
+    struct winsize window = {};
     char *long_lines = NULL, *text = NULL, *rest, *line;
     size_t size;
     FILE *f = ctl_memstream(&long_lines, &size);
@@ -511,5 +511,5 @@ const struct ctl_subcommand ctl_top_subcommands[] = {
      "terminal, it measures for a second, prints one overview, and exits.\n"
      "The exit code is then 5 if the cluster has no quorum.\n",
      .flags = {CTL_FLAG(once), CTL_FLAG(trusts_members)}, .run = run_top},
-    {0},
+    {},
 };

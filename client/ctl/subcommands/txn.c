@@ -467,5 +467,5 @@ const struct ctl_subcommand ctl_txn_subcommands[] = {
      .expected = "no arguments; the transaction is read from standard input",
      .prepare = prepare_txn, .run = run_txn,
      .flags = {CTL_FLAG(interactive), CTL_FENCE_FLAGS}},
-    {0},
+    {},
 };

@@ -239,5 +239,5 @@ const struct ctl_subcommand ctl_watch_subcommands[] = {
                CTL_FLAG(prev_kv), CTL_FLAG(no_puts), CTL_FLAG(no_deletes),
                CTL_FLAG(progress_notify)},
      .run = run_watch},
-    {0},
+    {},
 };

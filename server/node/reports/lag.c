@@ -48,7 +48,7 @@ void node_lags_iteration(struct node *n)
     }
     for (size_t i = 0; raft_progress_at(n->raft, i, &p); i++) {
         if (i == ls->n) {
-            ARRAY_APPEND(ls->list, ls->n, (struct member_lag){0});
+            ARRAY_APPEND(ls->list, ls->n, (struct member_lag){});
         }
         if (ls->list[i].id != p.id) {
             ls->list[i] =

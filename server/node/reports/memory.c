@@ -40,7 +40,7 @@ static uint64_t quota_of(const struct node *n, raft_id id)
 static struct memory_quota lowest_quota(const struct node *n)
 {
     const struct raft_configuration *c = raft_configuration_now(n->raft);
-    struct memory_quota lowest = {0};
+    struct memory_quota lowest = {};
 
     for (size_t i = 0; i < c->n_servers; i++) {
         uint64_t bytes = quota_of(n, c->servers[i].id);

@@ -86,7 +86,7 @@ void node_reports_link_lost(struct node *n, raft_id id)
     if (r != NULL) {
         r->last->is_willing = false;
         r->last->digest_index = 0;
-        r->check = (struct digest_check){0};
+        r->check = (struct digest_check){};
     }
 }
 

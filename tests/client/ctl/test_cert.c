@@ -47,7 +47,7 @@ static void teardown(void)
 
 static int run(char **argv)
 {
-    struct ctl ctl = {0};
+    struct ctl ctl = {};
     int argc = 0, code;
 
     free(out);

@@ -40,7 +40,7 @@ static void teardown(void)
 /* Runs pawlctl with these arguments; out and err get its output. */
 static int run(char **argv)
 {
-    struct ctl ctl = {0};
+    struct ctl ctl = {};
     int argc = 0, code;
 
     free(out);

@@ -368,7 +368,7 @@ TEST(lock_delay_does_not_extend_the_time_left_for_the_holder)
 
 TEST(J1_break_ends_one_grant_however_often_it_is_retried)
 {
-    struct pawl_hold *h = hold("l", (struct pawl_lock_options){0});
+    struct pawl_hold *h = hold("l", (struct pawl_lock_options){});
     struct pawl_put_options same_lease = {.lease = h->lock->lease};
     struct pawl_release_result *r;
 

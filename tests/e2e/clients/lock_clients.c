@@ -357,7 +357,7 @@ void lock_clients_verify(struct lock_clients *all)
 
 void lock_clients_report(const struct lock_clients *all)
 {
-    struct locker sum = {0};
+    struct locker sum = {};
 
     for (size_t i = 0; i < all->n; i++) {
         const struct locker *l = &all->lock_clients[i];

@@ -553,7 +553,7 @@ void writers_verify(struct writers *w)
 
 void writers_report(const struct writers *w)
 {
-    size_t by_outcome[3] = {0};
+    size_t by_outcome[3] = {};
     size_t unknown_applied = 0;
     uint64_t linearizable = 0, serializable = 0;
 

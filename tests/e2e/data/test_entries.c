@@ -93,7 +93,7 @@ static void count_entry_kinds(size_t i, struct entry_counts *out)
 {
     char path[512];
 
-    *out = (struct entry_counts){0};
+    *out = (struct entry_counts){};
     snprintf(path, sizeof(path), "%s/raft.db", cluster_member_dir(cluster, i));
     logfile_read(path, count_entry, out);
 }

@@ -174,7 +174,7 @@ static void read_more(struct reader *readers, long n)
 TEST(old_revisions_are_equal_on_all_members)
 {
     struct past p = {.cluster = up()};
-    struct reader readers[READERS] = {0};
+    struct reader readers[READERS] = {};
     size_t lagging = (cluster_leader(p.cluster) + 1) % READERS;
     size_t writer = (lagging + 1) % READERS;
     struct client *client = client_new(cluster_address(p.cluster, writer));

@@ -40,7 +40,7 @@ static void kill_all(struct run *r, struct writers *w, uint64_t writes)
 
 static void test_kills(size_t members, unsigned kills)
 {
-    struct run r = {0};
+    struct run r = {};
     struct random random = random_stream(members);
     struct writers *w;
 
@@ -71,7 +71,7 @@ TEST(three_nodes_killed_at_once_keep_acknowledged_writes)
 /* Recovery itself is interrupted, repeatedly. */
 TEST(node_killed_during_a_start_starts_again)
 {
-    struct run r = {0};
+    struct run r = {};
     struct random random = random_stream(7);
     struct writers *w;
 
@@ -99,7 +99,7 @@ TEST(node_killed_during_a_start_starts_again)
 /* An orderly end writes all that is applied; the next start has no replay. */
 TEST(stopped_node_exits_with_0_and_keeps_its_data)
 {
-    struct run r = {0};
+    struct run r = {};
     struct writers *w;
 
     r.cluster = cluster_up(&(struct cluster_config){

@@ -346,7 +346,7 @@ TEST(D2_D7_state_ahead_of_its_log_is_a_snapshot_or_repaired, .runs = 2)
 /* Everything at once: many writers, members that come and go. */
 TEST(D6_continuous_writes_and_snapshots_lose_nothing)
 {
-    struct run r = {0};
+    struct run r = {};
     struct writers *w;
 
     r.cluster = up(fast);
@@ -400,7 +400,7 @@ static void set_slow(struct cluster *c, size_t but, unsigned ms)
  */
 TEST(D8_log_compaction_waits_for_a_slow_copy)
 {
-    struct run r = {0};
+    struct run r = {};
     struct writers *w;
     size_t follower, installed;
 

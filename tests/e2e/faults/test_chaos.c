@@ -121,7 +121,7 @@ TEST(acknowledged_writes_survive_leader_failures)
         .n = 3, .heartbeat_ms = "30", .election_ms = "250"});
     struct run r = {.cluster = c};
     struct random random = random_stream(1);
-    struct counts n = {0};
+    struct counts n = {};
     uint64_t first_term = term_now(c), start_ms = clock_ms();
     struct writers *w = writers_new(&r, 6, 2);
     struct lock_clients *l;

@@ -68,7 +68,7 @@ TEST(write_waits_for_the_new_leader_and_succeeds, .runs = ARRAY_LENGTH(timings))
         cluster_up(&(struct cluster_config){.n = 3,
                                             .heartbeat_ms = t->heartbeat_ms,
                                             .election_ms = t->election_ms});
-    uint64_t us[16] = {0}, waited_ms = cluster_waited_ms(c);
+    uint64_t us[16] = {}, waited_ms = cluster_waited_ms(c);
 
     ck_assert_uint_le(t->kills, ARRAY_LENGTH(us));
     for (size_t i = 0; i < t->kills; i++) {
@@ -186,7 +186,7 @@ static struct stop stop_the_leader(struct cluster *c)
     struct writing w[2] = {{.address = cluster_address(c, (leader + 1) % 3)},
                            {.address = cluster_address(c, (leader + 2) % 3)}};
     struct member_status before;
-    struct stop stop = {0};
+    struct stop stop = {};
     pthread_t threads[2];
 
     ck_assert(cluster_status(c, leader, &before));

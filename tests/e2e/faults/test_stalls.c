@@ -317,7 +317,7 @@ static void *flood(void *context)
  */
 TEST(B13_forwarded_writes_do_not_delay_heartbeats)
 {
-    struct flood f = {0};
+    struct flood f = {};
     struct network *net;
     pthread_t threads[FLOODERS];
     struct member_status before;

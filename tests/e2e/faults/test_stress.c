@@ -282,7 +282,7 @@ static void verify_lock(size_t number, struct lock *lock)
 {
     static const size_t allowed[MODES] = {1, SIZE_MAX, PERMITS};
     struct hold open[LOCKERS / LOCKS]; /* a client has one at a time */
-    int64_t highest[MODES] = {0};
+    int64_t highest[MODES] = {};
     size_t n_open = 0;
 
     qsort(lock->holds, lock->n_holds, sizeof(struct hold), compare_holds);
@@ -343,7 +343,7 @@ static void enable_users(void)
     call_with(p, "Auth/UserGrantRole", name, name);
     call_with(p, "Auth/RoleAdd", role, NULL);
     all.permtype = AUTHPB__PERMISSION__TYPE__READWRITE;
-    all.key = all.range_end = (ProtobufCBinaryData){1, (uint8_t[]){0}};
+    all.key = all.range_end = (ProtobufCBinaryData){1, (uint8_t[]){'\0'}};
     grant.name = role;
     grant.perm = &all;
     call(p, "Auth/RoleGrantPermission", &grant);

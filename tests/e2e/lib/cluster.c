@@ -685,7 +685,7 @@ bool cluster_status(struct cluster *c, size_t i, struct member_status *out)
     client = client_new(c->members[i].address);
     client_set_timeout(client, 1000);
     a = client_status(client);
-    *out = (struct member_status){0};
+    *out = (struct member_status){};
     if (a.code == GRPC_OK) {
         *out = (struct member_status){
             .member = a.status->header->member_id,

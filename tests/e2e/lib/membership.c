@@ -217,7 +217,7 @@ void member_remove(struct cluster *c, size_t via, uint64_t id)
 struct members_count members_count(struct cluster *c, size_t via, uint64_t id)
 {
     struct answer a = list(c, via);
-    struct members_count n = {0};
+    struct members_count n = {};
 
     if (a.code == GRPC_OK) {
         const Etcdserverpb__MemberListResponse *rs =

@@ -295,7 +295,7 @@ static void set_up_few_files(void)
 
 TEST(too_many_clients_leave_connections_for_peers, .setup = set_up_few_files)
 {
-    struct buffer preface = {0};
+    struct buffer preface = {};
     int flood[175]; /* more than its limit on open files allows */
     size_t leader = cluster_leader(cluster);
     struct client *other =

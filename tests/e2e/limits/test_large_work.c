@@ -617,7 +617,7 @@ TEST(each_key_has_a_watch_and_all_are_canceled_at_once)
     writer = client_new(cluster_address(cluster, leader));
     before = peak_memory(true);
     at_ms = clock_ms();
-    seen = (struct watches){0};
+    seen = (struct watches){};
     value_bytes = 1; /* of the puts below */
     watch.count = note_response;
     connection_open(&c);
@@ -662,7 +662,7 @@ TEST(all_watchers_of_one_key_receive_each_event)
 
     start_cluster(1);
     writer = step_connect(cluster, leader);
-    seen = (struct watches){0};
+    seen = (struct watches){};
     value_bytes = 100;
     watch.count = note_response;
     connection_open(&c);

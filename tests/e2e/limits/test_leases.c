@@ -188,7 +188,7 @@ static size_t start_cluster(void)
 static void write_until_they_are_gone(struct client *client,
                                       struct client *list, size_t n)
 {
-    struct latencies before = {0}, meanwhile = {0};
+    struct latencies before = {}, meanwhile = {};
     uint64_t start_ms = 0, listed_ms = 0;
     size_t left = n;
 
@@ -266,7 +266,7 @@ TEST(end_of_a_lease_with_many_keys_causes_no_election, .tags = "many")
     int64_t n = keys != NULL ? strtoll(keys, NULL, 10) : 5000;
     Etcdserverpb__LeaseRevokeRequest rq =
         ETCDSERVERPB__LEASE_REVOKE_REQUEST__INIT;
-    struct latencies before = {0}, meanwhile = {0};
+    struct latencies before = {}, meanwhile = {};
     struct member_status status;
     struct client *owner, *other;
     struct call revoke;

@@ -242,7 +242,7 @@ TEST(F06_initial_member_wiped_after_its_first_start_rejoins, .runs = 6)
     uint64_t moment_ms = random_below(&random, moments_ms[_i]), id;
     struct cluster *c = new_cluster(3, election_ms);
     size_t victim = 1 + (size_t)_i % 2;
-    struct member_status s = {0};
+    struct member_status s = {};
     bool known;
     unsigned n;
 

@@ -88,7 +88,7 @@ static struct result send_request(const char *address, struct tls *tls,
         .tls = tls,
         /* In clear text the server never answers. */
         .connect_timeout_ms = tls != NULL ? WAIT_TIMEOUT_MS : 1000};
-    struct result r = {0};
+    struct result r = {};
     struct rpc_channel *channel;
     struct rpc_call *call;
 

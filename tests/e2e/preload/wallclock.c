@@ -65,7 +65,7 @@ int gettimeofday(struct timeval *restrict out, void *restrict zone)
 
 time_t time(time_t *out)
 {
-    struct timespec now = {0};
+    struct timespec now = {};
 
     (void)clock_gettime(CLOCK_REALTIME, &now);
     if (out != NULL) {

@@ -41,7 +41,7 @@ TEST(slice_comparison_includes_zero_bytes)
 
 TEST(buffer_is_a_queue_of_bytes)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
     uint8_t next_in = 0, next_out = 0;
     size_t in = 0, out = 0;
 
@@ -66,7 +66,7 @@ TEST(buffer_is_a_queue_of_bytes)
 
 TEST(empty_input_may_be_null)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
 
     buffer_append(&b, NULL, 0);
     buffer_consume(&b, 0);

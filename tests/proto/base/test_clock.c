@@ -21,7 +21,7 @@ static int end_fd; /* ends the wait of `waiter` */
 static void setup(void)
 {
     test_clock_set_spin_limit(LIMIT_MS);
-    ck_assert_int_eq(setrlimit(RLIMIT_CORE, &(struct rlimit){0}), 0);
+    ck_assert_int_eq(setrlimit(RLIMIT_CORE, &(struct rlimit){}), 0);
     end_fd = eventfd(0, EFD_CLOEXEC);
 }
 

@@ -105,7 +105,7 @@ static bool publish(const char *path, const char *text)
 
 static void assert_reads(int fd, const char *text)
 {
-    char got[32] = {0};
+    char got[32] = {};
 
     ck_assert_int_ge(read(fd, got, sizeof(got) - 1), 0);
     ck_assert_str_eq(got, text);

@@ -46,7 +46,7 @@ write_once(struct shape s, const struct bolt_header *header, struct buffer *out)
 static struct buffer write_file(struct shape s)
 {
     struct bolt_header header = write_once(s, NULL, NULL);
-    struct buffer file = {0};
+    struct buffer file = {};
 
     (void)write_once(s, &header, &file);
     ck_assert_uint_eq(file.size, header.n_pages * BOLT_PAGE_BYTES);
@@ -112,7 +112,7 @@ TEST(values_of_half_a_page_fill_the_pages)
 TEST(key_that_is_out_of_order_is_not_written)
 {
     struct bolt_writer *w = bolt_writer_new(buckets, 1, NULL, NULL);
-    const struct slice none = {0};
+    const struct slice none = {};
 
     ck_assert(!bolt_put(w, 0, none, none));
     ck_assert(bolt_put(w, 0, key_of(2), none));

@@ -15,7 +15,7 @@ static char error[JSON_ERROR_BYTES];
 
 static void setup(void)
 {
-    packed = text = (struct buffer){0};
+    packed = text = (struct buffer){};
 }
 
 static void teardown(void)
@@ -141,7 +141,7 @@ TEST(long_bytes_are_written_in_parts)
         text.size = 0;
         write_text(RANGE, 1);
         again = packed;
-        packed = (struct buffer){0};
+        packed = (struct buffer){};
         ck_assert(read_text(RANGE, (const char *)text.data));
         ck_assert_uint_eq(packed.size, size);
         ck_assert_mem_eq(packed.data, again.data, size);
@@ -214,7 +214,7 @@ TEST(end_of_a_value_is_found_in_parts)
     size_t at = 0;
 
     for (size_t i = 0; i < ARRAY_LENGTH(ends); i++) {
-        struct json_scan s = {0};
+        struct json_scan s = {};
 
         while (s.state != JSON_SCAN_COMPLETE) {
             ck_assert_uint_lt(at, sizeof(stream) - 1);
@@ -230,7 +230,7 @@ TEST(end_of_a_value_is_found_in_parts)
 TEST(single_quotes_do_not_hide_values_from_the_scan)
 {
     char body[] = "{'\"':[{},{},{}],'\"':1}";
-    struct json_scan s = {0};
+    struct json_scan s = {};
 
     body[json_scan(&s, (const uint8_t *)body, sizeof(body) - 1)] = '\0';
     ck_assert(s.state == JSON_SCAN_COMPLETE);

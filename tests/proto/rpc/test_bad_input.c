@@ -27,7 +27,7 @@ static void setup(void)
 
 static void still_serves(void)
 {
-    struct result r = {0};
+    struct result r = {};
 
     world_unary(&w, &r, "/test.T/Echo", "alive", 0);
     ck_assert_int_eq(r.code, GRPC_OK);
@@ -216,7 +216,7 @@ static bool answers_ping(void)
 /* Send the copies in one write, so that the server reads them together. */
 static void write_copies(const char *frame, size_t size, size_t n)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
 
     for (size_t i = 0; i < n; i++) {
         buffer_append(&b, frame, size);
@@ -395,7 +395,7 @@ TEST(server_survives_random_bytes, .runs = 16)
 TEST(deeply_nested_messages_are_rejected)
 {
     enum { DEPTH = 100000 };
-    struct buffer b = {0};
+    struct buffer b = {};
     struct rpc_method deep = {
         .path = "/test.Deep/Txn",
         .request = &etcdserverpb__txn_request__descriptor,
@@ -437,7 +437,7 @@ TEST(deeply_nested_messages_are_rejected)
 
 TEST(lost_peer_leaves_no_memory)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
 
     raw_close(&raw);
     raw_open(&raw, &w);

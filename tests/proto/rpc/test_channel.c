@@ -42,7 +42,7 @@ static void setup(void)
              ntohs(address.sin_port));
     w.channel = world_channel(&w, w.address);
     peer = -1;
-    input = (struct buffer){0};
+    input = (struct buffer){};
     memset(results, 0, sizeof(results));
 }
 
@@ -389,7 +389,7 @@ static const struct {
 
 TEST(response_without_a_message_has_its_status, .runs = ARRAY_LENGTH(answers))
 {
-    struct buffer block = {0};
+    struct buffer block = {};
     uint8_t head[] = {0, 0, 0, 1, 5, 0, 0, 0, 1}; /* END_HEADERS, END_STREAM */
 
     start(0, 0);
@@ -414,7 +414,7 @@ TEST(response_without_a_message_has_its_status, .runs = ARRAY_LENGTH(answers))
 /* Stream 3 gets its answer after stream 1 got a wrong one. */
 static void check_other_answer(void)
 {
-    struct buffer block = {0};
+    struct buffer block = {};
     uint8_t head[] = {0, 0, 0, 1, 5, 0, 0, 0, 3};
 
     put_field(&block, ":status", "200");
@@ -470,7 +470,7 @@ TEST(response_that_is_not_grpc_ends_only_its_call)
 
 TEST(truncated_response_is_an_error)
 {
-    struct buffer block = {0};
+    struct buffer block = {};
     uint8_t head[] = {0, 0, 0, 1, 4, 0, 0, 0, 1};
 
     start(0, 0);

@@ -19,7 +19,7 @@ static void setup(void)
 {
     world_init(&w);
     world_start(&w);
-    r = (struct result){0};
+    r = (struct result){};
 }
 
 static void teardown(void)
@@ -119,7 +119,7 @@ static void call_again(struct result *result)
 
 TEST(next_call_connects_again_even_from_on_close)
 {
-    struct result next = {0};
+    struct result next = {};
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
     char address[32];
     int port;
@@ -152,7 +152,7 @@ TEST(next_call_connects_again_even_from_on_close)
 
 TEST(call_started_while_another_fails_makes_its_own_connection_attempt)
 {
-    struct result next = {0};
+    struct result next = {};
 
     rpc_server_free(w.server);
     w.server = NULL;
@@ -169,7 +169,7 @@ TEST(call_started_while_another_fails_makes_its_own_connection_attempt)
 
 TEST(freeing_the_channel_cancels_calls)
 {
-    struct result waiting = {0};
+    struct result waiting = {};
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
 
     world_send(c, "x", 1, 0);
@@ -194,7 +194,7 @@ static void set_true(void *context)
 TEST(client_with_many_cancels_keeps_its_connection)
 {
     for (int i = 0; i < 3000; i++) {
-        struct result got = {0};
+        struct result got = {};
         struct rpc_call *c = world_call(&w, &got, "/test.T/Hold", 0);
 
         world_send(c, "x", 1, 0);
@@ -210,7 +210,7 @@ TEST(client_with_many_cancels_keeps_its_connection)
 TEST(drain_finishes_open_calls_and_rejects_new_ones)
 {
     bool drained = false;
-    struct result late = {0};
+    struct result late = {};
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
 
     world_send(c, "x", 1, 0);
@@ -241,7 +241,7 @@ TEST(drain_without_connections_is_done_at_once)
 TEST(call_sent_before_goaway_arrived_is_served)
 {
     bool drained = false;
-    struct result first = {0};
+    struct result first = {};
     struct rpc_call *c;
 
     world_unary(&w, &first, "/test.T/Echo", "x", 0);
@@ -266,7 +266,7 @@ static uint64_t count_connections(void)
 
 TEST(connection_without_stream_ids_is_closed_after_its_last_call)
 {
-    struct result echoes[2] = {0};
+    struct result echoes[2] = {};
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
 
     world_send(c, "x", 1, 0);

@@ -49,7 +49,7 @@ static void respond(struct rpc_call *c, const void *data, size_t size)
 static void on_end(struct rpc_call *c)
 {
     const struct buffer *body = rpc_http_state(c);
-    struct slice x = {0};
+    struct slice x = {};
     char *text;
 
     if (c == held) {
@@ -112,7 +112,7 @@ static void setup_large(void)
 
 static void teardown(void)
 {
-    struct result r = {0};
+    struct result r = {};
 
     world_unary(&w, &r, "/test.T/Echo", "alive", 0);
     ck_assert_int_eq(r.code, GRPC_OK);

@@ -28,7 +28,7 @@ static void start(struct rpc_limits limits)
     w.limits = limits;
     world_start(&w);
     raw_open(&raw, &w);
-    body = (struct buffer){0};
+    body = (struct buffer){};
 }
 
 static void setup(void)
@@ -87,7 +87,7 @@ TEST(long_content_type_gets_a_response)
 TEST(text_of_any_length_reaches_the_client)
 {
     static char text[1000000];
-    struct result r = {0};
+    struct result r = {};
 
     memset(text, '%', sizeof(text) - 1);
     world_unary(&w, &r, "/test.T/Fail", text, GRPC_ABORTED);
@@ -144,7 +144,7 @@ TEST(only_the_too_large_response_is_dropped, .runs = ARRAY_LENGTH(too_large))
     static uint8_t value[1 << 20];
     Mvccpb__KeyValue pair = MVCCPB__KEY_VALUE__INIT, *kvs[5000];
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-    struct result r = {0};
+    struct result r = {};
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
 
     world_send(c, "k", 1, 0);
@@ -196,7 +196,7 @@ TEST(J5_client_that_does_not_read_leaves_memory_for_others)
     static struct raw clients[N], other;
     struct rpc_limits limits = w.limits;
     struct rpc_stats stats;
-    size_t queued[ADDRESSES] = {0};
+    size_t queued[ADDRESSES] = {};
     char name[CLIENT_NAME_BYTES];
 
     teardown();
@@ -866,7 +866,7 @@ TEST(unauthenticated_connection_gets_little_memory_until_it_is_admitted)
 {
     static char key[1 << 20];
     struct rpc_limits limits = w.limits;
-    struct result r = {0};
+    struct result r = {};
     struct rpc_call *c;
 
     teardown();

@@ -17,7 +17,7 @@ static void setup(void)
 {
     world_init(&w);
     world_start(&w);
-    r = (struct result){0};
+    r = (struct result){};
 }
 
 static void teardown(void)
@@ -209,7 +209,7 @@ TEST(metadata_arrives)
     };
 
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
-        struct result got = {0};
+        struct result got = {};
         struct rpc_call *c =
             rpc_call_start(w.channel, "/test.T/Metadata",
                            &etcdserverpb__range_response__descriptor, metadata,
@@ -238,7 +238,7 @@ TEST(request_with_large_metadata_ends_only_its_call)
 {
     static uint8_t value[65536]; /* more would end the connection */
     struct rpc_metadata large = {"x-baggage", {value, sizeof(value)}};
-    struct result other = {0};
+    struct result other = {};
     struct rpc_call *chat = world_call(&w, &other, "/test.T/Chat", 0);
 
     memset(value, 'v', sizeof(value));
@@ -277,7 +277,7 @@ TEST(large_messages_go_both_ways, .runs = 8)
 
     memset(key, 'k', size);
     for (int i = 0; i < 3; i++) {
-        struct result got = {0};
+        struct result got = {};
 
         key[size / 2] = (char)('0' + i);
         world_unary(&w, &got, "/test.T/Echo", key, 0);
@@ -293,7 +293,7 @@ TEST(message_at_the_limit_passes_and_one_byte_more_does_not)
     size_t limit = w.limits.message_bytes_max;
     size_t size = limit - 4; /* a tag, and a length in 3 bytes */
     char *key = mem_alloc(size + 2, 1), want[128];
-    struct result got = {0};
+    struct result got = {};
 
     memset(key, 'k', size);
     world_unary(&w, &r, "/test.T/Sum", key, 0);
@@ -366,7 +366,7 @@ TEST(many_concurrent_streams_are_served)
 TEST(channel_respects_the_stream_limit_of_the_server)
 {
     enum { N = 50 };
-    struct result results[N] = {0};
+    struct result results[N] = {};
     struct rpc_stats stats;
 
     teardown();
@@ -465,7 +465,7 @@ TEST(cancel_before_connecting_was_never_processed)
 TEST(cancel_of_a_request_still_in_the_queue_was_never_processed)
 {
     struct rpc_call *c;
-    struct result got = {0};
+    struct result got = {};
 
     world_unary(&w, &got, "/test.T/Echo", "x", 0); /* the channel is up */
     c = world_call(&w, &r, "/test.T/Echo", 0);
@@ -473,7 +473,7 @@ TEST(cancel_of_a_request_still_in_the_queue_was_never_processed)
     rpc_call_cancel(c);
     ck_assert(!r.maybe_processed);
     result_release(&got);
-    got = (struct result){0};
+    got = (struct result){};
     world_unary(&w, &got, "/test.T/Echo", "y", 0);
     ck_assert_int_eq(got.code, GRPC_OK);
     result_release(&got);
@@ -507,7 +507,7 @@ static void cancel_other(struct result *result)
 
 TEST(call_may_cancel_another_inside_on_message)
 {
-    struct result other = {0};
+    struct result other = {};
     struct rpc_call *c = world_call(&w, &r, "/test.T/List", 0), *d;
 
     d = world_call(&w, &other, "/test.T/List", 0);
@@ -577,7 +577,7 @@ TEST(response_packed_in_parts_arrives_as_one_message)
     Etcdserverpb__RangeResponse part = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     Mvccpb__KeyValue kv = MVCCPB__KEY_VALUE__INIT, *kvs[] = {&kv};
     struct rpc_call *c = world_call(&w, &r, "/test.T/Hold", 0);
-    struct buffer rest = {0};
+    struct buffer rest = {};
     char *key = mem_alloc(1, 100001);
 
     world_send(c, "x", 1, 0);
@@ -629,7 +629,7 @@ TEST(one_flush_writes_a_part_of_many_large_responses)
     enum { N = 16, MEGABYTES = 2 };
     struct rpc_channel *channels[N], *first = w.channel;
     struct rpc_call *held[N];
-    struct result results[N] = {0};
+    struct result results[N] = {};
     char *big = mem_alloc(1, 1 << 20);
     Etcdserverpb__RangeResponse m = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     Mvccpb__KeyValue kv = MVCCPB__KEY_VALUE__INIT, *kvs[] = {&kv};
@@ -674,7 +674,7 @@ TEST(one_flush_writes_a_part_of_many_large_responses)
 TEST(calls_of_clients_beyond_the_limit_are_rejected)
 {
     struct rpc_channel *first;
-    struct result got = {0};
+    struct result got = {};
 
     teardown();
     world_init(&w);
@@ -706,7 +706,7 @@ TEST(round_trip_is_measured_by_a_ping)
     ck_assert_uint_eq(rpc_channel_round_trip_us(w.channel), 0);
     test_clock_advance(7);
     result_release(&r);
-    r = (struct result){0};
+    r = (struct result){};
     world_unary(&w, &r, "/test.T/Echo", "b", 0);
     ck_assert_uint_eq(rpc_channel_round_trip_us(w.channel), 7000);
 }

@@ -45,7 +45,7 @@ static void handle(struct world *world, struct rpc_call *c)
 /* Write n requests, without running the server. */
 static void send_requests(struct raw *raw, int n)
 {
-    struct buffer all = {0};
+    struct buffer all = {};
     const uint8_t *data;
     ssize_t size;
 

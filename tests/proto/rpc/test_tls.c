@@ -63,7 +63,7 @@ static void look_at_peer(struct world *x, struct rpc_call *c)
 
 TEST(server_gets_the_key_of_its_client)
 {
-    struct result r = {0};
+    struct result r = {};
 
     w.in_message = look_at_peer;
     world_unary(&w, &r, "/test.T/Echo", "hello", 0);
@@ -78,7 +78,7 @@ TEST(large_messages_arrive_whole)
 {
     enum { N = 16 };
     const size_t size = 2000000;
-    struct result results[N] = {0};
+    struct result results[N] = {};
     uint8_t *data = mem_alloc(size, 1);
 
     for (size_t i = 0; i < size; i++) {
@@ -138,7 +138,7 @@ TEST(many_handshakes_are_spread_over_several_iterations)
     enum { N = 40 };
     static struct raw clients[N];
     struct tls_session *session = tls_connect(w.tls, "localhost");
-    struct buffer hello = {0};
+    struct buffer hello = {};
     struct rpc_stats stats;
 
     tls_encrypt(session, NULL, 0, &hello);
@@ -175,7 +175,7 @@ static void continue_client(int i)
 {
     static uint8_t in[8192], plain[sizeof(in) + TLS_RECORD_BYTES];
     ssize_t n = recv(crowd[i].fd, in, sizeof(in), MSG_DONTWAIT);
-    struct buffer out = {0};
+    struct buffer out = {};
 
     if (n > 0) {
         ck_assert_int_ge(tls_decrypt(sessions[i], in, (size_t)n, plain), 0);
@@ -222,7 +222,7 @@ static bool has_input(int i)
  */
 static void finish_client(int i)
 {
-    struct buffer out = {0};
+    struct buffer out = {};
 
     continue_client(i);
     ck_assert(tls_is_open(sessions[i]));

@@ -36,7 +36,7 @@ static void teardown(void)
 static void restart(struct rpc_limits limits)
 {
     teardown();
-    body = (struct buffer){0};
+    body = (struct buffer){};
     world_init(&w);
     w.limits = limits;
     world_start(&w);
@@ -347,7 +347,7 @@ TEST(gzip_message_has_the_limit_of_its_decompressed_size,
 {
     static char key[100000];
     enum gzip_fault fault = gzip_rows[_i].fault;
-    struct buffer plain = {0}, packed = {0};
+    struct buffer plain = {}, packed = {};
     const struct buffer *sent = fault == PLAIN ? &plain : &packed;
     int n_members = fault == EMPTY ? 0 : fault == TWO_MEMBERS ? 2 : 1;
     struct raw_stream *s;
@@ -385,7 +385,7 @@ static void serve_slowly(struct world *world, struct rpc_call *c)
 TEST(gzip_messages_do_not_hold_up_the_loop)
 {
     static char key[99996];
-    struct buffer plain = {0}, one = {0}, many = {0};
+    struct buffer plain = {}, one = {}, many = {};
     int32_t id;
 
     raw_message(&plain, key, sizeof(key), 0);
@@ -543,7 +543,7 @@ TEST(streams_opened_before_the_limit_is_known_are_rejected)
 TEST(small_response_does_not_wait_for_a_large_one)
 {
     static char key[10000];
-    struct buffer large = {0};
+    struct buffer large = {};
     struct raw_stream *first, *second;
 
     raw_message(&large, key, sizeof(key), 100);
@@ -600,7 +600,7 @@ TEST(stalled_connection_does_not_block_another)
         &raw, raw_post(&raw, "/test.T/List", body.data, body.size, true));
     raw_until(&raw, stuck->data.size == 65535);
     for (int i = 0; i < 20; i++) {
-        struct result r = {0};
+        struct result r = {};
 
         world_unary(&w, &r, "/test.T/Echo", "x", 0);
         ck_assert_int_eq(r.code, GRPC_OK);

@@ -54,7 +54,7 @@ static void hold(struct rpc_call *c, const ProtobufCMessage *m)
 static void metadata(struct rpc_call *c, const ProtobufCMessage *m)
 {
     const Etcdserverpb__RangeRequest *r = (const void *)m;
-    struct slice value = {0};
+    struct slice value = {};
     char *name = arena_printf(rpc_call_arena(c), "%.*s", (int)r->key.len,
                               (const char *)r->key.data);
     bool found = rpc_call_metadata(c, name, &value);

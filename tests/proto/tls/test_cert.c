@@ -165,7 +165,7 @@ TEST(certificate_ends_with_its_issuer)
 
 TEST(renewed_certificate_has_the_same_key_and_names)
 {
-    struct cert ca = create_ca(), old = create_server(&ca), new = {0};
+    struct cert ca = create_ca(), old = create_server(&ca), new = {};
     struct cert_info before, after;
     char *error = NULL;
 

@@ -57,7 +57,7 @@ static bool handshake(struct tls *client, struct tls *server, const char *host)
     is_client_running = false;
     ends[1] = tls_accept(server);
     for (int from = 0; tls_has_output(ends[from]); from = !from) {
-        struct buffer records = {0};
+        struct buffer records = {};
         uint8_t *data;
 
         tls_encrypt(ends[from], NULL, 0, &records);

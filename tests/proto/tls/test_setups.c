@@ -245,7 +245,7 @@ static char *pem_of(const char *ids, EVP_PKEY *key)
 
 static void carry(struct tls_session *from, struct tls_session *to)
 {
-    struct buffer records = {0};
+    struct buffer records = {};
     uint8_t *data;
 
     tls_encrypt(from, NULL, 0, &records);
@@ -339,7 +339,7 @@ TEST(client_has_a_name_only_if_its_common_name_is_well_formed,
      .runs = ARRAY_LENGTH(subjects))
 {
     const struct subject *row = &subjects[_i];
-    struct tls_config server = {.check = TLS_CHECK_CA}, client = {0};
+    struct tls_config server = {.check = TLS_CHECK_CA}, client = {};
     char *own, *other, *ca;
 
     create_with_subject(row);
@@ -386,7 +386,7 @@ TEST(cipher_lists_are_accepted_as_etcd_accepts_them,
                          "TLS_RSA_WITH_AES_128_CBC_SHA256,"
                          "TLS_RSA_WITH_AES_256_GCM_SHA384",
     };
-    const struct tls_config new = {0};
+    const struct tls_config new = {};
     struct tls_config server = {.cipher_suites = lists[_i].suites};
     char *own;
 

@@ -61,7 +61,7 @@ struct pair {
 /* Output of one side is the input of the other. */
 static void carry(struct tls_session *from, struct tls_session *to)
 {
-    struct buffer records = {0};
+    struct buffer records = {};
     uint8_t *data;
 
     tls_encrypt(from, NULL, 0, &records);
@@ -141,7 +141,7 @@ TEST(server_rejects_clients_without_a_trusted_certificate)
                                                  .cert = server.certificate,
                                                  .key = server.key,
                                                  .ca_file = ca});
-    const struct cert none = {0}, *clients[] = {&client, &other, &none};
+    const struct cert none = {}, *clients[] = {&client, &other, &none};
 
     for (int i = 0; i < 3; i++) {
         struct tls *c = new_tls(&(struct tls_config){
@@ -208,7 +208,7 @@ static struct buffer create_list(const struct cert *ca, const char *certificate,
     ASN1_TIME *past = X509_gmtime_adj(NULL, -100);
     BIO *key = BIO_new_mem_buf(ca->key, -1), *out = BIO_new(BIO_s_mem());
     EVP_PKEY *k = PEM_read_bio_PrivateKey(key, NULL, NULL, NULL);
-    struct buffer b = {0};
+    struct buffer b = {};
     char *data;
     long size;
 
@@ -467,12 +467,12 @@ TEST(new_connections_use_changed_files_once_they_are_complete)
 {
     struct cert old = new_identity("old"), new = new_identity("new");
     char *cert = write_file(old.certificate), *key = write_file(old.key);
-    struct reports reports = {0};
+    struct reports reports = {};
     struct tls *s = new_tls(&(struct tls_config){.cert_file = cert,
                                                  .key_file = key,
                                                  .on_reload = on_reload,
                                                  .context = &reports});
-    struct tls *c = new_tls(&(struct tls_config){0});
+    struct tls *c = new_tls(&(struct tls_config){});
     uint8_t before[32], now[32];
 
     get_key(s, c, before);
@@ -716,7 +716,7 @@ TEST(responses_to_key_updates_do_not_pile_up)
     struct tls *t =
         new_tls(&(struct tls_config){.cert = i.certificate, .key = i.key});
     uint8_t records[5000], data[5000 + TLS_RECORD_BYTES];
-    struct buffer out = {0};
+    struct buffer out = {};
     struct peer p;
 
     peer_connect(&p, t);
@@ -761,7 +761,7 @@ static ssize_t send_text(struct tls_session *from, struct tls_session *to,
                          uint8_t flip)
 {
     static char data[2 * TLS_RECORD_BYTES];
-    struct buffer records = {0};
+    struct buffer records = {};
     ssize_t n;
 
     tls_encrypt(from, "text", 5, &records);

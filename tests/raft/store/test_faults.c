@@ -63,7 +63,7 @@ static enum raft_store_status restore_and_append(void)
 
 static enum raft_store_status compact(void)
 {
-    return raft_store_compact(store, 10, &two, 100, &(size_t){0});
+    return raft_store_compact(store, 10, &two, 100, &(size_t){});
 }
 
 static enum raft_store_status shrink(void)
@@ -132,7 +132,7 @@ static void create_log(void)
     batches[0].hard_state = &(struct raft_hard_state){1, 2, 4};
     ck_assert(!raft_store_write(store, batches, 1));
     ck_assert(!raft_store_write(store, batches + 1, 2));
-    ck_assert(!raft_store_compact(store, 4, &one, 100, &(size_t){0}));
+    ck_assert(!raft_store_compact(store, 4, &one, 100, &(size_t){}));
     for (unsigned i = 0; i < options.wal_pages; i++) {
         batches[0] = (struct raft_store_batch){
             .hard_state = &(struct raft_hard_state){1, 2 + i % 2, 4}};
@@ -172,7 +172,7 @@ static int end_fault(enum raft_store_status st)
 {
     struct sql_fault f = sql_fault;
 
-    sql_fault = (struct sql_fault){0};
+    sql_fault = (struct sql_fault){};
     ck_assert_msg(st == (f.code == 0             ? RAFT_STORE_OK
                          : f.code == SQLITE_FULL ? RAFT_STORE_FULL
                                                  : RAFT_STORE_IO) ||
@@ -259,7 +259,7 @@ TEST(G7_failed_start_is_reported_and_does_no_harm, .runs = 2)
     restart();
     before = contents();
     for (long n = 1; code != 0; n++) {
-        struct raft_store_content c = {0};
+        struct raft_store_content c = {};
         enum raft_store_status st;
 
         prepare();

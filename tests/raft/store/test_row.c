@@ -241,7 +241,7 @@ TEST(truncation_inside_a_row_shortens_the_row, .first = 1, .runs = 30)
 /* The truncated entries may still be waiting to be written as a row. */
 TEST(truncation_removes_entries_of_the_same_write)
 {
-    struct raft_entry entries[6] = {{0}};
+    struct raft_entry entries[6] = {};
     struct raft_store_batch batches[] = {
         {.entries = entries, .n_entries = 5},
         {.truncate_from = 14, .entries = &entries[5], .n_entries = 1}};

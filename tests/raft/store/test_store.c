@@ -318,7 +318,7 @@ static void restore(raft_index index, raft_term term, size_t n)
     struct raft_snapshot snapshot = {
         index, term, {.servers = servers, .n_servers = 2}, 7};
     struct raft_hard_state hard_state = {term, 0, index};
-    struct raft_entry entries[4] = {{0}};
+    struct raft_entry entries[4] = {};
     struct raft_store_batch b = {.restore = &snapshot,
                                  .entries = entries,
                                  .n_entries = n,
@@ -958,7 +958,7 @@ TEST(work_of_the_core_is_written_and_starts_it_again)
     rd = (struct raft_ready){.batch = 2, .truncate_from = 2};
     ck_assert_int_eq(raft_store_write_ready(store, &rd), RAFT_STORE_OK);
 
-    rd = (struct raft_ready){0};
+    rd = (struct raft_ready){};
     raft_store_get_stats(store, &before);
     ck_assert_int_eq(raft_store_write_ready(store, &rd), RAFT_STORE_OK);
     raft_store_get_stats(store, &after);

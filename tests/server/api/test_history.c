@@ -95,7 +95,7 @@ TEST(changes_have_time_user_and_value, .runs = 2)
 /* A pin delays the removal: the response must not depend on it. */
 TEST(compaction_keeps_the_change_visible_at_its_revision, .runs = 2)
 {
-    struct kv_pin pin = {0};
+    struct kv_pin pin = {};
 
     if (_i == 1) {
         kv_pin(applier_kv(one_node.applier), &pin);

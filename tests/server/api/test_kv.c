@@ -282,7 +282,7 @@ static int64_t put_many(void)
     Etcdserverpb__PutRequest puts[AT_ONCE];
     Etcdserverpb__RequestOp ops[AT_ONCE], *list[AT_ONCE];
     char keys[AT_ONCE][12];
-    struct call q = {0};
+    struct call q = {};
 
     for (int i = 0; i < MANY; i++) {
         int at = i % AT_ONCE;
@@ -578,7 +578,7 @@ static void on_piece(struct call *c)
 static void start_stream(struct stream_call *q,
                          const Etcdserverpb__RangeRequest *rq)
 {
-    *q = (struct stream_call){0};
+    *q = (struct stream_call){};
     call_start(&q->call, KV "RangeStream", &rq->base);
     q->call.on_message = on_piece;
 }
@@ -778,7 +778,7 @@ TEST(D12_member_that_applied_nothing_serves_no_reads)
     call_put("a", "1");
     one_node_teardown();
     ck_assert_int_eq(unlink(fake_node_state_path()), 0);
-    one_node_start_with_threads(&(struct raft_start){0});
+    one_node_start_with_threads(&(struct raft_start){});
     start_read(&local, "a", 0, true);
     start_read(&now, "a", 0, false);
     call_wait(&local);

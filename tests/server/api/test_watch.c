@@ -126,7 +126,7 @@ static void open_stream_on(struct rpc_channel *channel, struct stream *s,
     static const struct rpc_call_events events = {on_response, on_close};
     struct rpc_metadata md = {"hasleader", {(const uint8_t *)"true", 4}};
 
-    *s = (struct stream){0};
+    *s = (struct stream){};
     s->call = rpc_call_start(channel, "/etcdserverpb.Watch/Watch",
                              &etcdserverpb__watch_response__descriptor, &md,
                              requires_leader ? 1 : 0, 0, &events, s);
@@ -316,7 +316,7 @@ TEST(WAT4_WAT5_empty_range_is_rejected_and_empty_key_and_open_end_are_accepted)
     one_node_put("b", "x", 0);
     one_node_put("zz", "x", 0);
     expect(&s, "1 @3 b=x@3\n1 @4 zz=x@4\n");
-    one_node_apply(PUT_COMMAND(.key = {1, (uint8_t[]){0}}));
+    one_node_apply(PUT_COMMAND(.key = {1, (uint8_t[]){'\0'}}));
     expect(&s, "2 @5 =@5\n0 @5 =@5\n");
     close_stream(&s);
 }
@@ -920,7 +920,7 @@ static void open_reporting_stream(struct rpc_channel *channel, struct stream *s)
     static const struct rpc_call_events events = {on_response, on_close};
     struct rpc_metadata md = {"pawl-progress-ms", {(const uint8_t *)"100", 3}};
 
-    *s = (struct stream){0};
+    *s = (struct stream){};
     s->call = rpc_call_start(channel, "/etcdserverpb.Watch/Watch",
                              &etcdserverpb__watch_response__descriptor, &md, 1,
                              0, &events, s);

@@ -120,7 +120,7 @@ static void add_to_sum(void *context, const struct changeset_row *row)
     arena_init(&arena);
     if (row->kind == CHANGESET_LEASE_GRANTED) {
         copy.lease.granted_index = row->lease.granted_index != LEASE_ORPHANED;
-        copy.lease.owner = (struct lease_owner){0}; /* its session ends */
+        copy.lease.owner = (struct lease_owner){}; /* its session ends */
     } else if (row->kind == CHANGESET_AUTH &&
                row->auth.kind == AUTH_RECORD_USER) {
         Pawl__Command__V1__AuthUser *u = pawl__command__v1__auth_user__unpack(

@@ -68,7 +68,7 @@ static enum status put_at(struct state_machine *m, const char *key,
 
 static void setup(void)
 {
-    struct changeset_iterator at = {0};
+    struct changeset_iterator at = {};
     struct changeset_row row;
     struct state_machine m;
 

@@ -141,7 +141,7 @@ static struct rebuilt rebuild(bool keeps_revisions)
                               .revision_step = revision_step,
                               .keeps_revisions = keeps_revisions};
     struct bolt_header header = write_pairs(NULL, NULL);
-    struct buffer file = {0};
+    struct buffer file = {};
 
     (void)write_pairs(&header, &file);
     ck_assert_int_eq(files_replace(source, (char *)file.data, file.size), 0);
@@ -440,7 +440,7 @@ TEST(permission_that_a_role_has_twice_is_revoked_at_once)
     c.role_revoke_permission = &rq;
     arena_init(&arena);
     ck_assert_int_eq(
-        auth_apply(auth, (struct auth_subject){0}, &c, &arena, &records, &n),
+        auth_apply(auth, (struct auth_subject){}, &c, &arena, &records, &n),
         ST_OK);
     arena_release(&arena);
     ck_assert_uint_eq(auth_find_role(auth, "app")->n_permissions, 0);

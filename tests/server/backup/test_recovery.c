@@ -372,7 +372,7 @@ TEST(restore_that_keeps_revisions_also_keeps_tokens_valid)
 TEST(J7_first_start_rejects_a_state_that_is_not_the_restored_one, .runs = 3)
 {
     const char *path = "new/member/state.db";
-    struct restored_cluster r = {0};
+    struct restored_cluster r = {};
     char *error, why[200];
 
     (void)run_old_cluster(0);

@@ -15,7 +15,7 @@ TEST(a_time_is_counted_in_the_first_bucket_that_holds_it)
     };
 
     for (size_t i = 0; i < ARRAY_LENGTH(rows); i++) {
-        struct histogram h = {0};
+        struct histogram h = {};
 
         histogram_add(&h, rows[i].us);
         ck_assert_uint_eq(h.buckets[rows[i].bucket], 1);

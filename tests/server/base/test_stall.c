@@ -29,7 +29,7 @@ static void read_a_byte(void)
 {
     int fd = open("/dev/zero", O_RDONLY | O_CLOEXEC);
 
-    ASSERT(diskread_at(fd, &(char){0}, 1, 0) == 1);
+    ASSERT(diskread_at(fd, &(char){}, 1, 0) == 1);
     close(fd);
 }
 
@@ -99,7 +99,7 @@ static void done(struct job *j)
 
 static struct stall pass_ticks(void)
 {
-    struct stall longest = {0};
+    struct stall longest = {};
 
     for (int i = 0; i < TICKS; i++) {
         (void)poll(NULL, 0, 10);

@@ -249,7 +249,7 @@ TEST(G4_writes_to_the_state_are_synced)
 /* After the install, the log restarts after the snapshot. */
 TEST(G4_snapshot_is_synced_before_it_takes_the_place_of_the_state)
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     struct applier *into = applier_new();
     struct statedb *db;
 
@@ -302,7 +302,7 @@ TEST(G4_restored_data_directory_is_durable)
     struct options o = {
         .initial_members = &self, .n_initial_members = 1, .member_id = 1};
     char data[320], state[330], marker[340];
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
 
     make_copy(&h);
     snapshot_header_release(&h);

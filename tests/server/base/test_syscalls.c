@@ -342,11 +342,11 @@ TEST(F10_small_files_are_written_and_read_whole)
 
 TEST(F10_snapshots_are_written_and_read_whole)
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
 
     make_copy(&h);
     for (size_t i = 0; i < ARRAY_LENGTH(cut_short); i++) {
-        struct snapshot_header again = {0};
+        struct snapshot_header again = {};
         uint64_t offset;
         int fd;
 
@@ -372,7 +372,7 @@ TEST(F10_snapshots_are_written_and_read_whole)
 
 TEST(F7_snapshot_without_space_is_removed_and_sent_again)
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     bool rejected = true;
     unsigned at;
 
@@ -407,7 +407,7 @@ TEST(F7_copy_without_space_leaves_the_database_unchanged)
     unsigned at;
 
     for (at = 1; !ok; at++) {
-        struct snapshot_header h = {0};
+        struct snapshot_header h = {};
 
         set_fault(FULL, at);
         ok = copy_it(db);
@@ -440,7 +440,7 @@ static void assert_state_is(struct state_machine *wanted)
 /* Either the old state stays open and intact, or the new one is installed. */
 TEST(F7_install_without_space_keeps_the_old_state)
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     unsigned n_kept = 0, at;
     bool rejected = true;
 
@@ -499,7 +499,7 @@ static const char *last_of(const char *what)
  */
 TEST(G4_snapshot_and_its_name_are_synced_before_the_log_is_compacted)
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     struct statedb *db = open_db(state_path, RECEIVER);
 
     make_copy(&h);
@@ -522,7 +522,7 @@ TEST(G4_snapshot_and_its_name_are_synced_before_the_log_is_compacted)
 /* A checkpoint whose sync has failed may be repeated from the WAL. */
 TEST(F1_snapshot_is_not_accepted_after_a_failed_sync)
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
 
     make_copy(&h);
     for (unsigned at = 1; at == 1 || fault.syncs >= at - 1; at++) {

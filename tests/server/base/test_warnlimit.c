@@ -34,7 +34,7 @@ static void setup(void)
 
 TEST(count_and_slowest_warning_are_logged_when_the_interval_ends)
 {
-    struct warnlimit l = {0};
+    struct warnlimit l = {};
 
     warnlimit_add(&l, 0, 400, "first");
     ck_assert_str_eq(last_line, "first");

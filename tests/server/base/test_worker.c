@@ -78,7 +78,7 @@ static struct worker *start(struct world *w)
 
 TEST(jobs_and_their_completions_keep_their_order)
 {
-    struct world w = {0};
+    struct world w = {};
     struct worker *worker = start(&w);
 
     for (int i = 0; i < JOBS; i++) {
@@ -92,7 +92,7 @@ TEST(jobs_and_their_completions_keep_their_order)
 
 TEST(jobs_queued_during_a_batch_are_one_batch)
 {
-    struct world w = {0};
+    struct world w = {};
     struct worker *worker = start(&w);
 
     pthread_mutex_lock(&w.gate);

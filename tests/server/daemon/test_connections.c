@@ -35,7 +35,7 @@ TEST(address_with_most_connections_is_reported_once_a_minute)
 {
     struct event_base *base = event_base_new();
     struct rpc_loop *loop = rpc_loop_new(base);
-    struct connections_report r = {0};
+    struct connections_report r = {};
     struct rpc_limits limits;
     struct rpc_server *s;
     char text[256];
@@ -56,7 +56,7 @@ TEST(address_with_most_connections_is_reported_once_a_minute)
     ck_assert(!connections_report(&r, s, 60999, text, sizeof(text)));
     ck_assert(connections_report(&r, s, 61000, text, sizeof(text)));
     ck_assert(!connections_report(&r, s, 200000, text, sizeof(text)));
-    r = (struct connections_report){0};
+    r = (struct connections_report){};
     ck_assert(connections_report_members(&r, s, 1000, text, sizeof(text)));
     ck_assert_ptr_nonnull(
         strstr(text, "peer port: 0 rejected, 2 unauthenticated"));
@@ -73,7 +73,7 @@ TEST(lack_of_memory_is_reported_with_the_memory_limit_flag)
 {
     struct event_base *base = event_base_new();
     struct rpc_loop *loop = rpc_loop_new(base);
-    struct connections_report r = {0};
+    struct connections_report r = {};
     struct budget memory = {.max = BUDGET_OWN_BYTES};
     struct rpc_limits limits;
     struct rpc_server *s;
@@ -100,7 +100,7 @@ TEST(lack_of_memory_is_reported_with_the_memory_limit_flag)
 
 TEST(limit_of_streams_is_reported_once_a_minute)
 {
-    struct connections_report r = {0};
+    struct connections_report r = {};
     struct rpc_stats stats = {.last_at_streams_max = "10.0.0.7:1"};
     char text[256];
 
@@ -136,7 +136,7 @@ static bool warns(struct rejections *r, const char *subject, uint64_t now_ms)
 
 TEST(each_of_a_limited_number_of_subjects_is_logged_once_a_minute)
 {
-    struct rejections r = {0};
+    struct rejections r = {};
     char subject[20];
 
     ck_assert(warns(&r, "a", 1000));
@@ -153,7 +153,7 @@ TEST(each_of_a_limited_number_of_subjects_is_logged_once_a_minute)
 
 TEST(suppressed_warnings_are_counted_after_a_minute_without_another_one)
 {
-    struct rejections r = {0};
+    struct rejections r = {};
 
     ck_assert(warns(&r, "a", 1000));
     connections_warn(&r, "a", 2000, "from another address");
@@ -168,7 +168,7 @@ TEST(suppressed_warnings_are_counted_after_a_minute_without_another_one)
 
 TEST(rejected_client_is_logged_with_its_address_and_the_reason)
 {
-    struct rejections r = {0};
+    struct rejections r = {};
 
     logger_set_sink(&(struct log_sink){.write = keep_line});
     connections_log_rejected(&r, "10.0.0.7:1", "a");
@@ -177,7 +177,7 @@ TEST(rejected_client_is_logged_with_its_address_and_the_reason)
 
 TEST(caller_on_the_peer_port_is_not_called_a_client)
 {
-    struct rejections r = {0};
+    struct rejections r = {};
 
     logger_set_sink(&(struct log_sink){.write = keep_line});
     connections_log_rejected_peer(&r, "10.0.0.7:1", "a");

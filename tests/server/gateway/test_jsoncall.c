@@ -260,7 +260,7 @@ TEST(large_message_of_a_stream_is_one_chunk, .runs = ARRAY_LENGTH(value_bytes))
     char *put =
         mem_printf("{\"key\":\"YQ==\",\"value\":\"%0*d\"}", value_bytes[_i], 0);
     struct client c = post("watch", WATCH), writer = {.fd = open_connection()};
-    struct buffer all = {0};
+    struct buffer all = {};
     size_t sent = 0, size = strlen(put);
     char *chunk;
 
@@ -314,7 +314,7 @@ TEST(errors_have_the_fields_of_all_versions_of_etcd)
 TEST(last_of_many_excluded_checks_is_found)
 {
     struct client c = {.fd = open_connection()};
-    struct buffer query = {0};
+    struct buffer query = {};
 
     for (int i = 0; i < 4000; i++) {
         text_add(&query, "exclude&");

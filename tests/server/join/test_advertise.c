@@ -43,13 +43,13 @@ TEST(only_a_sole_member_that_has_moved_updates_its_url,
                                     .initial_advertise_peer_urls = url,
                                     .peer_urls_given = move->is_advertised,
                                     .election_ms = 1000};
-    struct advertise advertise = {0};
+    struct advertise advertise = {};
     struct raft_start log;
     struct fake_node f;
 
     fake_node_init(&f, 1);
     log = fake_node_first_log(&f.arena, listed, MAX(n_voters, 1));
-    fake_node_start(&f, n_voters > 0 ? &log : &(struct raft_start){0});
+    fake_node_start(&f, n_voters > 0 ? &log : &(struct raft_start){});
     for (; f.now_ms < 5000; f.now_ms += 50) {
         if (!advertise.is_done) {
             advertise_check(&advertise, f.node, &options, &self);

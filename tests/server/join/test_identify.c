@@ -49,7 +49,7 @@ static void teardown(void)
 
 static void bootstrap_cluster(const struct member *voters, size_t n)
 {
-    struct bootstrap b = {0};
+    struct bootstrap b = {};
 
     raft_store_content_release(&stored);
     (void)bootstrap_make(
@@ -69,9 +69,9 @@ static void append(enum raft_entry_type type, const void *data, size_t size)
 
 static void append_members(const struct member *list, size_t n)
 {
-    struct buffer c = {0};
+    struct buffer c = {};
 
-    bootstrap_encode(list, n, (struct cluster_identity){0}, &c);
+    bootstrap_encode(list, n, (struct cluster_identity){}, &c);
     append(RAFT_ENTRY_CONFIG, c.data, c.size);
     buffer_release(&c);
 }

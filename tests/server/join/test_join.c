@@ -143,13 +143,13 @@ static void prepare(raft_id self)
                                   .self = initial_members[self - 1]};
     memset(config.self.peer_key, OWN_KEY, PEER_KEY_BYTES);
     (void)bootstrap_make(&entries, &config.self, 1,
-                         (struct cluster_identity){0}, 0);
+                         (struct cluster_identity){}, 0);
 }
 
 static void setup(void)
 {
     joiner = NULL;
-    result = (struct join_result){0};
+    result = (struct join_result){};
 }
 
 static void teardown(void)
@@ -214,7 +214,7 @@ TEST(
 {
     const struct buffer *entry = &result.bootstrap.entries[0];
     const uint8_t keys[] = {OWN_KEY, 2, 3};
-    struct members ms = {0};
+    struct members ms = {};
     struct raft_configuration c;
     struct arena arena;
 
@@ -297,9 +297,9 @@ TEST(J7_first_revision_after_a_restore_has_the_current_time, .runs = 2)
 /* A member with term 0 accepts any term of the cluster that it joins (A19). */
 TEST(log_without_bootstrap_entries_has_no_term, .no_fixture = true)
 {
-    struct raft_store_content log = {0};
+    struct raft_store_content log = {};
 
-    bootstrap_append(&(struct bootstrap){0}, &log);
+    bootstrap_append(&(struct bootstrap){}, &log);
     ck_assert_uint_eq(log.hard_state.term, 0);
 }
 
@@ -307,10 +307,10 @@ TEST(log_without_bootstrap_entries_has_no_term, .no_fixture = true)
  */
 TEST(F6_bootstrap_entries_of_two_clusters_with_the_same_flags_differ)
 {
-    struct bootstrap b = {0};
+    struct bootstrap b = {};
 
     prepare(1);
-    (void)bootstrap_make(&b, &config.self, 1, (struct cluster_identity){0}, 0);
+    (void)bootstrap_make(&b, &config.self, 1, (struct cluster_identity){}, 0);
     ck_assert(!slice_equal(slice_of_buffer(b.entries),
                            slice_of_buffer(entries.entries)));
     bootstrap_release(&b);
@@ -338,7 +338,7 @@ TEST(F6_bootstrap_entries_are_copied_only_if_they_are_valid,
 {
     const struct copy *row = &copies[_i];
     ProtobufCBinaryData sent[BOOTSTRAP_ENTRIES_MAX + 1];
-    struct bootstrap b = {0};
+    struct bootstrap b = {};
 
     prepare(1);
     for (size_t i = 0; i < ARRAY_LENGTH(sent); i++) {

@@ -31,7 +31,7 @@ static void setup(void)
     config.election_ticks = ELECTION_TICKS;
     raft = raft_new(&config, &start);
     raft_mem_free(data);
-    removal = (struct removal){0};
+    removal = (struct removal){};
     told = 0;
     now_ms = 1000;
 }

@@ -71,7 +71,7 @@ static void start(unsigned flags)
 {
     struct raft_start log;
     struct raft_entry entries[2];
-    struct buffer configuration = {0};
+    struct buffer configuration = {};
     struct slice command;
 
     situation = flags;

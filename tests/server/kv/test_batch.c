@@ -30,7 +30,7 @@ TEST(large_values_are_fetched_two_at_a_time)
         size_t at = 0;
         uint32_t sub;
 
-        ck_assert(batch_fetch(&b, fetch, NULL, &(size_t){0}));
+        ck_assert(batch_fetch(&b, fetch, NULL, &(size_t){}));
         for (uint32_t i = first; i < first + 2; i++) {
             ck_assert_ptr_eq(batch_next_fetched(&b, &at, &sub), batch_take(&b));
             ck_assert_uint_eq(sub, i);

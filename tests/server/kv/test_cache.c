@@ -341,7 +341,7 @@ TEST(value_that_was_read_last_is_evicted_last)
     kv_persisted(kv, kv_revision(kv));
     evict();
     rq.key = text_bytes("a");
-    ck_assert(kv_range(kv, &rq, &m.arena, &rs, &(size_t){0}, SIZE_MAX));
+    ck_assert(kv_range(kv, &rq, &m.arena, &rs, &(size_t){}, SIZE_MAX));
     kv_set_cache_max(kv, 1500);
     evict();
     ck_assert(!kv_is_cold(kv, slice_of_text("a")));

@@ -174,7 +174,7 @@ static void compare(const char *key, const char *end, bool open, int64_t from,
     changes_init(&c, slice_of_text(key), slice_of_text(end), open, from, to);
     while (from <= to) {
         c.max = max;
-        while (changes_walk(&c, kv, &(size_t){0})) {
+        while (changes_walk(&c, kv, &(size_t){})) {
             check_sorted(&c);
             change_some(1); /* later than to: of no matter */
         }
@@ -237,7 +237,7 @@ TEST(walks_visit_each_of_many_keys_only_a_few_times, .runs = 2)
     changes_init(&c, slice_of_text("0"), slice_of_text(""), true, 1,
                  kv_revision(kv));
     while (c.from <= kv_revision(kv)) {
-        while (changes_walk(&c, kv, &(size_t){0})) {
+        while (changes_walk(&c, kv, &(size_t){})) {
             bytes_max = MAX(bytes_max, changes_bytes(&c));
         }
         for (size_t i = 0; i < c.n; i++) {
@@ -303,7 +303,7 @@ TEST(change_is_found_only_at_its_own_position)
         }
     }
     ck_assert(
-        !kv_find_put(kv, slice_of_text("009"), 2, 0, &(Mvccpb__KeyValue){0}));
+        !kv_find_put(kv, slice_of_text("009"), 2, 0, &(Mvccpb__KeyValue){}));
 }
 
 int main(void)

@@ -104,7 +104,7 @@ static struct buffer read_at(struct state_machine *machine, int64_t revision,
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     static uint8_t zero[1];
-    struct buffer out = {0};
+    struct buffer out = {};
 
     rq.key = rq.range_end = (ProtobufCBinaryData){1, zero};
     rq.revision = revision;

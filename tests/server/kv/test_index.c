@@ -44,7 +44,7 @@ static void setup(void)
         struct element *t = &elements[i];
 
         /* Keys have different lengths, so that some are prefixes of others. */
-        *t = (struct element){0};
+        *t = (struct element){};
         snprintf(t->key, sizeof(t->key), i % 3 == 0 ? "k%05u" : "k%05u/%u",
                  i - i % 3, i % 3);
         t->item.key = (uint8_t *)t->key;

@@ -178,7 +178,7 @@ static bool fetch(void *context, int64_t mod_revision, int64_t sub,
 
 static enum status range_any(const range_request *rq, range_response *rs)
 {
-    return kv_range(kv, rq, &arena, rs, &(size_t){0}, KV_INLINE_WORK_MAX)
+    return kv_range(kv, rq, &arena, rs, &(size_t){}, KV_INLINE_WORK_MAX)
                ? ST_OK
                : scan_all(kv, rq, fetch, NULL, &arena, rs);
 }
@@ -201,7 +201,7 @@ static enum status range_status(const range_request *rq)
 /* The keys of a response, as "a b c". */
 static const char *keys_of(const range_response *rs)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
     const char *text;
 
     for (size_t i = 0; i < rs->n_kvs; i++) {
@@ -852,7 +852,7 @@ TEST(each_combination_of_range_options_agrees_with_the_model)
         if (rest > 0) {
             break;
         }
-        if ((kv_range(kv, &rq, &arena, &rs, &(size_t){0}, SIZE_MAX) &&
+        if ((kv_range(kv, &rq, &arena, &rs, &(size_t){}, SIZE_MAX) &&
              !agrees_with_model(&rq, &rs)) ||
             scan_all(kv, &rq, fetch, NULL, &arena, &rs) != ST_OK ||
             !agrees_with_model(&rq, &rs)) {

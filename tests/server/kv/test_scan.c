@@ -183,7 +183,7 @@ static struct buffer scan_read(const struct kv_read *read,
                                void (*between)(void))
 {
     enum status st;
-    struct buffer packed = {0};
+    struct buffer packed = {};
     struct scan *s = scan_new(kv, read, &st);
     struct batch b;
 
@@ -216,9 +216,9 @@ static struct buffer scan(const Etcdserverpb__RangeRequest *rq,
 static struct buffer in_one_go(const Etcdserverpb__RangeRequest *rq)
 {
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-    struct buffer packed = {0};
+    struct buffer packed = {};
 
-    ck_assert(kv_range(kv, rq, &arena, &rs, &(size_t){0}, SIZE_MAX));
+    ck_assert(kv_range(kv, rq, &arena, &rs, &(size_t){}, SIZE_MAX));
     buffer_reserve(&packed, protobuf_c_message_get_packed_size(&rs.base));
     packed.size = protobuf_c_message_pack(&rs.base, packed.data);
     return packed;
@@ -228,7 +228,7 @@ static bool is_quick(const Etcdserverpb__RangeRequest *rq)
 {
     Etcdserverpb__RangeResponse rs = ETCDSERVERPB__RANGE_RESPONSE__INIT;
 
-    return kv_range(kv, rq, &arena, &rs, &(size_t){0}, KV_INLINE_WORK_MAX);
+    return kv_range(kv, rq, &arena, &rs, &(size_t){}, KV_INLINE_WORK_MAX);
 }
 
 static void check_equal(struct buffer *got, const struct buffer *expected)
@@ -405,7 +405,7 @@ TEST(count_at_an_old_revision_is_that_of_the_model)
 TEST(E06_old_revisions_depend_only_on_applied_entries)
 {
     Etcdserverpb__RangeRequest rq = everything();
-    struct buffer first[16] = {0};
+    struct buffer first[16] = {};
     size_t fetched = 0;
 
     fill(4, 10);

@@ -35,7 +35,7 @@ static void teardown(void)
  */
 static ProtobufCBinaryData bytes(const char *text)
 {
-    static uint8_t no_end[1] = {0};
+    static uint8_t no_end[1] = {};
 
     if (text != NULL && strcmp(text, "~") == 0) {
         return (ProtobufCBinaryData){1, no_end};

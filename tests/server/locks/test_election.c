@@ -210,7 +210,7 @@ TEST(ELE4_proclaim_is_rejected_unless_the_key_is_the_leaders)
     ck_assert(has_value(a.key, "host2"));
     resign(&x, &a);
     ck_assert_int_eq(proclaim(&x, &a, "host3"), GRPC_UNKNOWN);
-    ck_assert_int_eq(proclaim(&x, &(struct call){0}, "host3"), GRPC_UNKNOWN);
+    ck_assert_int_eq(proclaim(&x, &(struct call){}, "host3"), GRPC_UNKNOWN);
     ck_assert_str_eq(x.text, "etcdserver: key is not provided");
 }
 

@@ -45,7 +45,7 @@ static void store(const struct metadata *m, char *bytes)
 TEST(A2_write_that_is_torn_at_any_byte_leaves_the_previous_record, .first = 1,
      .runs = ARRAY_LENGTH(history) - 1)
 {
-    char before[FILE_BYTES] = {0}, after[FILE_BYTES];
+    char before[FILE_BYTES] = {}, after[FILE_BYTES];
 
     for (int i = 0; i < _i; i++) {
         store(&history[i], before);

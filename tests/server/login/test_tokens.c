@@ -490,7 +490,7 @@ static bool are_accepted(const char *method, struct slice private_key,
 TEST(key_that_does_not_fit_the_method_or_its_pair_is_rejected)
 {
     EVP_PKEY *key = EVP_EC_gen("P-256"), *other = EVP_EC_gen("P-256");
-    const struct slice private_key = pem_of(key, true), none = {0};
+    const struct slice private_key = pem_of(key, true), none = {};
     struct cert cert;
     char *why;
 
@@ -600,7 +600,7 @@ TEST(rsa_signature_needs_the_padding_of_its_method, .runs = 2)
     const char *method = _i == 0 ? "RS256" : "PS256", *why;
     EVP_PKEY *key = EVP_RSA_gen(1024);
     struct jwt_key *k =
-        jwt_key_new(method, pem_of(key, true), (struct slice){0}, &why);
+        jwt_key_new(method, pem_of(key, true), (struct slice){}, &why);
     const char *token =
         sign(key, arena_printf(&m.arena, "{\"alg\":\"%s\"}", method),
              slice_of_text(CLAIMS("")));
@@ -618,7 +618,7 @@ TEST(no_token_is_issued_or_accepted_while_openssl_fails, .runs = 2)
     struct jwt_claims claims = {.user = "u", .revision = 1};
     const char *why;
     struct jwt_key *k = jwt_key_new(_i == 0 ? "HS256" : "ES256",
-                                    pem_of(key, true), (struct slice){0}, &why);
+                                    pem_of(key, true), (struct slice){}, &why);
     char *token = jwt_encode(k, &claims);
 
     ck_assert(EVP_set_default_properties(NULL, "provider=none"));
@@ -644,8 +644,8 @@ TEST(the_method_in_a_token_is_not_trusted)
     char *forged;
 
     EVP_PKEY_free(key);
-    rsa = jwt_key_new("RS256", (struct slice){0}, secret, &why);
-    hmac = jwt_key_new("HS256", secret, (struct slice){0}, &why);
+    rsa = jwt_key_new("RS256", (struct slice){}, secret, &why);
+    hmac = jwt_key_new("HS256", secret, (struct slice){}, &why);
     forged = jwt_encode(hmac, &claims);
     ck_assert(jwt_decode(hmac, slice_of_text(forged), &m.arena, &claims));
     ck_assert(!jwt_decode(rsa, slice_of_text(forged), &m.arena, &claims));
@@ -664,7 +664,7 @@ TEST(tokens_of_other_programs_are_read)
     struct jwt_claims claims;
     const char *why;
     struct jwt_key *k =
-        jwt_key_new("HS256", slice_of_text("secret"), (struct slice){0}, &why);
+        jwt_key_new("HS256", slice_of_text("secret"), (struct slice){}, &why);
 
     ck_assert(jwt_decode(k, slice_of_text(token), &m.arena, &claims));
     ck_assert_str_eq(claims.user, "u");

@@ -95,7 +95,7 @@ TEST(expired_ca_is_reported_only_if_the_bundle_depends_on_it,
     char *file = write_file(text);
     struct tls *t = new_tls(&(struct tls_config){
         .check = TLS_CHECK_CA, .cert = chain, .key = own.key, .ca_file = file});
-    struct tls_validity v = {0};
+    struct tls_validity v = {};
 
     ck_assert_pstr_eq(error, NULL);
     expiry_each_file(t, clock_wall_ms() / 1000 + bundles[_i].day * DAY_S,
@@ -129,7 +129,7 @@ TEST(expired_issuer_of_either_own_certificate_is_reported, .runs = 2)
                                                  .key_file = files[2],
                                                  .client_cert_file = files[3],
                                                  .client_key_file = files[4]});
-    struct tls_validity v = {0};
+    struct tls_validity v = {};
 
     expiry_each_file(t, clock_wall_ms() / 1000 + 15 * DAY_S, keep_longest, &v);
     ck_assert_int_eq(v.lifetime_s / DAY_S, 10);
@@ -181,8 +181,8 @@ TEST(short_lived_ca_does_not_hide_another_one_of_its_file)
     struct tls *t =
         new_tls(&(struct tls_config){.check = TLS_CHECK_CA, .ca_file = file});
     const char *name = NULL;
-    const struct tls_certificates *c = tls_next_file(t, &(size_t){0}, &name);
-    struct tls_validity v = {0};
+    const struct tls_certificates *c = tls_next_file(t, &(size_t){}, &name);
+    struct tls_validity v = {};
 
     c->list[1].expires = c->list[0].expires + DAY_S;
     expiry_each_file(t, clock_wall_ms() / 1000, keep_longest, &v);

@@ -28,7 +28,7 @@
 static double metric(const char *series)
 {
     const char *start = arena_printf(&one_node.arena, "\n%s ", series), *line;
-    struct buffer out = {0};
+    struct buffer out = {};
     double value;
 
     metrics_print(&out,

@@ -98,7 +98,7 @@ TEST(F8_leader_with_a_stalled_file_rejects_forwarded_writes, .runs = 2)
 /* Rejected commands change nothing, so only their entries take memory. */
 TEST(F8_leader_limits_entries_that_are_applied_but_not_synced)
 {
-    struct fake_write grant = {0};
+    struct fake_write grant = {};
 
     w->members[leader - 1].disk_hangs = true;
     for (int i = 0; grant.st != ST_TOO_MANY_REQUESTS; i++) {
@@ -122,7 +122,7 @@ TEST(F8_stalled_disk_is_not_reported_as_full)
     ck_assert(node_state_is_stuck(n));
     node_check_disk(n, (struct stall){1000, "state"});
     ck_assert(!node_state_is_stuck(n));
-    node_check_disk(n, (struct stall){0});
+    node_check_disk(n, (struct stall){});
     check_catching_up(follower, PUTS);
 }
 

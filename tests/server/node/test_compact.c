@@ -140,7 +140,7 @@ TEST(revisions_beyond_the_number_go_however_young_they_are)
         ck_assert_int_eq(three_nodes_put_at(w, 1), ST_OK);
     }
     node_compaction_tick(w->members[three_nodes_leader_of(w, 1) - 1].node,
-                         &(uint64_t){0});
+                         &(uint64_t){});
     three_nodes_settle(w);
     ck_assert_int_eq(compacted(w, 1),
                      kv_revision(applier_kv(w->members[0].applier)) - 5);

@@ -159,7 +159,7 @@ static bool publishes(raft_id id, char *name, uint8_t key)
         .config = {.member_id = id, .self = &self, .is_read_replica = true},
         .node = node_of(id),
         .applier = node_of(id)->applier};
-    struct publisher publisher = {0};
+    struct publisher publisher = {};
     size_t n;
 
     publisher_tick(&publisher, &s);

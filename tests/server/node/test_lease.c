@@ -31,7 +31,7 @@ static void cancel_the_other(struct node_lease_query *q, enum status st,
 TEST(lease_query_that_times_out_may_cancel_others)
 {
     struct three_nodes *w = three_nodes_new();
-    struct pair_of_queries pair = {0};
+    struct pair_of_queries pair = {};
 
     three_nodes_isolate(w, 1, true);
     for (int i = 0; i < 2; i++) {

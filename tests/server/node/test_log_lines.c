@@ -236,7 +236,7 @@ TEST(duration_of_a_disk_stall_is_given_as_a_lower_bound)
     w->members[third - 1].disk_hangs = true;
     three_nodes_start_put(w, leader, &put, "k", "v");
     three_nodes_pass_ms(w, 20000);
-    node_check_disk(node_of(third), (struct stall){0});
+    node_check_disk(node_of(third), (struct stall){});
     assert_count(1, "log write has been pending for at least 5000 ms");
 }
 

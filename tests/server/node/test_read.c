@@ -39,7 +39,7 @@ static uint64_t question_under_way(const struct three_nodes *w)
 {
     for (size_t i = 0; i < w->n_packets; i++) {
         const struct three_nodes_packet *p = &w->packets[i];
-        struct raft_message m = {0};
+        struct raft_message m = {};
 
         if (p->kind == RAFT_PACKET) {
             ck_assert(raft_message_decode(&m, p->data, p->size));

@@ -101,7 +101,7 @@ TEST(F8_leader_with_a_stalled_disk_is_replaced)
     ck_assert_uint_ne(next, leader);
     ck_assert_int_eq(put.done, 1);
     ck_assert_int_eq(put.st, ST_OK);
-    node_check_disk(w->members[leader - 1].node, (struct stall){0});
+    node_check_disk(w->members[leader - 1].node, (struct stall){});
     ck_assert(node_disk_is_stalled(w->members[leader - 1].node));
     three_nodes_free(w);
 }
@@ -161,7 +161,7 @@ TEST(full_leader_skips_a_follower_that_cannot_campaign, .runs = 4)
     struct fake_write put;
 
     node_set_files_lost(w->members[faulty - 1].node);
-    node_check_disk(w->members[faulty - 1].node, (struct stall){0});
+    node_check_disk(w->members[faulty - 1].node, (struct stall){});
     node_set_out_of_space(w->members[healthy - 1].node, _i >= 2);
     three_nodes_pass_ms(w, 5000);
     node_set_out_of_space(w->members[healthy - 1].node, false);

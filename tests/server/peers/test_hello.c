@@ -186,7 +186,7 @@ static bool sends_identity(raft_id first, raft_id last)
     const struct cluster_identity identity = {.token_hash = 5, .cookie = 6};
     struct raft_start log = fake_node_first_log(&me.arena, NULL, 2);
     struct raft_entry entry = log.entries[0];
-    struct buffer configuration = {0};
+    struct buffer configuration = {};
     Pawl__Peer__V1__Hello hello;
     bool is_sent;
 
@@ -311,7 +311,7 @@ TEST(C11_member_without_a_list_asks_for_one_until_it_has_a_leader)
     const struct member two = {.id = 2, .peer_urls = &url, .n_peer_urls = 1};
     struct quorum *q;
 
-    start_node(&(struct raft_start){0});
+    start_node(&(struct raft_start){});
     peers_bootstrap(me.peers, &two, 1);
     until(peers_is_linked(me.peers, 2));
     q = quorum_new(me.node, me.peers, 1, 1000); /* It knows of no voter yet. */
@@ -409,7 +409,7 @@ TEST(error_text_without_a_list_of_members_names_the_flag)
         {.id = 12}};
     struct quorum *q;
 
-    start_node(&(struct raft_start){0});
+    start_node(&(struct raft_start){});
     q = quorum_new(me.node, me.peers, 1, 1000);
     ck_assert_ptr_nonnull(
         strstr(quorum_problem(q), "--initial-cluster must include"));
@@ -475,7 +475,7 @@ static void call_with_hello(struct caller *x, raft_id from, uint64_t cluster,
     Pawl__Peer__V1__RaftBatch batch = PAWL__PEER__V1__RAFT_BATCH__INIT;
     Pawl__Peer__V1__Hello hello = PAWL__PEER__V1__HELLO__INIT;
 
-    *x = (struct caller){0};
+    *x = (struct caller){};
     rpc_limits_defaults(&config.limits);
     x->channel =
         rpc_channel_new(incarnation == 1 ? them.loop : me.loop, &config);
@@ -664,7 +664,7 @@ static size_t count_links(void)
 {
     size_t n = 0;
 
-    while (peers_state_at(me.peers, n, &(struct peers_state){0})) {
+    while (peers_state_at(me.peers, n, &(struct peers_state){})) {
         n++;
     }
     return n;

@@ -40,7 +40,7 @@ static void side_init(struct side *s, const char *secret)
 {
     char *error;
 
-    *s = (struct side){0};
+    *s = (struct side){};
     snprintf(s->dir, sizeof(s->dir), "%s", "/tmp/pawl-keys-XXXXXX");
     ck_assert_ptr_nonnull(mkdtemp(s->dir));
     s->options.member_dir = s->dir;
@@ -105,7 +105,7 @@ static void start(const char *server_secret, const char *client_secret)
     loop = rpc_loop_new(base);
     side_init(&a, server_secret);
     side_init(&b, client_secret);
-    known = (struct slice){0};
+    known = (struct slice){};
     listen_with(a.tls.tls);
 }
 
@@ -142,7 +142,7 @@ static enum grpc_code call(struct tls *tls, struct rpc_channel **channel)
         .address = address, .tls = tls, .connect_timeout_ms = WAIT_TIMEOUT_MS};
     const Pawl__Peer__V1__IdentifyRequest rq =
         PAWL__PEER__V1__IDENTIFY_REQUEST__INIT;
-    struct outcome o = {0};
+    struct outcome o = {};
     struct rpc_call *c;
 
     verdict = STATUS_COUNT;
@@ -196,7 +196,7 @@ TEST(key_seen_at_a_members_address_is_accepted_if_none_is_published)
     trust_record_server(a.tls.trust, address, channel);
     rpc_channel_free(channel);
     ck_assert_int_ne(call(NULL, &channel), GRPC_OK); /* this shows no key */
-    ck_assert(!trust_check_server(a.tls.trust, (struct slice){0}, channel));
+    ck_assert(!trust_check_server(a.tls.trust, (struct slice){}, channel));
     trust_record_server(a.tls.trust, address, channel);
     rpc_channel_free(channel);
     ck_assert_int_eq(call(a.tls.tls, &channel), GRPC_OK);
@@ -222,7 +222,7 @@ TEST(server_needs_the_published_key)
         trust_check_server(b.tls.trust, trust_own_key(a.tls.trust), channel));
     ck_assert(
         !trust_check_server(b.tls.trust, trust_own_key(b.tls.trust), channel));
-    ck_assert(trust_check_server(b.tls.trust, (struct slice){0}, channel));
+    ck_assert(trust_check_server(b.tls.trust, (struct slice){}, channel));
     rpc_channel_free(channel);
     stop();
 }

@@ -33,10 +33,10 @@ static void start_with(size_t port, const struct member *list, size_t n,
                        bool is_committed)
 {
     struct peer_port *p = &peer_ports[port];
-    struct raft_store_content log = {0};
+    struct raft_store_content log = {};
     struct bootstrap b = {.n = 1};
 
-    bootstrap_encode(list, n, (struct cluster_identity){0}, &b.entries[0]);
+    bootstrap_encode(list, n, (struct cluster_identity){}, &b.entries[0]);
     bootstrap_append(&b, &log);
     log.hard_state.commit = is_committed;
     p->config.incarnation = port + 1;
@@ -516,7 +516,7 @@ TEST(stream_without_a_hello_is_rejected_and_gets_no_response)
                      ST_MISSING_PEER_HELLO);
     peers_forward_reply(peer_ports[0].peers, 3, &result);
     ck_assert(
-        !peers_state_at(peer_ports[0].peers, 1, &(struct peers_state){0}));
+        !peers_state_at(peer_ports[0].peers, 1, &(struct peers_state){}));
 }
 
 int main(void)

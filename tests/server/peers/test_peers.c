@@ -585,7 +585,7 @@ TEST(B15_responses_use_the_stream_of_the_requests)
     Pawl__Peer__V1__ForwardRequest again =
         PAWL__PEER__V1__FORWARD_REQUEST__INIT;
     Pawl__Peer__V1__ForwardResult result = PAWL__PEER__V1__FORWARD_RESULT__INIT;
-    struct requester newer = {0}, older = {0};
+    struct requester newer = {}, older = {};
     unsigned n_answers = 0;
     struct rpc_server *server;
     struct rpc_channel *channel = leader_calls(&server);
@@ -628,7 +628,7 @@ TEST(F6_rejected_member_uses_a_new_connection)
 {
     const struct raft_message m = {
         .type = RAFT_HEARTBEAT_RESPONSE, .from = 1, .to = LEADER, .term = TERM};
-    struct rpc_stats stats = {0};
+    struct rpc_stats stats = {};
 
     wait_until(stats.connections >= 3,
                (peers_send(me.peers, &m, 1), iterate_without_time(),

@@ -108,7 +108,7 @@ static void finish_force(void)
 {
     datadir_release(&dir);
     ck_assert_pstr_eq(force_new_cluster_finish(suite_directory(),
-                                               &(struct bootstrap_marker){0}),
+                                               &(struct bootstrap_marker){}),
                       NULL);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
     ck_assert_uint_ne(dir.cluster_id, CORRUPT_DIR_CLUSTER);
@@ -515,7 +515,7 @@ TEST(F2_F10_failed_read_does_not_count_as_corruption)
 
         fault = (struct fault){
             .kinds = FAULT_READ, .after = n, .code = SQLITE_IOERR_READ};
-        dir = (struct datadir){0};
+        dir = (struct datadir){};
         st = datadir_scan(&dir, suite_directory(), FAULTY_VFS);
         st = st == DATADIR_OK ? datadir_load(&dir, &config) : st;
         ck_assert_int_ne(st, DATADIR_CORRUPT);
@@ -540,7 +540,7 @@ TEST(F7_full_disk_does_not_count_as_corruption)
 
         fault = (struct fault){
             .kinds = FAULT_WRITE, .after = n, .code = SQLITE_FULL};
-        dir = (struct datadir){0};
+        dir = (struct datadir){};
         st = datadir_scan(&dir, suite_directory(), FAULTY_VFS);
         st = st == DATADIR_OK ? datadir_load(&dir, &config) : st;
         has_failed = fault.failed > 0;
@@ -895,10 +895,10 @@ static void reconfigure(const struct member *voters, size_t n, raft_index index)
     const struct raft_entry first = corrupt_dir_entry(1);
     const struct raft_entry *at_index = index == e.index ? &e : &first;
     struct raft_configuration c;
-    struct buffer data = {0};
+    struct buffer data = {};
     size_t left;
 
-    bootstrap_encode(voters, n, (struct cluster_identity){0}, &data);
+    bootstrap_encode(voters, n, (struct cluster_identity){}, &data);
     e.data = data.data;
     e.size = data.size;
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
@@ -952,12 +952,12 @@ TEST(F2_repair_takes_members_only_from_intact_and_newer_configurations)
     for (raft_index i = APPLIED; i <= NO_KEY; i++) {
         struct member m = corrupt_dir_members[1];
         struct raft_entry e = {.index = i + 1, .term = 1};
-        struct buffer data = {0};
+        struct buffer data = {};
 
         m.id = 10 + MIN(i, OLD_KEY);
         m.n_peer_urls = i != NO_URL;
         m.peer_key[0] = i != NO_KEY ? (uint8_t)i : 0;
-        bootstrap_encode(&m, 1, (struct cluster_identity){0}, &data);
+        bootstrap_encode(&m, 1, (struct cluster_identity){}, &data);
         e.type = i == COMMAND ? RAFT_ENTRY_COMMAND : RAFT_ENTRY_CONFIG;
         e.data = data.data;
         e.size = i == INVALID ? 1 : data.size;
@@ -979,7 +979,7 @@ TEST(F2_repair_takes_members_only_from_intact_and_newer_configurations)
 /* The state is at entry 2 of term 1. The bits of `all` vary that entry. */
 TEST(F4_state_may_differ_from_its_entry_only_as_a_snapshot_of_another_term)
 {
-    struct raft_entry entries[3] = {{0}};
+    struct raft_entry entries[3] = {};
     struct datadir d = {.state_path = (char *)"", .log.entries = entries};
 
     state_machine_init(&machine, NULL, NULL);
@@ -1392,9 +1392,9 @@ TEST(force_needs_entries)
     char *path = corrupt_dir_path("raft.db");
     const struct raft_store_options ids = {
         .path = path, .cluster_id = 1, .member_id = 1};
-    struct raft_store_content log = {0};
+    struct raft_store_content log = {};
 
-    ck_assert_ptr_null(bootstrap_create_log(ids, &log, &(struct bootstrap){0}));
+    ck_assert_ptr_null(bootstrap_create_log(ids, &log, &(struct bootstrap){}));
     raft_store_content_release(&log);
     free(path);
     ck_assert_int_eq(corrupt_dir_start(&dir), DATADIR_OK);
@@ -1449,7 +1449,7 @@ TEST(revision_of_the_clock_has_14_digits_in_2088)
  */
 TEST(interrupted_restore_is_rejected_until_it_is_retried)
 {
-    struct restored_cluster r = {0};
+    struct restored_cluster r = {};
 
     make_backup();
     restore();

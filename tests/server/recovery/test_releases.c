@@ -71,7 +71,7 @@ static void check_release(const char *archive)
     const struct datadir_config config = {.level = LEVEL_MAX};
     char *path = mem_printf("%s/kept.data/member", suite_directory());
     struct applier *final, *empty = applier_new();
-    struct datadir d = {0};
+    struct datadir d = {};
 
     run(mem_printf("tar -C '%s' -xf '%s'", suite_directory(), archive));
     ck_assert_msg(datadir_scan(&d, path, NULL) == DATADIR_OK &&

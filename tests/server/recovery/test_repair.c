@@ -78,9 +78,9 @@ static void assert_is_original(const struct raft_entry *e)
 
 static void prepare(void)
 {
-    struct buffer configuration = {0};
+    struct buffer configuration = {};
 
-    bootstrap_encode(peer_members, 3, (struct cluster_identity){0},
+    bootstrap_encode(peer_members, 3, (struct cluster_identity){},
                      &configuration);
     append(RAFT_ENTRY_CONFIG, configuration.data, configuration.size);
     buffer_release(&configuration);

@@ -75,7 +75,7 @@ TEST(D4_old_log_stays_unless_the_new_one_is_complete, .runs = 2)
         sql_fault = (struct sql_fault){.n = n, .always = _i == 1};
         error = replace_log(n_new);
         has_failed = sql_fault.code != 0;
-        sql_fault = (struct sql_fault){0};
+        sql_fault = (struct sql_fault){};
         ck_assert_msg(has_failed || error == NULL, "%s", error);
         n_old = error == NULL ? n_new : n_old;
         ck_assert_msg(count_entries() == n_old, "call %ld has failed", n);
@@ -285,7 +285,7 @@ TEST(J8_forced_cluster_has_both_files_or_neither_after_a_failure, .runs = 2)
                       "call %ld", n);
         ck_assert(!files_exist(HISTORY ".repairing"));
         has_failed = has_failed || sql_fault.code != 0;
-        sql_fault = (struct sql_fault){0};
+        sql_fault = (struct sql_fault){};
         ck_assert_ptr_null(force_new_cluster_finish(".", &marker));
         ck_assert_ptr_null(markers_read_bootstrap(".", &marker));
         ck_assert_int_ne(marker.step, BOOTSTRAP_FORCING);

@@ -223,7 +223,7 @@ static void start_call(void)
 {
     const struct wait *w = client.wait;
     char *token = users_token("admin"), *padding = mem_printf("%060000d", 0);
-    struct buffer body = {0};
+    struct buffer body = {};
 
     if (client.protocol == GRPC) {
         /* Only the server knows this deadline, so the client sends no reset. */

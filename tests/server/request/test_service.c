@@ -217,7 +217,7 @@ TEST(joining_member_rejects_writes_as_a_learner_and_watches_as_unavailable,
      .no_fixture = true)
 {
     faulty_vfs_install();
-    one_node_start_with_threads(&(struct raft_start){0});
+    one_node_start_with_threads(&(struct raft_start){});
     expect_errors(ST_NOT_SUPPORTED_FOR_LEARNER, ST_NOT_CAUGHT_UP);
     one_node_teardown();
 }

@@ -223,7 +223,7 @@ TEST(table_has_every_method_that_accepts_a_sequence)
 static bool has_key(const char *key)
 {
     return kv_get(applier_kv(one_node.applier), slice_of_text(key),
-                  &(struct kv_change){0});
+                  &(struct kv_change){});
 }
 
 TEST(request_for_a_lock_rejects_a_sequence)
@@ -282,7 +282,7 @@ TEST(replay_of_compacted_pairs_reports_the_revision)
 /* A transaction of n_lists nested ones, each with as many deletes. */
 static char *many_deletes(int n_lists, int n_deletes)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
 
     text_add(&b, "{\"success\":[{\"request_put\":" PUT_1 "}");
     for (int i = 0; i < n_lists; i++) {
@@ -568,7 +568,7 @@ TEST(lease_for_a_lock_is_protected_from_its_grant_on)
 TEST(J5_further_slots_count_as_leases)
 {
     const struct leases *leases = applier_leases(one_node.applier);
-    struct call x = {0};
+    struct call x = {};
     char sequence[12];
     int n = 0;
 

@@ -72,7 +72,7 @@ static size_t size_of(const char *path)
 /* The caller releases the result. */
 static struct buffer load(const char *path)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
 
     buffer_reserve(&b, size_of(path) + 1);
     (void)files_read(path, (char *)b.data, b.capacity, &b.size);
@@ -591,7 +591,7 @@ static size_t check_backup(void)
 {
     size_t index = reported("Verified the state at applied index ");
     struct applier *want = model_at(index);
-    struct comparison c = {0};
+    struct comparison c = {};
     struct statedb *db;
 
     REQUIRE(index == n_entries || logged("lost: any later writes"), "the end");
@@ -819,7 +819,7 @@ TEST(F2_old_file_does_not_replace_a_newer_one, .runs = 3)
 
 static void overwrite_randomly(const char *path, size_t at, size_t size)
 {
-    uint8_t bytes[PAGE_BYTES] = {0};
+    uint8_t bytes[PAGE_BYTES] = {};
 
     for (size_t i = size > 8 && below(2) == 0 ? size : 0; i < size; i++) {
         bytes[i] = (uint8_t)below(256); /* half of all sectors are zeros */
@@ -1025,7 +1025,7 @@ TEST(F2_false_cell_takes_no_more_memory_than_its_chain, .runs = 2)
     /* The size 2^26, the rowid 1, and a header with one blob. */
     const uint8_t start[] = {0xa0, 0x80, 0x80, 0, 1, 5, 0xc0, 0x80, 0x80, 2};
     const size_t pointer = 5 + 489; /* after the local part of the record */
-    struct pages_record r = {0};
+    struct pages_record r = {};
     struct pages *p;
     int fd;
 
@@ -1530,7 +1530,7 @@ static void read_contents(const char *directory, struct contents *c)
     ck_assert_int_lt(last, REVISIONS_MAX);
     copy_directory(directory, "probe");
     ck_assert_int_eq(sqlite3_open("probe/state.db", &db), SQLITE_OK);
-    *c = (struct contents){0};
+    *c = (struct contents){};
     for (size_t i = 0; i < ARRAY_LENGTH(small_tables); i++) {
         c->tables[i] =
             hash_of_query(db, TEXT("SELECT * FROM %s", small_tables[i]));

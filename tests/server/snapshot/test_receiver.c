@@ -383,7 +383,7 @@ TEST(D5_complete_snapshot_is_installed_and_a_second_one_is_stale)
     ck_assert_uint_eq(raft_first_index(r), header.index + 1);
     ck_assert(kv_get(applier_kv(me.applier), slice_of_text("k0"), &pair));
     ck_assert(statedb_fetch(me.statedb, STATEDB_FOR_READS, 2, 0, &me.arena,
-                            &(Mvccpb__KeyValue){0}));
+                            &(Mvccpb__KeyValue){}));
     send_header(); /* a duplicate: acknowledged at once, without changes */
     ck_assert(installed);
     while (!closed) {
@@ -846,7 +846,7 @@ TEST(F1_copy_whose_sync_has_failed_does_not_count_as_corruption)
 TEST(F2_copy_of_a_corrupt_file_is_reported_and_not_sent)
 {
     char *path = mem_printf("%s/state.db", member_dir);
-    struct snapshots_stats stats = {0};
+    struct snapshots_stats stats = {};
     sqlite3 *db;
 
     send_header();

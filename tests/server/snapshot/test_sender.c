@@ -207,7 +207,7 @@ static const struct rpc_method methods[] = {
 
 static void setup(void)
 {
-    struct initial_member members[MEMBERS] = {0};
+    struct initial_member members[MEMBERS] = {};
     struct raft_start log;
 
     faulty_vfs_install();

@@ -207,7 +207,7 @@ static off_t size_of(const char *path)
 TEST(G3_D6_a_copy_needs_no_pause_of_the_writer_and_holds_no_wal)
 {
     struct statedb *db = open_db(source_path, SENDER);
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     char wal[310];
     raft_index index;
     unsigned steps;
@@ -245,7 +245,7 @@ TEST(F2_sender_finds_corruption_that_a_receiver_would_reject)
         "DELETE FROM revisions WHERE mod_revision = 100",
         "UPDATE state SET revision = revision + 1",
     };
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     uint8_t page[64];
     int fd;
 
@@ -288,7 +288,7 @@ TEST(F2_sender_finds_corruption_that_a_receiver_would_reject)
 
 TEST(copy_has_all_that_a_new_log_needs)
 {
-    struct snapshot_header h = {0}, back;
+    struct snapshot_header h = {}, back;
     Pawl__Peer__V1__SnapshotHeader message;
     struct raft_configuration c;
 
@@ -329,7 +329,7 @@ static bool adopt(const struct snapshot_header *h, struct applier *into)
 
 TEST(adopted_copy_has_the_receivers_id_and_the_senders_state)
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     struct applier *into = applier_new();
     struct statedb_log_start start;
     struct statedb *db;
@@ -406,7 +406,7 @@ static void claim_another_hash(struct snapshot_header *h)
  */
 static void recompute_header(struct snapshot_header *h)
 {
-    struct snapshot_header anew = {0};
+    struct snapshot_header anew = {};
 
     if (snapshot_describe(copy_path, &anew, error, sizeof(error))) {
         snapshot_header_release(h);
@@ -454,7 +454,7 @@ static void (*const corruptions[])(struct snapshot_header *h) = {
 TEST(D5_file_that_differs_from_its_header_is_rejected,
      .runs = ARRAY_LENGTH(corruptions))
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     struct applier *into = applier_new();
 
     make_copy(&h);
@@ -478,7 +478,7 @@ static int receive(const struct snapshot_header *h, uint64_t *offset)
 
 TEST(D8_interrupted_transfer_is_resumed_with_the_same_copy_only)
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     uint8_t bytes[1000] = {1};
     uint64_t offset;
     char header_path[320];
@@ -570,7 +570,7 @@ static void remove_state(void)
 TEST(D2_D4_D7_crash_during_an_install_leaves_the_old_or_the_new_state)
 {
     unsigned n_old = 0, n_new = 0;
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     struct state_machine old;
     char keep[320], command[700];
     bool died = true;
@@ -615,7 +615,7 @@ TEST(D2_D4_D7_crash_during_an_install_leaves_the_old_or_the_new_state)
 /* Old revisions may be looked up all the while. */
 TEST(D6_the_old_state_can_be_read_until_the_new_one_is_in_use)
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     struct applier *into = applier_new();
     struct state_machine old;
     struct statedb *db = old_state(&old);
@@ -656,7 +656,7 @@ TEST(D6_the_old_state_can_be_read_until_the_new_one_is_in_use)
 /* A shell of the operator holds the WAL: the old state stays in use. */
 TEST(D4_failed_install_leaves_the_old_state_open)
 {
-    struct snapshot_header h = {0};
+    struct snapshot_header h = {};
     struct state_machine old;
     struct statedb *db = old_state(&old);
     sqlite3 *shell;

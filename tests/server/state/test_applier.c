@@ -467,7 +467,7 @@ TEST(changes_are_taken_once_and_in_order)
 {
     struct changeset *c;
     struct changeset_row row;
-    struct changeset_iterator at = {0};
+    struct changeset_iterator at = {};
 
     ck_assert_ptr_null(applier_take_changes(m.applier));
     state_machine_grant(&m, 1, 10);

@@ -91,7 +91,7 @@ TEST(I8_delete_that_only_overlaps_a_prefix_is_rejected)
                          rows[i].with_l);
     }
     rest.key = text_bytes("e");
-    rest.range_end = (ProtobufCBinaryData){1, (uint8_t[]){0}};
+    rest.range_end = (ProtobufCBinaryData){1, (uint8_t[]){'\0'}};
     cmd.change_case = PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE;
     cmd.delete_range = &rest;
     ck_assert_int_eq(state_machine_command(&m, &cmd), ST_GUARDED);

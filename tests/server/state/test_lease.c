@@ -31,7 +31,7 @@ static void grant(int64_t id, int64_t ttl_s)
 /* The number of expired leases. *first gets the id of the first one. */
 static size_t expired(uint64_t now_ms, int64_t *first)
 {
-    int64_t ids[8] = {0};
+    int64_t ids[8] = {};
     size_t n = leases_expired(ls, now_ms, ids, 8, SIZE_MAX);
 
     leases_check_timer(ls);
@@ -389,7 +389,7 @@ TEST(lease_that_waits_for_a_checkpoint_is_in_it_once_after_a_renewal)
     leases_start_clock(ls, 0, 0, 0);
     ck_assert_uint_eq(expired(6000, &id), 0); /* its keepalive is overdue */
     /* No remaining time would mean a renewal. */
-    ck_assert_uint_eq(leases_to_log(ls, 100000, &id, &(uint64_t){0}, 1), 0);
+    ck_assert_uint_eq(leases_to_log(ls, 100000, &id, &(uint64_t){}, 1), 0);
     ck_assert(lease_checkpoint_expiry(ls, 1, 100000));
     ck_assert_int_eq(lease_renew(ls, 1, 6000), LEASE_RENEWS_LATER);
     ck_assert_uint_eq(apply_checkpoint(6000), 1);
@@ -506,7 +506,7 @@ TEST(expired_leases_are_reported_earliest_first_up_to_the_limit)
 
 TEST(random_expiry_times_agree_with_the_model)
 {
-    uint64_t end[MODEL + 1] = {0}; /* 0: no such lease */
+    uint64_t end[MODEL + 1] = {}; /* 0: no such lease */
     uint64_t now = 1;
     unsigned missed = 0;
     struct rng g;

@@ -461,7 +461,7 @@ static void enqueue(const char *modes)
 /* 'H' for each holder and 'w' for each waiter. */
 static void assert_queue(const struct locks *locks, const char *wanted)
 {
-    struct lock_key k = {0};
+    struct lock_key k = {};
     char found[16] = "";
     size_t n = 0;
 
@@ -508,7 +508,7 @@ static bool is_same_key(const struct lock_key *k, const struct lock_key *wanted)
 static bool agrees_with_model(const struct locks *l, const struct model *q)
 {
     struct slice name = slice_of_text("job");
-    struct lock_key k = {0};
+    struct lock_key k = {};
     struct lock_state ls;
     size_t holders = 0;
     bool ok = true;
@@ -557,7 +557,7 @@ TEST(holders_are_the_front_of_each_queue_also_after_a_restart)
 {
     for (size_t n = 0; n < 256 * QUEUE_MAX; n++) {
         char modes[QUEUE_MAX + 1] = "";
-        struct model q = {0};
+        struct model q = {};
 
         for (size_t i = 0; i < QUEUE_MAX; i++) {
             struct lock_key *k = &q.keys[q.n++];

@@ -211,7 +211,7 @@ TEST(member_keeps_its_attributes_in_a_message)
               member_has_address(m, "127.0.0.1:1001"));
     ck_assert(member_has_key(m, member_key(&learner)));
     ck_assert(!member_has_key(m, (struct slice){learner.peer_key, 1}));
-    ck_assert(!member_has_key(&members.list[0], (struct slice){0}));
+    ck_assert(!member_has_key(&members.list[0], (struct slice){}));
 }
 
 TEST(C08_learner_that_lags_is_not_promoted)
@@ -363,7 +363,7 @@ static void compare_with_model(const struct modeled *before,
 {
     struct modeled model[MODEL_IDS + 1];
     struct raft_configuration target;
-    struct members after = {0};
+    struct members after = {};
     struct arena arena;
 
     memcpy(model, before, sizeof(model));
@@ -386,7 +386,7 @@ static void compare_with_model(const struct modeled *before,
  * the first voter. */
 static void make_members(struct modeled *model, unsigned roles)
 {
-    uint64_t first[N_ROLES] = {0};
+    uint64_t first[N_ROLES] = {};
 
     members_release(&members);
     for (uint64_t id = 1; id <= MODEL_IDS; id++, roles /= N_ROLES) {
@@ -424,7 +424,7 @@ TEST(C06_each_change_of_each_member_list_affects_only_the_members_that_it_names,
     memset(active, true, sizeof(active));
     memset(caught_up, true, sizeof(caught_up));
     for (unsigned roles = 0; roles < 1u << 2 * MODEL_IDS; roles++) {
-        struct modeled model[MODEL_IDS + 1] = {0};
+        struct modeled model[MODEL_IDS + 1] = {};
 
         make_members(model, roles);
         for (unsigned i = 0; i < MODEL_IDS * MODEL_IDS; i++) {
@@ -585,7 +585,7 @@ static enum status publish(struct state_machine *m, uint64_t id, uint8_t byte)
 TEST(url_with_a_line_feed_is_not_stored)
 {
     char *given[] = {"http://a:1\nhttp://b:1", "http://c:1", ""};
-    struct members ms = {0};
+    struct members ms = {};
 
     members_put(&ms, &(struct member){.id = 1,
                                       .name = (char *)"n",

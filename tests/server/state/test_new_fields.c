@@ -74,7 +74,7 @@ static void check_fields(ProtobufCMessage *m, int depth)
     for (unsigned i = 0; i < d->n_fields; i++) {
         const ProtobufCFieldDescriptor *f = &d->fields[i];
         ProtobufCMessage *child = NULL;
-        union value element = {0};
+        union value element = {};
 
         if (f->type == PROTOBUF_C_TYPE_MESSAGE) {
             const ProtobufCMessageDescriptor *type = f->descriptor;

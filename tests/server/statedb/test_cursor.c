@@ -227,7 +227,7 @@ static void on_step(void *context, enum status st, bool is_done)
 static void prepare(struct caller *c, const char *from, const char *to,
                     int64_t revision)
 {
-    *c = (struct caller){0};
+    *c = (struct caller){};
     etcdserverpb__range_request__init(&c->rq);
     c->rq.key = text_bytes(from);
     c->rq.range_end = text_bytes(to);

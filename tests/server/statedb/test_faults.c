@@ -148,7 +148,7 @@ static void setup(void)
     set_changes(new_rows, ARRAY_LENGTH(new_rows), 5);
     sql_fault = (struct sql_fault){.n = 70};
     ck_assert(write_changes() != STATEDB_OK);
-    sql_fault = (struct sql_fault){0};
+    sql_fault = (struct sql_fault){};
     ck_assert_int_gt(contents().n_parts, 1);
     statedb_close(db);
     ck_assert_int_eq(files_read(path, old_file, sizeof(old_file), &old_size),
@@ -177,7 +177,7 @@ static int try_operation(enum statedb_status (*operation)(void),
     sql_fault = f;
     st = operation();
     f = sql_fault;
-    sql_fault = (struct sql_fault){0};
+    sql_fault = (struct sql_fault){};
     /* The last checkpoint may find no space, and the write still succeeds. */
     ck_assert_msg(st == STATEDB_IO ? f.code != SQLITE_FULL || f.always
                   : st == STATEDB_FULL
@@ -237,7 +237,7 @@ TEST(G7_failed_packing_loses_no_row)
 
 static bool is_adopted(void)
 {
-    struct statedb_log_start start = {0};
+    struct statedb_log_start start = {};
     bool is_set;
 
     ck_assert(!statedb_open(path, NULL, 1, 7, &db, error, sizeof(error)));
@@ -262,7 +262,7 @@ TEST(G7_new_id_is_stored_or_its_failure_is_reported, .runs = 2)
                      : statedb_adopt(path, 7, 2, (struct slice){bytes, 1},
                                      error, sizeof(error));
         code = sql_fault.code;
-        sql_fault = (struct sql_fault){0};
+        sql_fault = (struct sql_fault){};
         ck_assert(!statedb_read_ids(path, &cluster_id, &member_id));
         ck_assert_msg(((_i == 1 ? cluster_id : member_id) == 7) == !st,
                       "call %ld", n);

@@ -131,7 +131,7 @@ static void same_pairs(struct state_machine *a, struct state_machine *b,
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     Etcdserverpb__RangeResponse x = ETCDSERVERPB__RANGE_RESPONSE__INIT;
     Etcdserverpb__RangeResponse y = ETCDSERVERPB__RANGE_RESPONSE__INIT;
-    uint8_t zero[1] = {0};
+    uint8_t zero[1] = {};
 
     rq.key = rq.range_end = (ProtobufCBinaryData){1, zero};
     rq.revision = revision;
@@ -728,7 +728,7 @@ static bool fetch_newest(struct writing *w)
 
 TEST(a_thread_fetches_while_the_state_thread_writes)
 {
-    struct writing w = {0};
+    struct writing w = {};
     char *value = mem_alloc(50001, 1);
     pthread_t thread;
     void *result;
@@ -1659,7 +1659,7 @@ TEST(G7_failed_read_is_not_treated_as_an_empty_table)
     bool failed = true;
 
     for (int i = 0; i < 300; i++) {
-        char key[16], value[600] = {0};
+        char key[16], value[600] = {};
 
         snprintf(key, sizeof(key), "k%d", i);
         memset(value, 'x', i % 2 == 0 ? 500 : 599); /* short and long */

@@ -43,7 +43,7 @@ static unsigned next_batch(struct catchup *cu, struct event_batch *batch)
     unsigned steps = 1;
 
     for (;; steps++) {
-        enum catchup_result result = catchup_step(cu, batch, &(size_t){0});
+        enum catchup_result result = catchup_step(cu, batch, &(size_t){});
 
         if (result == CATCHUP_BATCH) {
             return steps;

@@ -531,7 +531,7 @@ TEST(watcher_gets_a_cold_previous_value_although_a_compaction_follows,
     Pawl__Command__V1__Command deletion = cmd;
     Etcdserverpb__DeleteRangeRequest range =
         ETCDSERVERPB__DELETE_RANGE_REQUEST__INIT;
-    struct fake_write writes[4] = {0};
+    struct fake_write writes[4] = {};
     size_t n = 0;
 
     node_unlisten(one_node.node, record_changes, NULL);
@@ -584,7 +584,7 @@ static enum catchup_result step_until_result(struct catchup *cu)
     enum catchup_result result;
 
     do {
-        result = catchup_step(cu, &(struct event_batch){0}, &(size_t){0});
+        result = catchup_step(cu, &(struct event_batch){}, &(size_t){});
     } while (result == CATCHUP_MORE);
     return result;
 }

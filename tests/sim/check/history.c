@@ -20,15 +20,15 @@ static void ensure_capacity(struct history *h, raft_index last)
 
 void history_init(struct history *h)
 {
-    *h = (struct history){0};
+    *h = (struct history){};
     ensure_capacity(h, 0);
-    h->entries[0] = (struct history_entry){0};
+    h->entries[0] = (struct history_entry){};
 }
 
 void history_release(struct history *h)
 {
     raft_mem_free(h->entries);
-    *h = (struct history){0};
+    *h = (struct history){};
 }
 
 /*

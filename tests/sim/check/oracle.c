@@ -39,7 +39,7 @@ void oracle_release(struct oracle *o)
     raft_mem_free(o->commit_terms);
     raft_mem_free(o->states);
     raft_mem_free(o->operations);
-    *o = (struct oracle){0};
+    *o = (struct oracle){};
 }
 
 void oracle_fail(struct oracle *o, const char *format, ...)
@@ -183,7 +183,7 @@ void oracle_configures(struct oracle *o, const struct history *log,
 void oracle_uses_config(struct oracle *o, raft_id id, const struct history *log,
                         const struct raft_configuration *c)
 {
-    static const struct seen_config nothing = {0};
+    static const struct seen_config nothing = {};
     const struct seen_config *s = configs_at(&o->configs, log, log->last);
 
     if (!seen_config_is(s, c)) {

@@ -32,7 +32,7 @@ struct history {
 };
 
 static const struct history histories[] = {
-    {"nothing happened", CHECK_GOOD, 0, {{0}}},
+    {"nothing happened", CHECK_GOOD, 0, {{}}},
     {"one after the other",
      CHECK_GOOD,
      3,

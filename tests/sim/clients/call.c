@@ -249,7 +249,7 @@ static struct op_answer error_answer(const struct op *op,
                                      const struct client_call *client_call,
                                      const char *text)
 {
-    struct op_answer a = {0};
+    struct op_answer a = {};
 
     if (is_one_of(results, ARRAY_LENGTH(results), client_call, text,
                   &a.status)) {
@@ -519,7 +519,7 @@ struct op_answer call_answer(struct process *p, uint64_t attempt,
                              const uint8_t *reply, size_t size)
 {
     const struct op op = p->cluster->ops[p->cluster->attempts[attempt].op];
-    struct op_answer a = {0};
+    struct op_answer a = {};
     struct arena arena;
 
     if (p->corruption.diverged) {

@@ -132,7 +132,7 @@ struct op_answer counter_check_read(struct process *p, const struct op *op,
 
 void counter_check(struct cluster *c)
 {
-    struct kv_change counter = {0};
+    struct kv_change counter = {};
     int64_t acknowledged = 0, unknown = 0;
 
     (void)kv_get(applier_kv(c->reference), slice_of_text(COUNTER), &counter);

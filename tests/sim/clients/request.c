@@ -387,7 +387,7 @@ static bool serve_at_once(struct request *rq)
     struct op_answer a;
 
     ASSERT(!kv_is_writing(kv));
-    if (!kv_range(kv, &rq->range, &rq->arena, &rs, &(size_t){0}, SIZE_MAX)) {
+    if (!kv_range(kv, &rq->range, &rq->arena, &rs, &(size_t){}, SIZE_MAX)) {
         return false;
     }
     a = check_range(rq->process, op_of(rq), &rs, kv_revision(kv));

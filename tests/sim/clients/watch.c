@@ -17,7 +17,7 @@ void watch_draw(struct cluster *c, struct watch *w)
     int64_t now = c->model.revision, back = now < 200 ? now : 200;
     unsigned start = (unsigned)cluster_between(c, 0, 9);
 
-    *w = (struct watch){0};
+    *w = (struct watch){};
     if (range < ARRAY_LENGTH(ranges)) {
         (void)snprintf(w->key, sizeof w->key, "%s", ranges[range][0]);
         (void)snprintf(w->end, sizeof w->end, "%s", ranges[range][1]);

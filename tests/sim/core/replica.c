@@ -259,7 +259,7 @@ static void begin_raft(struct core_cluster *cl, struct replica *n,
     n->commit_index = 0; /* so that the initial commit index is checked too */
     n->led_term = 0;
     n->clock.ticks = clock_us(&n->clock, core_now(cl)) / cl->options.tick_us;
-    cl->oracle.used_config[n->id - 1] = (struct seen_config){0};
+    cl->oracle.used_config[n->id - 1] = (struct seen_config){};
 }
 
 static bool is_initial_member(const struct core_cluster *cl,
@@ -302,7 +302,7 @@ void replica_start(struct core_cluster *cl, struct replica *n)
     static const struct disk_faults none;
     bool bad = !cl->faults_over && core_now(cl) < n->bad_disk_until_us;
     uint64_t n_errors = disk_errors(n->disk);
-    struct raft_store_content c = {0};
+    struct raft_store_content c = {};
     char error[600] = "";
     enum raft_store_status st;
 
@@ -598,7 +598,7 @@ void replica_disk_done(struct core_cluster *cl, struct replica *n)
         raft_store_postpone_checkpoints(n->store, cl->options.wal_pages % 2);
         st = raft_store_checkpoint(n->store, core_chance(cl, 20000));
         if (st == RAFT_STORE_OK && batch % 64 == 63) {
-            st = raft_store_shrink(n->store, &(bool){0});
+            st = raft_store_shrink(n->store, &(bool){});
         }
         st = st == RAFT_STORE_FULL ? RAFT_STORE_OK
                                    : st; /* it can be done later */
@@ -630,7 +630,7 @@ void replica_connection_lost(struct core_cluster *cl, struct replica *n,
 static void propose(struct core_cluster *cl, struct replica *n,
                     uint64_t operation)
 {
-    uint8_t data[8192] = {0};
+    uint8_t data[8192] = {};
     size_t size =
         OPERATION_SIZE + core_between(cl, 0, cl->options.data_size_max);
     struct proposal p = {.operation = operation};

@@ -13,7 +13,7 @@ static struct log_write *add_job(struct replica *n)
         n->jobs_capacity = 2 * n->jobs_capacity + 16;
         n->jobs = raft_mem_realloc(n->jobs, n->jobs_capacity, sizeof *n->jobs);
     }
-    n->jobs[n->n_jobs] = (struct log_write){0};
+    n->jobs[n->n_jobs] = (struct log_write){};
     return &n->jobs[n->n_jobs++];
 }
 

@@ -186,7 +186,7 @@ static void try_broken(struct core_cluster *cl, struct replica *n,
         s.term = 0;
         break;
     case 1:
-        s.configuration = (struct raft_configuration){0};
+        s.configuration = (struct raft_configuration){};
         break;
     default:
         s.index = n->submitted.last;

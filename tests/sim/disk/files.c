@@ -338,7 +338,7 @@ WRAP(int, close, int descriptor)
         (void)f->file->pMethods->xClose(f->file); /* it never fails */
         raft_mem_free(f->file);
     }
-    *f = (struct open_file){0};
+    *f = (struct open_file){};
     return 0;
 }
 

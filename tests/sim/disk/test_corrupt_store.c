@@ -314,7 +314,7 @@ TEST(F2_corrupt_second_to_last_transaction_is_not_taken_for_a_torn_tail,
         assert_corruption_is_seen(copy, "flipped", bit);
     }
     copy = disk_clone(d, 1);
-    disk_put_bytes(copy, WAL, bad, (const uint8_t[HEAD_SIZE]){0}, HEAD_SIZE);
+    disk_put_bytes(copy, WAL, bad, (const uint8_t[HEAD_SIZE]){}, HEAD_SIZE);
     assert_corruption_is_seen(copy, "zeros", 0);
     copy = disk_clone(d, 1);
     disk_put_bytes(copy, WAL, bad, before + bad, FRAME_SIZE);
@@ -502,7 +502,7 @@ TEST(F5_torn_transaction_of_any_size_is_not_taken_for_corruption)
     ck_assert_int_eq(raft_store_write(s, &b, 1), RAFT_STORE_OK);
     raft_store_close(s);
     disk_restart(d, false);
-    disk_put_bytes(d, WAL, frame_at(0), (const uint8_t[HEAD_SIZE]){0},
+    disk_put_bytes(d, WAL, frame_at(0), (const uint8_t[HEAD_SIZE]){},
                    HEAD_SIZE);
     ck_assert_int_eq(open_and_compare(d, &w, NULL), 'a');
     disk_free(d);

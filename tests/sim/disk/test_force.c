@@ -44,9 +44,9 @@ static struct disk *make_member(void)
 {
     struct disk *disk = disk_new(1, 4096);
     struct raft_store_options ids = {.cluster_id = CLUSTER, .member_id = SELF};
-    struct raft_store_content log = {0};
-    struct bootstrap b = {0};
-    struct datadir d = {0};
+    struct raft_store_content log = {};
+    struct bootstrap b = {};
+    struct datadir d = {};
     char *path;
 
     files_mount(disk, "force", root);
@@ -68,7 +68,7 @@ static struct disk *make_member(void)
 static struct disk *start(const struct disk *from, uint64_t n)
 {
     struct disk *disk = disk_clone(from, n);
-    struct datadir d = {0};
+    struct datadir d = {};
 
     files_mount(disk, "force", root);
     disk_stop_at(disk, n);
@@ -83,7 +83,7 @@ static struct disk *start(const struct disk *from, uint64_t n)
 /* The member starts, with its old log or with the forced one. Frees disk. */
 static bool is_forced(struct disk *disk)
 {
-    struct datadir d = {0};
+    struct datadir d = {};
     const struct raft_entry *e;
     struct raft_configuration c;
     bool forced;

@@ -559,12 +559,12 @@ static uint64_t postpone_with_tail(raft_index tail)
         if (w.last_index > tail) {
             raft_store_postpone_checkpoints(s, true);
             ck_assert_int_eq(
-                compact(s, &w, w.last_index - tail, 10, &(size_t){0}),
+                compact(s, &w, w.last_index - tail, 10, &(size_t){}),
                 RAFT_STORE_OK);
         }
     }
     raft_store_get_stats(s, &stats);
-    ck_assert_int_eq(raft_store_shrink(s, &(bool){0}), RAFT_STORE_OK);
+    ck_assert_int_eq(raft_store_shrink(s, &(bool){}), RAFT_STORE_OK);
     ck_assert_int_lt(disk_file_size(d, WAL), 2 * 16 * FRAME_SIZE);
     raft_store_close(s);
     disk_restart(d, true);

@@ -26,7 +26,7 @@ void model_release(struct model *m)
     free(m->past);
     free(m->leases);
     free(m->outcomes);
-    *m = (struct model){0};
+    *m = (struct model){};
 }
 
 static void *grow(void *array, size_t *capacity, size_t n, size_t size)
@@ -115,7 +115,7 @@ struct model_pair *model_insert(struct model *m, const char *key)
         m->pairs[i] = m->pairs[i - 1];
         i--;
     }
-    m->pairs[i] = (struct model_pair){0};
+    m->pairs[i] = (struct model_pair){};
     (void)snprintf(m->pairs[i].key, MODEL_KEY_SIZE, "%s", key);
     return &m->pairs[i];
 }
@@ -822,7 +822,7 @@ static void apply_command(struct model *m, const struct raft_entry *e,
 const struct model_outcome *model_apply(struct model *m,
                                         const struct raft_entry *e)
 {
-    struct model_outcome out = {0};
+    struct model_outcome out = {};
 
     ASSERT(e->index == m->index + 1);
     m->outcomes =

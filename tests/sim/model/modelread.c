@@ -61,10 +61,10 @@ static bool is_now(const struct model *m, int64_t revision)
 void model_view(const struct model *m, const char *key, const char *end,
                 int64_t revision, struct model_view *v)
 {
-    struct model then = {0};
+    struct model then = {};
     size_t n = 0, first = 0;
 
-    *v = (struct model_view){0};
+    *v = (struct model_view){};
     if (is_now(m, revision)) {
         while (first < m->n_pairs && strcmp(m->pairs[first].key, key) < 0) {
             first++;

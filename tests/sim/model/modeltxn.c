@@ -373,7 +373,7 @@ static bool txn_touches(struct span s, const txn_request *rq)
             i < rq->n_success ? rq->success[i] : rq->failure[i - rq->n_success];
 
         if ((op->request_case == OP(PUT) &&
-             touches(s, op->request_put->key, (ProtobufCBinaryData){0})) ||
+             touches(s, op->request_put->key, (ProtobufCBinaryData){})) ||
             (op->request_case == OP(DELETE_RANGE) &&
              touches(s, op->request_delete_range->key,
                      op->request_delete_range->range_end)) ||
@@ -391,7 +391,7 @@ bool model_may_write(const Pawl__Command__V1__Command *c, const char *from,
 
     switch (c->change_case) {
     case PAWL__COMMAND__V1__COMMAND__CHANGE_PUT:
-        return touches(s, c->put->key, (ProtobufCBinaryData){0});
+        return touches(s, c->put->key, (ProtobufCBinaryData){});
     case PAWL__COMMAND__V1__COMMAND__CHANGE_DELETE_RANGE:
         return touches(s, c->delete_range->key, c->delete_range->range_end);
     case PAWL__COMMAND__V1__COMMAND__CHANGE_TXN:

@@ -126,7 +126,7 @@ static void check_log(struct process *p)
 
     p->log_prev = c->first_prev_index;
     if (p->is_replaced) {
-        p->log_peak = (struct log_peak){0};
+        p->log_peak = (struct log_peak){};
     }
     /*
      * The corruption is gone if the file is new, or if all entries are correct:

@@ -934,14 +934,14 @@ static void commit_bootstrap(struct cluster *c, const struct raft_entry *e)
  */
 static void expect_bootstrap(struct cluster *c)
 {
-    struct buffer b = {0};
+    struct buffer b = {};
 
     for (unsigned i = 0; i < c->options.n_nodes; i++) {
         c->processes[i].in_use = true;
     }
     c->last_id = c->n_slots;
     bootstrap_encode(c->machines, c->options.n_nodes,
-                     (struct cluster_identity){0}, &b);
+                     (struct cluster_identity){}, &b);
     commit_bootstrap(c, &(struct raft_entry){.index = 1,
                                              .term = 1,
                                              .type = RAFT_ENTRY_CONFIG,

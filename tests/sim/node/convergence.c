@@ -118,7 +118,7 @@ static bool are_logged_members_gone(const struct cluster *c,
 {
     const struct raft_configuration *newest =
         raft_configuration_now(node_raft(p->node));
-    struct members logged = {0};
+    struct members logged = {};
     struct arena arena;
     bool are_gone;
 

@@ -167,7 +167,7 @@ static size_t find_last(const uint8_t *wal, size_t size, size_t frame_size,
 static size_t end_of_promised(const uint8_t *wal, size_t size,
                               size_t frame_size)
 {
-    size_t begins[3] = {0};
+    size_t begins[3] = {};
 
     find_last(wal, size, frame_size, begins);
     return begins[2] > WAL_HEADER_SIZE ? begins[2] : 0;
@@ -351,7 +351,7 @@ static bool forget_vote(struct process *p)
     static const uint8_t zeros[FRAME_SIZE];
     struct cluster *c = p->cluster;
     const char *name = names[RAFT_WAL];
-    size_t begins[3] = {0}, end;
+    size_t begins[3] = {}, end;
 
     if (!process_is_up(p) || !p->told_vote ||
         disk_unsynced(p->disk, name) > 0 || p->corruption.entry ||

@@ -332,7 +332,7 @@ static void remove_limits(struct cluster *c)
     for (unsigned i = 0; i < c->n_slots; i++) {
         struct process *p = &c->processes[i];
 
-        p->limits = (struct limits){0};
+        p->limits = (struct limits){};
         p->flags.memory_quota_bytes = p->flags.quota_bytes = 0;
         if (process_is_up(p)) {
             process_stop(p);

@@ -142,7 +142,7 @@ void process_clean(struct process *p)
     forget(&p->corruption.lost);
     p->corruption = (struct corruption){.lost = p->corruption.lost};
     p->has_maybe = false;
-    p->log_peak = (struct log_peak){0};
+    p->log_peak = (struct log_peak){};
     p->id = p->saved = p->log_prev = 0;
     p->n_saving = 0;
     p->n_quarantined = 0;
@@ -407,7 +407,7 @@ void process_begin(struct process *p)
     p->applied = applier_index(p->applier);
     p->applied_times.last = 0;
     p->revision = kv_revision(applier_kv(p->applier));
-    p->snapshots_seen = (struct snapshots_stats){0};
+    p->snapshots_seen = (struct snapshots_stats){};
     TRACE(p->cluster,
           "n%" PRIu64 " starts: term %" PRIu64 " log %" PRIu64 "..%" PRIu64
           " applied %" PRIu64 "%s",

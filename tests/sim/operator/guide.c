@@ -208,7 +208,7 @@ static bool request_addition(struct machine *at, const struct machine *m,
                              bool is_learner)
 {
     Etcdserverpb__MemberAddRequest rq = ETCDSERVERPB__MEMBER_ADD_REQUEST__INIT;
-    struct query q = {0};
+    struct query q = {};
     bool is_added;
 
     rq.peerurls = at->scenario->cluster->machines[m->number - 1].peer_urls;
@@ -293,7 +293,7 @@ static bool promote(struct machine *at, void *context)
     const struct machine *m = context;
     Etcdserverpb__MemberPromoteRequest rq =
         ETCDSERVERPB__MEMBER_PROMOTE_REQUEST__INIT;
-    struct query q = {0};
+    struct query q = {};
     bool is_voter;
 
     rq.id = m->process->flags.member_id;
@@ -373,7 +373,7 @@ void guide_save_backup(struct scenario *s)
 
 static bool change_alarm(struct machine *m, void *context)
 {
-    struct query q = {0};
+    struct query q = {};
     bool ok;
 
     query_send(&q, m, "/etcdserverpb.Maintenance/Alarm", context,
@@ -502,7 +502,7 @@ void guide_restore_backup(struct scenario *s, unsigned backup, unsigned set)
 static int64_t revision_of_state(struct scenario *s, const char *path)
 {
     struct statedb_dump *dump;
-    struct changeset state = {0};
+    struct changeset state = {};
 
     if (statedb_dump_open(path, false, &dump, &state) != STATEDB_OK) {
         SCENARIO_FAIL(s, "R4: %s", statedb_dump_error(dump));

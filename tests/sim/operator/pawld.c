@@ -50,7 +50,7 @@ static void parse_flags(struct machine *m, const char *restore_from,
 {
     const struct run_options *o = &m->scenario->cluster->options;
     struct process *p = m->process;
-    struct command_line line = {0};
+    struct command_line line = {};
 
     arena_init(&line.arena);
     ADD_FLAG(&line, "pawld");

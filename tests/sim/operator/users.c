@@ -135,7 +135,7 @@ static void put(struct users *u, struct writer *w, struct machine *m)
     w->number = u->n_writes;
     w->floor = u->revision;
     w->must_fail = u->is_frozen;
-    ARRAY_PUSH(u->writes, u->n_writes, u->writes_capacity, (struct write){0});
+    ARRAY_PUSH(u->writes, u->n_writes, u->writes_capacity, (struct write){});
     (void)snprintf(key, sizeof key, "w/%zu", w->number);
     rq.key = bytes_of_text(key);
     rq.value = bytes_of(value_of(m->scenario, w->number, value));
@@ -632,7 +632,7 @@ bool users_check_writes(struct scenario *s, struct machine *m)
     Etcdserverpb__RangeRequest rq = ETCDSERVERPB__RANGE_REQUEST__INIT;
     size_t n = s->users->n_writes;
     int64_t newest = s->users->revision;
-    struct query q = {0};
+    struct query q = {};
     bool ok;
 
     rq.key = bytes_of_text("w/");
@@ -651,7 +651,7 @@ void users_check_replication(struct machine *m, unsigned set)
 {
     Etcdserverpb__PutRequest rq = ETCDSERVERPB__PUT_REQUEST__INIT;
     struct scenario *s = m->scenario;
-    struct query q = {0};
+    struct query q = {};
     struct kv_change pair;
     bool is_missing;
     char key[32];

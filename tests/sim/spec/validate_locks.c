@@ -107,7 +107,7 @@ static struct queued_key parse_key(struct locks_validator *v, struct slice key)
 static void read_key(struct locks_validator *v, struct applier *a, num lock,
                      const struct lock_key *k)
 {
-    struct kv_change pair = {0};
+    struct kv_change pair = {};
     uint32_t mode;
 
     (void)kv_get(applier_kv(a), k->key, &pair); /* else the token is 0 */

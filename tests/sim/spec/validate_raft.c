@@ -171,7 +171,7 @@ static struct voters voters_of(struct raft_validator *v,
                                const struct raft_entry *e)
 {
     struct raft_configuration c;
-    struct voters voters = {0};
+    struct voters voters = {};
     bool ok = raft_configuration_decode(&c, e->data, e->size);
 
     ASSERT(ok);

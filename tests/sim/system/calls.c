@@ -849,7 +849,7 @@ void rpc_loop_flush(struct rpc_loop *l)
 
 void rpc_limits_defaults(struct rpc_limits *l)
 {
-    *l = (struct rpc_limits){0}; /* none of them is reached */
+    *l = (struct rpc_limits){}; /* none of them is reached */
 }
 
 struct rpc_server *rpc_server_new(struct rpc_loop *l,
@@ -979,7 +979,7 @@ void rpc_channel_free(struct rpc_channel *ch)
 void rpc_server_get_stats(const struct rpc_server *s, struct rpc_stats *stats)
 {
     (void)s;
-    *stats = (struct rpc_stats){0};
+    *stats = (struct rpc_stats){};
 }
 
 void rpc_server_each_method(const struct rpc_server *s,
@@ -988,7 +988,7 @@ void rpc_server_each_method(const struct rpc_server *s,
                                          const struct rpc_method_stats *stats),
                             void *context)
 {
-    const struct rpc_method_stats none = {0};
+    const struct rpc_method_stats none = {};
 
     for (size_t i = 0; i < s->n_sets; i++) {
         for (size_t j = 0; j < s->sets[i].n; j++) {
@@ -1176,7 +1176,7 @@ const char *rpc_call_tls_name(const struct rpc_call *c)
 bool rpc_call_metadata(const struct rpc_call *c, const char *name,
                        struct slice *value)
 {
-    *value = (struct slice){0};
+    *value = (struct slice){};
     return client_call_metadata(c, name, value);
 }
 

@@ -22,7 +22,7 @@ static struct rpc_call *call_new(struct process *p, const char *path,
     p->client_calls = c;
     a->call = c;
     a->requires_leader =
-        client_call_metadata(c, "hasleader", &(struct slice){0});
+        client_call_metadata(c, "hasleader", &(struct slice){});
     a->status = ST_OK;
     a->outcome = RPC_OUTCOME_NONE;
     arena_init(&c->arena);

@@ -80,7 +80,7 @@ static struct dial_name *find_name(struct dial_names *names,
     names->list =
         raft_mem_realloc(names->list, ++names->n, sizeof *names->list);
     name = &names->list[names->n - 1];
-    *name = (struct dial_name){0};
+    *name = (struct dial_name){};
     (void)snprintf(name->address, sizeof name->address, "%s", address);
     return name;
 }

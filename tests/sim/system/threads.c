@@ -373,7 +373,7 @@ void stall_timer_stop(void)
 
 static struct stall longest_batch(const struct process *p)
 {
-    struct stall longest = {0};
+    struct stall longest = {};
 
     for (size_t i = 0; i < p->n_workers; i++) {
         const struct worker *w = p->workers[i];

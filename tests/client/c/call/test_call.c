@@ -131,7 +131,7 @@ TEST(monotonic_read_asks_for_the_highest_revision_of_its_cluster)
     pawl_close_clone(of_watch);
     ck_assert_min_revision((struct pawl_get_options){.min_revision = 2}, "2");
     ck_assert_min_revision(monotonic, "10");
-    ck_assert_min_revision((struct pawl_get_options){0}, "");
+    ck_assert_min_revision((struct pawl_get_options){}, "");
 }
 
 TEST(absent_key_is_not_an_error)
@@ -273,7 +273,7 @@ TEST(transaction_is_built_step_by_step)
 
 TEST(revert_fails_if_a_key_has_changed_since_its_read)
 {
-    const struct ctl_revert_options o = {0};
+    const struct ctl_revert_options o = {};
     struct ctl_sync_result *r;
 
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
@@ -287,7 +287,7 @@ TEST(sync_fails_if_a_key_has_changed_since_its_read)
 {
     const struct pawl_kv kvs[] = {{.key = {"l", 1}, .value = {"y", 1}},
                                   {.key = {"k", 1}, .value = {"x", 1}}};
-    const struct ctl_sync_options o = {0};
+    const struct ctl_sync_options o = {};
 
     ck_assert_int_eq(put("k", "v"), PAWL_OK);
     one.comparisons_fail = true;
@@ -415,7 +415,7 @@ TEST(write_leaves_an_endpoint_that_does_not_connect, .runs = 2)
     p->session.is_unsupported = true;
     ck_assert_int_eq(pawl_compare_endpoints(p), PAWL_OK);
     if (_i == 1) {
-        p->breakers[0] = (struct breaker){0};
+        p->breakers[0] = (struct breaker){};
     }
     pawl_connection(p, 0, false)->is_suspect = true;
     p->connect_timeout_ms = CONNECT_TIMEOUT_MS;

@@ -88,7 +88,7 @@ TEST(member_that_was_left_gets_a_longer_wait)
     fake_respond_with(&one, FAKE_PUT, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     fake_respond_with(&one, FAKE_HEALTH_CHECK, FAKE_NO_RESPONSE, GRPC_OK, NULL);
     ck_assert_uint_eq(time_put(), LEAVE_MS);
-    p->breakers[0] = (struct breaker){0};
+    p->breakers[0] = (struct breaker){};
     p->current = 0;
     fake_respond_with(&one, FAKE_PUT, FAKE_HELD, GRPC_OK, NULL);
     ck_assert_uint_eq(time_put(), 150 + 250 * 5 / 4);

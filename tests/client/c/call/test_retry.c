@@ -284,7 +284,7 @@ TEST(read_leaves_time_for_another_endpoint_and_a_write_does_not)
 
 TEST(unresponsive_endpoint_is_tried_last_however_often_the_others_fail)
 {
-    struct breaker all[3] = {0};
+    struct breaker all[3] = {};
 
     breaker_mark_unresponsive(&all[0], 1000);
     for (int i = 0; i < 10; i++) {
@@ -306,7 +306,7 @@ TEST(last_attempt_of_a_write_gets_more_time_than_that_of_a_read)
 
 TEST(J3_endpoint_that_has_failed_is_tried_after_the_others)
 {
-    struct breaker all[3] = {0};
+    struct breaker all[3] = {};
 
     ck_assert_uint_eq(breaker_choose(all, 3, 2), 0);
     breaker_trip(&all[0], 1000);
@@ -316,7 +316,7 @@ TEST(J3_endpoint_that_has_failed_is_tried_after_the_others)
 /* Three endpoints have failed often before. An attempt takes _i ms. */
 TEST(each_endpoint_is_tried_once_before_any_is_tried_twice, .runs = 2)
 {
-    struct breaker all[5] = {0};
+    struct breaker all[5] = {};
     uint64_t now_ms = 1000;
 
     for (size_t i = 0; i < 30; i++) {
@@ -331,7 +331,7 @@ TEST(each_endpoint_is_tried_once_before_any_is_tried_twice, .runs = 2)
 
 TEST(open_breakers_leave_an_endpoint_to_try)
 {
-    struct breaker all[3] = {0};
+    struct breaker all[3] = {};
 
     breaker_trip(&all[2], 1000);
     breaker_trip(&all[1], 1100);
